@@ -1,4 +1,4 @@
-/** Writes bbolt files for tests of their reader: sound ones, and ones with damaged pages. */
+/** Builds valid and corrupt bbolt files for tests of the bbolt reader. */
 
 export interface BboltPair {
   readonly key: Uint8Array | string;
@@ -6,7 +6,7 @@ export interface BboltPair {
   readonly isBucket?: boolean;
 }
 
-/** Pages from number 2 on; an entry may be longer than a page and takes as many as it needs. */
+/** Builds the pages of a file, starting at page 2. Content longer than a page uses overflow pages. */
 export class BboltPages {
   readonly pageBytes: number;
   readonly #runs: Buffer[] = [];
@@ -16,12 +16,12 @@ export class BboltPages {
     this.pageBytes = pageBytes;
   }
 
-  /** Number of the new page. */
+  /** Adds a leaf page and returns its number. */
   leaf(pairs: readonly BboltPair[]): number {
     return this.#add(leafPage(pairs));
   }
 
-  /** Number of the new page. */
+  /** Adds a branch page and returns its number. */
   branch(children: readonly { readonly key: string; readonly page: number }[]): number {
     const head = pageHead(0x01, children.length);
     const elements = Buffer.alloc(children.length * 16);
@@ -35,7 +35,10 @@ export class BboltPages {
     return this.#add(Buffer.concat([head, elements, Buffer.from(children.map(({ key }) => key).join(""))]));
   }
 
-  /** The file: two meta pages, the one of transaction 8 being the newer one, and all pages. `more` are announced, and to come. */
+  /**
+   * Returns the file: two meta pages, for transactions 7 and 8, and then all pages. The meta pages count `more` additional pages, which the
+   * caller appends.
+   */
   file(root: number, more = 0): Buffer {
     this.#count += more;
     const metas = [7n, 8n].map((transaction) => this.meta({ root, transaction }));
@@ -68,14 +71,14 @@ export class BboltPages {
   }
 }
 
-/** Value of a bucket that has pages of its own. */
+/** Returns the value of a bucket with this root page. */
 export function bucketAt(page: number): Buffer {
   const header = Buffer.alloc(16);
   header.writeBigUInt64LE(BigInt(page), 0);
   return header;
 }
 
-/** Value of a bucket that is small enough to be inline. */
+/** Returns the value of an inline bucket. */
 export function inlineBucket(pairs: readonly BboltPair[]): Buffer {
   return Buffer.concat([Buffer.alloc(16), leafPage(pairs)]);
 }
@@ -105,7 +108,7 @@ function fnv1a(bytes: Uint8Array): bigint {
   return hash;
 }
 
-/** A file that is in memory. */
+/** Wraps a buffer as a readable file. */
 export function bytesInMemory(file: Buffer): {
   readonly length: number;
   read(at: number, length: number): Buffer;

@@ -19,7 +19,7 @@ afterAll(() => rmSync(userFiles, { recursive: true, force: true }));
 // oxlint-disable-next-line no-empty-pattern -- vitest requires a destructured context
 beforeAll(({}, file) => allowRetries(file, quarantine));
 
-// vitest compares byte arrays element by element, which takes seconds per megabyte. It still decides all cases but equality.
+// A fast path for equal byte arrays. vitest compares them element by element, which takes seconds per megabyte.
 expect.addEqualityTesters([
   (a, b) =>
     (a instanceof Uint8Array &&

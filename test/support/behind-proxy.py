@@ -1,8 +1,8 @@
 """
-behind-proxy.py PROXY... -- SERVER... : becomes the server, with `litecd grpc-proxy` in its place on its client port.
+behind-proxy.py PROXY... -- SERVER... : execs the server and starts `litecd grpc-proxy` on the server's client port.
 
-The server moves to the same port of 127.0.0.2 and still advertises the first address, so that whoever finds a member finds its
-proxy. The proxy is killed when the server is gone. A server with TLS or several client URLs is left as it is. For Linux.
+The server listens on the same port of 127.0.0.2 but still advertises the original address, so clients that discover the member
+reach its proxy. The proxy is killed when the server exits. A server with TLS or several client URLs gets no proxy. Linux only.
 """
 import ctypes
 import os

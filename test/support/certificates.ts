@@ -1,7 +1,4 @@
-/**
- * Certificate authorities, with the certificates that they sign, good and bad, and their revocation lists, as files and as
- * text.
- */
+/** Test CAs that issue valid and invalid certificates and revocation lists, as files and as PEM text. */
 import { randomBytes, webcrypto } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,23 +11,23 @@ const x509 = await import("@peculiar/x509");
 
 export interface CertificateOptions {
   readonly commonName?: string;
-  /** As openssl writes them: `IP:127.0.0.1`, `DNS:localhost`. The loopback of this machine by default; none is possible. */
+  /** Subject alternative names in openssl's notation: `IP:127.0.0.1`, `DNS:localhost`. Defaults to loopback. May be empty. */
   readonly names?: readonly string[];
-  /** What the certificate may be shown for; both by default, and none leaves the extension out. */
+  /** Extended key usages. Defaults to server and client. An empty list omits the extension. */
   readonly usages?: readonly Usage[];
-  /** What alone the key may be used for; not said by default. */
+  /** The only permitted key usage. By default the extension is omitted. */
   readonly keyUsage?: keyof typeof x509.KeyUsageFlags;
-  /** Hours from now; from an hour ago to in a day by default. */
+  /** Validity period in hours from now. Defaults to -1 until 24. */
   readonly validHours?: { readonly from: number; readonly until: number };
-  /** "RSA" for those who only speak that; an elliptic curve by default. */
+  /** Key algorithm. Defaults to "EC". */
   readonly algorithm?: "EC" | "RSA";
 }
 
 type Usage = "server" | "client" | "any";
 
-/** What an authority may vouch for; everything by default. */
+/** Constraints on an intermediate CA. By default there are none. */
 export interface AuthorityLimits extends Pick<CertificateOptions, "usages" | "validHours"> {
-  /** How many authorities may come after it. */
+  /** Maximum number of intermediate CAs below this one. */
   readonly intermediatesMax?: number;
   readonly more?: readonly X509.Extension[];
 }
@@ -41,7 +38,7 @@ export interface Issued {
   readonly key: string;
   readonly certFile: string;
   readonly keyFile: string;
-  /** Hex. */
+  /** The serial number in hex. */
   readonly serial: string;
 }
 
@@ -56,16 +53,16 @@ const rsa = {
 };
 const hourMs = 3_600_000;
 
-/** The creator of a root authority removes it, and with it the files of all that depend on it. */
+/** A test CA. Call `remove` on a root CA to delete its files and those of its intermediates. */
 export class Authority {
-  /** Its certificate in PEM. */
+  /** The CA's certificate in PEM. */
   readonly ca: string;
   readonly caFile: string;
-  /** Where its files are. */
+  /** The directory of the CA's files. */
   readonly directory: string;
   readonly #certificate: X509.X509Certificate;
   readonly #keys: webcrypto.CryptoKeyPair;
-  /** The certificates between its own and the root, which a peer needs to verify a chain. */
+  /** The intermediate certificates that a peer needs to verify a chain to the root. */
   readonly #chain: string;
   #count = 0;
 
@@ -92,7 +89,7 @@ export class Authority {
     return new Authority(mkdtempSync(join(tmpdir(), "litecd-ca-")), { certificate, keys, chain: "" });
   }
 
-  /** An authority that this one vouches for; its files go with this one's. */
+  /** Creates an intermediate CA signed by this one. Its files are deleted together with this CA's. */
   async intermediate(name: string, limits: AuthorityLimits = {}): Promise<Authority> {
     const keys = await webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
     const certificate = await x509.X509CertificateGenerator.create({
@@ -126,12 +123,12 @@ export class Authority {
     const pkcs8 = Buffer.from(await webcrypto.subtle.exportKey("pkcs8", keys.privateKey)).toString("base64");
     const cert = `${certificate.toString("pem")}\n${this.#chain}`;
     const key = `-----BEGIN PRIVATE KEY-----\n${pkcs8.replace(/.{1,64}/g, "$&\n")}-----END PRIVATE KEY-----\n`;
-    this.#count += 1; // after the last wait, or two that are made at a time get the same names
+    this.#count += 1; // after the last await, so concurrent calls get distinct file names
     const [certFile, keyFile] = [this.write(`${this.#count}.crt`, cert), this.write(`${this.#count}.key`, key)];
     return { cert, key, certFile, keyFile, serial: certificate.serialNumber };
   }
 
-  /** A list of what this authority has revoked, in PEM. */
+  /** Returns a revocation list of these certificates, in PEM. */
   async revocationList(revoked: readonly Issued[]): Promise<string> {
     const list = await x509.X509CrlGenerator.create({
       issuer: this.#certificate.subject,
@@ -144,7 +141,7 @@ export class Authority {
     return `${list.toString("pem").replaceAll(/(BEGIN|END) CRL/g, "$1 X509 CRL")}\n`;
   }
 
-  /** Writes a file beside its certificates and returns its path. */
+  /** Writes a file to the CA's directory and returns its path. */
   write(name: string, text: string): string {
     const path = join(this.directory, name);
     writeFileSync(path, text);
@@ -156,7 +153,7 @@ export class Authority {
   }
 }
 
-/** What every certificate has: a serial number that never begins with a zero, its time, and how it is signed. */
+/** Returns the fields common to all certificates: a serial number with no leading zero, the validity and the signing algorithm. */
 function frame({ validHours = { from: -1, until: 24 } }: Pick<CertificateOptions, "validHours">) {
   const nowMs = Date.now();
   return {

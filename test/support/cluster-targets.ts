@@ -1,4 +1,4 @@
-/** The programs that a cluster can consist of: litecd and a real etcd. */
+/** Runs cluster tests against each server under test: litecd and a real etcd. */
 import { describe } from "vitest";
 import { etcdIn, litecd, type Program } from "./member.js";
 import { realEtcdDirectory } from "./real-etcd.js";
@@ -7,9 +7,9 @@ import { underTest } from "./settings.js";
 export interface ClusterTarget {
   readonly name: "litecd" | "etcd";
   readonly program: Program;
-  /** Whether this is a real etcd of the 3.5 series, which differs from our level (3.7) here and there. */
+  /** Whether this is a real etcd 3.5, which differs in some details from the 3.7 behaviour that litecd implements. */
   readonly isEtcd35: boolean;
-  /** Flags that make no difference but in speed. */
+  /** Flags that affect only speed. */
   readonly flags: readonly string[];
 }
 
@@ -22,7 +22,7 @@ export function onClusterTargets(area: string, define: (target: ClusterTarget) =
   for (const target of underTest([ours, theirs])) describe(`${area} [${target.name}]`, () => define(target));
 }
 
-/** The same for tests of our server alone. */
+/** Defines a block of tests for litecd only. */
 export function onOurCluster(area: string, define: (target: ClusterTarget) => void): void {
   describe(area, () => define(ours));
 }

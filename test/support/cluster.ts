@@ -1,6 +1,6 @@
 /**
- * A cluster of processes, of litecd or of a real etcd, on free ports of this machine. The test that creates it disposes of it; if
- * the test process dies first, the members die with it.
+ * A cluster of litecd or real etcd processes on free local ports. The test that creates it must dispose of it. If the test process dies
+ * first, the members die with it.
  */
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -10,33 +10,33 @@ import { Member, type Program } from "./member.js";
 
 export interface ClusterOptions {
   readonly program: Program;
-  /** Founding members: m1, m2 and so on. */
+  /** Number of initial members, which are named m1, m2 and so on. */
   readonly size: number;
-  /** Flags for every member, in etcd's spelling. */
+  /** etcd-style flags for every member. */
   readonly flags?: readonly string[];
   readonly token?: string;
-  /** Of all URLs, those for clients and those among members; `https` needs flags with certificates. */
+  /** Scheme of all client and peer URLs. `https` also needs certificate flags. */
   readonly scheme?: "http" | "https";
   /**
-   * Puts something between the members: is given the URL where a member will listen for its peers, and gives the URL that
-   * the others are told. Called once a member, before any runs.
+   * Inserts a proxy between the members. Takes the peer URL that a member will listen on and returns the URL to advertise. Called once per
+   * member, before any member starts.
    */
   readonly between?: (listenPeerUrl: string, name: string) => Promise<string>;
 }
 
-/** Short timeouts, for tests that are not about time: an election takes a fraction of a second. */
+/** Short Raft timeouts for tests that do not depend on timing. An election takes a fraction of a second. */
 export const quickTicks: readonly string[] = ["--heartbeat-interval=50", "--election-timeout=300"];
 
 export class Cluster {
   readonly options: ClusterOptions;
-  /** Founders first, then added members, in order; a removed member stays in the list. */
+  /** The initial members and then the added ones, in order. Removed members stay in the list. */
   readonly members: Member[] = [];
 
   private constructor(options: ClusterOptions) {
     this.options = options;
   }
 
-  /** Homes for the founders; nothing runs yet. */
+  /** Allocates directories and ports for the initial members, without starting them. */
   static async create(options: ClusterOptions): Promise<Cluster> {
     const cluster = new Cluster(options);
     const plans: Plan[] = [];
@@ -45,7 +45,7 @@ export class Cluster {
     return cluster;
   }
 
-  /** Founders that all run and serve. */
+  /** Creates a cluster, starts all members and waits until they are ready. */
   static async start(options: ClusterOptions): Promise<Cluster> {
     const cluster = await Cluster.create(options);
     try {
@@ -69,7 +69,7 @@ export class Cluster {
     return member;
   }
 
-  /** A home for a member that will join `others`; nothing runs yet, and the cluster has to be told of its peer URL. */
+  /** Allocates a member that will join `others`, without starting it. The caller must add its peer URL to the cluster. */
   async prepare(name: string, others: readonly Member[] = this.members): Promise<Member> {
     const plan = await this.#plan(name);
     return this.#settle(plan, [...others, plan], ["--initial-cluster-state=existing"]);

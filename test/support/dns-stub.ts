@@ -1,4 +1,4 @@
-/** The smallest name server: answers questions for SRV records from a table. For tests of discovery. */
+/** A minimal DNS server that serves SRV records from a table, for discovery tests. */
 import { createSocket } from "node:dgram";
 import { promises as dns } from "node:dns";
 
@@ -8,13 +8,13 @@ export interface Srv {
   readonly priority?: number;
   readonly weight?: number;
 }
-/** Records by name; "broken" is a server that cannot answer. A name that is not there does not exist. */
+/** Records by name. "broken" produces SERVFAIL, and a missing name produces NXDOMAIN. */
 export type Zone = ReadonlyMap<string, readonly Srv[] | "broken">;
 
 export interface DnsStub extends AsyncDisposable {
   /** `127.0.0.1:port` */
   readonly address: string;
-  /** Names that were asked for, in order. */
+  /** The queried names, in order. */
   readonly questions: readonly string[];
 }
 
@@ -22,7 +22,7 @@ const noError = 0;
 const serverFailure = 2;
 const noSuchName = 3;
 
-/** Makes Node's resolver ask this server alone, until it is disposed of. */
+/** Starts the server and makes it Node's only name server until it is disposed of. */
 export async function startDnsStub(zone: Zone): Promise<DnsStub> {
   const socket = createSocket("udp4");
   const questions: string[] = [];
@@ -45,7 +45,7 @@ export async function startDnsStub(zone: Zone): Promise<DnsStub> {
   };
 }
 
-/** Labels follow the header of twelve bytes. */
+/** Returns the queried name, whose labels follow the 12-byte header. */
 function nameIn(query: Buffer): string {
   const labels: string[] = [];
   for (let at = 12; query[at] !== undefined && query[at] !== 0; ) {
@@ -56,7 +56,7 @@ function nameIn(query: Buffer): string {
   return labels.join(".").toLowerCase();
 }
 
-/** RFC 1035 4.1: the query's id and question, a code, and the records. */
+/** Builds a response (RFC 1035 4.1): the query's ID and question section, a response code, and the records. */
 function answerTo(query: Buffer, found: readonly Srv[] | "broken" | undefined): Buffer {
   const records = found === "broken" ? [] : (found ?? []);
   const code = found === "broken" ? serverFailure : found === undefined ? noSuchName : noError;
@@ -69,7 +69,7 @@ function answerTo(query: Buffer, found: readonly Srv[] | "broken" | undefined): 
   return Buffer.concat([header, query.subarray(12, questionEnd), ...records.map(recordOf)]);
 }
 
-/** The name is a pointer to the question's. */
+/** Encodes an SRV record whose name is a pointer to the name in the question section. */
 function recordOf({ target, port, priority = 0, weight = 0 }: Srv): Buffer {
   const labels = target.split(".").filter((label) => label !== "");
   const name = Buffer.concat([

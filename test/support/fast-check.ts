@@ -1,4 +1,4 @@
-/** fast-check with the seed of this run. By itself it would take a new seed every time. */
+/** fast-check, configured with the seed of this test run instead of a new seed every time. */
 import * as fastCheck from "fast-check";
 import { seedOr } from "./settings.js";
 

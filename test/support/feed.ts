@@ -1,7 +1,7 @@
-/** Gives a program its input, all of it. */
+/** Writes a child process's standard input. */
 import type { ChildProcess } from "node:child_process";
 
-/** The program may end before it has read all of it, or anything. */
+/** Writes `input` and closes stdin. Ignores write errors, since the process may exit before reading everything. */
 export function feed({ stdin }: ChildProcess, input: string | Uint8Array): void {
   stdin?.on("error", () => undefined);
   stdin?.end(input);

@@ -1,8 +1,8 @@
-/** A proxy between a client and a server with HTTP/2 in clear, which records the frames that the server sends. */
+/** A proxy for plaintext HTTP/2 that records the frames that the server sends. */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { framesIn, type WholeFrame } from "../server/attacks/frames.js";
 
-/** The opener disposes of it. */
+/** The caller must dispose of it. */
 export class FrameTap implements AsyncDisposable {
   /** "host:port" for clients. */
   readonly endpoint: string;
@@ -16,7 +16,7 @@ export class FrameTap implements AsyncDisposable {
     this.#connections = connections;
   }
 
-  /** In front of "host:port". */
+  /** Opens a proxy in front of "host:port". */
   static async open(endpoint: string): Promise<FrameTap> {
     const connections: Connection[] = [];
     const server = createServer({ noDelay: true }, (client) => void connections.push(join(client, endpoint)));
@@ -24,12 +24,12 @@ export class FrameTap implements AsyncDisposable {
     return new FrameTap(server, connections);
   }
 
-  /** All that there have been. */
+  /** The number of connections so far, including closed ones. */
   get connectionCount(): number {
     return this.#connections.length;
   }
 
-  /** What the server has sent so far, connection by connection. */
+  /** The frames that the server has sent so far, ordered by connection. */
   get frames(): readonly WholeFrame[] {
     return this.#connections.flatMap(({ chunks }) => framesIn(Buffer.concat(chunks)));
   }

@@ -1,14 +1,14 @@
 /**
- * Ports for programs that must be told one. They lie below the range that the system hands to outgoing connections, or
- * another test's client could sit on a port between its choice and its use.
+ * Finds free ports for programs that need a fixed port. They are below the ephemeral range, so that another test's outgoing connection
+ * cannot take one before the program binds it.
  */
 import { randomInt } from "node:crypto";
 import { createServer } from "node:net";
 
 const lowest = 10_000;
-/** Linux hands out 32768 and up. */
+/** Linux's ephemeral range starts at 32768. */
 const highest = 32_767;
-/** The golden replayer's own. */
+/** Reserved for the golden replayer. */
 const replayer = { from: 24_300, to: 24_999 };
 /** Each vitest worker has a slice of the range, since a port looks free until the program that was given it has started. */
 const slices = 8;
@@ -16,10 +16,10 @@ const slices = 8;
 const worker = process.env["VITEST_POOL_ID"];
 const size = Math.floor((highest - lowest + 1) / (worker === undefined ? 1 : slices));
 const first = lowest + (Number(worker ?? 0) % slices) * size;
-/** Random, so that separate runs on one machine seldom meet. */
+/** Starts at a random position, so that concurrent runs on one machine rarely collide. */
 let cursor = randomInt(size);
 
-/** Free ports. This process hands a port out again only after it has gone through all of its others. */
+/** Returns free ports. This process reuses a port only after cycling through its whole slice. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   for (let attempt = 0; ports.length < count; attempt += 1) {

@@ -1,4 +1,4 @@
-/** A gateway or a gRPC proxy, ours or etcd's, as a process that a test starts, ends and starts again on the same port. */
+/** Runs a gateway or gRPC proxy of litecd or etcd as a process that a test can stop and restart on the same port. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
@@ -14,7 +14,7 @@ const readyMsMax = 20_000;
 export class Front {
   /** "host:port" */
   readonly endpoint: string;
-  /** The end of what it wrote to stderr. */
+  /** The tail of the process's stderr. */
   log = "";
   readonly #kind: FrontKind;
   readonly #words: readonly string[];
@@ -29,7 +29,7 @@ export class Front {
     this.#program = program;
   }
 
-  /** One that serves. Its starter disposes of it. */
+  /** Starts a process and waits until it is ready. The caller must dispose of it. */
   static async start(kind: FrontKind, flags: readonly string[], program: Program = litecd): Promise<Front> {
     const endpoint = `127.0.0.1:${await freePort()}`;
     const advertise = kind === "gateway" ? [] : [`--advertise-client-url=${endpoint}`];
@@ -59,11 +59,11 @@ export class Front {
     for (const untilMs = performance.now() + readyMsMax; !this.log.includes(readyLines[this.#kind]); await delay(10)) {
       if (child.exitCode === null && performance.now() < untilMs) continue;
       await this.end("SIGKILL");
-      throw new Error(`the ${this.#kind} did not start:\n${this.log}`);
+      throw new Error(`the ${this.#kind} failed to start:\n${this.log}`);
     }
   }
 
-  /** Resolves when it is gone, with its exit code. */
+  /** Sends the signal and resolves with the exit code once the process has exited. */
   async end(signal: NodeJS.Signals): Promise<number | null> {
     this.#child?.kill(signal);
     await this.#gone;
@@ -75,7 +75,7 @@ export class Front {
   }
 }
 
-/** The sum of a metric over those of its lines that have this text; NaN if there is none. */
+/** Returns the sum of a metric's samples whose lines contain `having`, or NaN if there are none. */
 export async function metricAt(url: string, name: string, having = ""): Promise<number> {
   const lines = (await readPage({ url, tls: {} }, url, readyMsMax)).text.split("\n");
   const own = lines.filter((line) => /^\w+/.exec(line)?.[0] === name && line.includes(having));

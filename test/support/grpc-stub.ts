@@ -1,34 +1,34 @@
-/** The smallest gRPC server: answers every call with the same bytes, or not at all. For tests of connections. */
+/** A minimal gRPC server for connection tests. It responds to every call with the same bytes, or never responds. */
 import * as http2 from "node:http2";
 import type { AddressInfo } from "node:net";
 import type { TLSSocket } from "node:tls";
 
 export interface GrpcStubOptions {
-  /** Speaks TLS with this. */
+  /** Serves TLS with these options. */
   readonly tls?: http2.SecureServerOptions;
-  /** Listens on this socket instead of a port. */
+  /** Listens on this Unix socket instead of a port. */
   readonly path?: string;
-  /** Listens there instead of at a free port of 127.0.0.1. */
+  /** Listens on this address instead of a free port of 127.0.0.1. */
   readonly at?: { readonly host: string; readonly port: number };
-  /** What a call is answered with; null leaves it open. Empty by default. */
+  /** The response message, empty by default. With null, calls stay open. */
   readonly answer?: Uint8Array | null;
-  /** How often a stream says it; once by default. */
+  /** How many times a streaming call sends the response. Defaults to 1. */
   readonly streamLength?: number;
 }
 
 export interface GrpcStub extends AsyncDisposable {
   /** `http://127.0.0.1:port`, `https://…`, `unix:path`. */
   readonly endpoint: string;
-  /** Of every call, in order. */
+  /** The request headers of every call, in order. */
   readonly headers: readonly http2.IncomingHttpHeaders[];
-  /** Serial numbers of the certificates that clients showed, in order of their connections; "" for none. */
+  /** The serial number of each connection's client certificate, in order, or "" if it had none. */
   readonly clientSerials: readonly string[];
   readonly connectionCount: number;
-  /** Ends every connection. */
+  /** Closes every connection. */
   cut(): void;
 }
 
-/** The caller disposes of it. */
+/** Starts a stub server. The caller must dispose of it. */
 export async function startGrpcStub(options: GrpcStubOptions = {}): Promise<GrpcStub> {
   const { tls, path, at = { host: "127.0.0.1", port: 0 }, answer = new Uint8Array(), streamLength = 1 } = options;
   const server = tls === undefined ? http2.createServer() : http2.createSecureServer(tls);

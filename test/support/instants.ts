@@ -1,7 +1,7 @@
-/** Times that a server can order against writes. */
+/** Produces timestamps that a server can order unambiguously relative to writes. */
 import { expect, vi } from "vitest";
 
-/** Longer than one time mark covers under load. */
+/** Longer than the interval that one time mark covers under load. */
 const apartMs = 21;
 
 async function pause(): Promise<void> {
@@ -9,7 +9,7 @@ async function pause(): Promise<void> {
   await vi.waitFor(() => expect(Date.now()).toBeGreaterThan(untilMs), { timeout: 15_000, interval: 5 });
 }
 
-/** A time that is clearly after all earlier writes and before all later ones. */
+/** Returns a time that is clearly after all earlier writes and before all later ones. */
 export async function timeBetweenWrites(): Promise<Date> {
   await pause();
   const time = new Date();

@@ -3,7 +3,7 @@
 const productSetting = /^(?:ETCD|ETCDCTL|ETCDUTL|LITECTL)_|^LITECD_TLS_/;
 const proxySetting = /^(?:https?|all|grpc)_proxy$/i;
 
-/** Changes the environment in place. Contexts and the shell's history go to `directory`, which need not exist. */
+/** Modifies `env` in place. Contexts and shell history are stored in `directory`, which need not exist. */
 export function isolate(env: NodeJS.ProcessEnv, directory: string): void {
   // Tests that install packages still need the proxy.
   const proxy = env["https_proxy"] || env["HTTPS_PROXY"] || env["http_proxy"] || env["HTTP_PROXY"];

@@ -1,4 +1,4 @@
-/** Asks a running cluster for its leader, and how far its members are. */
+/** Finds the leader of a running cluster and waits for its members to catch up. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { StatusResponse } from "../../proto/gen/etcd/rpc.js";
 import type { Cluster } from "./cluster.js";
@@ -8,20 +8,20 @@ import { rawClient } from "./raw-client.js";
 const askMsMax = 500;
 const pauseMs = 20;
 
-/** The status of a member; undefined if it is dead, paused or out of reach. */
+/** Returns a member's status, or undefined if it is dead, paused or unreachable. */
 export async function statusOf({ endpoint }: Member): Promise<StatusResponse | undefined> {
   const client = rawClient(endpoint);
   try {
     return await client.status({}, { timeoutMs: askMsMax });
   } catch {
-    // Whatever the reason: it does not answer.
+    // Treat every error as no response.
     return undefined;
   } finally {
     client.close();
   }
 }
 
-/** The member that says of itself that it leads, in the highest term; undefined if none does. */
+/** Returns the member that claims leadership in the highest term, or undefined if none claims it. */
 export async function leaderOf({ members }: Pick<Cluster, "members">): Promise<Member | undefined> {
   const answers = await Promise.all(members.map(async (member) => ({ member, status: await statusOf(member) })));
   const leading = answers.filter(({ status }) => status !== undefined && status.leader === status.header?.memberId);
@@ -30,7 +30,7 @@ export async function leaderOf({ members }: Pick<Cluster, "members">): Promise<M
 }
 
 /**
- * Waits until every member answers, names the same leader and has applied what that leader has. Resolves to the leader;
+ * Waits until every member responds, reports the same leader and has reached that leader's applied index. Resolves to the leader, or
  * rejects after `msMax`.
  */
 export async function settled({ members }: Pick<Cluster, "members">, msMax = 30_000): Promise<Member> {

@@ -1,34 +1,34 @@
 /**
- * The network between the members of a cluster on one machine, and between clients and members: a proxy in front of every
- * port, with a state of its own for each direction of each pair. Nothing is lost from a connection, as with TCP: what is
- * blocked waits, and flows on when the block is lifted. Who dialled is found out through /proc, so this needs Linux.
+ * Network fault injection for a local cluster. A TCP proxy in front of every peer and client port applies separate conditions to each
+ * direction of each pair. As with TCP, no data is lost: blocked data is delivered once the block is lifted. The connecting member is
+ * identified through /proc, so this needs Linux.
  */
 import { readdirSync, readlinkSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 
-/** What happens to bytes on their way from one end to the other. */
+/** The conditions of one direction of a link. */
 export interface Weather {
-  /** Bytes wait, and so does the news that a connection has ended. */
+  /** Whether data, and also the closing of a connection, is held back. */
   readonly blocked: boolean;
   readonly delayMs: number;
-  /** How much passes at most; each connection has that much of its own. */
+  /** Bandwidth limit, applied to each connection separately. */
   readonly bytesPerSecondMax: number;
 }
 
-/** The name that all clients go by. */
+/** The name that identifies all clients. */
 export const clients = "clients";
 
 const fair: Weather = { blocked: false, delayMs: 0, bytesPerSecondMax: Number.POSITIVE_INFINITY };
-/** What a pump holds before it stops reading, as the buffers of a network would. */
+/** Bytes that a pump buffers before it applies backpressure, as a network would. */
 const heldBytesMax = 1 << 20;
-/** What passes at once, so that a slow line trickles. */
+/** Maximum chunk size, so that a slow link delivers data gradually. */
 const pieceBytesMax = 16 << 10;
 
-/** The processes that may dial, by process id. */
+/** Returns the names of the processes that may connect, by process ID. */
 type Dialers = () => ReadonlyMap<number, string>;
 
-/** The creator disposes of it. */
+/** The proxies of one cluster. The creator must dispose of it. */
 export class Links {
   readonly #dialers: Dialers;
   readonly #weather = new Map<string, Weather>();
@@ -37,36 +37,36 @@ export class Links {
   readonly #inodes = new SocketInodes();
   #disposed = false;
 
-  /** `dialers` tells which member has which process id at the time of asking. */
+  /** `dialers` returns the current process ID of each member. */
   constructor(dialers: Dialers) {
     this.#dialers = dialers;
   }
 
-  /** Puts a proxy in front of a member's peer port; gives the URL to tell the others. */
+  /** Starts a proxy in front of a member's peer port and returns the URL to advertise. */
   async inFrontOfPeers(listenPeerUrl: string, name: string): Promise<string> {
     const { port } = new URL(listenPeerUrl);
     return `http://127.0.0.1:${await this.#serve(Number(port), name, (socket) => this.#whoDialled(socket))}`;
   }
 
-  /** Puts a proxy in front of a member's client port ("host:port"); gives the "host:port" for clients. */
+  /** Starts a proxy in front of a member's client port ("host:port") and returns the "host:port" for clients. */
   async inFrontOfClients(endpoint: string, name: string): Promise<string> {
     const port = Number(endpoint.split(":").at(-1));
     return `127.0.0.1:${await this.#serve(port, name, () => Promise.resolve(clients))}`;
   }
 
-  /** Changes what happens to bytes from one end to the other, in this direction only. */
+  /** Changes the conditions of one direction of a link. */
   set(from: string, to: string, change: Partial<Weather>): void {
     this.#weather.set(wayOf(from, to), { ...this.#at(from, to), ...change });
     for (const connection of this.#connections) connection.wake();
   }
 
-  /** In both directions. */
+  /** Changes the conditions of both directions of a link. */
   setBoth(one: string, other: string, change: Partial<Weather>): void {
     this.set(one, other, change);
     this.set(other, one, change);
   }
 
-  /** Lets all bytes pass again, those that waited first. */
+  /** Clears all faults and delivers the data that was held back. */
   heal(): void {
     this.#weather.clear();
     for (const connection of this.#connections) connection.wake();
@@ -97,12 +97,12 @@ export class Links {
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     this.#servers.push(server);
     const address = server.address();
-    if (address === null || typeof address === "string") throw new Error("no port was given");
+    if (address === null || typeof address === "string") throw new Error("the proxy is not bound to a TCP port");
     return address.port;
   }
 
   #join({ from, ...ends }: Omit<Ends, "from"> & { readonly from: string | undefined }): void {
-    // Dead before we could look, or none of ours.
+    // The connecting process has already exited, or is not a member.
     if (from === undefined || this.#disposed) return void ends.socket.destroy();
     const connection = new Connection({ from, ...ends }, (a, b) => this.#at(a, b));
     this.#connections.add(connection);
@@ -117,19 +117,19 @@ export class Links {
   }
 }
 
-/** Finds the member at the other end of a socket. */
+/** Identifies the member at the other end of a socket. */
 type Dialler = (socket: Socket) => Promise<string | undefined>;
 
 function wayOf(from: string, to: string): string {
   return `${from}>${to}`;
 }
 
-/** Looks up sockets in the kernel's table, which costs milliseconds to read: all who ask meanwhile share the next reading. */
+/** Looks up sockets in /proc/net/tcp. Reading it takes milliseconds, so concurrent lookups share the next read. */
 class SocketInodes {
   #next: Promise<ReadonlyMap<string, string>> | undefined;
   #current: Promise<unknown> = Promise.resolve();
 
-  /** The inode of the socket with this local and this remote port, on 127.0.0.1. */
+  /** Returns the inode of the 127.0.0.1 socket with these local and remote ports. */
   async of(localPort: number, remotePort: number): Promise<string | undefined> {
     this.#next ??= this.#readNext();
     return (await this.#next).get(`0100007F:${hex(localPort)} 0100007F:${hex(remotePort)}`);
@@ -137,7 +137,7 @@ class SocketInodes {
 
   async #readNext(): Promise<ReadonlyMap<string, string>> {
     await this.#current;
-    // A socket that is asked for from here on may be missing in this reading.
+    // Later lookups need a new read, because this one may miss their sockets.
     this.#next = undefined;
     const reading = readFile("/proc/net/tcp", "utf8");
     this.#current = reading.catch(() => undefined);
@@ -149,7 +149,7 @@ class SocketInodes {
   }
 }
 
-/** As the kernel prints it. */
+/** Formats a port as /proc/net/tcp does. */
 function hex(port: number): string {
   return port.toString(16).toUpperCase().padStart(4, "0");
 }
@@ -159,7 +159,7 @@ function holds(pid: number, link: string): boolean {
   try {
     return readdirSync(directory).some((descriptor) => linkOf(`${directory}/${descriptor}`) === link);
   } catch {
-    // The process has gone.
+    // The process has exited.
     return false;
   }
 }
@@ -168,7 +168,7 @@ function linkOf(path: string): string | undefined {
   try {
     return readlinkSync(path);
   } catch {
-    // Closed between the listing and the look.
+    // The descriptor was closed after the directory was listed.
     return undefined;
   }
 }
@@ -215,16 +215,16 @@ class Connection {
   }
 }
 
-/** Carries bytes one way, and then the end of the connection. */
+/** Forwards data, and finally the close, in one direction. */
 class Pump {
   readonly #source: Socket;
   readonly #sink: Socket;
   readonly #weather: () => Weather;
   readonly #held: { readonly chunk: Buffer; readonly dueMs: number }[] = [];
   #heldBytes = 0;
-  /** When all that has passed is through at the line's rate. */
+  /** The earliest time at which the bandwidth limit allows the next chunk. */
   #freeMs = 0;
-  /** How the source ended, once it has. */
+  /** How the source socket ended, or undefined while it is open. */
   #ended: "end" | "reset" | undefined;
   #timer: NodeJS.Timeout | undefined;
 
@@ -251,12 +251,12 @@ class Pump {
   }
 
   #end(how: "end" | "reset"): void {
-    // A clean end is followed by a close that says nothing new.
+    // Ignore the close event that follows a clean end.
     this.#ended ??= how;
     this.flush();
   }
 
-  /** Lets through whatever may go now. */
+  /** Forwards all data that is due. */
   flush(): void {
     clearTimeout(this.#timer);
     if (this.#weather().blocked || this.#sink.destroyed) return;

@@ -1,12 +1,12 @@
 /**
- * Many members of litecd in one process, for tests that need a server but not its process: starting one here costs a tenth.
- * resident-litecd.ts starts this program and tells it what to do. Their durable work runs inline, without threads.
+ * Hosts many litecd members in one process, for tests that need a server but not a separate process. Starting a member here costs a tenth
+ * as much. resident-litecd.ts starts and controls this program. The members run their storage work inline, without threads.
  */
 import { EventEmitter } from "node:events";
 import { main } from "../../dist/src/server/main.js";
 import { startServerWith } from "../../dist/src/server/server.js";
 
-/** What the program of a member listens to, by the member's number. */
+/** The emitter of simulated signals for each member, by member number. */
 const members = new Map();
 
 process.on("message", ({ number, run, signal }) => {
@@ -21,7 +21,7 @@ async function host(number, { argv, env }) {
   const servers = [];
   const ended = async (exitCode) => {
     if (!members.delete(number)) return;
-    // A process that exits leaves nothing behind.
+    // Release the member's resources, as a real process exit would.
     for (const server of servers) await server.close();
     process.send({ number, exitCode });
   };

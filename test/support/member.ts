@@ -1,7 +1,7 @@
 /**
- * One member, ours or a real etcd, that a test starts, ends and starts again on the same data directory and ports: as a
- * process of its own, which can be killed, or, for litecd, in one process that is shared and stays. The test that starts a member
- * ends it; if the test process dies first, the member dies with it.
+ * One litecd or real etcd member that a test can start, stop and restart on the same data directory and ports. It runs as a separate
+ * process that can be killed or, for litecd, inside a shared host process (see resident-litecd.ts). The test that starts a member must stop
+ * it. If the test process dies first, the member dies with it.
  */
 import { spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -12,16 +12,16 @@ import { freePorts } from "./free-ports.js";
 import { type ServerProcess, startResident } from "./resident-litecd.js";
 import { isProxied, programsDirectory } from "./settings.js";
 
-/** What to run in front of the flags. */
+/** A program to run: its command and the arguments that precede the flags. */
 export interface Program {
   readonly name: string;
   readonly command: string;
   readonly args: readonly string[];
-  /** Whether a process that stays runs it, beside others. */
+  /** Whether the member runs inside the shared host process. */
   readonly resident?: true;
 }
 
-/** Whether they are the single file, which Bun runs: a few things differ there, as docs/guides/operations.md says. */
+/** Whether the tests run the standalone binary, which is built with Bun. docs/guides/operations.md lists the differences. */
 export const isSingleFile: boolean = programsDirectory !== undefined;
 
 function ours(name: "litecd" | "litectl"): Program {
@@ -31,13 +31,13 @@ function ours(name: "litecd" | "litectl"): Program {
 }
 
 /**
- * Our programs, as the package's `bin` names them, which needs `dist`; or those in the folder LITECD_TEST_PROGRAMS, as `npm run single-file`
- * makes them.
+ * The programs under test: the package's `bin` scripts, which need `dist`, or the standalone binaries that `npm run single-file` builds, if
+ * LITECD_TEST_PROGRAMS names their folder.
  */
 export const litecd: Program = ours("litecd");
 export const litectl: Program = ours("litectl");
 
-/** The program as tests run it: behind a proxy, if they ask for that. */
+/** Puts the program behind a gRPC proxy if LITECD_TEST_PROXY is set. */
 export function asAsked(program: Program): Program {
   if (!isProxied) return program;
   const wrapper = fileURLToPath(new URL("behind-proxy.py", import.meta.url));
@@ -45,10 +45,10 @@ export function asAsked(program: Program): Program {
   return { name: program.name, command: "python3", args };
 }
 
-/** Our server for tests that neither kill it nor measure it: in the process that stays it starts in a tenth of the time. */
+/** litecd in the shared host process, where it starts ten times faster. For tests that neither kill nor measure it. */
 export const residentLitecd: Program = programsDirectory === undefined ? { ...litecd, resident: true } : litecd;
 
-/** A program as the beginning of a line for a shell. */
+/** Returns the quoted shell command that runs a program. */
 export function inShell({ command, args }: Program): string {
   return [command, ...args].map((word) => `'${word}'`).join(" ");
 }
@@ -61,7 +61,7 @@ export function launch(program: Program, flags: readonly string[]): ServerProces
     : spawn(command, [...args, ...flags], { stdio: ["ignore", "ignore", "pipe"] });
 }
 
-/** The real etcd in a directory. */
+/** Returns the real etcd program in a directory. */
 export function etcdIn(directory: string): Program {
   return { name: "etcd", command: join(directory, "etcd"), args: [] };
 }
@@ -73,27 +73,27 @@ const logBytesMax = 64 * 1024;
 /** The directory, URLs and flags of a member. */
 export interface Home {
   readonly name: string;
-  /** Holds the data directory, and is removed with the member. */
+  /** Contains the data directory. Deleted when the member is disposed of. */
   readonly directory: string;
   readonly clientPort: number;
-  /** Of the client's URL; `https` needs flags with certificates. */
+  /** Scheme of the client URL. `https` also needs certificate flags. */
   readonly scheme?: "http" | "https";
   readonly listenPeerUrl: string;
-  /** What the other members are told; the same as `listenPeerUrl` unless something stands in between. */
+  /** The advertised peer URL. It equals `listenPeerUrl` unless there is a proxy in between. */
   readonly peerUrl: string;
-  /** More flags in etcd's spelling, the initial cluster among them. */
+  /** Additional etcd-style flags, including the initial cluster. */
   readonly flags: readonly string[];
 }
 
-/** A member's home: a temporary directory and two ports that stay the same over restarts. */
+/** A member with a temporary directory and two ports that stay the same across restarts. */
 export class Member {
-  /** What the next start runs. */
+  /** The program that the next start runs. */
   program: Program;
   readonly name: string;
   readonly directory: string;
   /** "host:port" of gRPC and HTTP. */
   readonly endpoint: string;
-  /** What the other members are told. */
+  /** The advertised peer URL. */
   readonly peerUrl: string;
   readonly #flags: readonly string[];
   #running: Running | undefined;
@@ -117,7 +117,7 @@ export class Member {
     ];
   }
 
-  /** A new home for `program` as a cluster of one; nothing runs yet. `extra` are flags in etcd's spelling. */
+  /** Allocates a single-member cluster without starting it. `extra` holds additional etcd-style flags. */
   static async create(
     program: Program,
     extra: readonly string[] = [],
@@ -139,12 +139,11 @@ export class Member {
     return this.#running?.log ?? "";
   }
 
-  /** Where it keeps its data. */
   get dataDir(): string {
     return join(this.directory, "data");
   }
 
-  /** Starts the process and resolves when it says that it serves, with the milliseconds that took. */
+  /** Starts the process and waits until it is ready. Resolves to the startup time in ms. */
   async start(extra: readonly string[] = []): Promise<number> {
     const startedMs = performance.now();
     this.launch(extra);
@@ -152,23 +151,23 @@ export class Member {
     return performance.now() - startedMs;
   }
 
-  /** Starts the process and does not wait. `extra` are flags for this one run; of two equal flags the last one counts. */
+  /** Starts the process without waiting. The `extra` flags apply to this run only and override earlier flags. */
   launch(extra: readonly string[] = []): void {
     if (this.#running?.exited === false) throw new Error("the member is already running");
     this.#running = run(this.program, [...this.#flags, ...extra]);
   }
 
-  /** Resolves when the process says that it serves. Rejects if it ends instead, or takes longer than `msMax`. */
+  /** Resolves when the process logs that it is ready. Rejects if it exits first or takes longer than `msMax`. */
   async ready(msMax: number = readyMsMax): Promise<void> {
-    if (this.#running === undefined) throw new Error("the member does not run");
+    if (this.#running === undefined) throw new Error("the member has not been started");
     await readiness(this.#running, msMax);
     if (isProxied && this.#flags.includes(`--listen-client-urls=http://${this.endpoint}`)) {
-      await readiness(this.#running, msMax, ["a member is well", '"state":"learner"']);
+      await readiness(this.#running, msMax, ["member is healthy", '"state":"learner"']);
       await readiness(this.#running, msMax, ["started gRPC proxy"]);
     }
   }
 
-  /** Resolves when the process is gone, by itself or not, with its exit code or the signal that ended it. */
+  /** Resolves with the exit code or the terminating signal once the process has exited. */
   async gone(): Promise<number | NodeJS.Signals | null> {
     const running = this.#running;
     if (running === undefined) return null;
@@ -176,26 +175,26 @@ export class Member {
     return running.child.exitCode ?? running.child.signalCode;
   }
 
-  /** Sends a signal (SIGSTOP, SIGCONT) and does not wait for anything. */
+  /** Sends a signal, such as SIGSTOP or SIGCONT, without waiting. */
   signal(signal: NodeJS.Signals): void {
     if (this.program.resident && signal !== "SIGTERM")
-      throw new Error(`${signal} is for a process of its own: use litecd`);
+      throw new Error(`cannot send ${signal} to a resident member: use litecd instead of residentLitecd`);
     this.#running?.child.kill(signal);
   }
 
-  /** Sends a signal and resolves when the process is gone, with its exit code or the signal that ended it. */
+  /** Sends a signal and resolves with the exit code or the terminating signal once the process has exited. */
   async end(signal: NodeJS.Signals): Promise<number | NodeJS.Signals | null> {
     if (this.#running?.exited === false) this.signal(signal);
     return this.gone();
   }
 
-  /** Ends what runs, however, as soon as it can; the data stays. */
+  /** Kills the process and keeps the data. */
   async stop(): Promise<void> {
     this.#running?.child.kill("SIGKILL");
     await this.gone();
   }
 
-  /** Ends what runs and removes the directory. */
+  /** Kills the process and deletes the directory. */
   async dispose(): Promise<void> {
     await this.stop();
     await rm(this.directory, { recursive: true, force: true });

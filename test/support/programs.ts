@@ -1,13 +1,13 @@
-/** Finds out which programs of the machine a test can use. */
+/** Detects which external programs are available to tests. */
 import { accessSync, constants } from "node:fs";
 import { delimiter, join } from "node:path";
 
-/** Whether PATH has it: a test of something optional is skipped without it, under a name that says so. */
+/** Whether the program is in PATH. Always true in CI, so that a missing program fails there instead of skipping tests. */
 export function isInstalled(program: string): boolean {
   return process.env["CI"] === "true" || isInPath(program);
 }
 
-/** For what not even CI must have. */
+/** Whether the program is in PATH. For programs that are optional even in CI. */
 export function isInPath(program: string): boolean {
   return (process.env["PATH"] ?? "").split(delimiter).some((directory) => has(directory, program));
 }

@@ -1,6 +1,6 @@
 /**
- * A thin etcd client for tests: the generated messages over grpc-js, a promise for each unary call and a reader for
- * each stream. It shares nothing with the SDK, so what it finds is the server's doing.
+ * A thin etcd client for tests: the generated messages over grpc-js, with a promise for each unary call and a reader for each stream. It
+ * shares no code with the SDK, so any behaviour that it observes comes from the server.
  */
 import { type CallOptions, Client, credentials, Metadata } from "@grpc/grpc-js";
 import * as election from "../../proto/gen/etcd/election.js";
@@ -12,7 +12,7 @@ import { StreamReader } from "./stream-reader.js";
 
 const DEADLINE_MS = 15_000;
 
-/** A generated method description, as much of it as a call needs. */
+/** The parts of a generated method descriptor that a call needs. */
 export interface Method<Req, Res> {
   readonly path: string;
   readonly requestType: MessageType<Req>;
@@ -28,7 +28,7 @@ interface Message<Req> {
   fromPartial(object: never): Req;
 }
 
-/** What a caller may add to one call. */
+/** Per-call options. */
 export interface CallExtras {
   readonly metadata?: Readonly<Record<string, string>>;
   /** Client-side deadline in milliseconds. */
@@ -39,7 +39,7 @@ type Partial<Req> = rpc.DeepPartial<Req>;
 type Unary<Req, Res> = (request?: Partial<Req>, extras?: CallExtras) => Promise<Res>;
 type Reading<Req, Res> = (request?: Partial<Req>, extras?: CallExtras) => StreamReader<Res>;
 
-/** A stream in both directions: `send` takes a partial message. */
+/** A bidirectional stream. `send` takes a partial message. */
 export class DuplexReader<Req, Res> extends StreamReader<Res> {
   readonly #send: (request: Partial<Req>) => void;
   readonly #halfClose: () => void;
@@ -57,7 +57,7 @@ export class DuplexReader<Req, Res> extends StreamReader<Res> {
     this.#send(request);
   }
 
-  /** Says that no more requests follow. */
+  /** Closes the sending side of the stream. */
   halfClose(): void {
     this.#halfClose();
   }
@@ -70,7 +70,7 @@ export type KeepAliveStream = DuplexReader<rpc.LeaseKeepAliveRequest, rpc.LeaseK
 export class Channel {
   readonly #client: Client;
 
-  /** In clear, or to a server with a certificate of the authority `ca` (PEM). */
+  /** Connects in plaintext, or over TLS if `ca` holds the PEM certificate of the server's CA. */
   constructor(endpoint: string, ca?: string) {
     const way = ca === undefined ? credentials.createInsecure() : credentials.createSsl(Buffer.from(ca));
     this.#client = new Client(endpoint, way, {
@@ -104,7 +104,7 @@ export class Channel {
     });
   }
 
-  /** Sends raw bytes as the request message and gives back the raw response message. */
+  /** Sends raw bytes as the request message and returns the raw response message. */
   callRaw(path: string, request: Uint8Array): Promise<Buffer> {
     return this.call<Uint8Array, Buffer>({ path, requestType: asItIs, responseType: asItIs }, request);
   }
@@ -135,7 +135,7 @@ export class Channel {
     });
   }
 
-  /** A function that calls `method` with a partial message. */
+  /** Returns a function that calls `method` with a partial message. */
   unary<Req, Res>(method: Method<Req, Res>, message: Message<Req>): Unary<Req, Res> {
     return (request = {} as Partial<Req>, extras = {}) =>
       this.call(method, message.fromPartial(request as never), extras);
@@ -147,7 +147,7 @@ export class Channel {
   }
 }
 
-/** A message that is its own bytes. */
+/** A codec that passes bytes through unchanged. */
 const asItIs = {
   encode: (message: Uint8Array) => ({ finish: () => message }),
   decode: (bytes: Uint8Array) => Buffer.from(bytes),
@@ -165,7 +165,7 @@ function optionsOf({ timeoutMs = DEADLINE_MS }: CallExtras): CallOptions {
 
 export type RawClient = ReturnType<typeof rawClient>;
 
-/** Every etcd service over one connection to `endpoint` ("host:port"), by TLS if given an authority. The caller closes it. */
+/** Returns a client for all etcd services at `endpoint` ("host:port"), over TLS if `ca` is given. The caller must close it. */
 export function rawClient(endpoint: string, ca?: string) {
   const channel = new Channel(endpoint, ca);
   return {

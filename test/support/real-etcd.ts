@@ -1,4 +1,4 @@
-/** Starts a real etcd of one member on free ports in a temporary directory, for tests that compare with it. */
+/** Starts a real single-member etcd on free ports in a temporary directory, for tests that compare litecd with it. */
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import * as http from "node:http";
@@ -15,13 +15,13 @@ import { cacheDirectory } from "./settings.js";
 export const realEtcdDirectory: string = process.env["LITECD_TEST_ETCD"] || join(cacheDirectory, "etcd-3.5");
 
 export interface RealEtcdOptions {
-  /** Another server with etcd's flags, instead of etcd itself. */
+  /** A server to run instead of etcd. It must accept etcd's flags. */
   readonly program?: Program;
   /** More flags for etcd, such as `--max-request-bytes=20000000`. */
   readonly flags?: readonly string[];
   /**
-   * Serve TLS with a certificate that etcd makes for itself, which `certificateFile` then is, or with these; the client's
-   * is for this helper's own look at the server's health.
+   * Serves TLS with these certificates, or with a self-signed one, whose path is then `certificateFile`. The client certificate is used for
+   * this file's health checks.
    */
   readonly tls?: "self-signed" | ServerCertificates;
 }
@@ -29,7 +29,7 @@ export interface RealEtcdOptions {
 export interface ServerCertificates {
   readonly certFile: string;
   readonly keyFile: string;
-  /** Only clients with a certificate of this authority are served. */
+  /** Only clients with a certificate from this CA are accepted. */
   readonly trustedCaFile: string;
   readonly client: { readonly cert: string; readonly key: string };
 }
@@ -44,15 +44,15 @@ export interface RealEtcd extends AsyncDisposable {
   /** `http://127.0.0.1:port` */
   readonly endpoint: string;
   readonly dataDir: string;
-  /** The certificate of a server with TLS, in PEM. */
+  /** Path of the self-signed PEM certificate. */
   readonly certificateFile: string;
-  /** Runs etcdctl against this member. Never rejects for a bad exit code. */
+  /** Runs etcdctl against this member. Does not reject on a nonzero exit code. */
   etcdctl(args: readonly string[], options?: { readonly input?: string }): Promise<CommandResult>;
-  /** Ends it and removes its files. */
+  /** Stops the member and deletes its files. */
   stop(): Promise<void>;
-  /** Ends it with SIGKILL; the files stay. */
+  /** Kills the member with SIGKILL and keeps its files. */
   kill(): Promise<void>;
-  /** Starts it again on the same ports and files. */
+  /** Restarts the member with the same ports and files. */
   restart(): Promise<void>;
 }
 
@@ -62,21 +62,21 @@ interface MemberPlan {
   readonly peerPort: number;
 }
 
-/** One member, ready to serve when it resolves. The caller stops it. */
+/** Starts one member and waits until it is healthy. The caller must stop it. */
 export async function startRealEtcd(options: RealEtcdOptions = {}): Promise<RealEtcd> {
   const [member] = await startRealCluster(1, options);
   if (member === undefined) throw new Error("no member was started");
   return member;
 }
 
-/** A running etcd as a {@link Member}; disposing of it ends it. */
+/** Starts a real etcd as a {@link Member}. The caller must dispose of it. */
 export async function startEtcd(flags: readonly string[] = []): Promise<Member> {
   const member = await Member.create(etcdIn(realEtcdDirectory), ["--unsafe-no-fsync", ...flags]);
   await member.start();
   return member;
 }
 
-/** Members `m1` to `m<size>` of one cluster, ready to serve when it resolves. The caller stops each. */
+/** Starts members `m1` to `m<size>` of one cluster and waits until they are healthy. The caller must stop each. */
 async function startRealCluster(size: number, options: RealEtcdOptions = {}): Promise<RealEtcd[]> {
   const plans: MemberPlan[] = [];
   for (let number = 1; number <= size; number++) {
@@ -110,12 +110,12 @@ async function startMember(plan: MemberPlan, initialCluster: string, options: Re
   const start = (): Promise<ServerProcess> => startProcess(program, flags, { endpoint, ...client });
   let child = await start();
   const stop = async (): Promise<void> => {
-    // etcd holds open streams for 7 s after SIGTERM; its files are about to go, so nothing is owed to them.
+    // Kill it, because etcd holds streams open for 7 s after SIGTERM and its files are about to be deleted anyway.
     await end(child);
     rmSync(dataDir, { recursive: true, force: true });
   };
   const kill = async (): Promise<void> => {
-    if (program.resident) throw new Error("a resident server cannot be killed: let this one have a process of its own");
+    if (program.resident) throw new Error("a resident server cannot be killed: run this server as a separate process");
     await end(child);
   };
   return {
@@ -141,7 +141,7 @@ function tlsFlags(tls: RealEtcdOptions["tls"]): string[] {
   return [...files, "--client-cert-auth"];
 }
 
-/** By SIGKILL; resolves when it is gone. */
+/** Kills the process with SIGKILL and waits for it to exit. */
 async function end(child: ServerProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const gone = new Promise<void>((resolve) => child.once("close", resolve));
@@ -149,7 +149,7 @@ async function end(child: ServerProcess): Promise<void> {
   await gone;
 }
 
-/** Where a server is to be asked for its health, and as whom. */
+/** The endpoint and the client certificate for a health check. */
 interface HealthCheck {
   readonly endpoint: string;
   readonly cert?: string;
@@ -169,7 +169,7 @@ async function startProcess(program: Program, flags: readonly string[], check: H
   while (!(await healthy(check))) {
     if (child.exitCode !== null || performance.now() > deadlineMs) {
       child.kill("SIGKILL");
-      throw new Error(`the server did not start: ${log}`);
+      throw new Error(`the server failed to start: ${log}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 20));
   }

@@ -1,10 +1,10 @@
-/** Members of litecd that share one process beside the tests' own, which stays: see litecd-host.mjs. */
+/** Resident members: litecd members that share one long-lived host process next to the test process. See litecd-host.mjs. */
 import { type ChildProcess, fork } from "node:child_process";
 import { EventEmitter } from "node:events";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** The part of a child process that tests use, whether the server has one of its own or not. */
+/** The subset of `ChildProcess` that tests use, which resident members implement too. */
 export interface ServerProcess {
   readonly pid?: number | undefined;
   readonly exitCode: number | null;
@@ -15,7 +15,7 @@ export interface ServerProcess {
   once(event: "error", listener: (error: Error) => void): unknown;
 }
 
-/** A message of the host about a member: a piece of its log, or its exit code. */
+/** A message from the host about a member: a chunk of its log, or its exit code. */
 interface News {
   readonly number: number;
   readonly text?: string;
@@ -27,7 +27,7 @@ const residents = new Map<number, Resident>();
 let count = 0;
 let host: ChildProcess | undefined;
 
-/** A member that its host runs with these flags, as its program would. */
+/** A handle to a member that runs in the host process. */
 class Resident extends EventEmitter implements ServerProcess {
   exitCode: number | null = null;
   readonly signalCode = null;
@@ -40,7 +40,7 @@ class Resident extends EventEmitter implements ServerProcess {
     this.#number = number;
   }
 
-  /** There is no process that could be killed or stopped: whatever the signal, the member ends as after SIGTERM. */
+  /** Shuts the member down as on SIGTERM, whatever the signal, since it has no process to kill or pause. */
   kill(): boolean {
     if (this.#isTold || host === undefined) return false;
     this.#isTold = true;
@@ -54,7 +54,7 @@ class Resident extends EventEmitter implements ServerProcess {
   }
 }
 
-/** Starts a member. It neither survives the tests' process nor keeps it from ending. */
+/** Starts a resident member. It neither outlives the test process nor keeps it alive. */
 export function startResident(flags: readonly string[]): ServerProcess {
   count += 1;
   const resident = new Resident(count);

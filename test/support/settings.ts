@@ -11,10 +11,10 @@ export const cacheDirectory: string = join(env["XDG_CACHE_HOME"] || join(homedir
 /** The nightly run repeats the randomized tests for longer. */
 export const isNightly: boolean = isOn("LITECD_NIGHTLY");
 
-/** Whether `litecd grpc-proxy` stands in front of every server that a test starts as a process, litecd or etcd. */
+/** Whether `litecd grpc-proxy` runs in front of every litecd or etcd server that a test starts as a process. */
 export const isProxied: boolean = isOn("LITECD_TEST_PROXY");
 
-/** The folder of a standalone binary to test in place of the package's programs. */
+/** The folder of a standalone binary to test instead of the package's programs. */
 export const programsDirectory: string | undefined = directoryWith("LITECD_TEST_PROGRAMS", "litecd");
 
 /** The folder of etcdctl's recorded transcripts. */
@@ -38,7 +38,7 @@ if (seed !== undefined && !/^\d{1,9}$/.test(seed)) {
   throw new Error(`invalid LITECD_TEST_SEED "${seed}": use a number of up to nine digits`);
 }
 
-/** The seed of a randomized test: its usual one, unless LITECD_TEST_SEED sets another. */
+/** Returns the seed of a randomized test: LITECD_TEST_SEED if it is set, otherwise the test's default. */
 export function seedOr(usual: number): number {
   return seed === undefined ? usual : Number(seed);
 }
@@ -48,7 +48,7 @@ export function seeds(count: number): number[] {
   return Array.from({ length: count }, (_, offset) => seedOr(1) + offset);
 }
 
-/** The only server that tests for both kinds run against; undefined for both. */
+/** Restricts tests that run against both litecd and etcd to one of them. Undefined means both. */
 export const onlyServer: string | undefined = env["LITECD_TEST_SERVER"] || undefined;
 if (onlyServer !== undefined && onlyServer !== "litecd" && onlyServer !== "etcd") {
   throw new Error(`invalid LITECD_TEST_SERVER "${onlyServer}": use litecd or etcd`);

@@ -1,6 +1,6 @@
 /**
- * Members whose disk can be slowed while they run: a small library, compiled here, is preloaded and delays fsync. It works
- * for programs that call the C library, which litecd does and a real etcd does not.
+ * Slows down the disk of a running member by preloading a small library, compiled on demand, that delays fsync. This works for programs
+ * that call fsync through libc, as litecd does and a real etcd does not.
  */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -10,13 +10,13 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { Program } from "./member.js";
 
-// Two levels up from this file, and from the bundle of the bench, lies the package.
+// The package root is two levels above both this file and the benchmark bundle.
 const source = fileURLToPath(new URL("../../test/support/slow-fsync.c", import.meta.url));
 
-/** The C compiler, by the name that POSIX systems have for it. */
+/** The conventional name of the C compiler on POSIX systems. */
 export const compiler = "cc";
 
-/** The creator disposes of it, after the last member is gone. */
+/** The creator must dispose of it after the last member has exited. */
 export class SlowDisk {
   readonly #directory: string;
 
@@ -31,13 +31,13 @@ export class SlowDisk {
     return new SlowDisk(directory);
   }
 
-  /** The same program with the library in it. `env` executes it, so the process id stays that of the child. */
+  /** Returns the program with the library preloaded. `env` execs the program, so the process ID does not change. */
   wrap(program: Program): Program {
     const variables = [`LD_PRELOAD=${join(this.#directory, "slow.so")}`, `SLOW_FSYNC_DIR=${this.#directory}`];
     return { ...program, command: "env", args: [...variables, program.command, ...program.args] };
   }
 
-  /** Delays every further fsync of the process by so many milliseconds; 0 ends that. */
+  /** Delays every subsequent fsync of the process by `delayMs`. Pass 0 to remove the delay. */
   async delay(pid: number, delayMs: number, threads: "all" | "main" = "all"): Promise<void> {
     await writeFile(join(this.#directory, `${pid}`), `${delayMs} ${threads}`);
   }

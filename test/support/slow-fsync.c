@@ -1,6 +1,6 @@
 /*
  * Delays every fsync and fdatasync of the process that this library is preloaded into. The delay in milliseconds is read
- * from the file named like the process id in the directory SLOW_FSYNC_DIR, anew each time; no file means no delay.
+ * on every call from the file $SLOW_FSYNC_DIR/PID. If the file is missing, there is no delay.
  * If " main" follows the number, only the main thread is delayed.
  */
 #define _GNU_SOURCE

@@ -1,16 +1,16 @@
-/** A line that passes bytes on slowly and in order, as a bad network does. */
+/** A TCP proxy with limited bandwidth, which simulates a slow network link. */
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 
 export interface SlowLine extends AsyncDisposable {
   /** `http://127.0.0.1:port` */
   readonly endpoint: string;
-  /** Passes nothing on from now on, and says nothing of it. */
+  /** Silently stops forwarding, while the connections stay open. */
   die(): void;
 }
 
 const tickMs = 10;
 
-/** Listens on a free port and forwards to `target`, a URL with host and port. All connections are as slow as one. */
+/** Listens on a free port and forwards to `target`, a URL with host and port. The limit applies to each connection separately. */
 export async function startSlowLine(target: string, bytesPerSecond: number): Promise<SlowLine> {
   const { hostname, port } = new URL(target);
   const sockets = new Set<Socket>();

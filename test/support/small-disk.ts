@@ -1,4 +1,4 @@
-/** A small file system in memory, for tests of full disks. Needs root. */
+/** A small tmpfs for tests of full disks. Requires root. */
 import { execFileSync } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync, statfsSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
@@ -6,14 +6,17 @@ import { join } from "node:path";
 const mebibyte = 1024 * 1024;
 const filler = "filler";
 
-/** Why there can be none here; undefined if there can. */
+/** The reason why a small disk cannot be mounted here, or undefined if it can. */
 export const noSmallDisk: string | undefined =
   process.platform === "linux" && process.getuid?.() === 0 ? undefined : "only root on Linux can mount a small disk";
 
 export class SmallDisk {
   readonly path: string;
 
-  /** Mounted at `path`, which is made if it is not there. The creator removes it. With 0 mebibytes it reports no size. */
+  /**
+   * Mounts the disk at `path`, creating the directory if needed. The caller must call `remove`. A size of 0 gives a file system that
+   * reports no size.
+   */
   constructor(path: string, mebibytes: number) {
     this.path = path;
     mkdirSync(path, { recursive: true, mode: 0o700 });
@@ -25,13 +28,13 @@ export class SmallDisk {
     return bavail * bsize;
   }
 
-  /** Fills the disk with other files, down to so many free bytes. */
+  /** Grows a filler file until only `freeBytesLeft` bytes are free. */
   fill(freeBytesLeft: number): void {
     for (let excess = this.freeBytes - freeBytesLeft; excess > 0; excess = this.freeBytes - freeBytesLeft) {
       try {
         appendFileSync(join(this.path, filler), Buffer.alloc(Math.min(excess, 8 * mebibyte), 1));
       } catch (error) {
-        // The program under test has taken the space first.
+        // The program under test may have used the space first.
         if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
       }
     }
@@ -43,12 +46,12 @@ export class SmallDisk {
     truncateSync(path, statSync(path).size - (freeBytes - this.freeBytes));
   }
 
-  /** Takes away what {@link fill} has written. */
+  /** Deletes what {@link fill} has written. */
   clear(): void {
     rmSync(join(this.path, filler), { force: true });
   }
 
-  /** Works also while files are still open there. */
+  /** Unmounts the disk, even if files on it are still open. */
   remove(): void {
     execFileSync("umount", ["--lazy", this.path]);
   }

@@ -1,13 +1,13 @@
 /**
- * A store in memory behind the client's transport: a simple version of etcd's key-value service. It keeps every
- * revision whole, and a test may say how its stream of ranges ends.
+ * A fake client transport backed by an in-memory store: a simplified etcd KV service. It keeps a full copy of every revision, and a test
+ * can choose how each RangeStream call ends.
  */
 import type { KeyValue } from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../proto/status.js";
 import { type Connection, type Method, type Transport, TransportError } from "../../src/client/transport/transport.js";
 
-/** How one stream of a range goes: whole, refused as unknown, broken or silent after so many parts. */
+/** How a RangeStream call goes: it completes, is unimplemented, or breaks, ends early or hangs after some chunks. */
 export type StreamFate =
   | "whole"
   | "unimplemented"
@@ -17,17 +17,17 @@ export type StreamFate =
 
 export class StoreTransport implements Transport {
   readonly clusterId: bigint;
-  /** Every request in order: method name and, for ranges, how many keys at most were asked for. */
+  /** Every request in order: the method name and, for ranges, the limit. */
   readonly requests: { readonly name: string; readonly limit: number }[] = [];
-  /** What happens after the next write was applied and before its answer is lost; undefined loses none. */
+  /** If set, the next write is applied, this callback runs, and then the response is lost. */
   loseNextWrite: (() => Promise<unknown>) | undefined;
-  /** Streams whose reader has neither left nor read to the end. */
+  /** Streams that the reader has neither cancelled nor read to the end. */
   streamsOpen = 0;
-  /** What the store says of each key when it counts: many more, for tests of what is done where there are many. */
+  /** Multiplies the count in range responses, to simulate a much larger store. */
   countedAs = 1n;
-  /** Keys that were counted for all ranges so far. */
+  /** Total number of keys counted by all ranges so far. */
   keysCounted = 0;
-  /** Keys in a part of a stream. */
+  /** Keys per chunk of a stream. */
   partKeys = 3;
   private readonly fates: StreamFate[];
   private readonly otherwise: StreamFate;
@@ -41,7 +41,7 @@ export class StoreTransport implements Transport {
     this.clusterId = clusterId;
   }
 
-  /** All keys there are, as hexadecimal text. */
+  /** All current keys, in hex. */
   get keys(): string[] {
     return this.at(0n).map(({ key }) => Buffer.from(key).toString("hex"));
   }
@@ -120,7 +120,7 @@ export class StoreTransport implements Transport {
     });
   }
 
-  /** One revision, if anything changed. */
+  /** Applies a write, creating one revision if anything changed. */
   private write<T extends { header: rpc.ResponseHeader | undefined }>(change: (work: Work) => T): T {
     const work = new Work(this.at(0n), this.revision + 1n);
     const response = change(work);
@@ -192,7 +192,7 @@ function rangeOf(all: readonly KeyValue[], request: rpc.RangeRequest): Omit<rpc.
   return { kvs: shown, count: BigInt(found.length), more: found.length > limit };
 }
 
-/** What one write does to the keys. */
+/** Applies one write to a copy of the keys. */
 class Work {
   kvs: readonly KeyValue[];
   changed = false;
@@ -249,7 +249,7 @@ class Work {
     }
   }
 
-  /** Guards on the revision of creation and on values suffice for tests. */
+  /** Evaluates a compare. */
   private holds(compare: rpc.Compare): boolean {
     if (compare.key.length === 0) throw refusal("EmptyKey");
     const kvs = this.kvs.filter(({ key }) => contains(compare, key));

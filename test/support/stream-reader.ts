@@ -23,7 +23,7 @@ interface Waiter {
 
 const WAIT_MS = 8_000;
 
-/** Buffers everything a stream says; `next` and `ended` wait for it. The opener cancels it. */
+/** Buffers the messages of a stream for `next` and `ended`. The caller must cancel it. */
 export class StreamReader<T> {
   readonly #call: ReadableCall<T>;
   readonly #messages: T[] = [];
@@ -36,7 +36,7 @@ export class StreamReader<T> {
       this.#messages.push(message);
       this.#wake();
     });
-    // grpc-js reports the same end as "status"; without a listener the "error" would end the process.
+    // grpc-js also emits every failure as "status". An "error" event without a listener would crash the process.
     call.on("error", () => undefined);
     call.on("status", ({ code, details }) => {
       this.#end = { code, details };
@@ -44,7 +44,7 @@ export class StreamReader<T> {
     });
   }
 
-  /** The next message. Rejects when the stream ends first or nothing comes before the deadline. */
+  /** Returns the next message. Rejects if the stream ends first or the timeout expires. */
   async next(timeoutMs: number = WAIT_MS): Promise<T> {
     await this.#until(() => this.#messages.length > 0 || this.#end !== undefined, { timeoutMs, what: "a message" });
     const message = this.#messages.shift();
@@ -59,16 +59,16 @@ export class StreamReader<T> {
     return messages;
   }
 
-  /** Everything up to the end of the stream, and how it ended. */
+  /** Waits for the stream to end, and returns the remaining messages and the status. */
   async drain(timeoutMs: number = WAIT_MS): Promise<{ messages: T[]; end: StreamEnd }> {
     const end = await this.ended(timeoutMs);
     return { messages: this.#messages.splice(0), end };
   }
 
-  /** How the stream ended; messages that came before stay readable. */
+  /** Waits for the stream to end and returns its status. Buffered messages remain readable. */
   async ended(timeoutMs: number = WAIT_MS): Promise<StreamEnd> {
     await this.#until(() => this.#end !== undefined, { timeoutMs, what: "the end of the stream" });
-    if (this.#end === undefined) throw new Error("woken without an end");
+    if (this.#end === undefined) throw new Error("the wait finished before the stream ended");
     return this.#end;
   }
 
@@ -90,7 +90,10 @@ export class StreamReader<T> {
   #until(ready: () => boolean, { timeoutMs, what }: { timeoutMs: number; what: string }): Promise<void> {
     if (ready()) return Promise.resolve();
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`no sign of ${what} within ${timeoutMs} ms`)), timeoutMs);
+      const timer = setTimeout(
+        () => reject(new Error(`timed out after ${timeoutMs} ms waiting for ${what}`)),
+        timeoutMs,
+      );
       this.#waiters.push({
         ready,
         settle: () => {

@@ -14,9 +14,9 @@ export interface TargetServer {
 
 export interface Target {
   readonly name: "litecd" | "etcd";
-  /** Whether this is a real etcd of the 3.5 series, which differs from our level (3.7) here and there. */
+  /** Whether this is a real etcd 3.5, which differs in some details from the 3.7 behaviour that litecd implements. */
   readonly isEtcd35: boolean;
-  /** `brief`: for one case, which does not ask for a process of its own. */
+  /** Starts a server. Set `brief` if it serves a single test that does not need a separate process. */
   start(flags?: Flags, brief?: boolean): Promise<TargetServer>;
 }
 
@@ -53,10 +53,10 @@ async function startMember(program: Program, flags: readonly string[]): Promise<
   return { endpoint: member.endpoint, close: () => member.dispose() };
 }
 
-/** Ticks so short that a real etcd elects itself in a fraction of a second. Cases about lease time name their own. */
+/** Short Raft timeouts, so that a real etcd elects itself in a fraction of a second. Tests of lease timing override them. */
 const quickTicks: Flags = { "heartbeat-interval": "10", "election-timeout": "100" };
 
-/** 3.5 spells some flags of 3.7 with a prefix. */
+/** Returns the etcd 3.5 name of a flag. Some flags of 3.7 have the prefix `experimental-` there. */
 function oldName(flag: string): string {
   return flag === "watch-progress-notify-interval" ? `experimental-${flag}` : flag;
 }

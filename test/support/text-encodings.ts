@@ -1,6 +1,6 @@
-/** Text as editors and shells of Windows write it, for tests of everything that reads files written by people. */
+/** The text encodings of Windows editors and shells, for tests of code that reads user-written files. */
 
-/** Each with the mark at its beginning that says what it is. */
+/** Encoders that start the text with a byte order mark. */
 export const markedEncodings: readonly (readonly [name: string, encode: (text: string) => Buffer])[] = [
   ["UTF-8 with a byte order mark", (text) => Buffer.from(`\uFEFF${text}`, "utf8")],
   ["UTF-16, little endian", (text) => Buffer.from(`\uFEFF${text}`, "utf16le")],

@@ -17,5 +17,5 @@ export function useStallFreeClock(): Disposable {
   return { [Symbol.dispose]: () => void vi.useRealTimers() };
 }
 
-/** A timeout that a test waits out. It leaves a busy machine time for what must come first, such as a refused connection. */
+/** A timeout that a test lets expire. It is long enough for earlier events, such as a refused connection, on a busy machine. */
 export const waitedOutMs = 3_000;

@@ -1,15 +1,15 @@
-/** A TLS server in front of one without: its certificate, and whose clients it takes, change while it runs. */
+/** A TLS-terminating proxy whose certificate and trusted client CAs can be changed while it runs. */
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { createServer, type SecureContextOptions } from "node:tls";
 
 export interface TlsFront extends AsyncDisposable {
   /** `https://127.0.0.1:port` */
   readonly endpoint: string;
-  /** Ends every connection. Those to come see these certificates; `ca` is who may have issued those of clients. */
+  /** Closes every connection and uses this context for new ones. Its `ca` lists the trusted client CAs. */
   present(context: SecureContextOptions): void;
 }
 
-/** Listens on a free port and forwards to `target`, a URL with host and port. Clients have to show a certificate. */
+/** Listens on a free port and forwards to `target`, a URL with host and port. Clients must present a certificate. */
 export async function startTlsFront(target: string, context: SecureContextOptions): Promise<TlsFront> {
   const { hostname, port } = new URL(target);
   const sockets = new Set<Socket>();

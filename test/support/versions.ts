@@ -1,7 +1,7 @@
-/** Versions beside the one that members have, so that tests need no change when it rises. */
+/** Versions relative to the current member version, so that tests need no change when it is bumped. */
 import { memberVersion } from "../../src/base/versions.js";
 
-/** As many minor versions after ours, or before it if negative, as x.y.0. */
+/** Returns the version `distance` minor versions after the current one, or before it if negative, as x.y.0. */
 export function memberVersionAt(distance: number): string {
   const [major, minor] = memberVersion.split(".");
   return `${major}.${Number(minor) + distance}.0`;

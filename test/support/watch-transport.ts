@@ -1,7 +1,4 @@
-/**
- * A watch service behind the client's transport, for tests that decide every answer: it records all requests, and sends what the
- * test gives it.
- */
+/** A fake client transport with a scripted watch service. It records all requests and sends only the responses that the test provides. */
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
 import {
@@ -35,18 +32,18 @@ export class ServedStream implements Duplex<rpc.WatchRequest, rpc.WatchResponse>
     call.signal?.addEventListener("abort", () => this.cancel());
   }
 
-  /** Messages that the client has not taken. */
+  /** The number of messages that the client has not read yet. */
   get waiting(): number {
     return this.outbox.length;
   }
 
-  /** Answers as etcd does: fields that are not named are zero. */
+  /** Sends a response. Omitted fields have their zero values, as in etcd. */
   send(response: PartialResponse): void {
     this.outbox.push(rpc.WatchResponse.fromPartial({ header: { revision: this.service.revision }, ...response }));
     this.wake?.();
   }
 
-  /** Confirms the create at this place in the order they came; returns the id it has from now on. */
+  /** Confirms the create request at `index`, in order of arrival, and returns its watch ID. */
   confirm(index: number, id?: bigint): bigint {
     const watchId = id ?? this.creates[index]?.watchId ?? 0n;
     this.send({ watchId, created: true });
@@ -108,22 +105,22 @@ export class ServedStream implements Duplex<rpc.WatchRequest, rpc.WatchResponse>
 }
 
 export class WatchTransport implements Transport {
-  /** Of the store: what reads and headers say. */
+  /** The store's revision, as reported by reads and response headers. */
   revision = 10n;
   readonly streams: ServedStream[] = [];
-  /** Reads of the store's revision. */
+  /** The number of Range calls at the current revision. */
   reads = 0;
   logins = 0;
-  /** What keys were like at revisions of the past. */
+  /** The key that a read at each past revision returns. */
   readonly history = new Map<
     bigint,
     rpc.DeepPartial<rpc.RangeResponse>["kvs"] extends (infer Kv)[] | undefined ? Kv : never
   >();
-  /** What happens to each create and each progress request; nothing, unless a test says otherwise. */
+  /** Callbacks for create and progress requests. By default they do nothing. */
   onCreate: (stream: ServedStream, create: rpc.WatchCreateRequest, index: number) => void = () => {};
   onProgress: (stream: ServedStream) => void = () => {};
 
-  /** Streams that the client has not left. */
+  /** Streams that the client has not cancelled. */
   get open(): readonly ServedStream[] {
     return this.streams.filter(({ cancelled }) => !cancelled);
   }
@@ -134,12 +131,12 @@ export class WatchTransport implements Transport {
       ready: () => Promise.resolve(),
       unary: async (method, request) => this.answer(method, request),
       serverStream: () => {
-        throw new Error("this service has no such streams");
+        throw new Error("this fake does not support server streams");
       },
       duplex: (_method, call) => {
         const stream = new ServedStream(this, endpoint, call);
         this.streams.push(stream);
-        // It is the watch service: requests and answers are those of watches.
+        // The only bidirectional stream that this fake serves is Watch, so the cast is safe.
         return stream as unknown as Duplex<never, never>;
       },
       close: () => {},
