@@ -1,4 +1,4 @@
-/** The chapters of the benchmark by name, what they need, and the report that they end with. */
+/** The benchmarks by name, their setup, and the final report. */
 import { execFile } from "node:child_process";
 import { rmSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -23,16 +23,16 @@ import { timesColumns, timesRows } from "./times.js";
 interface Setup {
   readonly etcd: Contender;
   readonly etcdctl: string;
-  /** litecd on the Node that runs this, and etcd. */
+  /** litecd on the current Node, and etcd. */
   readonly programs: readonly [Program, Program];
   /** Prepares litecd on all runtimes. */
   readonly runtimes: () => Promise<Contender[]>;
 }
 
-/** Each member that runs listens for the end of this process. */
+/** Limit for process listeners: each running member adds an exit listener. */
 const membersMax = 32;
 
-/** By the name that a caller gives; each resolves to tables. */
+/** Benchmarks by command-line name. Each resolves to Markdown tables. */
 const chapters: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> = {
   "": (setup) =>
     besideEtcd(setup, async (all) => [...(await memberRows(all, progress)), ...(await clusterRows(all, progress))]),
@@ -52,20 +52,20 @@ async function besideEtcd({ runtimes, etcd }: Setup, rows: (all: readonly Conten
   return [table(columns, await rows(all))];
 }
 
-/** The report of the chapter that the words name. Throws a UsageError if they name none. */
+/** Runs the benchmark named in the arguments and returns its report. Throws a UsageError for an unknown name. */
 export async function bench([name = "", ...more]: readonly string[]): Promise<string> {
   const chapter = Object.hasOwn(chapters, name) ? chapters[name] : undefined;
   if (chapter === undefined || more.length > 0) {
     const names = Object.keys(chapters).filter((known) => known !== "");
     throw new UsageError(
-      `there is no chapter ${[name, ...more].join(" ")}: leave it out, or say one of ${names.join(", ")}`,
+      `unknown benchmark ${[name, ...more].join(" ")}: omit the name, or use one of ${names.join(", ")}`,
     );
   }
   const directory = process.env["LITECD_TEST_ETCD"] || realEtcdDirectory;
   const version = await etcdVersion(directory);
   process.setMaxListeners(membersMax);
   const scratch = await mkdtemp(join(tmpdir(), "litecd-bench-"));
-  // Servers make their directories in it, so that all goes with it.
+  // Servers create their directories in the scratch directory, so removing it removes everything.
   process.env["TMPDIR"] = scratch;
   leaveNothing(scratch);
   try {
@@ -84,11 +84,11 @@ export async function bench([name = "", ...more]: readonly string[]): Promise<st
   }
 }
 
-/** Also when somebody has seen enough. */
+/** Removes the scratch directory if the run is interrupted. */
 function leaveNothing(scratch: string): void {
   for (const signal of ["SIGINT", "SIGTERM"] as const) {
     process.once(signal, () => {
-      // Comes after the listeners that end the servers.
+      // Runs after the listeners that stop the servers.
       process.on("exit", () => rmSync(scratch, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 }));
       process.exit(128 + constants.signals[signal]);
     });
@@ -100,11 +100,11 @@ async function etcdVersion(directory: string): Promise<string> {
     const { stdout } = await promisify(execFile)(etcdIn(directory).command, ["--version"]);
     return /^etcd Version: (\S+)/.exec(stdout)?.[1] ?? stdout.trim();
   } catch (error) {
-    throw new UsageError(`LITECD_TEST_ETCD has no etcd that runs: ${(error as Error).message.trim()}`);
+    throw new UsageError(`failed to run the etcd in LITECD_TEST_ETCD: ${(error as Error).message.trim()}`);
   }
 }
 
-/** What happens while it happens; the report alone goes to stdout. */
+/** Writes progress to stderr, so that stdout has only the report. */
 function progress(line: string): void {
   process.stderr.write(`${line}\n`);
 }

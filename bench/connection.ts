@@ -1,6 +1,6 @@
 /**
- * An HTTP/2 connection that carries gRPC calls of a load. It writes and reads frames itself, and looks at no more of an answer than its
- * status and length: so it leaves the processors to the server that is measured.
+ * A minimal HTTP/2 connection for the load generator's gRPC calls. It reads and writes frames directly and checks only the status and
+ * length of each response, which leaves the CPUs to the server under test.
  */
 import { connect, type Socket } from "node:net";
 import { type Frame, FrameReader, FrameWriter, readGoAway, readWindowUpdate } from "../src/http2/frames.js";
@@ -17,21 +17,21 @@ import {
   windowBytesDefault,
 } from "../src/http2/protocol.js";
 
-/** One call as it is sent. */
+/** A gRPC call to send. */
 export interface Call {
   /** The gRPC method as a path. */
   readonly path: string;
-  /** The message with gRPC's prefix; it may be changed when the next call is asked for. */
+  /** The message with gRPC's length prefix. The buffer may be overwritten when the next call is generated. */
   readonly message: Uint8Array;
-  /** Bytes of DATA that a right answer has at least. */
+  /** Minimum DATA bytes in a correct response. */
   readonly answerBytesMin: number;
-  /** It makes a revision. */
+  /** Whether the call creates a revision. */
   readonly writes: boolean;
 }
 
-/** A call that was answered with status 0 and enough bytes. */
+/** A call that returned status 0 and enough bytes. */
 export interface Answer {
-  /** When the call was due; by `performance.now()`. */
+  /** Scheduled send time, from `performance.now()`. */
   readonly dueMs: number;
   readonly latencyMs: number;
   readonly writes: boolean;
@@ -41,7 +41,7 @@ export interface ConnectionEvents {
   /** "host:port". */
   readonly endpoint: string;
   readonly onAnswer: (answer: Answer, connection: Connection) => void;
-  /** Called for everything else, an answer that is not whole among it. */
+  /** Called on any failure, including a response that is too short. */
   readonly onFailure: (error: Error) => void;
 }
 
@@ -49,11 +49,11 @@ interface Open {
   readonly call: Omit<Call, "message">;
   readonly dueMs: number;
   bytes: number;
-  /** What it has used of its window. */
+  /** Bytes used of the stream's flow-control window. */
   windowBytes: number;
 }
 
-/** The window for answers, which is as wide as can be, is not widened before half of it is used. */
+/** The receive window has the maximum size, so a WINDOW_UPDATE is sent only after half of it is used. */
 const halfWindowBytes = 2 ** 30;
 /** The writer keeps longer payloads by reference until they are sent. */
 const copiedBytesMax = 4_096;
@@ -66,18 +66,18 @@ export class Connection {
   private readonly writer: FrameWriter;
   private readonly encoder = new HeaderEncoder();
   private readonly decoder = new HeaderDecoder({ bytesMax: headerBytesMax });
-  /** By path. The encoder is quick with an array that comes again. */
+  /** Request headers by path. The encoder has a fast path for a reused array. */
   private readonly heads = new Map<string, readonly string[]>();
   private readonly open = new Map<number, Open>();
   private streamId = -1;
   private sendWindowBytes = windowBytesDefault;
-  /** What answers have used of the window for all of them. */
+  /** Bytes used of the connection's receive window. */
   private windowBytes = 0;
-  /** Calls that wait until the server takes more. */
+  /** Calls blocked by the server's flow-control window. */
   private readonly waiting: { readonly call: Call; readonly dueMs: number }[] = [];
   private isClosed = false;
 
-  /** Connects. Its maker greets, and closes it. */
+  /** Connects. The caller must call `greet` and `close`. */
   constructor(events: ConnectionEvents) {
     this.events = events;
     const [host = "", port] = events.endpoint.split(":");
@@ -86,7 +86,7 @@ export class Connection {
     this.socket.on("data", (chunk: Buffer) => this.read(chunk));
   }
 
-  /** Resolves when calls can be asked. */
+  /** Sends the HTTP/2 preface and settings. Resolves when calls can be sent. */
   async greet(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       this.socket.once("connect", resolve);
@@ -106,12 +106,12 @@ export class Connection {
     this.writer.number(frameType.windowUpdate, 0, int31Max - windowBytesDefault);
   }
 
-  /** Sends a call. Its latency counts from when it was due. */
+  /** Sends a call. Latency is measured from the scheduled time `dueMs`. */
   ask(call: Call, dueMs: number = performance.now()): void {
     const { path, answerBytesMin, writes, message } = call;
     const { length } = message;
     if (length > windowBytesDefault)
-      throw new Error(`a message of ${length} bytes does not fit into a stream's window`);
+      throw new Error(`a message of ${length} bytes exceeds the stream's flow-control window`);
     if (length > this.sendWindowBytes) {
       this.waiting.push({ call: { ...call, message: Uint8Array.from(message) }, dueMs });
       return;
@@ -174,7 +174,7 @@ export class Connection {
       case frameType.resetStream:
         throw new Error(`a call was reset: ${this.open.get(streamId)?.call.path}`);
       case frameType.continuation:
-        throw new Error("an answer has more headers than one frame takes");
+        throw new Error("response headers span more than one frame");
     }
   }
 
@@ -192,7 +192,7 @@ export class Connection {
     this.windowBytes = this.returned(0, this.windowBytes + bytes);
   }
 
-  /** Gives a window back what was used of it, once that is much, and says what is still used. */
+  /** Sends a WINDOW_UPDATE once half of the window is used. Returns the bytes still in use. */
   private returned(streamId: number, usedBytes: number): number {
     if (usedBytes < halfWindowBytes) return usedBytes;
     this.writer.number(frameType.windowUpdate, streamId, usedBytes);
@@ -206,11 +206,11 @@ export class Connection {
 
   private finish(streamId: number, fields: readonly string[] | "too large"): void {
     const open = this.open.get(streamId);
-    if (open === undefined || fields === "too large") throw new Error("an answer that nobody asked for");
+    if (open === undefined || fields === "too large") throw new Error("received an unexpected response");
     const { call, dueMs, bytes } = open;
     const status = fields[fields.indexOf("grpc-status") + 1];
     if (status !== "0" || bytes < call.answerBytesMin) {
-      throw new Error(`${call.path} was answered with ${bytes} bytes and ${fields.join(" ")}`);
+      throw new Error(`${call.path} returned ${bytes} bytes and ${fields.join(" ")}`);
     }
     this.open.delete(streamId);
     this.events.onAnswer({ dueMs, latencyMs: performance.now() - dueMs, writes: call.writes }, this);

@@ -1,6 +1,6 @@
 /**
- * `litectl console` in a browser: how soon a cluster of 100 000 keys is seen, how smoothly a level of 50 000 scrolls, and how soon a key
- * among 200 000 is selected.
+ * Benchmarks `litectl console` in a browser: page load with 100 000 keys, scrolling a tree level of 50 000 keys, and selecting a key among
+ * 200 000.
  */
 import type { Browser, Page } from "playwright-core";
 import { fill, fullBrowserFile, levelKeys, putAll, startBrowser, startConsole } from "../test/console/console.js";
@@ -9,13 +9,13 @@ import { percentile, type Row } from "./report.js";
 
 const views = 5;
 const scrollMs = 3_000;
-/** Until the sizes of all keys are there: the servers take the same processors. */
+/** Wait for the console to finish measuring key sizes, since the servers use the same CPUs as the browser. */
 const measuringMs = 6_000;
 
 interface Figures {
   readonly firstViewMs: readonly number[];
   readonly levelMs: readonly number[];
-  /** Between two pictures, while it scrolls. */
+  /** Frame times while scrolling. */
   readonly frameMs: readonly number[];
   readonly siblingMs: readonly number[];
 }
@@ -32,10 +32,10 @@ export async function consoleRows(
       return { name, unit: "ms", samples: [ours[figure], theirs[figure]] };
     };
     return [
-      row("100 000 keys: the page opened, until it shows them", "firstViewMs"),
-      row("a level of 50 000 keys opened, until all are there", "levelMs"),
-      row("time between two pictures while it scrolls, 99th percentile", "frameMs"),
-      row("a key among 200 000 siblings, until it is selected in the tree", "siblingMs"),
+      row("page load, until keys are shown", "firstViewMs"),
+      row("expanding a tree level with 50 000 keys", "levelMs"),
+      row("p99 frame time while scrolling", "frameMs"),
+      row("selecting a key among 200 000 siblings", "siblingMs"),
     ];
   } finally {
     await browser.close();
@@ -52,7 +52,7 @@ async function measure(browser: Browser, program: Program): Promise<Figures> {
   const levelMs: number[] = [];
   const frameMs: number[] = [];
   for (let view = 0; view < views; view++) {
-    // What runs in the page to measure it is text, which its policy forbids.
+    // The measuring code is evaluated from strings, which the page's Content Security Policy forbids.
     const page = await browser.newPage({ bypassCSP: true });
     firstViewMs.push(await timed(() => open(page, running.address)));
     levelMs.push(
@@ -71,7 +71,7 @@ async function measure(browser: Browser, program: Program): Promise<Figures> {
 const siblings = 200_000;
 const siblingOf = (at: number): string => `all/${String(at).padStart(6, "0")}`;
 
-/** From the first view, as after a click on a link; the keys are spread over the level, up to its last one. */
+/** Times selecting a key from the initial view, as a link would. The keys are spread over the level and include the last one. */
 async function amongSiblings(browser: Browser, program: Program): Promise<number[]> {
   await using member = await Member.create(program);
   await member.start();
@@ -101,7 +101,7 @@ async function open(page: Page, address: string): Promise<void> {
   await page.getByRole("treeitem", { name: "all/" }).waitFor();
 }
 
-/** Runs in the page: scrolls through the whole list, and resolves with the milliseconds between pictures. */
+/** Runs in the page: scrolls through the whole list and resolves to the frame times in ms. */
 const scrolling = `new Promise((resolve) => {
   const list = document.querySelector(".list");
   const times = [performance.now()];

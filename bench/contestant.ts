@@ -1,4 +1,4 @@
-/** A server or a cluster under measurement: started on empty directories, filled, loaded, weighed and asked whether its answers are right. */
+/** A server or cluster under test: starts it on empty directories, fills it, applies load, measures memory and validates its responses. */
 import { Cluster } from "../test/support/cluster.js";
 import { settled } from "../test/support/leader.js";
 import { Member } from "../test/support/member.js";
@@ -12,7 +12,7 @@ import type { Contender } from "./runtimes.js";
 export type Measurement = Omit<Load, "endpoint">;
 
 export interface Measured extends Summary {
-  /** Of all members together. */
+  /** Summed over all members. */
   readonly processorUsPerCall: number;
 }
 
@@ -21,17 +21,17 @@ export interface Filling {
   readonly valueBytes: number;
 }
 
-/** Room for all that a run writes. */
+/** A quota large enough for everything that a run writes. */
 export const flags: readonly string[] = ["--quota-backend-bytes=34359738368"];
 const restartMsMax = 30 * 60_000;
 const countMsMax = 10 * 60_000;
-/** A message must fit into the window that a stream begins with. */
+/** A message must fit in a stream's initial flow-control window. */
 const transactionBytesMax = 48 * 1024;
 
 export class Contestant {
   readonly name: string;
   readonly members: readonly Member[];
-  /** Whom loads go to. */
+  /** The member that receives the load. */
   readonly leader: Member;
 
   private constructor(name: string, members: readonly Member[], leader: Member) {
@@ -40,7 +40,7 @@ export class Contestant {
     this.leader = leader;
   }
 
-  /** A running member. Its starter disposes of it. */
+  /** Starts one member. The caller disposes of it. */
   static async start({ name, program }: Contender): Promise<Contestant> {
     const member = await Member.create(program, flags);
     try {
@@ -52,24 +52,24 @@ export class Contestant {
     }
   }
 
-  /** A cluster that has agreed on its leader. Whoever made it disposes of it. */
+  /** Wraps a cluster once it has elected a leader. The cluster's creator disposes of it. */
   static async ofCluster(name: string, cluster: Cluster): Promise<Contestant> {
     return new Contestant(name, cluster.members, await settled(cluster));
   }
 
-  /** A running cluster. Its starter disposes of it. */
+  /** Starts a cluster. The caller disposes of it. */
   static async startCluster({ name, program }: Contender, size: number): Promise<Contestant> {
     const cluster = await Cluster.start({ program, size, flags });
     return Contestant.ofCluster(name, cluster);
   }
 
-  /** Milliseconds from an empty directory to "ready to serve client requests", with a process of its own. */
+  /** Returns the time in ms for a new process on an empty directory to log "ready to serve client requests". */
   static async coldStartMs({ program }: Contender): Promise<number> {
     await using member = await Member.create(program);
     return await member.start();
   }
 
-  /** Loads it. Calls before and revisions after prove that what was measured were right answers. */
+  /** Runs a load. Validates sample responses beforehand and the revision afterwards, so that only correct responses are measured. */
   async measure({ onWarm, onEnd, ...measurement }: Measurement): Promise<Measured> {
     const { endpoint } = this.leader;
     await prove(endpoint, measurement.next);
@@ -89,12 +89,14 @@ export class Contestant {
     });
     const written = (await this.revision()) - before;
     if (written < summary.writes) {
-      throw new Error(`${this.name}: ${summary.writes} writes were answered but the revision rose by ${written} only`);
+      throw new Error(
+        `${this.name}: ${summary.writes} writes were acknowledged but the revision increased by only ${written}`,
+      );
     }
     return { ...summary, processorUsPerCall: (endedUs - beganUs) / summary.calls };
   }
 
-  /** Writes all keys in transactions of up to 100, 16 in flight, and resolves to the milliseconds that took. */
+  /** Writes all keys in transactions of up to 100, with 16 in flight. Resolves to the elapsed time in ms. */
   async writeAll({ keys, valueBytes }: Filling): Promise<number> {
     const perTransaction = valueBytes * 100 > transactionBytesMax ? 40 : 100;
     const tookMs = await sendAll({
@@ -115,7 +117,7 @@ export class Contestant {
     return tookMs;
   }
 
-  /** Starts a member of its own that was ended, and resolves to the milliseconds until it has answered a linearizable get. */
+  /** Restarts a stopped single member. Resolves to the time in ms until it has served a linearizable get. */
   async startAgain(): Promise<number> {
     const startedMs = performance.now();
     this.leader.launch();
@@ -140,7 +142,7 @@ export class Contestant {
     return processorTimeUs(this.members.map(pidOf));
   }
 
-  /** As a linearizable get tells it. */
+  /** Returns the current revision, using a linearizable get. */
   private async revision(): Promise<number> {
     const client = rawClient(this.leader.endpoint);
     try {
@@ -153,6 +155,6 @@ export class Contestant {
 }
 
 function pidOf({ name, pid }: Member): number {
-  if (pid === undefined) throw new Error(`${name} does not run`);
+  if (pid === undefined) throw new Error(`${name} is not running`);
   return pid;
 }

@@ -1,6 +1,6 @@
 /**
- * Keys as a Kubernetes cluster has them: many, below 5 000 prefixes, each written at another place than the one before. And calls for
- * them: each for another key, in messages that are made once and of which only the key's digits change.
+ * Generates Kubernetes-like keys under 5 000 prefixes, with consecutive keys under different prefixes, and gRPC calls for those keys. Each
+ * message is encoded once, and only the key's digits are patched for each call.
  */
 import {
   Compare_CompareResult,
@@ -16,17 +16,17 @@ export const prefixes = 5000;
 const prefixDigits = 5;
 const keyDigits = 9;
 
-/** Key number `n`. */
+/** Returns key number `n`. */
 export function keyOf(n: number): string {
   return `${prefixOf(n % prefixes)}${String(n).padStart(keyDigits, "0")}`;
 }
 
-/** What the keys of one prefix begin with. */
+/** Returns prefix number `n`. */
 export function prefixOf(n: number): string {
   return `/registry/pods/ns-${String(n).padStart(prefixDigits, "0")}/pod-`;
 }
 
-/** Seeded, so that both sides of a comparison get the same calls. */
+/** A seeded PRNG, so that both sides of a comparison receive the same calls. */
 export function randomNumbers(seed: number): (below: number) => number {
   let state = seed;
   return (below) => {
@@ -37,14 +37,14 @@ export function randomNumbers(seed: number): (below: number) => number {
   };
 }
 
-/** Of what the calls are made. */
+/** Options of the call generators. */
 export interface CallsOptions {
-  /** How many keys there are. */
+  /** Number of keys in the store. */
   readonly keys: number;
   readonly random: (below: number) => number;
 }
 
-/** gRPC's prefix, and a header with a revision. */
+/** gRPC's length prefix plus a response header with a revision. */
 const emptyAnswerBytesMin = 6;
 
 export function puts({ keys, random }: CallsOptions, valueBytes: number): () => Call {
@@ -72,7 +72,7 @@ export function gets(
   };
 }
 
-/** All keys of so many prefixes side by side. */
+/** Range reads that each cover all keys of `count` adjacent prefixes. */
 export function ranges(
   { keys, random }: CallsOptions,
   { count, valueBytes }: { readonly count: number; readonly valueBytes: number },
@@ -91,7 +91,7 @@ export function ranges(
   };
 }
 
-/** What a Kubernetes API server does: writes if the key is as it was seen. Here that always holds. */
+/** Compare-and-put transactions, as a Kubernetes API server sends them. The compare always succeeds. */
 export function comparingPuts({ keys, random }: CallsOptions, valueBytes: number): () => Call {
   const key = Buffer.from(keyOf(0));
   const compare = {
@@ -116,7 +116,7 @@ export function comparingPuts({ keys, random }: CallsOptions, valueBytes: number
   };
 }
 
-/** `share` of ten calls are of the first kind. */
+/** Mixes two generators: on average, `share` out of ten calls come from `first`. */
 export function mixed(
   { random }: Pick<CallsOptions, "random">,
   { share, first, second }: { readonly share: number; readonly first: () => Call; readonly second: () => Call },
@@ -124,9 +124,10 @@ export function mixed(
   return () => (random(10) < share ? first() : second());
 }
 
-/** All keys once, in transactions of so many puts: each goes to another prefix than the one before. */
+/** Transactions of `perTransaction` puts that write every key once. Consecutive puts use different prefixes. */
 export function fillings(keys: number, perTransaction: number, valueBytes: number): () => Call | undefined {
-  if (keys % perTransaction !== 0) throw new Error(`${keys} keys do not fill transactions of ${perTransaction}`);
+  if (keys % perTransaction !== 0)
+    throw new Error(`${keys} keys is not a multiple of the transaction size ${perTransaction}`);
   const value = Buffer.alloc(valueBytes, "v");
   const put = { request: { $case: "requestPut" as const, value: { key: Buffer.from(keyOf(0)), value } } };
   const success = Array.from({ length: perTransaction }, () => put);
@@ -142,7 +143,7 @@ export function fillings(keys: number, perTransaction: number, valueBytes: numbe
   };
 }
 
-/** Each on a stream of its own, as of many clients. */
+/** Lease renewals, each on its own stream, as if from many clients. */
 export function renewals(lease: bigint): () => Call {
   const message = framed(LeaseKeepAliveRequest.encode({ ID: lease }).finish());
   const call = {
@@ -154,7 +155,7 @@ export function renewals(lease: bigint): () => Call {
   return () => call;
 }
 
-/** Where a key, or a prefix of keys, stands in a message. */
+/** The position of a key or prefix in an encoded message, with methods to patch its digits. */
 class Place {
   readonly end: number;
   private readonly at: number;
@@ -163,7 +164,7 @@ class Place {
   constructor(message: Buffer, text: string, from = 0) {
     this.message = message;
     this.at = message.indexOf(text, from);
-    if (this.at < 0) throw new Error(`the message does not hold ${text}`);
+    if (this.at < 0) throw new Error(`the message does not contain ${text}`);
     this.end = this.at + text.length;
   }
 

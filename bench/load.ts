@@ -1,9 +1,9 @@
-/** Loads of gRPC calls, each with a message of its own: as many as a server answers, all of a list, or so many a second. */
+/** gRPC load generators: at maximum throughput, for a fixed list of calls, or at a fixed rate. Every call has its own message. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type Answer, type Call, Connection } from "./connection.js";
 import { percentile } from "./report.js";
 
-/** How many calls are under way at a time: connections times streams on each. */
+/** Concurrency of a load: the number of calls in flight is `connections` times `streams`. */
 export interface InFlight {
   readonly connections: number;
   readonly streams: number;
@@ -16,22 +16,22 @@ export interface Load {
   readonly inFlight: InFlight;
   readonly warmUpSeconds: number;
   readonly seconds: number;
-  /** Called when what is measured begins, and when it ends. */
+  /** Called when the measured period starts, and when it ends. */
   readonly onWarm?: () => void;
   readonly onEnd?: () => void;
 }
 
-/** What was measured after the warm-up. */
+/** Results of the period after the warm-up. */
 export interface Summary {
   readonly calls: number;
   readonly callsPerSecond: number;
   readonly medianMs: number;
   readonly percentile99Ms: number;
-  /** Answered calls that make a revision, those of the warm-up among them. */
+  /** Completed calls that created a revision, including those of the warm-up. */
   readonly writes: number;
 }
 
-/** Runs one load. Rejects at the first answer that is not a whole one. */
+/** Runs one load. Rejects on the first failed or incomplete response. */
 export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, ...on }: Load): Promise<Summary> {
   const latenciesMs: number[] = [];
   let isWarm = false;
@@ -51,7 +51,7 @@ export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, .
     const tookMs = performance.now() - startedMs;
     on.onEnd?.();
     const calls = latenciesMs.length;
-    if (calls === 0) throw new Error(`${endpoint} answered no call in ${seconds} s`);
+    if (calls === 0) throw new Error(`${endpoint} completed no calls in ${seconds} s`);
     const [medianMs, percentile99Ms] = [percentile(latenciesMs, 50), percentile(latenciesMs, 99)];
     return { calls, callsPerSecond: (calls / tookMs) * 1000, medianMs, percentile99Ms, writes };
   } finally {
@@ -60,21 +60,21 @@ export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, .
 }
 
 type All = Pick<Load, "endpoint" | "inFlight"> & {
-  /** Undefined when there are no more. */
+  /** Returns undefined when no calls are left. */
   readonly next: () => Call | undefined;
 };
 
-/** Sends all calls that `next` has, and resolves to the milliseconds that they took. */
+/** Sends all calls from `next`, and resolves to the elapsed time in ms. */
 export async function sendAll(all: All): Promise<number> {
   const { group, tookMs } = await answerAll(all);
   group.close();
   return tookMs;
 }
 
-/** So few at a time that the server's queue of new connections takes them. */
+/** Connections opened at a time, few enough for the server's listen backlog. */
 const openedTogether = 250;
 
-/** Opens connections that stay, each after one call. Their opener closes them. */
+/** Opens long-lived connections and makes one call on each. The caller closes them. */
 export async function openConnections(
   endpoint: string,
   { count, next }: { readonly count: number; readonly next: () => Call },
@@ -90,7 +90,7 @@ export async function openConnections(
       const inFlight = { connections, streams: 1 };
       groups.push((await answerAll({ endpoint, inFlight, next: () => calls.pop() })).group);
     }
-    // A connection that the server has closed meanwhile is not one that stays.
+    // Fail if the server has closed any of the connections in the meantime.
     await Promise.all(groups.map((group) => group.while(Promise.resolve())));
     return { close };
   } catch (error) {
@@ -99,7 +99,7 @@ export async function openConnections(
   }
 }
 
-/** The group is still open when all calls are answered. */
+/** Completes all calls and leaves the connections open. */
 async function answerAll({ endpoint, next, inFlight }: All): Promise<{ group: Group; tookMs: number }> {
   const done = new Later();
   let underWay = 0;
@@ -129,17 +129,17 @@ export interface Steady extends Pick<Load, "endpoint" | "next"> {
   readonly perSecond: number;
 }
 
-/** Between two looks at what is due: timers are no finer. */
+/** Interval between checks for due calls. Timers have no finer resolution. */
 const tickMs = 1;
 const steadyConnections = 8;
 
 /**
- * So many calls a second, however long their answers take. Latency counts from when a call was due, so that a server that stands still
- * for a second is seen by all who would have asked it in that second.
+ * Sends calls at a fixed rate, regardless of response times. Latency is measured from each call's scheduled time, which avoids coordinated
+ * omission: a one-second stall affects every call scheduled in that second.
  */
 export class SteadyLoad {
   private readonly group: Group;
-  /** Those since somebody began to look. */
+  /** Calls completed since the current measurement began. */
   private readonly answers: Answer[];
   private readonly perSecond: number;
   private readonly startedMs = performance.now();
@@ -159,14 +159,14 @@ export class SteadyLoad {
     }, tickMs);
   }
 
-  /** Begins at once. Its starter stops it. */
+  /** Starts immediately. The caller must call `stop`. */
   static async start({ endpoint, ...rest }: Steady): Promise<SteadyLoad> {
     const answers: Answer[] = [];
     const group = await Group.open(endpoint, steadyConnections, (answer) => answers.push(answer));
     return new SteadyLoad(group, answers, rest);
   }
 
-  /** Latencies of the calls that were due while something was done. Rejects at the first answer that is not a whole one. */
+  /** Returns the latencies of the calls scheduled while `work` ran. Rejects on the first failed or incomplete response. */
   async latenciesDuring(work: Promise<unknown>): Promise<number[]> {
     this.answers.length = 0;
     const first = this.asked;
@@ -189,7 +189,7 @@ export class SteadyLoad {
   }
 }
 
-/** A promise that is settled from elsewhere. */
+/** A promise with exposed `resolve` and `reject` functions. */
 class Later {
   readonly promise: Promise<void>;
   resolve: () => void = () => undefined;
@@ -203,7 +203,7 @@ class Later {
   }
 }
 
-/** Connections that fail together. */
+/** A group of connections that fails as soon as one of them does. */
 class Group {
   private readonly connections: readonly Connection[];
   /** Never resolves. */
@@ -220,7 +220,7 @@ class Group {
     onAnswer: (answer: Answer, connection: Connection) => void,
   ): Promise<Group> {
     const failure = new Later();
-    // Those hear of it who wait for something, and nobody does between two waits.
+    // Avoid an unhandled rejection: between two calls of `while`, nothing awaits this promise.
     failure.promise.catch(() => undefined);
     const onFailure = (error: Error): void => failure.reject(error);
     const connections = Array.from({ length: count }, () => new Connection({ endpoint, onAnswer, onFailure }));
@@ -234,19 +234,19 @@ class Group {
     }
   }
 
-  /** Resolves with the work, or rejects as soon as a connection fails. */
+  /** Resolves when `work` does, or rejects as soon as a connection fails. */
   async while(work: Promise<unknown>): Promise<void> {
     await Promise.race([this.failure, work]);
   }
 
-  /** So many times for each connection. */
+  /** Calls `begin` the given number of times for each connection. */
   each(times: number, begin: (connection: Connection) => void): void {
     for (let time = 0; time < times; time++) for (const connection of this.connections) begin(connection);
   }
 
   inTurn(n: number): Connection {
     const connection = this.connections[n % this.connections.length];
-    if (connection === undefined) throw new Error("a load without a connection");
+    if (connection === undefined) throw new Error("the load has no connections");
     return connection;
   }
 

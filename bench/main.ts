@@ -1,14 +1,22 @@
 /**
- * `npm run bench`: litecd on several runtimes and a real etcd under the same loads in the same run, alone and in clusters of three;
- * `-- cluster` does the clusters alone. `-- large` measures a store of 10 GB, `-- failover` what failures cost, `-- sdk` our SDK beside
- * microsoft/etcd3, `-- start` what it costs to start, `-- times` what it costs to know when revisions were made, and `-- console` how soon
- * a browser shows a cluster.
- * LITECD_TEST_ETCD names another etcd than that of the tests. LITECD_BENCH_RUNTIMES names other runtimes.
+ * `npm run bench`: compares litecd on several runtimes with etcd under the same loads, with one member and with three. An argument selects
+ * another benchmark:
+ *
+ * - `cluster`: only the three-member workloads
+ * - `large`: a store of 10 GB
+ * - `failover`: the cost of failures
+ * - `sdk`: the SDK, compared with microsoft/etcd3
+ * - `start`: startup time
+ * - `times`: the cost of revision timestamps
+ * - `console`: the web console in a browser
+ * - `proxy`: the gRPC proxy
+ *
+ * LITECD_TEST_ETCD overrides the etcd that the tests use. LITECD_BENCH_RUNTIMES overrides the runtimes.
  */
 import { UsageError } from "./settings.js";
 
 try {
-  // Settings are read when it is loaded, and may be wrong.
+  // Imported here because the module reads the settings on load and throws if one is invalid.
   const { bench } = await import("./chapters.js");
   console.log(await bench(process.argv.slice(2)));
 } catch (error) {

@@ -1,4 +1,6 @@
-/** One member with a million keys: written, started again, and under many kinds of load. Then a small store, and a start from nothing. */
+/**
+ * Single-member benchmarks: filling a million keys, restart time, throughput of many workloads, memory of a small store, and cold starts.
+ */
 import { rawClient } from "../test/support/raw-client.js";
 import type { Call } from "./connection.js";
 import { Contestant } from "./contestant.js";
@@ -25,7 +27,7 @@ const put: NamedLoad["calls"] = (options) => puts(options, valueBytes);
 const get: NamedLoad["calls"] = (options) => gets(options, { serializable: false, valueBytes });
 const serializableGet: NamedLoad["calls"] = (options) => gets(options, { serializable: true, valueBytes });
 
-/** Ranges come before the puts of larger values, which would make them longer. */
+/** Range reads come before the puts of larger values, which would enlarge their responses. */
 function loadsOf(keys: number): readonly NamedLoad[] {
   const range = (count: number): NamedLoad => ({
     name: `range of ${figure((keys / prefixes) * count)} keys`,
@@ -42,18 +44,18 @@ function loadsOf(keys: number): readonly NamedLoad[] {
     range(1),
     range(5),
     {
-      name: "nine gets to one put",
+      name: "90% gets, 10% puts",
       inFlight: inFlight.many,
       calls: (options) => mixed(options, { share: 9, first: get(options), second: put(options) }),
     },
     {
-      name: "put of one and the same key",
+      name: "put to a single key",
       inFlight: inFlight.many,
       calls: ({ random }) => put({ keys: 1, random }),
     },
     { name: "lease renewal", inFlight: inFlight.many, calls: () => renewals(lease) },
     {
-      name: "transaction that compares and puts 1 KB",
+      name: "compare-and-put of 1 KB",
       inFlight: inFlight.many,
       calls: (options) => comparingPuts(options, largeValueBytes),
     },
@@ -75,7 +77,7 @@ export async function memberRows(contenders: readonly Contender[], progress: Pro
   }
 }
 
-/** Each has the machine to itself while it writes, and while it starts again. */
+/** Fills and restarts the servers one at a time, so that each has the machine to itself. */
 async function fillingRows(contestants: readonly Contestant[], keys: number, progress: Progress): Promise<Row[]> {
   const figures: { writtenMs: number; restartMs: number; mebibytes: number }[] = [];
   for (const contestant of contestants) {
@@ -89,19 +91,19 @@ async function fillingRows(contestants: readonly Contestant[], keys: number, pro
   }
   const row = (name: string, unit: Row["unit"], key: keyof (typeof figures)[number]): Row => {
     return {
-      name: `${figure(keys)} keys: ${name}`,
+      name: `${name}, ${figure(keys)} keys`,
       unit,
       samples: figures.map((one) => [one[key]]),
     };
   };
   return [
-    row("written", "ms", "writtenMs"),
-    row("restart, until a linearizable get is answered", "ms", "restartMs"),
+    row("time to write all keys", "ms", "writtenMs"),
+    row("restart time", "ms", "restartMs"),
     row("memory after the restart", "MiB", "mebibytes"),
   ];
 }
 
-/** The lease that is renewed. */
+/** Grants the lease for the renewal workload. */
 async function grantLease({ leader }: Contestant): Promise<void> {
   const client = rawClient(leader.endpoint);
   try {
@@ -111,7 +113,7 @@ async function grantLease({ leader }: Contestant): Promise<void> {
   }
 }
 
-/** Events a second at 100 watchers of all keys, under puts. */
+/** Measures events per second for 100 watchers of all keys, under puts. */
 async function eventRow(contestants: readonly Contestant[], keys: number, progress: Progress): Promise<Row> {
   const samples = await byTurns(contestants, async (contestant, round) => {
     const watchers = await Watchers.open(contestant.leader.endpoint, watching);
@@ -140,10 +142,10 @@ async function startRow(contenders: readonly Contender[], progress: Progress): P
   }
   const words = contenders.map(({ name }, at) => `${name} ${samples[at]?.map(Math.round).join(" ")} ms`);
   progress(`cold starts: ${words.join(", ")}`);
-  return { name: "cold start to ready", unit: "ms", samples };
+  return { name: "cold start, until ready", unit: "ms", samples };
 }
 
-/** Idle is a member that was started again and has answered one get. */
+/** Idle memory is measured after a restart and one get. */
 async function smallStoreRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
   const [idle, loaded]: [number[][], number[][]] = [[], []];
   for (const contender of contenders) {
@@ -160,7 +162,7 @@ async function smallStoreRows(contenders: readonly Contender[], progress: Progre
     progress(`10 000 keys: ${contender.name} ${idle.at(-1)?.join()} MiB idle, ${loaded.at(-1)?.join()} MiB after load`);
   }
   return [
-    { name: "10 000 keys: memory, idle", unit: "MiB", samples: idle },
-    { name: "10 000 keys: memory after puts and gets, 256 in flight", unit: "MiB", samples: loaded },
+    { name: "idle memory, 10 000 keys", unit: "MiB", samples: idle },
+    { name: "memory after load, 10 000 keys", unit: "MiB", samples: loaded },
   ];
 }

@@ -1,17 +1,17 @@
-/** What the kernel counts of processes: processor time and memory; and what their files take. */
+/** Reads the CPU time and memory of processes from /proc, and the disk usage of their files. */
 import { readFileSync } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 
-/** The kernel tells processor time in hundredths of a second on every machine. */
+/** /proc reports CPU time in hundredths of a second on every machine. */
 const tickUs = 10_000;
 const blockBytes = 512;
 
-/** Processor time that they have used so far, all their threads together. */
+/** Returns the total CPU time of the processes, over all their threads. */
 export function processorTimeUs(pids: readonly number[]): number {
   return pids.reduce((sum, pid) => {
     const line = readFileSync(`/proc/${pid}/stat`, "utf8");
-    // The second field is a name in parentheses, which may hold anything.
+    // The second field is the process name in parentheses, which can contain any character.
     const [user, system] = line
       .slice(line.lastIndexOf(")") + 2)
       .split(" ")
@@ -22,7 +22,7 @@ export function processorTimeUs(pids: readonly number[]): number {
 
 export interface Memory {
   readonly residentMebibytes: number;
-  /** Without the pages of files, which the kernel takes back when it needs them. */
+  /** Excludes file-backed pages, which the kernel can reclaim. */
   readonly anonymousMebibytes: number;
 }
 
@@ -30,13 +30,13 @@ export function memoryOf(pid: number): Memory {
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
   const mebibytes = (field: string): number => {
     const kibibytes = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(status)?.[1];
-    if (kibibytes === undefined) throw new Error(`the kernel does not tell ${field} of process ${pid}`);
+    if (kibibytes === undefined) throw new Error(`the kernel reports no ${field} for process ${pid}`);
     return Number(kibibytes) / 1024;
   };
   return { residentMebibytes: mebibytes("VmRSS"), anonymousMebibytes: mebibytes("RssAnon") };
 }
 
-/** What the files below a directory take on disk. Nobody may write there meanwhile. */
+/** Returns the disk usage of all files under a directory. The directory must not be written to meanwhile. */
 export async function diskBytes(directory: string): Promise<number> {
   const entries = await readdir(directory, { withFileTypes: true, recursive: true });
   const sizes = entries

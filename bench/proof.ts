@@ -1,4 +1,4 @@
-/** Proves that a load gets right answers: some of its calls are made one at a time, and their answers are read whole. */
+/** Validates a workload: sends some of its calls sequentially and checks their responses in full. */
 import {
   LeaseKeepAliveResponse,
   PutRequest,
@@ -13,7 +13,7 @@ import type { Call } from "./connection.js";
 const callsProved = 10;
 const prefixBytes = 5;
 
-/** Rejects unless the next calls are answered as they must be. */
+/** Rejects unless the next few calls get correct responses. */
 export async function prove(endpoint: string, next: () => Call): Promise<void> {
   const client = rawClient(endpoint);
   try {
@@ -40,7 +40,7 @@ async function proveOne(client: RawClient, { path, request, answer }: Answered):
     case "/etcdserverpb.KV/Range":
       return proveRange(RangeRequest.decode(request), RangeResponse.decode(answer));
     case "/etcdserverpb.KV/Txn": {
-      must(TxnResponse.decode(answer).succeeded, "a comparison failed that holds");
+      must(TxnResponse.decode(answer).succeeded, "a compare that should succeed failed");
       const puts = TxnRequest.decode(request).success.map(({ request: one }) => one);
       for (const put of puts) if (put?.$case === "requestPut") await proveWritten(client, put.value);
       return;
@@ -48,7 +48,7 @@ async function proveOne(client: RawClient, { path, request, answer }: Answered):
     case "/etcdserverpb.Lease/LeaseKeepAlive":
       return must(LeaseKeepAliveResponse.decode(answer).TTL > 0n, "a lease was not renewed");
   }
-  throw new Error(`nobody knows what ${path} must answer`);
+  throw new Error(`no validation is defined for ${path}`);
 }
 
 async function proveWritten(client: RawClient, { key, value }: Pick<PutRequest, "key" | "value">): Promise<void> {
@@ -59,16 +59,16 @@ async function proveWritten(client: RawClient, { key, value }: Pick<PutRequest, 
   );
 }
 
-/** All keys that a load asks for are there. */
+/** Checks that the response is complete and contains only requested keys. */
 function proveRange({ key, rangeEnd }: RangeRequest, { kvs, count }: RangeResponse): void {
   const isAsked = (found: Uint8Array): boolean =>
     rangeEnd.length === 0
       ? Buffer.compare(found, key) === 0
       : Buffer.compare(found, key) >= 0 && Buffer.compare(found, rangeEnd) < 0;
-  must(kvs.length > 0 && Number(count) === kvs.length, `${kvs.length} of ${count} keys were answered`);
+  must(kvs.length > 0 && Number(count) === kvs.length, `the response has ${kvs.length} of ${count} keys`);
   must(
     kvs.every((kv) => isAsked(kv.key) && kv.value.length > 0),
-    "another key was answered than was asked for",
+    "the response has a key that was not requested",
   );
 }
 

@@ -1,6 +1,6 @@
 /**
- * 10 000 watchers of one key on 1 000 connections, behind our gRPC proxy and behind etcd's, each in front of a real etcd: how fast
- * events reach them, what the proxy takes for that, and what is left for the member.
+ * Compares litecd's gRPC proxy with etcd's, each in front of an etcd member, with 10 000 watchers of one key on 1 000 connections. Measures
+ * event latency and throughput, the proxy's resource use, and the load on the member.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { Front, metricAt } from "../test/support/front.js";
@@ -20,17 +20,17 @@ const burstWrites = 200;
 const arrivalMsMax = 120_000;
 
 const figures = [
-  ["10 000 watches made", "ms"],
-  ["one write, until the last watcher has it", "ms"],
-  [`${burstWrites} writes, one after the other: events that arrive`, "events/s"],
-  [`${burstWrites} writes at once: events that arrive`, "events/s"],
-  ["the proxy's processor time for an event, over both", "µs"],
-  ["the proxy's memory after that", "MiB"],
-  ["watches at the member", "watches"],
-  ["the member's processor time, from the first watch on", "ms"],
+  ["time to create 10 000 watches", "ms"],
+  ["latency from one write to the last watcher", "ms"],
+  [`event throughput, ${burstWrites} sequential writes`, "events/s"],
+  [`event throughput, ${burstWrites} concurrent writes`, "events/s"],
+  ["proxy CPU time per event, over both workloads", "µs"],
+  ["proxy memory afterwards", "MiB"],
+  ["watches on the member", "watches"],
+  ["member CPU time, from the first watch on", "ms"],
 ] as const;
 
-/** Of our proxy and of etcd's, by turns. */
+/** Measures the two proxies alternately. */
 export async function proxyRows(programs: readonly [Program, Program], progress: Progress): Promise<Row[]> {
   const runs: (readonly number[])[][] = [[], []];
   for (let round = 0; round <= rounds; round += 1) {
@@ -82,7 +82,7 @@ async function measure(program: Program, etcd: Program): Promise<readonly number
   }
 }
 
-/** Milliseconds from the first of so many writes until every watcher has all of them. Rejects if events are missing or too many. */
+/** Returns the time in ms from the first write until every watcher has all events. Rejects on missing or extra events. */
 async function spread(watchers: Watchers, writes: number, write: () => Promise<unknown>): Promise<number> {
   const beganMs = performance.now();
   await write();
@@ -92,6 +92,6 @@ async function spread(watchers: Watchers, writes: number, write: () => Promise<u
     missing -= watchers.take();
   }
   if (missing !== 0)
-    throw new Error(`${writes * watcherCount - missing} events came, and not ${writes * watcherCount}`);
+    throw new Error(`received ${writes * watcherCount - missing} events, expected ${writes * watcherCount}`);
   return performance.now() - beganMs;
 }

@@ -1,20 +1,20 @@
-/** Turns measurements into the Markdown tables of docs/performance.md. */
+/** Formats measurements as the Markdown tables of docs/performance.md. */
 
-/** One row: what was measured, and the samples of each column; none where it cannot be measured. */
+/** A table row: its label and the samples of each column. A column that cannot be measured has no samples. */
 export interface Row {
   readonly name: string;
   readonly unit: "calls/s" | "events/s" | "µs" | "ms" | "MiB" | "GB" | "s" | "writes" | "watches" | "elections";
   readonly samples: readonly (readonly number[])[];
 }
 
-/** Where and when, for the line above the table. */
+/** Date, machine and versions, for the line above the table. */
 export interface Circumstances {
   readonly date: Date;
   readonly machine: string;
   readonly versions: string;
 }
 
-/** All columns, and what each is of the last one. */
+/** Formats a table with the median of each column and its ratio to the last column. */
 export function table(columns: readonly string[], rows: readonly Row[]): string {
   const base = columns.at(-1);
   const ratios = columns.slice(0, -1).map((column) => `${column} / ${base}`);
@@ -35,12 +35,12 @@ function line(cells: readonly string[]): string {
   return `| ${cells.join(" | ")} |`;
 }
 
-/** The line above a table. */
+/** Formats the line above a table. */
 export function where({ date, machine, versions }: Circumstances): string {
   return `Measured on ${date.toISOString().slice(0, 10)}: ${machine}; ${versions}.`;
 }
 
-/** The smallest sample that at least so many per cent of the samples do not exceed; NaN if there are none. */
+/** Returns the nearest-rank percentile, or NaN if there are no samples. */
 export function percentile(samples: readonly number[], percent: number): number {
   const sorted = samples.toSorted((a, b) => a - b);
   return sorted[Math.max(0, Math.ceil((sorted.length * percent) / 100) - 1)] ?? Number.NaN;
@@ -54,7 +54,7 @@ export function median(samples: readonly number[]): number {
   return (low + high) / 2;
 }
 
-/** Whole numbers from 100 on, and where nothing is behind the point; one decimal below. Thousands apart. */
+/** Formats a number with spaces between thousands: as an integer if it is 0 or at least 100, otherwise with one decimal. */
 export function figure(value: number): string {
   const text = value >= 100 || value === 0 ? String(Math.round(value)) : value.toFixed(1);
   return text.replace(/\B(?=(\d{3})+(?!\d))/g, " ");

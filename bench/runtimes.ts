@@ -1,6 +1,6 @@
 /**
- * What runs litecd: the Node that runs the benchmark, Node 24, and itself, as the single file; or the runtimes whose paths
- * LITECD_BENCH_RUNTIMES holds, separated as in PATH.
+ * The runtimes on which litecd is measured: the current Node, Node 24 and the standalone binary. LITECD_BENCH_RUNTIMES overrides them with
+ * a list of paths, separated as in PATH.
  */
 import { execFile } from "node:child_process";
 import { cp, mkdir, symlink, writeFile } from "node:fs/promises";
@@ -10,9 +10,9 @@ import { promisify } from "node:util";
 import { litecd, type Program } from "../test/support/member.js";
 import { UsageError } from "./settings.js";
 
-/** A server as it is measured: a column of the report. */
+/** A server program to measure, which gets a column in the report. */
 export interface Contender {
-  /** That of the runtime, with its version, or "etcd". */
+  /** The runtime's name and version, or "etcd". */
   readonly name: string;
   readonly program: Program;
 }
@@ -20,24 +20,24 @@ export interface Contender {
 const run = promisify(execFile);
 const root = dirname(dirname(litecd.args[0] ?? ""));
 
-/** better-sqlite3 13 has binaries for all runtimes but Node 20, and the package's own is for the Node that installed it. */
+/** better-sqlite3 13 has binaries for every runtime except Node 20. The package's own copy is built for the Node that installed it. */
 const manifest = {
   private: true,
   dependencies: { "better-sqlite3": "13", node: "24" },
   allowScripts: { "better-sqlite3": true, node: true },
 };
 
-/** litecd on each runtime. Needs `scratch`, a directory, for as long as they run. */
+/** Prepares litecd on each runtime. The `scratch` directory must exist for as long as the servers run. */
 export async function litecdOnRuntimes(scratch: string, progress: (line: string) => void): Promise<Contender[]> {
   const told = process.env["LITECD_BENCH_RUNTIMES"]?.split(delimiter);
-  // Before anything is installed: a wrong path is to be heard of at once.
+  // Done before installing anything, so that a wrong path is reported immediately.
   const known = await Promise.all((told ?? [process.execPath]).map(describe));
   if (told !== undefined && known.every(({ runsPackage }) => runsPackage)) return known.map(inPackage);
-  progress("Node 24 and SQLite for it are installed, if they are not there yet, and the single file is made");
+  progress("installing Node 24 and its SQLite module if necessary, and building the standalone binary");
   const modules = await install();
   const binary = await copyPackage(scratch, modules);
   const others = told === undefined ? [await describe(join(modules, ".bin/node"))] : [];
-  // Whoever runs this on Node 24 has that already.
+  // Skip Node 24 if it is already the current Node.
   const all = [...known, ...others.filter(({ runsPackage }) => !runsPackage)];
   const contenders = all.map((runtime) =>
     runtime.runsPackage
@@ -45,11 +45,11 @@ export async function litecdOnRuntimes(scratch: string, progress: (line: string)
       : { name: runtime.name, program: { name: "litecd", command: runtime.path, args: [binary] } },
   );
   return told === undefined
-    ? [...contenders, { name: "single file", program: (await singleFile()).litecd }]
+    ? [...contenders, { name: "standalone binary", program: (await singleFile()).litecd }]
     : contenders;
 }
 
-/** Makes the single file of this machine, which is both programs. */
+/** Builds the standalone binary for this machine. It contains both litecd and litectl. */
 export async function singleFile(): Promise<{ readonly litecd: Program; readonly litectl: Program }> {
   await run(process.execPath, [join(root, "scripts/single-file.mjs")], { cwd: root });
   const folder = join(root, "dist/single", `${process.platform}-${process.arch}`);
@@ -60,7 +60,7 @@ export async function singleFile(): Promise<{ readonly litecd: Program; readonly
 interface Runtime {
   readonly name: string;
   readonly path: string;
-  /** Whether the package's own SQLite is for it. */
+  /** Whether the runtime can load the package's own SQLite module. */
   readonly runsPackage: boolean;
 }
 
@@ -79,7 +79,7 @@ function inPackage({ name, path }: Runtime): Contender {
   return { name, program: { ...litecd, command: path } };
 }
 
-/** Resolves to a node_modules with what `manifest` says. It stays for the next time. */
+/** Installs the dependencies of `manifest` and resolves to their node_modules, which is cached for later runs. */
 async function install(): Promise<string> {
   const directory = join(process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache"), "litecd", "runtimes");
   await mkdir(directory, { recursive: true });
@@ -90,7 +90,7 @@ async function install(): Promise<string> {
   return join(directory, "node_modules");
 }
 
-/** Copies what the server needs of this package beside other modules, and resolves to its program. */
+/** Copies the package's server files next to the given node_modules, and resolves to the path of the entry script. */
 async function copyPackage(directory: string, modules: string): Promise<string> {
   await symlink(modules, join(directory, "node_modules"));
   for (const part of ["bin", join("dist", "server"), "package.json"]) {

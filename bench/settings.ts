@@ -1,6 +1,6 @@
-/** What a caller of the benchmark may choose, by variables of the environment; and how it hears that something is wrong with it. */
+/** Reads benchmark settings from environment variables, and defines the error for invalid ones. */
 
-/** The caller's mistake: its message says all that there is to know. */
+/** A usage mistake. Only its message is printed, without a stack trace. */
 export class UsageError extends Error {
   override readonly name = "UsageError";
 }
@@ -10,14 +10,14 @@ interface Bounds {
   readonly multipleOf?: number;
 }
 
-/** A number of the environment. Throws a UsageError for what is none, or is out of bounds. */
+/** Reads a number from the environment. Throws a UsageError if it is not a number or is out of bounds. */
 export function setting(name: string, otherwise: number, { min = 0, multipleOf }: Bounds = {}): number {
   const text = process.env[name];
   if (text === undefined) return otherwise;
   const value = text.trim() === "" ? Number.NaN : Number(text);
   if (!Number.isFinite(value) || value < min || (multipleOf !== undefined && value % multipleOf !== 0)) {
     const wanted = multipleOf === undefined ? "a number" : `a multiple of ${multipleOf}`;
-    throw new UsageError(`${name} is ${JSON.stringify(text)}, and must be ${wanted}, ${min} at least`);
+    throw new UsageError(`${name} must be ${wanted} and at least ${min}, got ${JSON.stringify(text)}`);
   }
   return value;
 }

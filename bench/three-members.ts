@@ -1,4 +1,4 @@
-/** Clusters of three members on this machine, one of them under load at a time. */
+/** Benchmarks three-member clusters on this machine, with one cluster under load at a time. */
 import { Contestant } from "./contestant.js";
 import { comparingPuts, gets, puts, randomNumbers } from "./keyspace.js";
 import type { Row } from "./report.js";
@@ -8,7 +8,7 @@ import { inFlight, loadRows, type NamedLoad, type Progress, seconds } from "./tu
 const members = 3;
 const keys = 100_000;
 const valueBytes = 200;
-/** What runtimes take to compile all that three members do grows with the processes that share the processors. */
+/** Warm-up multiplier: JIT compilation takes longer when three members share the CPUs. */
 const clusterWarmUp = 5;
 
 const put: NamedLoad["calls"] = (options) => puts(options, valueBytes);
@@ -20,7 +20,7 @@ const loads: readonly NamedLoad[] = [
   { name: "three members: linearizable get", inFlight: inFlight.many, calls: get },
   { name: "three members: linearizable get", inFlight: inFlight.one, calls: get },
   {
-    name: "three members: transaction that compares and puts 1 KB",
+    name: "three members: compare-and-put of 1 KB",
     inFlight: inFlight.some,
     calls: (options) => comparingPuts(options, 1_024),
     showsProcessorTime: true,

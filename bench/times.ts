@@ -1,6 +1,6 @@
 /**
- * What it costs to know the times of revisions: puts on two members, one of which is at a version that keeps none. Two processes of the same
- * program differ by some percent for as long as they run, so each round has new ones.
+ * Measures the cost of revision timestamps: puts on two members, one of them downgraded to a version that records none. Two processes of
+ * the same program differ by a few percent for their whole lifetime, so each round starts new ones.
  */
 import { createClient } from "../src/client/index.js";
 import type { Program } from "../test/support/member.js";
@@ -12,7 +12,7 @@ import { inFlight, type Progress, rounds, seconds, warmUpOf } from "./turns.js";
 const keys = 10_000;
 const valueBytes = 200;
 
-export const timesColumns: readonly string[] = ["with times", "without"];
+export const timesColumns: readonly string[] = ["with timestamps", "without"];
 
 export async function timesRows(program: Program, progress: Progress): Promise<Row[]> {
   const samples = timesColumns.map((): number[] => []);
@@ -28,13 +28,13 @@ export async function timesRows(program: Program, progress: Progress): Promise<R
       const width = inFlight.many;
       const measured = await contestant.measure({ next, inFlight: width, seconds, warmUpSeconds: warmUpOf(width, 0) });
       samples[at]?.push(measured.processorUsPerCall);
-      progress(`put ${name}: processor time ${measured.processorUsPerCall.toFixed(1)} µs`);
+      progress(`put ${name}: CPU time ${measured.processorUsPerCall.toFixed(1)} µs`);
     }
   }
-  return [{ name: "put, 256 in flight: processor time a call", unit: "µs", samples }];
+  return [{ name: "put, 256 in flight: CPU per call", unit: "µs", samples }];
 }
 
-/** Prepares for a member of the version before, which is never started. */
+/** Turns timestamps off by enabling a downgrade to the previous version, which is never actually started. */
 async function forgetTimes(endpoint: string): Promise<void> {
   await using client = createClient({ endpoints: endpoint });
   await client.maintenance.downgrade.enable("3.6");

@@ -1,6 +1,6 @@
 /**
- * Loads by turns: each contestant once in every round, so that a slow minute of the machine hits all of them.
- * LITECD_BENCH_SECONDS, LITECD_BENCH_WARM_UP_SECONDS and LITECD_BENCH_ROUNDS make it shorter or longer.
+ * Runs workloads in rounds, each server once per round, so that a temporary slowdown of the machine affects all servers.
+ * LITECD_BENCH_SECONDS, LITECD_BENCH_WARM_UP_SECONDS and LITECD_BENCH_ROUNDS control the duration.
  */
 import type { Call } from "./connection.js";
 import type { Contestant, Measured } from "./contestant.js";
@@ -13,9 +13,9 @@ export type Progress = (line: string) => void;
 
 export const seconds: number = setting("LITECD_BENCH_SECONDS", 3);
 export const rounds: number = setting("LITECD_BENCH_ROUNDS", 2, { min: 1, multipleOf: 1 });
-/** Runtimes compile what is busy. The first time a load comes it takes so long; one call at a time keeps them less busy. */
+/** Warm-up for the JIT compiler in a workload's first round. Doubled with one call in flight, since the code gets hot more slowly. */
 const warmUpSeconds = setting("LITECD_BENCH_WARM_UP_SECONDS", 3);
-/** When the same load comes again: until the last one's work is over. */
+/** Warm-up in later rounds, which lets the previous run's remaining work finish. */
 const nextWarmUpSeconds = Math.min(1, warmUpSeconds);
 
 export const inFlight = {
@@ -25,17 +25,17 @@ export const inFlight = {
   one: { connections: 1, streams: 1 },
 } as const satisfies Record<string, InFlight>;
 
-/** A row of the report, and what its samples are made of. */
+/** A workload, with the label of its report row. */
 export interface NamedLoad {
   readonly name: string;
   readonly inFlight: InFlight;
-  /** Makes the calls anew for each sample: all contestants get the same ones. */
+  /** Creates a new call generator for each sample, so that all servers receive the same calls. */
   readonly calls: (options: CallsOptions) => () => Call;
-  /** Gives a row of its own to the processor time of a call. */
+  /** Whether to add a row for the CPU time per call. */
   readonly showsProcessorTime?: true;
 }
 
-/** One load after the other, with so many keys. */
+/** Runs the workloads in sequence on stores with `keys` keys. */
 export async function loadRows(
   contestants: readonly Contestant[],
   loads: readonly NamedLoad[],
@@ -59,7 +59,7 @@ export async function loadRows(
       rows.push({ name: name + what, unit, samples: samples.map((column) => column.map(figure)) });
     };
     row("", "calls/s", ({ callsPerSecond }) => callsPerSecond);
-    if (showsProcessorTime) row(": processor time a call", "µs", ({ processorUsPerCall }) => processorUsPerCall);
+    if (showsProcessorTime) row(": CPU per call", "µs", ({ processorUsPerCall }) => processorUsPerCall);
   }
   return rows;
 }
@@ -69,7 +69,7 @@ export function warmUpOf({ connections, streams }: InFlight, round: number): num
   return connections * streams === 1 ? 2 * warmUpSeconds : warmUpSeconds;
 }
 
-/** Samples of each contestant, taken by turns. */
+/** Collects the samples of each server, alternating between the servers. */
 export async function byTurns<T>(
   contestants: readonly Contestant[],
   measure: (contestant: Contestant, round: number) => Promise<T>,
@@ -77,7 +77,7 @@ export async function byTurns<T>(
   const samples = contestants.map((): T[] => []);
   for (let round = 0; round < rounds; round++) {
     const turns = [...contestants.entries()];
-    // So that nobody is always the first.
+    // Reverse the order in every other round, so that no server is always first.
     for (const [at, contestant] of round % 2 === 0 ? turns : turns.toReversed()) {
       samples[at]?.push(await measure(contestant, round));
     }
@@ -86,6 +86,6 @@ export async function byTurns<T>(
 }
 
 function inWords({ callsPerSecond, medianMs, percentile99Ms, processorUsPerCall }: Measured): string {
-  const latency = `median ${medianMs.toFixed(2)} ms, 99th percentile ${percentile99Ms.toFixed(2)} ms`;
-  return `${Math.round(callsPerSecond)} calls/s, ${latency}, processor time ${processorUsPerCall.toFixed(1)} µs`;
+  const latency = `median ${medianMs.toFixed(2)} ms, p99 ${percentile99Ms.toFixed(2)} ms`;
+  return `${Math.round(callsPerSecond)} calls/s, ${latency}, CPU time ${processorUsPerCall.toFixed(1)} µs`;
 }

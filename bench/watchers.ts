@@ -1,20 +1,20 @@
-/** Many watchers: they count the events that reach them, and cost the server memory. */
+/** Opens many watchers and counts the events that they receive. Also used to measure server memory. */
 import { type ClientHttp2Session, connect } from "node:http2";
 import { type WatchCreateRequest, WatchRequest, WatchResponse } from "../proto/gen/etcd/rpc.js";
 import { framed } from "./keyspace.js";
 
 export interface Watching {
   readonly connections: number;
-  /** On each connection. */
+  /** Streams per connection. */
   readonly streams: number;
-  /** On each stream. */
+  /** Watches per stream. */
   readonly watches: number;
-  /** What watch number `n` looks at. */
+  /** Returns the key range of watch number `n`. */
   readonly range: (n: number) => Partial<Pick<WatchCreateRequest, "key" | "rangeEnd">>;
 }
 
 const prefixBytes = 5;
-/** Number and kind of the field `events` of a WatchResponse. */
+/** Protobuf tag (field number and wire type) of `events` in a WatchResponse. */
 const eventsTag = 0x5a;
 
 export class Watchers {
@@ -26,7 +26,7 @@ export class Watchers {
     this.#sessions = sessions;
   }
 
-  /** Watchers that the server has said yes to. Their opener closes them. */
+  /** Resolves when the server has confirmed all watches. The caller closes them. */
   static async open(endpoint: string, { connections, streams, ...watching }: Watching): Promise<Watchers> {
     const sessions = Array.from({ length: connections }, () => connect(`http://${endpoint}`));
     const group = new Watchers(sessions);
@@ -41,7 +41,7 @@ export class Watchers {
     }
   }
 
-  /** Events that came since the last time. */
+  /** Returns the number of events since the previous call. */
   take(): number {
     const events = this.#events;
     this.#events = 0;
@@ -89,7 +89,7 @@ function isCreated(message: Buffer): boolean {
   return created && !canceled;
 }
 
-/** Counted without looking into them: the events are to be the server's work, and not ours. */
+/** Counts events without decoding them, to leave the CPU to the server. */
 function eventsIn(message: Buffer): number {
   let events = 0;
   for (let at = 0; at < message.length; ) {

@@ -1,4 +1,4 @@
-/** A follower sleeps while the cluster writes a lot; then it has to catch up by a snapshot while the leader keeps serving. */
+/** Follower catch-up: a follower is down during many writes, then catches up from a snapshot while the leader serves requests. */
 import { setTimeout as delay } from "node:timers/promises";
 import { Cluster } from "../../test/support/cluster.js";
 import { settled, statusOf } from "../../test/support/leader.js";
@@ -14,15 +14,15 @@ export interface CatchUp {
 }
 
 export interface CatchUpReport {
-  /** From the start of the follower's process until it has applied what the leader had when it was started. */
+  /** Time from starting the follower until it reaches the index that the leader had applied at that point. */
   readonly seconds: number;
-  /** Latency of writes at the leader, 99th percentile, with one follower asleep and with one catching up. */
+  /** p99 write latency on the leader: while the follower is down, and while it catches up. */
   readonly calmP99Ms: number;
   readonly busyP99Ms: number;
 }
 
 const filling = { valueBytes: 32 * 1024, inFlight: 16 };
-/** So few entries are kept for the slow that the follower needs a snapshot. */
+/** Retains so few log entries that the follower needs a snapshot. */
 const flags = ["--snapshot-count=2000", "--quota-backend-bytes=8589934592"];
 const loadAtLeader = 4;
 const calmAcks = 3_000;
@@ -32,10 +32,10 @@ export async function catchUp({ program, mebibytes, progress }: CatchUp): Promis
   await using cluster = await Cluster.start({ program, size: 3, flags });
   const leader = await settled(cluster);
   const sleeper = cluster.members.find((member) => member !== leader);
-  if (sleeper === undefined) throw new Error("a cluster of three without a follower");
+  if (sleeper === undefined) throw new Error("the three-member cluster has no follower");
   await sleeper.end("SIGKILL");
   await fill(leader, mebibytes);
-  progress?.(`${program.name}: ${mebibytes} MiB written while ${sleeper.name} slept`);
+  progress?.(`${program.name}: ${mebibytes} MiB written while ${sleeper.name} was down`);
   const writers = new Writers("leader", leader.endpoint, loadAtLeader);
   await acknowledged([writers], calmAcks);
   const startedMs = performance.now();
@@ -56,7 +56,7 @@ export async function catchUp({ program, mebibytes, progress }: CatchUp): Promis
   };
 }
 
-/** Writes so much, every key once. */
+/** Writes the given amount of data, each key once. */
 async function fill({ endpoint }: Member, mebibytes: number): Promise<void> {
   const client = rawClient(endpoint);
   const count = Math.ceil((mebibytes * 2 ** 20) / filling.valueBytes);
@@ -72,7 +72,7 @@ async function fill({ endpoint }: Member, mebibytes: number): Promise<void> {
   }
 }
 
-/** Resolves when a member has applied so much. Rejects after half an hour. */
+/** Resolves when the member has applied the given index. Rejects after half an hour. */
 export async function reached(member: Member, applied: bigint): Promise<void> {
   const deadlineMs = performance.now() + catchUpMsMax;
   while (((await statusOf(member))?.raftAppliedIndex ?? 0n) < applied) {

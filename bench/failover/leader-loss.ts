@@ -1,4 +1,7 @@
-/** The leader is lost under load, again and again: how long until a write succeeds elsewhere, and is anything lost? */
+/**
+ * Kills or partitions the leader repeatedly under load. Measures the time until a write succeeds on another member, and checks for lost
+ * writes.
+ */
 import { Cluster } from "../../test/support/cluster.js";
 import { settled } from "../../test/support/leader.js";
 import { Links } from "../../test/support/links.js";
@@ -9,23 +12,23 @@ export interface LeaderLoss {
   readonly program: Program;
   readonly size: number;
   readonly times: number;
-  /** kill -9, or a network that swallows everything to and from the leader without a word. */
+  /** kill -9, or a partition that silently drops all traffic to and from the leader. */
   readonly how: "kill" | "blackHole";
   readonly flags?: readonly string[];
   readonly progress?: (line: string) => void;
 }
 
 export interface LeaderLossReport {
-  /** From each loss to the first write on another member that succeeded and had begun after the loss. */
+  /** For each failure, the time until a write that started after it succeeded on another member. */
   readonly outagesMs: readonly number[];
   readonly acknowledged: number;
-  /** Acknowledged writes that are not there at the end. */
+  /** Keys of acknowledged writes that are missing at the end. */
   readonly lost: readonly string[];
 }
 
-/** Writes under way at each member all the time. */
+/** Concurrent writes per member. */
 const writersEach = 4;
-/** Writes that are acknowledged at each member before the next loss. */
+/** Writes acknowledged per member before the next failure. */
 const writesBetween = 50;
 
 export async function loseLeaders(loss: LeaderLoss): Promise<LeaderLossReport> {
@@ -34,7 +37,7 @@ export async function loseLeaders(loss: LeaderLoss): Promise<LeaderLossReport> {
   try {
     const { program, size, flags = [] } = loss;
     const between = (url: string, name: string): Promise<string> => links.inFrontOfPeers(url, name);
-    // Links cost latency, so they are there only if they are needed.
+    // The proxies add latency, so they are used only for partitions.
     await using cluster = await Cluster.create({
       program,
       size,
@@ -73,7 +76,7 @@ class Losses {
     }
     await settled(this.#cluster);
     await Promise.all(writers.map((writer) => writer.stop()));
-    // One at a time: a hundred thousand arguments are more than a call takes.
+    // No spread: a hundred thousand arguments exceed the limit for a function call.
     for (const { acks } of writers) for (const ack of acks) this.#acks.push(ack);
     const found = await keysFound(this.#cluster.member(1).endpoint);
     const lost = this.#acks.filter(({ key }) => !found.has(key)).map(({ key }) => key);

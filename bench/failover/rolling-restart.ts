@@ -1,4 +1,4 @@
-/** Every member in turn is told to end (SIGTERM) and started again, under load: how long does nobody's write succeed? */
+/** Restarts each member with SIGTERM, one at a time and under load, and measures the longest pause in writes. */
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { Cluster } from "../../test/support/cluster.js";
 import { settled } from "../../test/support/leader.js";
@@ -8,24 +8,24 @@ import { keysFound, writtenPrefix } from "./writers.js";
 export interface RollingRestart {
   readonly program: Program;
   readonly size: number;
-  /** How often each member is restarted. */
+  /** Restarts per member. */
   readonly rounds: number;
   readonly progress?: (line: string) => void;
 }
 
 export interface RollingRestartReport {
-  /** Of each restart of the leader: the longest time in which no write of any client was acknowledged. */
+  /** For each restart of the leader, the longest interval in which no client's write was acknowledged. */
   readonly leaderGapsMs: readonly number[];
   /** The same for followers. */
   readonly followerGapsMs: readonly number[];
-  /** Writes that failed although the SDK repeats whatever was surely not done. */
+  /** Writes that failed even though the SDK retries those that were certainly not applied. */
   readonly failed: number;
   readonly acknowledged: number;
   readonly lost: number;
 }
 
 const clientCount = 8;
-/** Load without a fault around each restart, in acknowledgements. */
+/** Acknowledged writes before and after each restart. */
 const acksBetween = 200;
 
 export async function restartAll({ program, size, rounds, progress }: RollingRestart): Promise<RollingRestartReport> {
@@ -40,7 +40,7 @@ export async function restartAll({ program, size, rounds, progress }: RollingRes
         const role = member === leader ? "leader" : "follower";
         const gapMs = await restart(member, cluster, load);
         gaps[role].push(gapMs);
-        progress?.(`${program.name}: restart of the ${role}: ${gapMs.toFixed(0)} ms without a write`);
+        progress?.(`${program.name}: restart of the ${role}: writes paused for ${gapMs.toFixed(0)} ms`);
       }
     }
     await load.stop();
@@ -59,7 +59,7 @@ export async function restartAll({ program, size, rounds, progress }: RollingRes
   }
 }
 
-/** Restarts the member and resolves to the longest time without an acknowledgement from the signal to calm. */
+/** Restarts the member. Resolves to the longest interval without an acknowledgement between the signal and full recovery. */
 async function restart(member: Member, cluster: Cluster, load: SdkLoad): Promise<number> {
   const fromMs = performance.now();
   await member.end("SIGTERM");
@@ -69,7 +69,7 @@ async function restart(member: Member, cluster: Cluster, load: SdkLoad): Promise
   return load.longestGap(fromMs);
 }
 
-/** Clients of the SDK that know all members and write one key after the other. */
+/** SDK clients that have all endpoints and write keys sequentially. */
 class SdkLoad {
   readonly acknowledged: string[] = [];
   failed = 0;
@@ -80,7 +80,7 @@ class SdkLoad {
   #stopped = false;
 
   constructor(endpoints: readonly string[]) {
-    // Each begins with another member.
+    // Each client starts with a different member.
     this.#clients = Array.from({ length: clientCount }, (_, number) => {
       const first = number % endpoints.length;
       return createClient({ endpoints: [...endpoints.slice(first), ...endpoints.slice(0, first)] });
@@ -88,7 +88,7 @@ class SdkLoad {
     this.#writing = Promise.all(this.#clients.map((client, number) => this.#write(client, number)));
   }
 
-  /** Resolves once so many more writes are acknowledged. */
+  /** Resolves after `count` more writes are acknowledged. */
   more(count: number): Promise<void> {
     return new Promise((reached) => {
       this.#waiting = { acks: this.#ackedMs.length + count, reached };

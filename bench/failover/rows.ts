@@ -1,7 +1,10 @@
 /**
- * What failures cost, litecd and a real etcd side by side: rows for the report. LITECD_BENCH_KILLS and
- * LITECD_BENCH_BLACK_HOLES say how often the leader is lost, LITECD_BENCH_RESTARTS how often each member is restarted,
- * LITECD_BENCH_CATCH_UP_MIB how far a follower is behind, LITECD_BENCH_STEADY_MINUTES how long disks stall; 0 leaves out.
+ * Report rows that compare litecd and etcd under failures. Setting a variable to 0 skips its measurement.
+ *
+ * - LITECD_BENCH_KILLS, LITECD_BENCH_BLACK_HOLES: number of leader kills and partitions
+ * - LITECD_BENCH_RESTARTS: restarts of each member
+ * - LITECD_BENCH_CATCH_UP_MIB: lag of the follower
+ * - LITECD_BENCH_STEADY_MINUTES: duration of the disk stall test
  */
 import type { Program } from "../../test/support/member.js";
 import { percentile, type Row } from "../report.js";
@@ -35,10 +38,10 @@ async function lossRows(
     await loseLeaders({ ...loss, program: ours, size }),
     await loseLeaders({ ...loss, program: theirs, size }),
   ];
-  const what = loss.how === "kill" ? `leader killed ${loss.times} times` : `leader cut off ${loss.times} times`;
+  const what = loss.how === "kill" ? `leader killed ${loss.times} times` : `leader partitioned ${loss.times} times`;
   const quantiles = [50, 90, 99].map(
     (percent): Row => ({
-      name: `${what}: first write elsewhere, p${percent}`,
+      name: `${what}: ${percent === 50 ? "median" : `p${percent}`} failover time`,
       unit: "ms",
       samples: [[percentile(a.outagesMs, percent)], [percentile(b.outagesMs, percent)]],
     }),
@@ -62,7 +65,7 @@ async function restartRows([ours, theirs]: Both, progress: Progress): Promise<Ro
   const a = await restartAll({ program: ours, size, rounds, progress });
   const b = await restartAll({ program: theirs, size, rounds, progress });
   const gap = (role: string, percent: number, samples: (report: typeof a) => readonly number[]): Row => ({
-    name: `restart of the ${role} (SIGTERM): time without a write, p${percent}`,
+    name: `restart of the ${role} (SIGTERM): p${percent} pause in writes`,
     unit: "ms",
     samples: [[percentile(samples(a), percent)], [percentile(samples(b), percent)]],
   });
@@ -81,13 +84,21 @@ async function catchUpRows([ours, theirs]: Both, progress: Progress): Promise<Ro
   const b = await catchUp({ program: theirs, mebibytes, progress });
   const what = `follower ${mebibytes} MiB behind`;
   return [
-    { name: `${what}: caught up after`, unit: "s", samples: [[a.seconds], [b.seconds]] },
-    { name: `${what}: the leader's put p99 before`, unit: "ms", samples: [[a.calmP99Ms], [b.calmP99Ms]] },
-    { name: `${what}: the leader's put p99 meanwhile`, unit: "ms", samples: [[a.busyP99Ms], [b.busyP99Ms]] },
+    { name: `${what}: time to catch up`, unit: "s", samples: [[a.seconds], [b.seconds]] },
+    {
+      name: `${what}: p99 latency of puts on the leader beforehand`,
+      unit: "ms",
+      samples: [[a.calmP99Ms], [b.calmP99Ms]],
+    },
+    {
+      name: `${what}: p99 latency of puts on the leader meanwhile`,
+      unit: "ms",
+      samples: [[a.busyP99Ms], [b.busyP99Ms]],
+    },
   ];
 }
 
-/** Only ours: a disk is slowed through the C library, which a real etcd does not use. */
+/** litecd only: the disk is slowed by intercepting C library calls, and etcd does not use the C library. */
 async function steadyRows([ours]: Both, progress: Progress): Promise<Row[]> {
   const minutes = setting("LITECD_BENCH_STEADY_MINUTES", 3);
   if (minutes === 0) return [];

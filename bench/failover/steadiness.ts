@@ -1,4 +1,4 @@
-/** Full load while the members' disks stall again and again: nobody may take that for a dead leader. */
+/** Full load with repeated disk stalls on every member. A stall must not trigger an election. */
 import { setTimeout as delay } from "node:timers/promises";
 import { Cluster } from "../../test/support/cluster.js";
 import { settled, statusOf } from "../../test/support/leader.js";
@@ -7,21 +7,21 @@ import { SlowDisk } from "../../test/support/slow-disk.js";
 import { Writers } from "./writers.js";
 
 export interface Steadiness {
-  /** Only a program whose disk {@link SlowDisk} can slow. */
+  /** Must be a program that {@link SlowDisk} can slow down. */
   readonly program: Program;
   readonly minutes: number;
   readonly progress?: (line: string) => void;
 }
 
 export interface SteadinessReport {
-  /** Terms that came after the first one of the load. */
+  /** Increase of the Raft term during the load. */
   readonly elections: number;
   readonly acknowledged: number;
   readonly failed: number;
 }
 
 const stallMs = 300;
-/** Each member's disk stalls for a while and is quick for a while, out of step with the others. */
+/** Each member's disk alternates between stalled and fast phases, out of step with the other members. */
 const turnMs = 700;
 const writersEach = 32;
 
@@ -48,7 +48,7 @@ export async function keepSteady({ program, minutes, progress }: Steadiness): Pr
     const elections = Number((await term()) - before);
     const sum = (count: (writer: Writers) => number): number => writers.reduce((total, one) => total + count(one), 0);
     const report = { elections, acknowledged: sum(({ acks }) => acks.length), failed: sum(({ failed }) => failed) };
-    progress?.(`${program.name}: ${elections} elections in ${minutes} minutes, leader at first ${leader.name}`);
+    progress?.(`${program.name}: ${elections} elections in ${minutes} minutes, initial leader ${leader.name}`);
     return report;
   } finally {
     await disk.dispose();

@@ -1,8 +1,8 @@
-/** Writers that write one key after the other at a member, and remember what was acknowledged and when. */
+/** Writers that put keys sequentially on a member, and record which writes were acknowledged and when. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type RawClient, rawClient } from "../../test/support/raw-client.js";
 
-/** One write that was acknowledged; times by `performance.now()`. */
+/** An acknowledged write. Times are from `performance.now()`. */
 export interface Ack {
   readonly key: string;
   readonly calledMs: number;
@@ -10,13 +10,13 @@ export interface Ack {
 }
 
 const encoder = new TextEncoder();
-/** etcd gives up after 7 s at the latest. */
+/** etcd times a request out after at most 7 s. */
 const callMsMax = 10_000;
 const valueBytes = 256;
 const value = new Uint8Array(valueBytes).fill("v".charCodeAt(0));
 export const writtenPrefix = "failover/";
 
-/** Keeps `count` writes under way at one endpoint until it is stopped. Failures are counted; the next write follows at once. */
+/** Keeps `count` writes in flight to one endpoint until stopped. Counts failures and continues with the next write. */
 export class Writers {
   readonly acks: Ack[] = [];
   failed = 0;
@@ -56,7 +56,7 @@ export class Writers {
     }
   }
 
-  /** A new connection instead of the old one's backoff; once for all the calls that it failed. */
+  /** Reconnects to avoid the old connection's backoff, once for all the calls that failed on it. */
   #renew(failed: RawClient): void {
     if (this.#client !== failed) return;
     failed.close();
@@ -64,13 +64,13 @@ export class Writers {
   }
 }
 
-/** Resolves once each of the writers has so many more acknowledgements. */
+/** Resolves when each of the writers has `count` more acknowledgements. */
 export async function acknowledged(writers: readonly Writers[], count: number): Promise<void> {
   const goals = writers.map((writer) => ({ writer, acks: writer.acks.length + count }));
   while (!goals.every(({ writer, acks }) => writer.acks.length >= acks)) await delay(5);
 }
 
-/** Asks again and again, each time with a new write and without waiting for the last one: when does the first succeed? */
+/** Sends a new write at a fixed interval, without waiting for earlier ones, to find when writes first succeed. */
 export class Prober {
   readonly acks: Ack[] = [];
   readonly #client: RawClient;
@@ -79,7 +79,7 @@ export class Prober {
   #sequence = 0;
   readonly #first: Promise<number>;
 
-  /** Starts at once. Its maker stops it. */
+  /** Starts immediately. The caller must call `stop`. */
   constructor(name: string, endpoint: string, everyMs = 5) {
     this.#name = name;
     this.#client = rawClient(endpoint);
@@ -90,7 +90,7 @@ export class Prober {
     this.#timer = setInterval(() => void this.#ask().then((ack) => ack !== undefined && found(ack.ackedMs)), everyMs);
   }
 
-  /** When the first write was acknowledged that began after the prober did. */
+  /** Resolves to the time at which the first of the prober's writes was acknowledged. */
   get first(): Promise<number> {
     return this.#first;
   }
@@ -115,7 +115,7 @@ export class Prober {
   }
 }
 
-/** All keys of all writers and probers that a linearizable read finds at the endpoint. */
+/** Returns all keys of writers and probers that a linearizable read finds at the endpoint. */
 export async function keysFound(endpoint: string): Promise<Set<string>> {
   const client = rawClient(endpoint);
   const decoder = new TextDecoder();

@@ -1,4 +1,4 @@
-/** What many watchers, and many connections, cost a server in memory. */
+/** Measures server memory with many watchers and with many connections. */
 import { Contestant } from "../contestant.js";
 import { gets, keyOf, prefixes, randomNumbers } from "../keyspace.js";
 import { openConnections } from "../load.js";
@@ -8,7 +8,7 @@ import type { Progress } from "../turns.js";
 import { Watchers } from "../watchers.js";
 
 export interface Crowds {
-  /** Ten connections with ten streams each have them: a multiple of 100. */
+  /** Must be a multiple of 100, since the watchers are spread over ten connections with ten streams each. */
   readonly watchers: number;
   readonly connections: number;
 }
@@ -22,7 +22,7 @@ export async function crowdRows(contenders: readonly Contender[], crowds: Crowds
     [crowds.connections, "connections", connectionsOf(crowds.connections)],
   ] as const) {
     if (count === 0) continue;
-    const name = `memory with ${figure(count)} ${what}`;
+    const name = `${figure(count)} ${what}`;
     const samples: number[][] = [];
     for (const contender of contenders) {
       await using contestant = await Contestant.start(contender);
@@ -44,7 +44,7 @@ function watchersOf(count: number): Gather {
   return (endpoint) => Watchers.open(endpoint, { connections: 10, streams: 10, watches: count / 100, range: keyRange });
 }
 
-/** Each watches a key of its own. */
+/** Each watcher has its own key. */
 function keyRange(n: number): { readonly key: Uint8Array } {
   return { key: Buffer.from(keyOf(n)) };
 }

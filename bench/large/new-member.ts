@@ -1,4 +1,4 @@
-/** Three members with much data get a fourth: how long it takes to fill it, and how long the leader's puts take meanwhile. */
+/** Adds a fourth member to a large three-member cluster. Measures its catch-up time and the leader's put latency meanwhile. */
 import { setTimeout as delay } from "node:timers/promises";
 import { Cluster } from "../../test/support/cluster.js";
 import { statusOf } from "../../test/support/leader.js";
@@ -30,10 +30,10 @@ export async function newMemberRows({ name, program }: Contender, keys: number, 
       const busy = await steady.latenciesDuring(addMember(cluster, contestant.leader));
       const tookMs = performance.now() - startedMs;
       return [
-        row("all keys written", "s", writtenMs / 1000),
-        row(`${steadyRate} puts a second, 99th percentile`, "ms", percentile(quiet, 99)),
-        row("the same while a new member is filled", "ms", percentile(busy, 99)),
-        row("the new member has all data after", "s", tookMs / 1000),
+        row("time to write all keys", "s", writtenMs / 1000),
+        row(`p99 latency at ${steadyRate} puts/s`, "ms", percentile(quiet, 99)),
+        row("p99 latency while a new member catches up", "ms", percentile(busy, 99)),
+        row("time to add a member", "s", tookMs / 1000),
       ];
     } finally {
       steady.stop();
@@ -45,7 +45,7 @@ function row(name: string, unit: Row["unit"], value: number): Row {
   return { name, unit, samples: [[value]] };
 }
 
-/** As a learner, which has no vote before it has the data. Resolves when it has applied what the leader had. */
+/** Adds a learner, so that the member cannot vote before it has the data. Resolves when it reaches the leader's applied index. */
 async function addMember(cluster: Cluster, leader: Member): Promise<void> {
   const member = await cluster.prepare("m4");
   const client = rawClient(leader.endpoint);
@@ -55,7 +55,7 @@ async function addMember(cluster: Cluster, leader: Member): Promise<void> {
     client.close();
   }
   const goal = (await statusOf(leader))?.raftAppliedIndex;
-  if (goal === undefined) throw new Error("the leader does not answer");
+  if (goal === undefined) throw new Error("the leader is unreachable");
   member.launch();
   await reached(member, goal);
 }

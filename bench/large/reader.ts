@@ -1,4 +1,4 @@
-/** Reads a snapshot of the endpoint that it is given, in a process of its own as somebody elsewhere would, and keeps nothing of it. */
+/** Downloads and discards a snapshot from the given endpoint. Runs as a separate process, like an independent client. */
 import { framed } from "../keyspace.js";
 import { sendAll } from "../load.js";
 

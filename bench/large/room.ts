@@ -1,10 +1,10 @@
-/** Keeps a run that writes many gigabytes from filling the disk. */
+/** Prevents a benchmark that writes many gigabytes from filling the disk. */
 import { statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import type { Member } from "../../test/support/member.js";
 import { UsageError } from "../settings.js";
 
-/** What is left to others whatever happens. */
+/** Disk space that must always stay free. */
 const freeBytesMin = 5e9;
 const lookMs = 500;
 
@@ -13,23 +13,23 @@ async function freeBytes(): Promise<number> {
   return bavail * bsize;
 }
 
-/** Throws a UsageError unless the disk has room for a run. */
+/** Throws a UsageError unless the disk has enough free space for a run. */
 export async function demandRoom(what: string, bytes: number): Promise<void> {
   const free = await freeBytes();
   const wanted = bytes + freeBytesMin;
   if (free >= wanted) return;
   const gigabytes = [wanted, free].map((each) => Math.ceil(each / 1e9));
   throw new UsageError(
-    `${what} needs ${gigabytes[0]} GB in ${tmpdir()}, which has ${gigabytes[1]}: ask for fewer keys, or set TMPDIR`,
+    `${what} needs ${gigabytes[0]} GB in ${tmpdir()}, which has ${gigabytes[1]} GB free: use fewer keys, or set TMPDIR`,
   );
 }
 
-/** Ends the members, and so the work, when the disk is nearly full. */
+/** Runs `work`, and kills the members to abort it if the disk is nearly full. */
 export async function withinRoom<T>(members: readonly Member[], work: () => Promise<T>): Promise<T> {
   let problem: Error | undefined;
   const look = async (): Promise<void> => {
     if ((await freeBytes()) >= freeBytesMin) return;
-    problem = new Error(`${tmpdir()} is nearly full: the members were ended`);
+    problem = new Error(`${tmpdir()} is nearly full: killed the members`);
     for (const member of members) member.signal("SIGKILL");
   };
   const timer = setInterval(() => {

@@ -1,4 +1,4 @@
-/** One member with many keys: what it costs to have them, and how long a put takes while the store is copied, compacted and defragmented. */
+/** Benchmarks one member with many keys: resource use, and put latency during a snapshot, a compaction and a defragmentation. */
 import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -14,41 +14,41 @@ import { inFlight, type Progress, seconds, warmUpOf } from "../turns.js";
 import { withinRoom } from "./room.js";
 
 const run = promisify(execFile);
-/** Beside this file when it is bundled. */
+/** The bundler puts reader.js next to this file. */
 const reader = fileURLToPath(new URL("reader.js", import.meta.url));
 
 export const valueBytes = 900;
-/** Puts a second, whose latency is looked at. */
+/** Puts per second during latency measurements. */
 export const steadyRate = 500;
-/** Long enough to see what a store does now and then, as its checkpoints. */
+/** Long enough to include periodic work such as checkpoints. */
 export const longSeconds: number = 10 * seconds;
-/** For what takes as long as the store is large. */
+/** Timeout for operations whose duration grows with the store. */
 const longMs = 60 * 60_000;
 
 type Figures = Record<keyof typeof figures, number>;
 
-/** What is found out of a store, in the order of the report. */
+/** The measurements of a store, in report order. */
 const figures = {
-  written: { name: "all keys written", unit: "s" },
-  disk: { name: "disk", unit: "GB" },
-  afterTerm: { name: "restart after SIGTERM, until a linearizable get is answered", unit: "ms" },
-  afterKill: { name: "restart after SIGKILL under puts, until a linearizable get is answered", unit: "ms" },
-  putsPerSecond: { name: "put, 256 in flight", unit: "calls/s" },
-  processorUs: { name: "put, 256 in flight: processor time a call", unit: "µs" },
+  written: { name: "time to write all keys", unit: "s" },
+  disk: { name: "disk usage", unit: "GB" },
+  afterTerm: { name: "restart time after SIGTERM", unit: "ms" },
+  afterKill: { name: "restart time after SIGKILL under write load", unit: "ms" },
+  putsPerSecond: { name: "put throughput, 256 in flight", unit: "calls/s" },
+  cpuUs: { name: "CPU time per put, 256 in flight", unit: "µs" },
   resident: { name: "memory after these puts", unit: "MiB" },
-  anonymous: { name: "the same, without pages of files", unit: "MiB" },
-  quietMs: { name: `${steadyRate} puts a second, 99th percentile`, unit: "ms" },
-  countMs: { name: "the same while all keys are counted", unit: "ms" },
-  snapshotMs: { name: "the same while a snapshot is saved", unit: "ms" },
-  compactionMs: { name: "the same while a compaction runs", unit: "ms" },
-  defragmentationMs: { name: "the same while a defragmentation runs", unit: "ms" },
-  count: { name: "the count took", unit: "s" },
-  snapshot: { name: "the snapshot took", unit: "s" },
-  compaction: { name: "the compaction took", unit: "s" },
-  defragmentation: { name: "the defragmentation took", unit: "s" },
+  anonymous: { name: "memory after these puts, without file-backed pages", unit: "MiB" },
+  quietMs: { name: `p99 latency at ${steadyRate} puts/s`, unit: "ms" },
+  countMs: { name: "p99 latency while counting all keys", unit: "ms" },
+  snapshotMs: { name: "p99 latency during a snapshot", unit: "ms" },
+  compactionMs: { name: "p99 latency during a compaction", unit: "ms" },
+  defragmentationMs: { name: "p99 latency during a defragmentation", unit: "ms" },
+  count: { name: "duration of the count", unit: "s" },
+  snapshot: { name: "duration of the snapshot", unit: "s" },
+  compaction: { name: "duration of the compaction", unit: "s" },
+  defragmentation: { name: "duration of the defragmentation", unit: "s" },
 } as const satisfies Record<string, Pick<Row, "name" | "unit">>;
 
-/** A column for each number of keys. */
+/** Returns rows with one column per store size. */
 export async function storeRows(contender: Contender, sizes: readonly number[], progress: Progress): Promise<Row[]> {
   const columns: Figures[] = [];
   for (const keys of sizes) {
@@ -75,8 +75,8 @@ async function measure(contestant: Contestant, keys: number, progress: Progress)
   const warmUpSeconds = warmUpOf(inFlight.many, 0);
   const measured = await contestant.measure({ next, inFlight: inFlight.many, seconds: longSeconds, warmUpSeconds });
   const { residentMebibytes: resident, anonymousMebibytes: anonymous } = contestant.memory();
-  const { callsPerSecond: putsPerSecond, processorUsPerCall: processorUs } = measured;
-  const loaded = say({ putsPerSecond, processorUs, resident, anonymous });
+  const { callsPerSecond: putsPerSecond, processorUsPerCall: cpuUs } = measured;
+  const loaded = say({ putsPerSecond, cpuUs, resident, anonymous });
   const steady = await SteadyLoad.start({ endpoint: leader.endpoint, next, perSecond: steadyRate });
   try {
     const kept = say(await maintain(leader.endpoint, steady, keys));
@@ -88,7 +88,7 @@ async function measure(contestant: Contestant, keys: number, progress: Progress)
   }
 }
 
-/** Latencies of the steady load while the store is looked after. */
+/** Measures the latency of the steady load during each maintenance operation. */
 async function maintain(endpoint: string, steady: SteadyLoad, keys: number) {
   const client = rawClient(endpoint);
   const during = async (work: () => Promise<unknown>) => {
@@ -97,7 +97,7 @@ async function maintain(endpoint: string, steady: SteadyLoad, keys: number) {
     const done = work().then(() => {
       tookMs = performance.now() - startedMs;
     });
-    // A small store is done before there are enough calls.
+    // Measure for at least a second: a small store finishes before there are enough samples.
     const latencies = await steady.latenciesDuring(Promise.all([done, delay(1000)]));
     return { p99: percentile(latencies, 99), tookSeconds: tookMs / 1000 };
   };
@@ -126,14 +126,14 @@ async function maintain(endpoint: string, steady: SteadyLoad, keys: number) {
 async function countAll(client: RawClient, keys: number): Promise<void> {
   const everyKey = Buffer.of(0);
   const { count } = await client.range({ key: everyKey, rangeEnd: everyKey, countOnly: true }, { timeoutMs: longMs });
-  if (count !== BigInt(keys)) throw new Error(`${count} keys were counted, and ${keys} were written`);
+  if (count !== BigInt(keys)) throw new Error(`counted ${count} keys, but wrote ${keys}`);
 }
 
 async function saveSnapshot(endpoint: string, keys: number): Promise<void> {
   await run(process.execPath, [reader, endpoint, String(keys * valueBytes)]);
 }
 
-/** Everything but the newest. */
+/** Compacts up to the current revision. */
 async function compact(client: RawClient): Promise<void> {
   const { header } = await client.status();
   await client.compact({ revision: header?.revision ?? 0n, physical: true }, { timeoutMs: longMs });

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- large`: litecd with ten million keys beside itself with a hundred thousand; a new member for a cluster with 2 GB;
- * many watchers and connections beside etcd's. LITECD_BENCH_LARGE_KEYS, LITECD_BENCH_CLUSTER_KEYS, LITECD_BENCH_WATCHERS and
- * LITECD_BENCH_CONNECTIONS make it smaller; 0 leaves out.
+ * `npm run bench -- large`: compares litecd with ten million and with a hundred thousand keys, adds a member to a 2 GB cluster, and
+ * compares memory with etcd's under many watchers and connections. LITECD_BENCH_LARGE_KEYS, LITECD_BENCH_CLUSTER_KEYS,
+ * LITECD_BENCH_WATCHERS and LITECD_BENCH_CONNECTIONS set the sizes; 0 skips a measurement.
  */
 import { Contestant } from "../contestant.js";
 import { prefixes, puts, randomNumbers } from "../keyspace.js";
@@ -15,7 +15,7 @@ import { demandRoom } from "./room.js";
 import { storeRows, valueBytes } from "./store.js";
 
 const smallKeys = 100_000;
-/** What a key takes in a state file, with its history and its place in the order. */
+/** Space per key in a state file, including its history and its index entry. */
 const keyBytes = valueBytes + 400;
 /** The state, a copy of it, and logs. */
 const copies = 3;
@@ -48,10 +48,10 @@ export async function largeTables(
   return [`litecd on ${runtime.name}:`, ...tables];
 }
 
-/** By puts to a small store. */
+/** Returns the runtime with the highest put throughput on a small store. */
 async function fastest(runtimes: readonly Contender[], progress: Progress): Promise<Contender> {
   const [first, ...others] = runtimes;
-  if (first === undefined) throw new Error("there is no runtime");
+  if (first === undefined) throw new Error("no runtime to measure");
   if (others.length === 0) return first;
   let best = { runtime: first, callsPerSecond: 0 };
   for (const runtime of runtimes) {

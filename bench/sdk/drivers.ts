@@ -1,22 +1,22 @@
-/** The same few operations by our SDK and by microsoft/etcd3, each as its documentation shows it. */
+/** The same few operations in litecd's SDK and in microsoft/etcd3, each written as its documentation recommends. */
 
-/** What a load needs of a client. Values are text. */
+/** The client operations that the workloads need. Values are strings. */
 export interface Driver {
   put(key: string, value: string): Promise<unknown>;
-  /** A linearizable read, which is the default of both. */
+  /** A linearizable read, the default in both clients. */
   get(key: string): Promise<string | undefined>;
-  /** Watches a prefix from a revision on; resolves when the watch is set up. */
+  /** Watches a prefix from a revision. Resolves when the watch is established. */
   watch(prefix: string, fromRevision: number, onEvent: (value: string) => void): Promise<void>;
   close(): Promise<void>;
 }
 
-/** What each event of a history has put. */
+/** The value of every event in the prepared history. */
 export const historyValue = "v".repeat(32);
 
 export const driverNames = ["litecd", "etcd3"] as const;
 export type DriverName = (typeof driverNames)[number];
 
-/** Loads the one client that is measured: the other one's memory must not count. */
+/** Imports only the client under test, so that the other client's memory is not counted. */
 export function driver(name: DriverName, endpoint: string): Promise<Driver> {
   switch (name) {
     case "litecd":

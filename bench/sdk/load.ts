@@ -1,6 +1,6 @@
 /**
- * One client under one load, in a process of its own so that its memory is its own. Takes a Load as JSON in its only
- * argument and prints a Sample as JSON.
+ * Runs one workload with one client, in a separate process so that its memory can be measured. Takes a `Load` as JSON in its only argument
+ * and prints a `Sample` as JSON.
  */
 import { type Driver, type DriverName, driver, historyValue } from "./drivers.js";
 
@@ -11,16 +11,16 @@ export type Load = { readonly client: DriverName; readonly endpoint: string } & 
       readonly warmUpSeconds: number;
       readonly seconds: number;
     }
-  /** Each of so many watchers reads the same history. */
+  /** All watchers read the same history. */
   | { readonly kind: "watch"; readonly watchers: number; readonly prefix: string; readonly events: number }
   | { readonly kind: "idle"; readonly watchers: number }
 );
 
 export interface Sample {
-  /** Calls or events; 0 where only memory is measured. */
+  /** Calls or events per second, or 0 if only memory is measured. */
   readonly perSecond: number;
   readonly residentMebibytes: number;
-  /** Processor time of the client for a call; 0 where no calls are counted. */
+  /** The client's CPU time per call, or 0 if no calls are counted. */
   readonly microsecondsPerCall: number;
 }
 
@@ -54,7 +54,7 @@ async function callsPerSecond(client: Driver, load: Load & { kind: "put" | "get"
   await Promise.all(keys.map((key) => client.put(key, benchValue)));
   const call = async (key: string): Promise<void> => {
     if (kind === "put") await client.put(key, benchValue);
-    else if ((await client.get(key)) !== benchValue) throw new Error(`${key} has another value`);
+    else if ((await client.get(key)) !== benchValue) throw new Error(`${key} has an unexpected value`);
   };
   const begin = performance.now() + warmUpSeconds * 1_000;
   const end = begin + seconds * 1_000;
@@ -80,7 +80,7 @@ async function eventsPerSecond(client: Driver, load: Load & { kind: "watch" }): 
     let seen = 0;
     await new Promise<void>((resolve, reject) => {
       const onEvent = (value: string): void => {
-        if (value !== historyValue) reject(new Error("an event has another value"));
+        if (value !== historyValue) reject(new Error("an event has an unexpected value"));
         if (++seen === events) resolve();
       };
       client.watch(prefix, 1, onEvent).catch(reject);
@@ -97,7 +97,7 @@ async function idle(client: Driver, watchers: number): Promise<Rate> {
 }
 
 const [, , argument] = process.argv;
-if (argument === undefined) throw new Error("the load must be named as JSON");
+if (argument === undefined) throw new Error("expected the workload as a JSON argument");
 const sample = await run(JSON.parse(argument) as Load);
-// etcd3 keeps a process alive that has watched, even after it was closed.
+// After a watch, etcd3 keeps the process alive even when the client is closed.
 process.stdout.write(JSON.stringify(sample), () => process.exit());

@@ -1,6 +1,6 @@
 /**
- * Our SDK and microsoft/etcd3, by turns on the same real etcd: rows for the report. LITECD_BENCH_SECONDS,
- * LITECD_BENCH_WARM_UP_SECONDS and LITECD_BENCH_ROUNDS make it shorter or longer.
+ * Report rows that compare the SDK with microsoft/etcd3, measured alternately against the same etcd. LITECD_BENCH_SECONDS,
+ * LITECD_BENCH_WARM_UP_SECONDS and LITECD_BENCH_ROUNDS control the duration.
  */
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
@@ -17,7 +17,7 @@ const warmUpSeconds = setting("LITECD_BENCH_WARM_UP_SECONDS", 2);
 const rounds = setting("LITECD_BENCH_ROUNDS", 3, { min: 1, multipleOf: 1 });
 const child = fileURLToPath(new URL("load.js", import.meta.url));
 
-/** The length of the history that one watcher reads, and that a hundred read. */
+/** The long history is read by one watcher, the short one by a hundred. */
 const history = { long: { prefix: "long/", events: 300_000 }, short: { prefix: "short/", events: 3_000 } };
 
 const eventsPerRevision = 15;
@@ -27,7 +27,7 @@ type Task = Load extends infer L ? (L extends Load ? Omit<L, "client" | "endpoin
 
 interface Chapter {
   readonly task: Task;
-  /** The rows that a sample fills, by what they show of it. */
+  /** Row labels, by the field of the sample that each row shows. */
   readonly rows: Partial<Record<keyof Sample, string>>;
 }
 
@@ -37,7 +37,7 @@ const chapters: readonly Chapter[] = [
   ...(["put", "get"] as const).flatMap((kind) =>
     inFlights.map((inFlight): Chapter => {
       const name = `${kind === "put" ? "put" : "linearizable get"}, ${inFlight} in flight`;
-      const rows = { perSecond: name, microsecondsPerCall: `${name}: processor time a call` };
+      const rows = { perSecond: name, microsecondsPerCall: `${name}: CPU per call` };
       return { task: { kind, inFlight, seconds, warmUpSeconds }, rows };
     }),
   ),
@@ -91,9 +91,9 @@ function unitOf(measure: keyof Sample, task: Task): Row["unit"] {
 }
 
 /**
- * Writes the histories that watchers will read. etcd sends a watcher that catches up at most a thousand revisions every
- * 100 ms, so there are many events in each, for the clients to be the limit. They are small: a message over 2 MiB takes etcd
- * long to cut into the fragments that our SDK asks for, and one over 4 MiB never arrives at etcd3, which does not ask.
+ * Writes the histories for the watch workloads. etcd sends an unsynced watcher at most 1 000 revisions every 100 ms, so each revision has
+ * many events to make the clients the bottleneck. The events are small: etcd is slow to split a message over 2 MiB into the fragments that
+ * our SDK requests, and etcd3, which does not request fragments, cannot receive a message over 4 MiB.
  */
 async function fill(endpoint: string): Promise<void> {
   await using client = createClient({ endpoints: endpoint });

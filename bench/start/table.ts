@@ -1,6 +1,6 @@
 /**
- * What it costs to start: whole processes by turns, on Node, as the single file, and etcd's own programs. Ratios of medians are to be
- * believed, milliseconds belong to the machine. LITECD_BENCH_STARTS says how often each is run.
+ * Startup time of whole processes, measured alternately: on Node, as the standalone binary, and etcd's own programs. Only the ratios of
+ * medians carry over to other machines. LITECD_BENCH_STARTS sets the number of rounds.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { availableParallelism } from "node:os";
@@ -13,11 +13,11 @@ import { singleFile } from "../runtimes.js";
 import { setting } from "../settings.js";
 
 const starts = setting("LITECD_BENCH_STARTS", 30, { min: 1, multipleOf: 1 });
-/** Before anything counts: the file cache is warm then, and so is Node's cache of compiled code where there is one. */
+/** Unmeasured runs that warm the page cache, and Node's compile cache where available. */
 const warmUps = 3;
 const run = promisify(execFile);
 
-/** Rows of docs/performance.md: the client's commands, and a server's start from nothing. Ends the servers that it starts. */
+/** Returns the startup table of docs/performance.md: client commands and a server's cold start. Stops the servers that it starts. */
 export async function startTable(etcd: Program, etcdctl: string, progress: (line: string) => void): Promise<string> {
   const single = await singleFile();
   const clients = [litectl, single.litectl, { name: "etcdctl", command: etcdctl, args: [] }];
@@ -33,41 +33,41 @@ export async function startTable(etcd: Program, etcdctl: string, progress: (line
       name,
       clients.map((client) => () => timed(client, args, prints)),
     );
-  await command("version", ["version"], /^etcdctl version: /);
+  await command("`litectl version`", ["version"], /^etcdctl version: /);
   for (const program of [litecd, etcd]) {
     await using member = await Member.create(program);
     await member.start();
     const endpoint = ["--endpoints", member.endpoint];
     await run(etcdctl, ["put", "greeting", "hello", ...endpoint]);
-    await command(`get, from ${program.name}`, ["get", "greeting", ...endpoint], /^greeting\nhello\n$/);
+    await command(`\`litectl get\` from ${program.name}`, ["get", "greeting", ...endpoint], /^greeting\nhello\n$/);
     if (program !== litecd) continue;
     const complete = (): Promise<void> => completion(add, clients, endpoint);
     await complete();
     await whileBusy(complete);
   }
   await add(
-    "a server, until it serves",
+    "server start, until it serves requests",
     servers.map((program) => () => Contestant.coldStartMs({ name: program.name, program })),
   );
-  return table(["Node", "single file", "etcd"], rows);
+  return table(["Node", "standalone binary", "etcd"], rows);
 }
 
 type Add = (name: string, samplesOf: readonly (() => Promise<number>)[]) => Promise<void>;
 
-/** What follows a Tab key. etcdctl completes no keys; its column has the command that a script for that would call. */
+/** Times tab completion. etcdctl cannot complete keys, so its column shows the command that a completion script would run. */
 async function completion(add: Add, clients: readonly Program[], endpoint: readonly string[]): Promise<void> {
   const samplesOf = clients.map((client) => () => {
     if (client.name === "etcdctl")
       return timed(client, ["get", "gre", "--prefix", "--keys-only", ...endpoint], /^greeting/);
     return timed(client, ["__complete", "get", ...endpoint, "gre"], /^greeting\n:/);
   });
-  await add(`completion of a key${busy.length === 0 ? "" : `, ${busyPerCore} busy processes a core`}`, samplesOf);
+  await add(`key completion${busy.length === 0 ? "" : `, ${busyPerCore} busy processes per core`}`, samplesOf);
 }
 
 const busyPerCore = 4;
 const busy: ChildProcess[] = [];
 
-/** Does the work while every processor has more to do than it can. */
+/** Runs `work` while all CPUs are oversubscribed. */
 async function whileBusy(work: () => Promise<void>): Promise<void> {
   const count = availableParallelism() * busyPerCore;
   busy.push(...Array.from({ length: count }, () => spawn(process.execPath, ["-e", "for (;;);"], { stdio: "ignore" })));
@@ -89,7 +89,7 @@ async function byTurns(samplesOf: readonly (() => Promise<number>)[]): Promise<n
   return samples;
 }
 
-/** `prints` is what it must print, so that what is timed is an answer. */
+/** Times a command. The output must match `prints`, so that only successful runs are timed. */
 async function timed({ command, args, name }: Program, words: readonly string[], prints: RegExp): Promise<number> {
   const began = performance.now();
   const { stdout } = await run(command, [...args, ...words]);
@@ -98,7 +98,7 @@ async function timed({ command, args, name }: Program, words: readonly string[],
   return tookMs;
 }
 
-/** Where the real etcd's folder has its command-line client. */
+/** Returns the path of etcdctl in an etcd installation. */
 export function etcdctlIn(directory: string): string {
   return join(directory, "etcdctl");
 }

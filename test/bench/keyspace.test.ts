@@ -1,4 +1,4 @@
-/** The benchmark's keys, and the messages in which only their digits change. */
+/** The benchmark's keys, and its messages whose key digits are patched in place. */
 import { describe, expect, it } from "vitest";
 import type { Call } from "../../bench/connection.js";
 import {
@@ -18,7 +18,7 @@ import { LeaseKeepAliveRequest, PutRequest, RangeRequest, TxnRequest } from "../
 const text = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? []).toString();
 const numbers = (...values: number[]) => ({ keys: 1_000_000, random: () => values.shift() ?? 0 });
 
-/** The message without its prefix, whose length must be right. */
+/** Checks the length prefix and returns the message without it. */
 function bodyOf({ message }: Call): Buffer {
   const body = Buffer.from(message.subarray(5));
   expect(Buffer.from(message).readUInt32BE(1)).toBe(body.length);
@@ -26,7 +26,7 @@ function bodyOf({ message }: Call): Buffer {
 }
 
 describe("keys", () => {
-  it("lie below 5 000 prefixes, neighbours in number below different ones", () => {
+  it("are spread over 5 000 prefixes, with consecutive keys under different prefixes", () => {
     expect([0, 1, prefixes, 9_999_999].map(keyOf)).toEqual([
       "/registry/pods/ns-00000/pod-000000000",
       "/registry/pods/ns-00001/pod-000000001",
@@ -35,7 +35,7 @@ describe("keys", () => {
     ]);
   });
 
-  it("are drawn again with the same seed, from the whole space", () => {
+  it("are drawn from the whole range, reproducibly for the same seed", () => {
     const [first, again, other] = [1, 1, 2].map((seed) => {
       const random = randomNumbers(seed);
       return Array.from({ length: 2_000 }, () => random(1_000));
@@ -49,7 +49,7 @@ describe("keys", () => {
 });
 
 describe("calls", () => {
-  it("put and get another key each time", () => {
+  it("put and get a different key each time", () => {
     const put = puts(numbers(7, 123_456), 200);
     const get = gets(numbers(7, 123_456), { serializable: true, valueBytes: 200 });
     for (const n of [7, 123_456]) {
@@ -59,7 +59,7 @@ describe("calls", () => {
     }
   });
 
-  it("read whole prefixes side by side", () => {
+  it("read all keys of adjacent prefixes", () => {
     const call = ranges(numbers(4_995), { count: 5, valueBytes: 200 })();
     const { key, rangeEnd } = RangeRequest.decode(bodyOf(call));
     expect([text(key), text(rangeEnd)]).toEqual(["/registry/pods/ns-04995/pod-", "/registry/pods/ns-05000/pod-"]);
@@ -81,7 +81,7 @@ describe("calls", () => {
     expect(LeaseKeepAliveRequest.decode(bodyOf(renewals(7n)())).ID).toBe(7n);
   });
 
-  it("are mixed nine to one", () => {
+  it("are mixed in a ratio of nine to one", () => {
     const next = mixed({ random: randomNumbers(1) }, { share: 9, first: renewals(1n), second: puts(numbers(), 1) });
     const writes = Array.from({ length: 10_000 }, next).filter((call) => call.writes).length;
     expect(writes).toBeGreaterThan(900);
@@ -101,7 +101,7 @@ describe("calls", () => {
     expect(keys).toEqual(new Set(Array.from({ length: prefixes }, (_, n) => keyOf(n))));
   });
 
-  it("leave no key out silently", () => {
-    expect(() => fillings(150, 100, 200)).toThrow("150 keys do not fill transactions of 100");
+  it("reject a key count that is not a multiple of the transaction size", () => {
+    expect(() => fillings(150, 100, 200)).toThrow("150 keys is not a multiple of the transaction size 100");
   });
 });

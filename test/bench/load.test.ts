@@ -1,4 +1,4 @@
-/** The benchmark's loads against a server that answers when and what a test wants. */
+/** The benchmark's load generators, against a fake server whose responses and timing the test controls. */
 import { createServer, type Http2Server, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo, Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -15,7 +15,7 @@ let answer: (stream: ServerHttp2Stream) => void;
 let connections = 0;
 let received = 0;
 
-/** Answers with so many bytes and a status, unless the client has what it wanted and left. */
+/** Responds with `bytes` bytes and a status, unless the client has already disconnected. */
 function respond(stream: ServerHttp2Stream, bytes = 6, status = 0): void {
   if (stream.destroyed) return;
   stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
@@ -31,7 +31,7 @@ beforeEach(async () => {
     connections += 1;
   });
   server.on("stream", (stream: ServerHttp2Stream) => {
-    // A client that leaves resets its streams.
+    // A client that disconnects resets its streams.
     stream.on("error", () => undefined);
     stream.on("data", (chunk: Buffer) => {
       received += chunk.length;
@@ -47,7 +47,7 @@ afterEach(() => new Promise((resolve) => server.close(resolve)));
 describe("a load", () => {
   const options = { next: () => call, inFlight: few, warmUpSeconds: 0.1, seconds: 0.3 };
 
-  it("keeps so many calls under way, and measures after the warm-up", async () => {
+  it("keeps the configured number of calls in flight, and measures only after the warm-up", async () => {
     const held: ServerHttp2Stream[] = [];
     answer = (stream) => {
       held.push(stream);
@@ -71,28 +71,28 @@ describe("a load", () => {
   it.each([
     ["is too short", 5, 0],
     ["has an error", 6, 14],
-  ])("fails when an answer %s", async (_, bytes, status) => {
+  ])("fails when a response %s", async (_, bytes, status) => {
     answer = (stream) => respond(stream, bytes, status);
-    await expect(load({ ...options, endpoint })).rejects.toThrow(`was answered with ${bytes} bytes and`);
+    await expect(load({ ...options, endpoint })).rejects.toThrow(`returned ${bytes} bytes and`);
   });
 
-  it("fails when the server goes away", async () => {
+  it("fails when the server disconnects", async () => {
     server.on("connection", (socket: Socket) => {
       // Node 22 aborts if a session is destroyed while it delivers received data (nodejs/node#64850).
       answer = () => void setImmediate(() => socket.destroy());
     });
     await expect(load({ ...options, endpoint })).rejects.toThrow(
-      /the other side ended the connection|closed the connection|ECONNRESET/,
+      /the peer ended the connection|closed the connection|ECONNRESET/,
     );
   });
 
-  it("fails when nobody listens", async () => {
+  it("fails when the connection is refused", async () => {
     await expect(load({ ...options, endpoint: "127.0.0.1:1" })).rejects.toThrow("ECONNREFUSED");
   });
 });
 
 describe("a list of calls", () => {
-  it("is sent whole, also where it is longer than the server's window", async () => {
+  it("is sent completely, even if it exceeds the server's flow-control window", async () => {
     const calls = Array.from({ length: 50 }, () => call);
     expect(await sendAll({ endpoint, next: () => calls.pop(), inFlight: few })).toBeGreaterThan(0);
     expect(received).toBe(50 * 20_000);
@@ -105,7 +105,7 @@ describe("a list of calls", () => {
 });
 
 describe("a steady load", () => {
-  it("counts latency from when a call was due", async () => {
+  it("measures latency from each call's scheduled time", async () => {
     const held: ServerHttp2Stream[] = [];
     const enough = new Promise<void>((resolve) => {
       answer = (stream) => {
@@ -121,7 +121,7 @@ describe("a steady load", () => {
     try {
       const latencies = await steady.latenciesDuring(enough.then(answerThem));
       expect(latencies.length).toBeGreaterThanOrEqual(19);
-      // The first of them waited while all others became due.
+      // The first call waited until all the others were due.
       expect(Math.max(...latencies)).toBeGreaterThanOrEqual(18 * 5);
     } finally {
       steady.stop();
@@ -130,7 +130,7 @@ describe("a steady load", () => {
 });
 
 describe("connections", () => {
-  it("stay open after a call each", async () => {
+  it("stay open after one call each", async () => {
     const open = await openConnections(endpoint, { count: 300, next: () => small });
     expect([connections, received]).toEqual([300, 300 * 10]);
     open.close();

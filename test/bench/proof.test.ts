@@ -1,4 +1,4 @@
-/** The benchmark takes right answers of a member, and no others. */
+/** The benchmark accepts a member's correct responses and rejects all others. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Contestant } from "../../bench/contestant.js";
 import { comparingPuts, gets, keyOf, prefixes, puts, randomNumbers, ranges, renewals } from "../../bench/keyspace.js";
@@ -25,41 +25,47 @@ beforeAll(async () => {
 
 afterAll(() => contestant.dispose());
 
-describe("what is measured", () => {
+describe("the benchmark", () => {
   it.each([
     ["puts", puts(options, 200)],
     ["gets", gets(options, reading)],
     ["ranges", ranges(options, { count: 5, valueBytes: 200 })],
     ["transactions", comparingPuts(options, 1_024)],
     ["renewals", renewals(7n)],
-  ])("are right answers to %s", async (_, next) => {
+  ])("accepts correct responses to %s", async (_, next) => {
     await expect(prove(endpoint, next)).resolves.toBeUndefined();
   });
 
   it.each([
-    ["a key that is not there", gets({ ...options, keys: 1, random: () => prefixes }, reading), "0 of 0 keys"],
-    ["a lease that is not there", renewals(8n), "a lease was not renewed"],
-    ["a comparison that fails", comparingPuts({ keys: 1, random: () => prefixes + 1 }, 9), "a comparison failed"],
-  ])("is not %s", async (_, next, message) => {
+    ["a missing key", gets({ ...options, keys: 1, random: () => prefixes }, reading), "0 of 0 keys"],
+    ["a missing lease", renewals(8n), "a lease was not renewed"],
+    [
+      "a failed compare",
+      comparingPuts({ keys: 1, random: () => prefixes + 1 }, 9),
+      "a compare that should succeed failed",
+    ],
+  ])("rejects %s", async (_, next, message) => {
     await expect(prove(endpoint, next)).rejects.toThrow(message);
   });
 
-  it("includes processor time, and writes that made revisions", async () => {
+  it("measures CPU time, and checks that writes created revisions", async () => {
     const calls = { next: puts(options, 200), inFlight, warmUpSeconds: 0.1, seconds: 0.3 };
     const measured = await contestant.measure(calls);
     expect(measured.processorUsPerCall).toBeGreaterThan(0);
     const read = gets(options, reading);
     const unwritten = { ...calls, next: () => ({ ...read(), writes: true }) };
-    await expect(contestant.measure(unwritten)).rejects.toThrow(/writes were answered but the revision rose by 0 only/);
+    await expect(contestant.measure(unwritten)).rejects.toThrow(
+      /writes were acknowledged but the revision increased by only 0$/,
+    );
   });
 
-  it("goes on after a restart", async () => {
+  it("continues after a restart", async () => {
     await contestant.leader.end("SIGTERM");
     expect(await contestant.startAgain()).toBeGreaterThan(0);
     await prove(endpoint, gets(options, reading));
   });
 
-  it("counts each event at each watcher", async () => {
+  it("counts each event for each watcher", async () => {
     const watchers = await Watchers.open(endpoint, { connections: 2, streams: 3, watches: 4, range: () => watched });
     const client = rawClient(endpoint);
     try {

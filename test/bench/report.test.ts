@@ -1,4 +1,4 @@
-/** What surrounds the benchmark's loads: settings, chapters, runtimes, what the kernel counts, and the report. */
+/** The benchmark's supporting code: settings, benchmark names, runtimes, process statistics and the report. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
@@ -14,7 +14,7 @@ import { litecd } from "../support/member.js";
 afterEach(() => vi.unstubAllEnvs());
 
 describe("the report", () => {
-  it("shows medians, and what each is of the last column", () => {
+  it("shows medians and their ratios to the last column", () => {
     const rows = [
       { name: "put, 1 in flight", unit: "calls/s", samples: [[600, 100_000, 500], [300], [1200]] },
       { name: "failed writes", unit: "writes", samples: [[0], [], []] },
@@ -27,22 +27,22 @@ describe("the report", () => {
     ]);
   });
 
-  it("says where and when", () => {
+  it("states the date, machine and versions", () => {
     const date = new Date("2026-11-22T10:00:00Z");
     expect(where({ date, machine: "2 x CPU, 8 GiB", versions: "Node 20" })).toBe(
       "Measured on 2026-11-22: 2 x CPU, 8 GiB; Node 20.",
     );
   });
 
-  it("takes the middle of an even number of samples", () => {
+  it("computes the median and percentiles of an even number of samples", () => {
     expect(median([4, 1, 3, 2])).toBe(2.5);
     expect(() => median([])).toThrow("no samples");
     expect(percentile([4, 1, 3, 2], 99)).toBe(4);
   });
 });
 
-describe("what a caller asks for", () => {
-  it("is a number, or refused", () => {
+describe("input validation", () => {
+  it("rejects a setting that is not a valid number", () => {
     expect(setting("LITECD_BENCH_X", 5)).toBe(5);
     vi.stubEnv("LITECD_BENCH_X", "10000");
     expect(setting("LITECD_BENCH_X", 5, { min: 1, multipleOf: 5_000 })).toBe(10_000);
@@ -52,42 +52,42 @@ describe("what a caller asks for", () => {
     }
   });
 
-  it("is a chapter that there is", async () => {
+  it("rejects an unknown benchmark name", async () => {
     for (const words of [["largest"], ["large", "cluster"], ["toString"]]) {
-      await expect(bench(words)).rejects.toThrow(`there is no chapter ${words.join(" ")}: leave it out, or say one of`);
+      await expect(bench(words)).rejects.toThrow(`unknown benchmark ${words.join(" ")}: omit the name, or use one of`);
     }
   });
 
-  it("has a real etcd", async () => {
+  it("rejects a directory without etcd", async () => {
     vi.stubEnv("LITECD_TEST_ETCD", join(tmpdir(), "no-such-folder"));
-    await expect(bench(["start"])).rejects.toThrow("LITECD_TEST_ETCD has no etcd that runs");
+    await expect(bench(["start"])).rejects.toThrow("failed to run the etcd in LITECD_TEST_ETCD");
   });
 
-  it("fits on the disk", async () => {
+  it("rejects a run that does not fit on the disk", async () => {
     await expect(demandRoom("a store", 1e18)).rejects.toThrow(/^a store needs 1000000005 GB in /);
     await expect(demandRoom("a store", -1e18)).resolves.toBeUndefined();
   });
 });
 
 function progress(): void {
-  // Nobody looks.
+  // Progress output is ignored.
 }
 
 describe("runtimes", () => {
-  it("are those that are told", async () => {
+  it("are taken from LITECD_BENCH_RUNTIMES", async () => {
     vi.stubEnv("LITECD_BENCH_RUNTIMES", process.execPath);
     const runtimes = await litecdOnRuntimes(tmpdir(), progress);
     expect(runtimes).toEqual([{ name: `Node ${process.versions.node}`, program: litecd }]);
   });
 
-  it.each(["/no/such/node", "/bin/true"])("are refused if they are none: %s", async (path) => {
+  it.each(["/no/such/node", "/bin/true"])("are rejected if they are neither Node nor Bun: %s", async (path) => {
     vi.stubEnv("LITECD_BENCH_RUNTIMES", [process.execPath, path].join(delimiter));
     await expect(litecdOnRuntimes(tmpdir(), progress)).rejects.toThrow(`"${path}" is neither Node nor Bun`);
   });
 });
 
-describe("the kernel", () => {
-  it("counts processor time", () => {
+describe("process statistics", () => {
+  it("report CPU time", () => {
     const before = processorTimeUs([process.pid]);
     const until = process.cpuUsage().user + 100_000;
     while (process.cpuUsage().user < until);
@@ -96,13 +96,13 @@ describe("the kernel", () => {
     expect(processorTimeUs([process.pid, process.pid])).toBeGreaterThanOrEqual(2 * (before + usedUs));
   });
 
-  it("counts memory", () => {
+  it("report memory", () => {
     const { residentMebibytes, anonymousMebibytes } = memoryOf(process.pid);
     expect(residentMebibytes / (process.memoryUsage.rss() / 2 ** 20)).toBeCloseTo(1, 0);
     expect(anonymousMebibytes).toBeLessThan(residentMebibytes);
   });
 
-  it("counts what files take", async () => {
+  it("report disk usage", async () => {
     const directory = mkdtempSync(join(tmpdir(), "litecd-disk-"));
     try {
       writeFileSync(join(directory, "file"), Buffer.alloc(100_000, "v"));
