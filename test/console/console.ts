@@ -1,4 +1,4 @@
-/** Starts `litectl console` as users do, and a browser that looks at it. */
+/** Starts `litectl console` as a process, starts a browser, and fills a store with test keys. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { accessSync, constants } from "node:fs";
@@ -11,14 +11,14 @@ import { createClient, op, type PutOptions } from "../../src/client/index.js";
 import { litectl } from "../support/member.js";
 
 export interface RunningConsole extends AsyncDisposable {
-  /** With the secret behind the #. */
+  /** The console's URL, including the secret after the #. */
   readonly address: string;
-  /** Without it. */
+  /** The URL without the secret. */
   readonly origin: string;
   readonly secret: string;
 }
 
-/** Rejects with what it prints if it ends instead. Without an endpoint it goes by the contexts in the folder that is `given`. */
+/** Starts the console, or rejects with its output if it exits. If `endpoint` is empty, it uses the contexts in the `configHome` folder. */
 export async function startConsole(
   endpoint: string,
   flags: readonly string[] = [],
@@ -32,7 +32,7 @@ export async function startConsole(
     "--link-port=0",
     ...flags,
   ];
-  // Contexts and favourites of whoever runs the tests stay out of it.
+  // Isolates the console from the developer's own contexts and favourites.
   const home = given ?? (await mkdtemp(join(tmpdir(), "litecd-console-")));
   const env = { ...process.env, XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
   const child = spawn(litectl.command, args, { env, stdio: ["ignore", "pipe", "pipe"] });
@@ -60,7 +60,7 @@ export async function startConsole(
   };
 }
 
-/** A browser as people use it, which the benchmark measures; undefined if this machine has none that is known here. */
+/** A full Chromium or Chrome, used by the benchmark. Undefined if none is installed. */
 export const fullBrowserFile = findProgram(["chromium", "chromium-browser", "google-chrome"]);
 
 /** Tests prefer the headless shell, which needs less than half the CPU time. */
@@ -82,7 +82,7 @@ function isProgram(file: string): boolean {
   }
 }
 
-/** The caller closes it. Root may not have its sandbox, and all that it loads is ours. */
+/** The caller closes the browser. The sandbox is off because it does not work as root, and only our own pages are loaded. */
 export function startBrowser(file = browserFile): Promise<Browser> {
   return chromium.launch({ executablePath: file ?? "chromium", args: ["--no-sandbox"] });
 }
@@ -92,7 +92,7 @@ const folders = 500;
 const keysInFolder = 100;
 const perTransaction = 125;
 
-/** 100 000 keys: half of them in one level, `all/`, and the others in 500 more. */
+/** Writes 100 000 keys: half directly under `all/`, and the rest under 500 other prefixes. */
 export async function fill(endpoint: string): Promise<void> {
   const inLevel = Array.from({ length: levelKeys }, (_, at) => `all/${String(at).padStart(6, "0")}`);
   const inFolders = Array.from({ length: folders * keysInFolder }, (_, at) => {
@@ -101,7 +101,7 @@ export async function fill(endpoint: string): Promise<void> {
   await putAll(endpoint, [...inLevel, ...inFolders]);
 }
 
-/** Each gets "the value of" its name. */
+/** Puts each key with the value "the value of KEY". */
 export async function putAll(endpoint: string, keys: readonly string[], options: PutOptions = {}): Promise<void> {
   await using client = createClient({ endpoints: endpoint });
   const starts = Array.from({ length: Math.ceil(keys.length / perTransaction) }, (_, at) => at * perTransaction);

@@ -1,4 +1,4 @@
-/** The console loses nobody's work: not that of others by a slip of the hand, and not what is being typed. */
+/** Editing in the console never loses work: neither other clients' writes nor the user's unsaved text. */
 import { readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import { bytes } from "../../src/client/index.js";
@@ -7,7 +7,7 @@ import { hasBrowser, Stage, servers } from "./stage.js";
 describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (program) => {
   const stage = new Stage(program);
 
-  /** Types "my " before the value of a key. */
+  /** Opens a key for editing and types "my " in front of its value. */
   async function edit(value = "one") {
     await stage.put({ a: value });
     const page = await stage.open("/keys/a");
@@ -19,19 +19,19 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
   async function conflict() {
     const page = await edit();
     await stage.put({ a: "theirs" });
-    await page.getByText("Somebody else has changed the key").waitFor();
+    await page.getByText("Another client has changed the key").waitFor();
     await stage.button("Compare …").click();
     return page;
   }
 
-  /** What the page asks its host from now on. */
+  /** Records the paths of the page's requests from this point on. */
   function questions(): string[] {
     const asked: string[] = [];
     stage.page.on("request", (request) => asked.push(new URL(request.url()).pathname));
     return asked;
   }
 
-  it("saves nothing for an Enter that is held, or a second click", async () => {
+  it("does not save on a held Enter key or on the second click of a double click", async () => {
     const page = await edit();
     const asked = questions();
     await page.keyboard.press("Tab");
@@ -47,7 +47,7 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     await expect.poll(() => stage.stored("a")).toBe("my one");
   });
 
-  it("saves nothing for a key that is held by a keyboard which does not say so", async () => {
+  it("does not save on a held key whose events lack the repeat flag", async () => {
     const page = await edit();
     const asked = questions();
     await page.clock.install();
@@ -60,21 +60,21 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     expect([await page.locator(":focus").innerText(), asked.includes("/put")]).toEqual(["Save", false]);
   });
 
-  it("asks again if the key changes while the difference is looked at, and overwrites what was shown", async () => {
+  it("requires a new confirmation if the key changes during the review, and overwrites the version shown", async () => {
     const page = await edit();
     await stage.button("Compare …").click();
-    await stage.textbox("Stored now", "one").waitFor();
+    await stage.textbox("Current value", "one").waitFor();
     await stage.put({ a: "theirs" });
-    await stage.textbox("Stored now", "theirs").waitFor();
+    await stage.textbox("Current value", "theirs").waitFor();
     expect([await page.locator(":focus").innerText(), await stage.button("Save").count()]).toEqual([
-      "Back to typing",
+      "Back to editing",
       0,
     ]);
     await stage.button("Overwrite").click();
     await expect.poll(() => stage.stored("a")).toBe("my one");
   });
 
-  it("overwrites nothing that was written after the click", async () => {
+  it("does not overwrite a value written after the click", async () => {
     const page = await conflict();
     await page.route("**/put", async (route) => {
       await stage.put({ a: "later" });
@@ -82,11 +82,11 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     });
     await stage.button("Overwrite").click();
     await page.getByText("so nothing was written").waitFor();
-    await stage.textbox("Stored now", "later").waitFor();
+    await stage.textbox("Current value", "later").waitFor();
     expect(await stage.stored("a")).toBe("later");
   });
 
-  it("keeps theirs, and gives one's own text back to who regrets that", async () => {
+  it("discards the edit on Keep theirs, and restores it on Undo", async () => {
     await conflict();
     await stage.button("Keep theirs").click();
     await stage.textbox("Value", "theirs").waitFor();
@@ -95,29 +95,29 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     expect(await stage.stored("a")).toBe("theirs");
   });
 
-  it("opens both versions of the same line, and saves none of their marks", async () => {
+  it("shows conflict markers for a conflicting line, and does not save until they are removed", async () => {
     const page = await conflict();
     await stage.button("Merge").click();
     await stage.textbox("New value", "<<<<<<< yoursmy one=======theirs>>>>>>>").waitFor();
     await stage.button("Compare …").click();
-    await page.getByText("Both versions are still there").waitFor();
+    await page.getByText("The value still contains conflict markers").waitFor();
     await page.getByRole("textbox", { name: "New value" }).fill("ours");
     await stage.button("Compare …").click();
     await stage.button("Save").click();
     await expect.poll(() => stage.stored("a")).toBe("ours");
   });
 
-  it("saves what is no JSON any more only after saying so", async () => {
+  it("warns before saving invalid JSON over a JSON value", async () => {
     const page = await edit('{"a":1}');
     await stage.button("Compare …").click();
     await stage.button("Save").click();
-    await page.getByText("This is no JSON").waitFor();
+    await page.getByText("Invalid JSON").waitFor();
     expect(await stage.stored("a")).toBe('{"a":1}');
-    await stage.button("Save all the same").click();
+    await stage.button("Save anyway").click();
     await expect.poll(() => stage.stored("a")).toBe('my {\n  "a": 1\n}');
   });
 
-  it("keeps a text while one looks elsewhere, and asks before a reload takes it", async () => {
+  it("preserves a draft during navigation, and prompts before a reload", async () => {
     await stage.put({ b: "two" });
     const page = await edit();
     await stage.go("/keys/b");
@@ -131,18 +131,18 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     await stage.textbox("New value", "my one").waitFor();
   });
 
-  it("takes back no change over one that somebody has made since", async () => {
+  it("does not undo a change if another client has written the key since", async () => {
     const page = await edit();
     await stage.button("Compare …").click();
     await stage.button("Save").click();
-    await page.getByText("a is saved.").waitFor();
+    await page.getByText("Saved a.").waitFor();
     await stage.put({ a: "theirs" });
     await stage.button("Undo").click();
-    await page.getByText("Changed again by somebody, and left alone: a.").waitFor();
+    await page.getByText("Skipped, because another client has changed them: a.").waitFor();
     expect(await stage.stored("a")).toBe("theirs");
   });
 
-  it("deletes no key that was written while the question was open", async () => {
+  it("does not delete a key that was written while the dialog was open", async () => {
     await stage.put({ a: "one" });
     const page = await stage.open("/keys/a");
     await stage.choose("More", "Delete …");
@@ -154,10 +154,10 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     await page.getByText("so nothing was deleted").waitFor();
     expect(await stage.stored("a")).toBe("theirs");
     await stage.button("Delete").click();
-    await page.getByText("This key is not there.").waitFor();
+    await page.getByText("This key does not exist.").waitFor();
   });
 
-  it("offers to delete a busy prefix anyway, but only after a guarded delete has failed", async () => {
+  it("offers to force the deletion of a busy prefix, but only after a conditional delete has failed", async () => {
     await stage.put({ "jobs/old": "x", "jobs/beat": "0", jobsite: "stays" });
     const page = await stage.open("/below/jobs/");
     await stage.choose("More", "Delete all …");
@@ -168,13 +168,13 @@ describe.skipIf(!hasBrowser).each(servers)("editing in the console of $name", (p
     await page.getByRole("dialog", { name: "Delete 3 keys?" }).waitFor();
     await stage.put({ "jobs/beat": "2" });
     await stage.button("Delete anyway").click();
-    await page.getByText("Deleted: 3 keys below jobs/.").waitFor();
+    await page.getByText("Deleted: 3 keys under jobs/.").waitFor();
     expect(await stage.keys()).toEqual(["jobsite"]);
     await stage.button("Undo").click();
     await expect.poll(() => stage.stored("jobs/beat")).toBe("2");
   });
 
-  it("copies and downloads what is stored, not how it is shown", async () => {
+  it("copies and downloads the stored value, not the formatted one", async () => {
     const [value, binary] = ['{"a":1,"b":[1,2]}', Buffer.from([0, 255, 13, 10])];
     await stage.put({ "x/ a ": value });
     await stage.client.as(bytes).put("x/blob.bin", binary);

@@ -1,14 +1,14 @@
-/** Two ways to do the same on a page: with the mouse, and with nothing but keys that a person would press. */
+/** Two input devices with the same interface: the mouse, and the keyboard alone. */
 import type { Locator } from "playwright-core";
 import { expect } from "vitest";
 
 export interface Hand {
   readonly name: string;
-  /** A button, a link, an item of a menu, or a box to tick. */
+  /** Activates a button, link, menu item or checkbox. */
   press(target: Locator): Promise<void>;
-  /** Adds to what is there. */
+  /** Appends text to a field. */
   type(target: Locator, text: string): Promise<void>;
-  /** A line of a tree, a list or a grid, or a link in it. One that is not in sight has to be at the end. */
+  /** Opens a row of a tree, list or grid, or a link in the row. A row that is not visible must be at the end of the list. */
   open(list: Locator, line: Locator): Promise<void>;
 }
 
@@ -32,7 +32,7 @@ const pressesMax = 80;
 async function pressUntil(target: Locator, key: string, isThere: () => Promise<boolean>): Promise<void> {
   await target.waitFor();
   for (let presses = 0; !(await isThere()); presses++) {
-    if (presses === pressesMax) throw new Error(`${key} does not lead to ${String(target)}`);
+    if (presses === pressesMax) throw new Error(`pressing ${key} never reached ${String(target)}`);
     await target.page().keyboard.press(key);
   }
 }
@@ -43,7 +43,7 @@ async function reach(target: Locator): Promise<void> {
 }
 
 const keyboard: Hand = {
-  name: "keys alone",
+  name: "the keyboard",
   async press(target) {
     await reach(target);
     await expect.poll(() => target.isEnabled()).toBe(true);

@@ -1,4 +1,4 @@
-/** Who gets an answer from the console, and that it has no way to write unless it was told to. */
+/** The console's HTTP API: access control, its responses, and that it cannot write without --write. */
 
 import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -47,7 +47,7 @@ interface Sending {
   readonly agent?: Agent;
 }
 
-/** fetch would set some of these headers itself. */
+/** Uses node:http, because fetch would override some of these headers. */
 function send(to: RunningConsole, path: string, options: Sending = {}) {
   return new Promise<Reply>((resolve, reject) => {
     const { headers = {}, body, agent } = options;
@@ -74,75 +74,77 @@ function send(to: RunningConsole, path: string, options: Sending = {}) {
 async function ask(to: RunningConsole, question: string, asked: object, headers: Record<string, string> = {}) {
   const all = { "x-litectl-secret": to.secret, ...headers };
   const { status, text } = await send(to, `/${question}`, { headers: all, body: JSON.stringify(asked) });
-  return { status, answer: JSON.parse(text) as Record<string, unknown> };
+  return { status, result: JSON.parse(text) as Record<string, unknown> };
 }
 
-describe("a question", () => {
-  it("is answered to the page", async () => {
-    const { status, answer } = await ask(looking, "key", { key: "app/name" });
+describe("an API request", () => {
+  it("from the page succeeds", async () => {
+    const { status, result } = await ask(looking, "key", { key: "app/name" });
     expect(status).toBe(200);
-    expect(answer).toMatchObject({ kv: { key: "app/name", value: { raw: "shop", about: "text, 4 B" }, version: 1 } });
+    expect(result).toMatchObject({ kv: { key: "app/name", value: { raw: "shop", about: "text, 4 B" }, version: 1 } });
   });
 
   it.each([
     ["without the secret", { "x-litectl-secret": "" }],
-    ["with another secret", { "x-litectl-secret": "A".repeat(32) }],
+    ["with a wrong secret", { "x-litectl-secret": "A".repeat(32) }],
     ["from another origin", { origin: "http://127.0.0.1:1" }],
     ["from another site", { "sec-fetch-site": "cross-site" }],
-    ["to another host", { host: "shop.example" }],
-  ])("%s gets nothing", async (_, headers) => {
-    const { status, answer } = await ask(looking, "key", { key: "app/name" }, headers);
+    ["with a different Host header", { host: "shop.example" }],
+  ])("%s is rejected with 403", async (_, headers) => {
+    const { status, result } = await ask(looking, "key", { key: "app/name" }, headers);
     expect(status).toBe(403);
-    expect(Object.keys(answer)).toEqual(["error"]);
+    expect(Object.keys(result)).toEqual(["error"]);
   });
 
-  it("that nobody knows, or that is no JSON, is refused in words", async () => {
+  it("with an unknown route, invalid JSON or an invalid pattern returns an error", async () => {
     expect(await ask(looking, "toString", {})).toMatchObject({ status: 404 });
     const headers = { "x-litectl-secret": looking.secret };
     expect(await send(looking, "/key", { headers, body: "{" })).toMatchObject({ status: 400 });
-    expect((await ask(looking, "search", { text: "[", isInValues: false })).answer["error"]).toContain("[ without a ]");
+    expect((await ask(looking, "search", { text: "[", isInValues: false })).result["error"]).toContain(
+      "[ without a closing ]",
+    );
   });
 });
 
 describe("a value", () => {
-  it("that is long and no JSON is a text at once", async () => {
+  it("that is long and not JSON is quickly classified as text", async () => {
     await client.put("log", '{"level":"info"}\n'.repeat(20_000));
-    const { answer } = await ask(looking, "key", { key: "log" });
-    expect(answer).toMatchObject({ kv: { value: { syntax: "text", about: "text, 340 kB" } } });
+    const { result } = await ask(looking, "key", { key: "log" });
+    expect(result).toMatchObject({ kv: { value: { syntax: "text", about: "text, 340 kB" } } });
   });
 
-  it("that is YAML is known as such, and a text with a colon as a text", async () => {
+  it("is recognized as YAML, but not just because it contains a colon", async () => {
     await client.put("yaml", "port: 80\nhosts:\n  - shop\n");
     await client.put("address", "10.1.0.7:2379");
-    expect((await ask(looking, "key", { key: "yaml" })).answer).toMatchObject({ kv: { value: { syntax: "YAML" } } });
-    expect((await ask(looking, "key", { key: "address" })).answer).toMatchObject({ kv: { value: { syntax: "text" } } });
+    expect((await ask(looking, "key", { key: "yaml" })).result).toMatchObject({ kv: { value: { syntax: "YAML" } } });
+    expect((await ask(looking, "key", { key: "address" })).result).toMatchObject({ kv: { value: { syntax: "text" } } });
   });
 
-  it("of Kubernetes is shown as its object, and not to be edited", async () => {
+  it("from Kubernetes is shown decoded and cannot be edited", async () => {
     await client.as(bytes).put("registry/configmaps/shop/web-1", configMap);
-    const { answer } = await ask(looking, "key", { key: "registry/configmaps/shop/web-1" });
-    const { value } = answer["kv"] as KeyView;
+    const { result } = await ask(looking, "key", { key: "registry/configmaps/shop/web-1" });
+    const { value } = result["kv"] as KeyView;
     expect(value.about).toMatch(/^binary, \d+ B, Kubernetes ConfigMap shop\/web-1$/);
     expect(value).toMatchObject({ syntax: "JSON" });
     expect(value.raw).toBeUndefined();
     expect(JSON.parse(value.text)).toMatchObject({ kind: "ConfigMap", metadata: { labels: { app: "web" } } });
   });
 
-  it("that compaction has left is shown with the change that made it", async () => {
+  it("written before a compaction is shown with the change that created it", async () => {
     const { header: first } = await client.put("kept", "one");
     const { header } = await client.put("other", "");
     await client.compact(header.revision);
     const change = { key: "kept", revision: Number(first.revision) };
-    expect((await ask(looking, "history", change)).answer).toMatchObject({ changes: [{ revision: change.revision }] });
-    expect((await ask(looking, "change", change)).answer).toMatchObject({ value: { raw: "one" }, others: [] });
+    expect((await ask(looking, "history", change)).result).toMatchObject({ changes: [{ revision: change.revision }] });
+    expect((await ask(looking, "change", change)).result).toMatchObject({ value: { raw: "one" }, others: [] });
   });
 });
 
 async function lines(): Promise<unknown> {
-  return (await ask(looking, "leases", {})).answer["lines"];
+  return (await ask(looking, "leases", {})).result["lines"];
 }
 
-it("of a lock and an election, those who have it stand before those who wait", async () => {
+it("lists the holder of a lock and the leader of an election before the waiters", async () => {
   await using other = createClient({ endpoints: member.endpoint });
   const abort = new AbortController();
   const { signal } = abort;
@@ -158,18 +160,18 @@ it("of a lock and an election, those who have it stand before those who wait", a
   await settled;
 });
 
-it("a branch that a user may read in parts is counted whole, also where an answer ends", async () => {
+it("counts all readable keys of a partly readable branch, even at the end of a page", async () => {
   for (const key of ["parts", "parts/a", "parts/b", "parts/c"]) await client.put(key, "");
   const readable = ["parts", "parts/a", "parts/c"].map((key) => ({ start: key, end: `${key}\0` }));
   const asking = { scope: { readable, separator: "/" }, client, options: {} } as unknown as Asking;
-  // Every branch takes longer than an answer may.
+  // Make every branch exceed the time limit of a response.
   let ms = performance.now();
   using _ = vi.spyOn(performance, "now").mockImplementation(() => (ms += 100));
   const { branches } = await levelOf(asking, { prefix: "" });
   expect(branches).toMatchObject([{ name: "parts" }, { name: "parts/", keys: 2 }]);
 });
 
-it("a selected key comes with its neighbour, however slow the console is", async () => {
+it("returns a selected key together with its neighbour, however slow the console is", async () => {
   for (const key of ["slow/a", "slow/b", "slow/c", "slow/d"]) await client.put(key, "");
   const scope = { readable: [{ start: "\0", end: undefined }], separator: "/" };
   const asking = { scope, client, options: {} } as unknown as Asking;
@@ -181,7 +183,7 @@ it("a selected key comes with its neighbour, however slow the console is", async
   });
 });
 
-it("who may read nothing is told of no news", async () => {
+it("sends no changes to a user without read permissions", async () => {
   await using feed = new Feed(client, []);
   const { until } = await feed.since({ since: undefined, below: "" });
   const { until: later } = await feed.since({ since: until, below: "" });
@@ -189,9 +191,9 @@ it("who may read nothing is told of no news", async () => {
 });
 
 it.each([
-  ["a minute is fetched", 2, { isWhole: true, events: [{ key: "slept" }] }],
-  ["an hour is said to be missing", 60, { isWhole: false, events: [] }],
-])("what was written while nobody asked for %s", async (_what, minutes, told) => {
+  ["a minute are fetched", 2, { isWhole: true, events: [{ key: "slept" }] }],
+  ["an hour are reported as missing", 60, { isWhole: false, events: [] }],
+])("changes made while the feed was idle for %s", async (_what, minutes, told) => {
   await using feed = new Feed(client, [{ start: "s", end: "t" }]);
   const heard = async (): Promise<number> => {
     await client.put("seen", "");
@@ -212,16 +214,16 @@ it.each([
   expect(await feed.since({ since: until, below: "" })).toMatchObject(told);
 });
 
-it("a cluster that is gone is told as such, and one that comes back with other data is heard again", async () => {
+it("reports an unreachable cluster, and resumes the change feed when it returns with different data", async () => {
   await using one = await Member.create(residentLitecd);
   await one.start();
   await using before = createClient({ endpoints: one.endpoint });
   for (const key of ["a", "b", "c"]) await before.put(key, "");
   await using running = await startConsole(one.endpoint, ["--command-timeout", "1s"]);
-  const members = async (): Promise<unknown> => (await ask(running, "cluster", { since: 0 })).answer["members"];
+  const members = async (): Promise<unknown> => (await ask(running, "cluster", { since: 0 })).result["members"];
   await expect.poll(members).toMatchObject([{ role: "leader" }]);
   await one.stop();
-  const late = { status: 502, answer: { error: "the cluster did not answer in time" } };
+  const late = { status: 502, result: { error: "the request to the cluster timed out" } };
   await Promise.all([
     expect(ask(running, "snapshot", {})).resolves.toEqual(late),
     expect.poll(members, { timeout: 10_000 }).toMatchObject([{ role: "silent" }]),
@@ -231,13 +233,13 @@ it("a cluster that is gone is told as such, and one that comes back with other d
   await using after = createClient({ endpoints: one.endpoint });
   const news = async (): Promise<unknown> => {
     await after.put("new", "");
-    return (await ask(running, "news", { since: 0, below: "new" })).answer["events"];
+    return (await ask(running, "news", { since: 0, below: "new" })).result["events"];
   };
   await expect.poll(news, { timeout: 10_000 }).toContainEqual(expect.objectContaining({ key: "new" }));
 });
 
 describe("the page", () => {
-  it("may load and run nothing from elsewhere, and be shown nowhere else", async () => {
+  it("cannot load or run anything from another origin, or be embedded", async () => {
     const { headers, text } = await send(looking, "/");
     expect(headers["content-security-policy"]).toMatch(
       /^default-src 'none'; script-src 'self'; .*frame-ancestors 'none'$/,
@@ -262,28 +264,28 @@ describe("the page", () => {
 describe("writing", () => {
   const put = { key: "app/name", value: "store", ifRevision: 0 };
 
-  it("is not there unless it was asked for", async () => {
+  it("is unavailable without --write", async () => {
     for (const question of ["put", "count", "delete", "revert", "undo", "relocate", "import"]) {
       expect((await ask(looking, question, { ...put, revision: 99 })).status).toBe(404);
     }
     expect((await client.get("app/name"))?.value).toBe("shop");
   });
 
-  it("keeps what somebody else has written, and shows it", async () => {
+  it("reports a conflict instead of overwriting another client's value", async () => {
     const before = await client.put("edited", "one");
     await client.put("edited", "two");
     const asked = { key: "edited", value: "mine", ifRevision: Number(before.header.revision) };
-    const { answer } = await ask(writing, "put", asked);
-    expect(answer).toMatchObject({ kind: "conflict", theirs: { value: { raw: "two" } } });
+    const { result } = await ask(writing, "put", asked);
+    expect(result).toMatchObject({ kind: "conflict", theirs: { value: { raw: "two" } } });
     expect((await client.get("edited"))?.value).toBe("two");
   });
 
-  it("keeps the lease of a key, or gives it one of its own", async () => {
+  it("preserves a key's lease, or grants a new one if a TTL is given", async () => {
     await using lease = await client.leases.grant(60);
     const { header } = await client.put("leased", "one", { lease });
     const kept = await ask(writing, "put", { key: "leased", value: "two", ifRevision: Number(header.revision) });
     expect((await client.get("leased"))?.lease).toBe(lease.id);
-    const ifRevision = Number(kept.answer["revision"]);
+    const ifRevision = Number(kept.result["revision"]);
     await ask(writing, "put", { key: "leased", value: "three", ifRevision, ttl: 600 });
     const own = (await client.get("leased"))?.lease ?? 0n;
     expect(own).not.toBe(lease.id);
@@ -292,15 +294,15 @@ describe("writing", () => {
   });
 
   it.each(["undo", "revert"])(
-    "%s skips keys whose lease has ended, and keeps the lease of others",
+    "%s skips keys whose lease is gone, and preserves the lease of the others",
     async (question) => {
       const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
       await client.put("leases/alive", "", { lease: alive });
       const revision = Number((await client.put("leases/ended", "", { lease: ended })).header.revision);
-      const { steps } = (await ask(writing, "delete", { prefix: "leases/", revision })).answer;
+      const { steps } = (await ask(writing, "delete", { prefix: "leases/", revision })).result;
       await ended.revoke();
-      const { answer } = await ask(writing, question, { steps, prefix: "leases/", revision, deletesNew: false });
-      expect(answer).toEqual({ written: 1, deleted: 0, conflicts: [], skipped: ["leases/ended"] });
+      const { result } = await ask(writing, question, { steps, prefix: "leases/", revision, deletesNew: false });
+      expect(result).toEqual({ written: 1, deleted: 0, conflicts: [], skipped: ["leases/ended"] });
       await alive.revoke();
       expect(await client.count({ prefix: "leases/" })).toBe(0);
     },
@@ -321,8 +323,8 @@ describe("writing", () => {
     await root.auth.users.grant("ada", "half");
     await root.auth.enable();
     await using limited = await startConsole(small.endpoint, ["--write", "--user=ada:a"]);
-    const { answer } = await ask(limited, "revert", { prefix: "k/", revision, deletesNew: false });
-    expect(JSON.stringify(answer)).toMatch(/4 keys had been reverted when it failed\..*permission denied/);
+    const { result } = await ask(limited, "revert", { prefix: "k/", revision, deletesNew: false });
+    expect(JSON.stringify(result)).toMatch(/4 keys had been reverted when it failed\..*permission denied/);
   });
 
   it("does not delete the key of a held lock in a revert", async () => {
@@ -330,12 +332,12 @@ describe("writing", () => {
     const revision = Number((await client.put("held/plain", "")).header.revision);
     const key = `held/lock/${lease.id.toString(16)}`;
     await client.put(key, "", { lease });
-    const { answer } = await ask(writing, "revert", { prefix: "held/", revision, deletesNew: true });
-    expect(answer).toEqual({ written: 0, deleted: 0, conflicts: [], skipped: [key] });
+    const { result } = await ask(writing, "revert", { prefix: "held/", revision, deletesNew: true });
+    expect(result).toEqual({ written: 0, deleted: 0, conflicts: [], skipped: [key] });
     await client.delete({ prefix: "held/" });
   });
 
-  it("imports nothing from a file that is refused at its end", async () => {
+  it("imports nothing from a file whose last line is invalid", async () => {
     const valid = Array.from({ length: 700 }, (_, at) => `{"key":"refused/${at}","value":""}\n`).join("");
     for (const last of ['{"key":"refused/0","value":"other"}', '{"key":"refused/z","value":"","lease":"7"}']) {
       const asked = {
@@ -344,45 +346,45 @@ describe("writing", () => {
         existing: "skip",
         withLeases: true,
       };
-      expect(JSON.stringify((await ask(writing, "import", asked)).answer)).toContain("line 701");
+      expect(JSON.stringify((await ask(writing, "import", asked)).result)).toContain("line 701");
     }
     expect(await client.count({ prefix: "refused/" })).toBe(0);
   });
 
-  it("leaves JSON as JSON, unless the page insists", async () => {
+  it("rejects invalid JSON only if the page requests the syntax check", async () => {
     const asked = { key: "json", value: '{"a":}', ifRevision: 0 };
-    expect((await ask(writing, "put", { ...asked, syntax: "JSON" })).answer["kind"]).toBe("malformed");
-    expect((await ask(writing, "put", asked)).answer["kind"]).toBe("done");
+    expect((await ask(writing, "put", { ...asked, syntax: "JSON" })).result["kind"]).toBe("malformed");
+    expect((await ask(writing, "put", asked)).result["kind"]).toBe("done");
   });
 
-  it("deletes what was counted, and nothing if anything has come since", async () => {
+  it("deletes the counted keys, and nothing if a key was added since", async () => {
     await client.put("old/1", "");
     await client.put("old/2", "");
-    const { answer: counted } = await ask(writing, "count", { prefix: "old/" });
+    const { result: counted } = await ask(writing, "count", { prefix: "old/" });
     expect(counted["keys"]).toBe(2);
     await client.put("old/3", "");
     const revision = counted["revision"];
-    expect((await ask(writing, "delete", { prefix: "old/", revision })).answer).toMatchObject({
+    expect((await ask(writing, "delete", { prefix: "old/", revision })).result).toMatchObject({
       kind: "conflict",
       keys: 0,
     });
-    const again = (await ask(writing, "count", { prefix: "old/" })).answer;
-    const { answer } = await ask(writing, "delete", { prefix: "old/", revision: again["revision"] });
-    expect(answer).toMatchObject({ kind: "done", keys: 3 });
+    const again = (await ask(writing, "count", { prefix: "old/" })).result;
+    const { result } = await ask(writing, "delete", { prefix: "old/", revision: again["revision"] });
+    expect(result).toMatchObject({ kind: "done", keys: 3 });
   });
 
-  it("deletes without a guard only with force: true, and never without --write", async () => {
+  it("deletes unconditionally only with force: true, and never without --write", async () => {
     await client.put("busy/beat", "");
     for (const guard of [{}, { force: false }, { force: "true" }, { force: true, revision: 1 }]) {
       expect((await ask(writing, "delete", { prefix: "busy/", ...guard })).status).toBe(400);
     }
     const forced = { prefix: "busy/", force: true };
     expect((await ask(looking, "delete", forced)).status).toBe(404);
-    expect((await ask(writing, "delete", forced)).answer).toMatchObject({ kind: "done", keys: 1 });
+    expect((await ask(writing, "delete", forced)).result).toMatchObject({ kind: "done", keys: 1 });
   });
 });
 
-it("more than a key can hold is refused, and the next question on the connection answered", async () => {
+it("rejects an oversized request, and serves the next request on the connection", async () => {
   const headers = { "x-litectl-secret": writing.secret };
   const [agent, body] = [new Agent({ keepAlive: true, maxSockets: 1 }), " ".repeat(17 * 1024 * 1024)];
   const asked = [body, '{"key":"app/name"}'].map((each) => send(writing, "/key", { headers, body: each, agent }));
@@ -390,47 +392,47 @@ it("more than a key can hold is refused, and the next question on the connection
   agent.destroy();
 });
 
-it("keys that are no text are told and asked for byte by byte", async () => {
+it("preserves the bytes of non-UTF-8 keys in requests and responses", async () => {
   const key = Uint8Array.of(0x62, 0xff, 0x2f, 0x00);
   await client.as(bytes).put(key, Uint8Array.of(0, 1, 2));
-  const { answer } = await ask(looking, "search", { text: "b\udcff**", isInValues: false });
-  expect(answer["found"]).toEqual([{ key: "b\udcff/\0", value: "" }]);
+  const { result } = await ask(looking, "search", { text: "b\udcff**", isInValues: false });
+  expect(result["found"]).toEqual([{ key: "b\udcff/\0", value: "" }]);
   const found = await ask(looking, "key", { key: "b\udcff/\0" });
-  expect(found.answer).toMatchObject({ kv: { value: { syntax: "hex", text: expect.stringContaining("00 01 02") } } });
+  expect(found.result).toMatchObject({ kv: { value: { syntax: "hex", text: expect.stringContaining("00 01 02") } } });
 });
 
-it("a search whose pattern never ends is told so, and the next question answered", async () => {
+it("times out a search with a pathological pattern, and serves the next request", async () => {
   await client.put(`endless/${"a".repeat(60)}`, "");
-  const { answer } = await ask(looking, "search", { text: `endless/${"*a".repeat(20)}b`, isInValues: false });
-  expect(answer["error"]).toMatch(/^the pattern takes more than 1s on the key /);
+  const { result } = await ask(looking, "search", { text: `endless/${"*a".repeat(20)}b`, isInValues: false });
+  expect(result["error"]).toMatch(/^matching the pattern against key .* timed out after 1s/);
   expect(await ask(looking, "key", { key: "app/name" })).toMatchObject({ status: 200 });
 });
 
-it("a snapshot is at an address for one download", async () => {
-  const { answer } = await ask(looking, "snapshot", {});
-  const path = String(answer["path"]);
+it("serves a snapshot at a single-use URL", async () => {
+  const { result } = await ask(looking, "snapshot", {});
+  const path = String(result["path"]);
   const first = await send(looking, path);
   expect(first.headers["content-disposition"]).toMatch(/^attachment; filename="snapshot-.*\.db"$/);
   expect(first.text.slice(0, 15)).toBe("SQLite format 3");
   expect(await send(looking, path)).toMatchObject({ status: 404 });
 });
 
-it("a port that is in use is told with the flag that helps", async () => {
+it("reports a port that is in use, and suggests --port", async () => {
   const port = new URL(looking.origin).port;
   await expect(startConsole(member.endpoint, ["--port", port])).rejects.toThrow(
-    `Error: port ${port} is in use: --port names another one`,
+    `Error: port ${port} is in use: choose another with --port`,
   );
 });
 
 it.each([
-  [["--url", "tools.example.com"], "--url is an address such as"],
-  [["--url", "https://tools.example.com/etcd/"], "--url needs the --port that the proxy leads to"],
-  [["app/name"], "console takes no argument but a link to a key"],
-])("%j is refused with what was expected", async (flags, text) => {
+  [["--url", "tools.example.com"], "--url must be a URL such as"],
+  [["--url", "https://tools.example.com/etcd/"], "--url requires --port, the port that the proxy forwards to"],
+  [["app/name"], "console takes only a link to a key as its argument"],
+])("rejects %j and explains the correct usage", async (flags, text) => {
   await expect(startConsole(member.endpoint, flags)).rejects.toThrow(text);
 });
 
-it("a browser is told the address in a file of its user alone, which then goes", async () => {
+it("passes the URL to the browser in a private file, and then deletes the file", async () => {
   const folder = await mkdtemp(join(tmpdir(), "litecd-browser-"));
   try {
     const seen = join(folder, "seen");

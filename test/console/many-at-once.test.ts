@@ -1,4 +1,4 @@
-/** What the console does with prefixes and with several keys: select, sort, copy, rename, export, import and mark them. */
+/** Console operations on prefixes and multiple keys: select, sort, copy, rename, export, import and favourites. */
 import { readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import { litectl } from "../cli/captured.js";
@@ -9,7 +9,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
   const stage = new Stage(program);
   const names = (): Promise<string[]> => stage.page.getByRole("grid").getByRole("link").allInnerTexts();
 
-  it("sorts by size, and follows values that change", async () => {
+  it("sorts by size, and re-sorts when values change", async () => {
     await stage.put({ "a/1": "x", "a/2/x": "x".repeat(30), "a/2/y": "x".repeat(30), "a/3": "x".repeat(50) });
     const page = await stage.open("/below/a/");
     await stage.button("Size").click();
@@ -19,7 +19,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     await expect.poll(names).toEqual(["1", "2/", "3"]);
   });
 
-  it("exports and deletes those that are selected, and no other", async () => {
+  it("exports and deletes only the selected keys", async () => {
     await stage.put({ "a/1": "1", "a/2/x": "2", "a/3": "3", "a/30": "30", "a/4": "4" });
     const page = await stage.open("/below/a/");
     await page.getByLabel("Select 1").click();
@@ -35,22 +35,22 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     expect(await stage.keys()).toEqual(["a/1", "a/2/x", "a/3", "a/30", "a/4"]);
   });
 
-  it("deletes more that are selected than a transaction takes, and brings them back", async () => {
+  it("deletes a selection that exceeds one transaction, and restores it on Undo", async () => {
     const keys = Array.from({ length: 130 }, (_, at) => `a/${100 + at}`);
     await putAll(stage.member.endpoint, keys);
     const page = await stage.open("/below/a/");
     await page.getByRole("article").getByText("130 keys").waitFor();
     await page.getByLabel("Select all").click();
     await stage.choose("130 selected", "Delete …");
-    await page.getByLabel("Type a/ to go on").fill("a/");
+    await page.getByLabel("Type a/ to confirm").fill("a/");
     await stage.button("Delete").click();
-    await page.getByText("Deleted: 130 keys below a/.").waitFor();
+    await page.getByText("Deleted: 130 keys under a/.").waitFor();
     expect(await stage.keys()).toEqual([]);
     await stage.button("Undo").click();
     await expect.poll(() => stage.keys()).toEqual(keys);
   });
 
-  it("copies a key and renames a prefix, and overwrites only if it is told to", async () => {
+  it("copies a key and renames a prefix, and overwrites only on request", async () => {
     await using lease = await stage.client.leases.grant(600);
     await stage.client.put("old/1", "mine", { lease });
     await stage.put({ "new/2": "theirs" });
@@ -64,13 +64,13 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     await stage.choose("More", "Rename …");
     await page.getByLabel("New prefix").fill("old/below");
     await stage.button("Rename").click();
-    await page.getByText("The new prefix is below the old one").waitFor();
+    await page.getByText("The new prefix is inside the old one").waitFor();
     await page.getByLabel("New prefix").fill("new");
     await stage.button("Rename").click();
-    await page.getByText("new/2 is there already and differs. Nothing was written.").waitFor();
+    await page.getByText("new/2 already exists and differs. Nothing was written.").waitFor();
     expect(await stage.keys()).toEqual(["new/2", "old/1", "old/2"]);
     await stage.audit();
-    await page.getByLabel("Overwrite what is there").check();
+    await page.getByLabel("Overwrite existing keys").check();
     await stage.button("Rename").click();
     await page.getByText("2 keys renamed.").waitFor();
     expect((await stage.client.list({ all: true })).kvs).toMatchObject(
@@ -78,7 +78,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     );
   });
 
-  it("imports the part of an export that is below a prefix, after saying what would become of it", async () => {
+  it("previews and imports the part of an export that is under a prefix", async () => {
     await stage.put({ "a/1": "1", "a/2": "2", "a/3": "3", b: "4" });
     const page = await stage.open();
     const [file] = await Promise.all([page.waitForEvent("download"), stage.choose("More", "Export")]);
@@ -98,22 +98,22 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
       .poll(() => page.getByRole("dialog").getByRole("listitem").allInnerTexts())
       .toEqual([
         "1 new",
-        "1 there already",
-        '1 there with another value or lease, such as key "a/3"',
-        "1 left out: not below this prefix, or their leases had ended",
+        "1 unchanged",
+        '1 existing with a different value or lease, such as key "a/3"',
+        "1 skipped: outside this prefix, or with an expired lease",
       ]);
     await stage.audit();
     await stage.button("Import 1 key").click();
-    await page.getByText("1 key imported, 1 left alone.").waitFor();
+    await page.getByText("1 key imported, 1 skipped.").waitFor();
     expect([await stage.keys(), await stage.stored("a/3")]).toEqual([["a/1", "a/2", "a/3"], "changed"]);
     await stage.choose("More", "Import …");
     await give(buffer);
-    await page.getByLabel("Overwrite those that differ").check();
+    await page.getByLabel("Overwrite keys that differ").check();
     await stage.button("Import 1 key").click();
     await expect.poll(() => stage.stored("a/3")).toBe("3");
   });
 
-  it("keeps favourites, also for another browser", async () => {
+  it("persists favourites across browsers", async () => {
     await stage.put({ "a/1": "one" });
     const first = await stage.open("/keys/a/1");
     await stage.button("Favourite").click();

@@ -1,11 +1,11 @@
-/** The console of a store with 100 000 keys: a level of 50 000 is there to its end, and only what can be seen is in the page. */
+/** The console with 100 000 keys: a tree level of 50 000 keys can be browsed to its end, and only visible rows are in the DOM. */
 import { expect, it } from "vitest";
 import { Member, residentLitecd } from "../support/member.js";
 import { browserFile, fill, levelKeys, startBrowser, startConsole } from "./console.js";
 
 const hasBrowser = browserFile !== undefined || process.env["CI"] === "true";
 
-it.skipIf(!hasBrowser)("a level of 50 000 keys is opened, and gone through to its end", async () => {
+it.skipIf(!hasBrowser)("expands a level of 50 000 keys and navigates to its end", async () => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   await fill(member.endpoint);
@@ -13,7 +13,7 @@ it.skipIf(!hasBrowser)("a level of 50 000 keys is opened, and gone through to it
   const browser = await startBrowser();
   try {
     const linked = await browser.newPage();
-    // What precedes the key never arrives, and it is selected all the same, among its neighbours.
+    // Block the requests for the preceding keys. The linked key must still be selected and shown with its neighbours.
     await linked.route("**/level", async (route) => {
       if (route.request().postDataJSON().isAwaited === true) await route.continue();
     });

@@ -1,4 +1,4 @@
-/** The page tells the truth all the time, stands still where it is used, and shows any key on any screen. */
+/** The console's page stays up to date, does not shift under the pointer, and shows any key at any screen size. */
 import { EventEmitter, once } from "node:events";
 import type { Locator, Route } from "playwright-core";
 import { describe, expect, it } from "vitest";
@@ -20,7 +20,7 @@ const stays = async (line: Locator, grow: () => Promise<unknown>, sign: Locator)
 describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
   const stage = new Stage(program);
 
-  it("shows names and values as text, whatever they are, and asks nobody else for anything", async () => {
+  it("renders any key name and value as plain text, and makes no cross-origin requests", async () => {
     const value = '<script>document.title="2"</script>';
     await stage.put({ '<img src=x onerror="document.title=1">\u0007\u202e/"\'&': value, "b/": "", "b/ c\u00a0 ": "" });
     await stage.client.as(bytes).put(Uint8Array.of(0x7e, 0xff), Uint8Array.of(0x1f, 0x8b, 8, 0));
@@ -41,7 +41,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     expect(origins).toEqual([stage.running.origin]);
   });
 
-  it("compares any two entries of a history", async () => {
+  it("compares any two revisions of a key", async () => {
     const revisions: bigint[] = [];
     for (const replicas of [50, 7, 20])
       revisions.push((await stage.client.put("web", `{"replicas":${replicas}}`)).header.revision);
@@ -52,7 +52,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     expect(await page.getByRole("region", { name: "History" }).innerText()).not.toContain("@@");
   });
 
-  it("shows the history no sooner than the value above it", async () => {
+  it("does not show the history before the value above it has loaded", async () => {
     await stage.put({ long: "line\n".repeat(20) });
     const page = await stage.open("/cluster/");
     const gate = new EventEmitter();
@@ -66,11 +66,11 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     const entry = stage.button(/created/);
     const top = await topOf(entry);
     await stage.textbox("Value", "line").waitFor();
-    await page.getByText("All is well").waitFor();
+    await page.getByText("Healthy").waitFor();
     expect(await topOf(entry)).toBe(top);
   });
 
-  it("keeps the line under the pointer where it is while lists grow", async () => {
+  it("does not move the row under the pointer while lists grow", async () => {
     await stage.put({ "a/x": "1", "a/y": "1", "a/z": "1" });
     const page = await stage.open("/keys/a/x");
     const [inTree, inHistory] = [page.getByRole("treeitem", { name: /^y/ }), stage.button(/created/).first()];
@@ -88,7 +88,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await page.getByRole("row", { name: "created a/d" }).waitFor();
   });
 
-  it("says where changes are missing", async () => {
+  it("marks gaps in the list of changes", async () => {
     const page = await stage.open("/changes/");
     await stage.put({ first: "" });
     await page.getByRole("row", { name: "created first" }).waitFor();
@@ -100,16 +100,16 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await page.unrouteAll({ behavior: "ignoreErrors" });
   });
 
-  it("shows by itself what could not be read during an outage", async () => {
+  it("automatically loads what could not be read during an outage", async () => {
     await stage.put({ "a/x": "the value" });
     await using running = await startConsole(stage.member.endpoint, ["--command-timeout=1s"]);
     const page = await stage.open("", { address: running.address });
-    await page.getByText("All is well").waitFor();
+    await page.getByText("Healthy").waitFor();
     await stage.member.stop();
     try {
       await stage.go("/keys/a/x");
-      await page.getByRole("banner").getByText("No member answers: nothing can be read or written").waitFor();
-      await page.getByRole("article").getByText("the cluster did not answer in time").waitFor();
+      await page.getByRole("banner").getByText("No member is reachable: reads and writes are unavailable").waitFor();
+      await page.getByRole("article").getByText("the request to the cluster timed out").waitFor();
     } finally {
       await stage.member.start();
     }
@@ -139,7 +139,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await alert.waitFor({ state: "detached" });
   });
 
-  it("is either the tree or the key at 390 pixels, at any depth, and follows what others do", async () => {
+  it("shows either the tree or the key at a width of 390 pixels, at any depth, with live updates", async () => {
     const deep = `${"level/".repeat(30)}the-deepest`;
     await stage.put({ [deep]: "far down", "shop/motto": "we sell things" });
     const page = await stage.open("", { viewport: { width: 390, height: 700 } });
@@ -173,7 +173,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
   });
 
   it.runIf(program === residentLitecd)(
-    "looks at the minute before, compares it, and brings all of it back",
+    "shows the keys at an earlier time, compares them with the current keys, and reverts to that time",
     async () => {
       await stage.put({ "stock/apples": "7", "stock/pears": "3" });
       const second = Math.floor(Date.now() / 1000);
@@ -181,24 +181,24 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
       await stage.put({ "stock/apples": "99" });
       await stage.client.delete("stock/pears");
       const page = await stage.open("/keys/stock/apples", { timezoneId: "UTC" });
-      await stage.button("The keys as they were").click();
-      // A field leaves out seconds that are zero.
+      await stage.button("View keys at an earlier time").click();
+      // A datetime-local input omits the seconds if they are zero.
       await page
-        .getByLabel("A time in the past")
+        .getByLabel("Date and time")
         .fill(new Date(second * 1000).toISOString().slice(0, 19).replace(/:00$/, ""));
-      await stage.button("Look back").click();
-      await page.getByText(/^The keys as at .*\d\d:\d\d:\d\d, revision/).waitFor();
+      await stage.button("View").click();
+      await page.getByText(/^Viewing keys as of .*\d\d:\d\d:\d\d, revision/).waitFor();
       await stage.textbox("Value", "7").waitFor();
       expect(await stage.button("Edit").count()).toBe(0);
       await page.getByRole("treeitem", { name: /^stock\/ 2 keys/ }).click();
       await page.getByRole("row", { name: "changed stock/apples 7 → 99" }).waitFor();
       await page.getByRole("row", { name: "deleted stock/pears" }).waitFor();
       await stage.audit();
-      await stage.button("Bring it back …").click();
-      await stage.button("Bring it back").click();
-      await page.getByText("Everything here is as it was.").waitFor();
+      await stage.button("Revert …").click();
+      await stage.button("Revert").click();
+      await page.getByText("No changes since this revision.").waitFor();
       expect((await stage.client.list({ prefix: "stock/" })).kvs.map(({ value }) => value)).toEqual(["7", "3"]);
-      await stage.button("Back to now").click();
+      await stage.button("Back to current").click();
       await stage.button("Latest changes").waitFor();
     },
   );

@@ -1,11 +1,11 @@
-/** The console's knowledge of a lost quorum. */
+/** The console's detection of a lost quorum. */
 import { expect, it, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { isOutage } from "../../src/console/host/question.js";
 import { Quorum } from "../../src/console/host/quorum.js";
 import { freePort } from "../support/free-ports.js";
 
-it("fails a read that needs a quorum at once while that is known to be lost", async () => {
+it("immediately fails a read that needs a quorum while the quorum is known to be lost", async () => {
   await using client = createClient({ endpoints: `127.0.0.1:${await freePort()}` });
   const quorum = new Quorum({ client, deadline: () => ({ timeoutMs: 50 }) });
   await quorum.probe();

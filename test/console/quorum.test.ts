@@ -1,4 +1,4 @@
-/** The console's host with authentication on, while the cluster loses its quorum and gets it back. */
+/** The console's host with authentication enabled, while the cluster loses and regains its quorum. */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ import { servers } from "./stage.js";
 const eventually = { timeout: 30_000 };
 const latestNews = { below: "" };
 
-/** Two members, so that stopping one loses the quorum. ada may use the keys below app/, of which app/leased has a lease. */
+/** Starts two members, so that stopping one loses the quorum. The user ada can access the keys under app/. app/leased has a lease. */
 async function clusterWithUser(program: Program, flags: readonly string[] = []): Promise<Cluster> {
   const cluster = await Cluster.start({ program, size: 2, flags: [...quickTicks, "--bcrypt-cost=4", ...flags] });
   await using client = createClient({ endpoints: [...cluster.endpoints] });
@@ -35,7 +35,7 @@ function consoleAsAda(cluster: Cluster): Promise<RunningConsole> {
   return startConsole(cluster.endpoints.join(","), ["--write", "--user=ada:secret", "--command-timeout=2s"]);
 }
 
-/** The response's body. `isRetried` says whether the page repeats a failed request by itself. */
+/** Returns the response body. For an error, `isRetried` is whether the page would retry the request automatically. */
 async function ask({ origin, secret }: RunningConsole, question: string, asked: object): Promise<object> {
   const headers = { "x-litectl-secret": secret };
   const response = await fetch(`${origin}/${question}`, { method: "POST", headers, body: JSON.stringify(asked) });
@@ -66,7 +66,7 @@ describe.concurrent("without a quorum", () => {
         stale("download", { key: "app/host" }, { path: expect.any(String) }),
         test.expect
           .poll(() => ask(running, "history", { key: "app/host" }), eventually)
-          .toEqual({ error: "this cannot be read until the cluster has a quorum again", isRetried: true }),
+          .toEqual({ error: "this data is unavailable until the cluster has a quorum again", isRetried: true }),
       ]);
       await test.expect
         .poll(() => ask(running, "key", { key: "secret" }), eventually)

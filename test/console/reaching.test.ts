@@ -1,4 +1,4 @@
-/** The ways to a console: through a proxy, by the link of a colleague, and from one cluster to another. */
+/** Access to the console: through a reverse proxy, with a shared link, and by switching between clusters. */
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, request } from "node:http";
@@ -14,13 +14,13 @@ import { startConsole } from "./console.js";
 import { hasBrowser, Stage } from "./stage.js";
 
 interface Passing {
-  /** Whether /etcd is taken off. */
+  /** Whether the proxy strips the /etcd prefix. */
   readonly strips: boolean;
-  /** What the console is told; what the browser has said if absent. */
+  /** The Host header to forward. Default: the browser's. */
   readonly host?: string;
 }
 
-/** Shows a port of this machine below /etcd/. */
+/** Starts a reverse proxy that serves a local port under /etcd/. */
 async function proxyTo(port: number, { strips, host }: Passing) {
   const server = createServer((asked, answer) => {
     const { url = "", method, headers } = asked;
@@ -38,7 +38,7 @@ async function proxyTo(port: number, { strips, host }: Passing) {
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
   return {
-    // Browsers take every such name for this machine.
+    // Browsers resolve every *.localhost name to the loopback address.
     url: `http://tools.localhost:${(server.address() as AddressInfo).port}/etcd/`,
     [Symbol.dispose]: () => server.close().closeAllConnections(),
   };
@@ -48,10 +48,10 @@ describe.skipIf(!hasBrowser)("the console", () => {
   const stage = new Stage(residentLitecd);
 
   it.each([
-    ["takes its path off and names the console", { strips: true, host: "127.0.0.1" }],
-    ["takes its path off", { strips: true }],
-    ["leaves its path", { strips: false, host: "127.0.0.1" }],
-  ])("behind a proxy that %s says what to set, and then works", async (_, passing) => {
+    ["strips its path and rewrites the Host header", { strips: true, host: "127.0.0.1" }],
+    ["strips its path", { strips: true }],
+    ["keeps its path", { strips: false, host: "127.0.0.1" }],
+  ])("behind a proxy that %s explains which flag to set, and then works", async (_, passing) => {
     await stage.put({ a: "the value" });
     {
       using proxy = await proxyTo(Number(new URL(stage.running.origin).port), passing);
@@ -71,13 +71,13 @@ describe.skipIf(!hasBrowser)("the console", () => {
     expect(await file.failure()).toBe(null);
   });
 
-  it("says what is missing if its address has no slash at the end", async () => {
+  it("explains the problem if its URL has no trailing slash", async () => {
     using proxy = await proxyTo(Number(new URL(stage.running.origin).port), { strips: true, host: "127.0.0.1" });
     const page = await stage.open("", { address: proxy.url.slice(0, -1) });
-    await page.getByText("end the address with a slash").waitFor();
+    await page.getByText("end the URL with a slash").waitFor();
   });
 
-  it("of a colleague opens the key of a link that is followed, pasted, or given at the start", async () => {
+  it("opens the key of a shared link that is followed, pasted, or passed as an argument", async () => {
     await stage.put({ "shop/a b#?ü": "the value" });
     const flags = [`--link-port=${(await freePorts(1))[0]}`];
     let link: string;
@@ -85,7 +85,7 @@ describe.skipIf(!hasBrowser)("the console", () => {
       await using mine = await startConsole(stage.member.endpoint, flags);
       await stage.open(`/keys/shop/${encodeURIComponent("a b#?ü")}`, { address: mine.address });
       await stage.choose("More", "Copy link");
-      await stage.page.getByText("The link is copied.").waitFor();
+      await stage.page.getByText("The link was copied.").waitFor();
       link = await stage.clipboard();
       expect(link).not.toContain(mine.secret);
     }
@@ -99,10 +99,10 @@ describe.skipIf(!hasBrowser)("the console", () => {
     await tab.goto(link);
     await tab.getByRole("textbox", { name: "Value" }).getByText("the value").waitFor();
     const stranger = await stage.open("", { address: link });
-    await stranger.getByText("open the address that litectl console has printed").waitFor();
+    await stranger.getByText("open the URL that litectl console printed").waitFor();
   });
 
-  it("changes to the cluster of another context, and writes to no protected one", async () => {
+  it("switches to the cluster of another context, and does not write to a protected one", async () => {
     await using other = await Member.create(residentLitecd);
     await other.start();
     await using client = createClient({ endpoints: other.endpoint });
@@ -117,8 +117,8 @@ describe.skipIf(!hasBrowser)("the console", () => {
       await using running = await startConsole("", ["--context=dev", "--write"], home);
       const page = await stage.open("/keys/stage", { address: running.address });
       await stage.textbox("Value", "trial").waitFor();
-      await page.getByText("can write").waitFor();
-      await stage.button("dev: change the cluster").click();
+      await page.getByText("read-write").waitFor();
+      await stage.button("dev: switch cluster").click();
       await stage.audit();
       await page.getByRole("menuitemradio", { name: "prod" }).click();
       await stage.textbox("Value", "production").waitFor();
@@ -129,23 +129,23 @@ describe.skipIf(!hasBrowser)("the console", () => {
         const data = { key: "stage", ...guard };
         expect((await page.request.post(`${running.origin}/delete`, { headers, data })).status()).toBe(404);
       }
-      await stage.button("prod: change the cluster").click();
+      await stage.button("prod: switch cluster").click();
       await page.getByRole("menuitemradio", { name: "locked" }).click();
-      await page.getByText("the context locked needs the password of ada").waitFor();
-      await page.getByRole("link", { name: "Open this in the cluster" }).click();
+      await page.getByText("context locked needs the password of ada").waitFor();
+      await page.getByRole("link", { name: "Open this page in the cluster" }).click();
       await stage.textbox("Value", "trial").waitFor();
       await using alone = await startConsole("", ["--context=dev", "--no-contexts"], home);
       const refused = await page.request.post(`${alone.origin}/about`, {
         headers: { ...headers, "x-litectl-secret": alone.secret },
         data: {},
       });
-      expect(await refused.json()).toEqual({ error: "this console knows no context prod" });
+      expect(await refused.json()).toEqual({ error: "unknown context prod" });
     } finally {
       await rm(home, { recursive: true });
     }
   });
 
-  it("offers Edit for the keys alone that the user may write", async () => {
+  it("offers Edit only for keys that the user may write", async () => {
     await using member = await Member.create(residentLitecd);
     await member.start();
     await using client = createClient({ endpoints: member.endpoint });
@@ -175,7 +175,7 @@ describe.skipIf(!hasBrowser)("the console", () => {
       ["Copy link", "Export", "Copy to …"],
     ]);
     await stage.go("/access/");
-    await page.getByRole("row", { name: "ada keeper read below app/" }).waitFor();
+    await page.getByRole("row", { name: "ada keeper read under app/" }).waitFor();
     await stage.audit();
   });
 });

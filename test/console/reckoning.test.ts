@@ -1,4 +1,4 @@
-/** What the console works out by itself: levels that are read in parts, the lines of charts, times, and what is wrong with a cluster. */
+/** Unit tests of the console's logic: partially loaded tree levels, sparklines, formatting, and cluster alerts. */
 
 import { describe, expect, it } from "vitest";
 import { byteText } from "../../src/base/go.js";
@@ -33,8 +33,8 @@ const member = (at: number, more: Partial<MemberLoad> = {}): MemberLoad =>
     ...more,
   }) as MemberLoad;
 
-describe("a level", () => {
-  it("shows a key before what precedes it is read, and nothing twice when that arrives", () => {
+describe("a tree level", () => {
+  it("shows a key before the preceding keys are loaded, and has no duplicates afterwards", () => {
     const level = new Level("", undefined);
     level.sketch({ kind: "key", name: "d" });
     expect([shown(level), level.covers("d")]).toEqual(["… d …", false]);
@@ -47,7 +47,7 @@ describe("a level", () => {
     expect(shown(level)).toBe("a b c d e f");
   });
 
-  it("has keys that come and go in the order of their bytes", () => {
+  it("stays in byte order as keys are created and deleted", () => {
     const piece = fc.constantFrom("61", "7f", "80", "ff", "c3a9", "efbca1", "f09f9880");
     const key = fc.array(piece, { minLength: 1, maxLength: 3 }).map((pieces) => pieces.join(""));
     fc.assert(
@@ -67,7 +67,7 @@ describe("a level", () => {
   });
 });
 
-it("a chart draws nothing where nobody looked, or nothing was known", () => {
+it("a chart has gaps where samples are missing or have no value", () => {
   const points = [
     [0, 1],
     [2, 2],
@@ -101,11 +101,11 @@ it.each([
   [61, "1 min 1 s"],
   [0, "0 s"],
   [-1, "0 s"],
-])("%d seconds are %s", (seconds, text) => {
+])("formats %d seconds as %s", (seconds, text) => {
   expect(duration(seconds)).toBe(text);
 });
 
-it("blanks are seen at the ends of a name and of its levels", () => {
+it("makes leading and trailing spaces visible in each level of a key name", () => {
   expect(nameText(" a b  / /c ", "/")).toBe("␣a b␣␣/␣/c␣");
 });
 
@@ -115,27 +115,30 @@ const troubles = (members: readonly Partial<MemberLoad>[], alarms: Parameters<ty
     endpoints: [],
   });
 
-describe("what is wrong", () => {
+describe("alerts", () => {
   const [silent, stuck] = [{ role: "silent", readMs: undefined }, { readMs: undefined }] as const;
 
   it.each([
     [[{}, {}, {}], []],
-    [[{}, {}, {}, {}, silent], ["m5 does not answer: the others carry on"]],
-    [[{}, silent, silent], ["m2 and m3 do not answer here, but the cluster works"]],
-    [[stuck, { ...stuck, isLearner: true }, silent], ["1 of 2 members answers, 2 are needed: nothing can be written"]],
-    [[stuck, stuck, stuck], ["The members agree on no leader: nothing can be written"]],
-    [[{}, { sizeBytes: 90n }], ["m2 uses 90 % of its quota: at 100 % nothing can be written"]],
-  ])("is told with its consequence: %#", (members, told) => {
+    [[{}, {}, {}, {}, silent], ["m5 is unreachable: the other members still have a quorum"]],
+    [[{}, silent, silent], ["m2 and m3 are unreachable from the console, but the cluster is available"]],
+    [
+      [stuck, { ...stuck, isLearner: true }, silent],
+      ["1 of 2 members is reachable, a quorum needs 2: writes are unavailable"],
+    ],
+    [[stuck, stuck, stuck], ["The cluster has no leader: writes are unavailable"]],
+    [[{}, { sizeBytes: 90n }], ["m2 uses 90 % of its quota: writes fail at 100 %"]],
+  ])("state the problem and its consequence: %#", (members, told) => {
     expect(troubles(members).map(({ what }) => what)).toEqual(told);
   });
 
-  it("with a full store is told once and first, with the commands in their order", () => {
+  it("report a full store once and first, with the commands to run in order", () => {
     const [first, ...others] = troubles([{ sizeBytes: 100n }, {}, silent], [{ alarm: "NOSPACE", member: "m1" }]);
     expect(first?.commands).toEqual(
       ["tree --sort history", "compaction 7", "defrag --cluster", "alarm disarm"].map(
         (words) => `litectl ${words} --context prod`,
       ),
     );
-    expect(others).toMatchObject([{ what: expect.stringContaining("m3 does not answer") }]);
+    expect(others).toMatchObject([{ what: expect.stringContaining("m3 is unreachable") }]);
   });
 });

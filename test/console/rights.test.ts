@@ -1,4 +1,4 @@
-/** The console of a user with few rights, over TLS: it shows what the user may read, and nothing stands in the way of that. */
+/** The console over TLS for a user with limited permissions: it shows everything that the user may read, despite the denied keys. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type TlsOptions } from "../../src/client/index.js";
 import { Authority, type Issued } from "../support/certificates.js";
@@ -15,7 +15,7 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
   let running: RunningConsole;
   let tls: TlsOptions;
   beforeAll(async () => {
-    house = await Authority.create("house CA");
+    house = await Authority.create("test CA");
     const { certFile, keyFile } = await house.issue();
     tls = { ca: { file: house.caFile }, cert: { file: certFile }, key: { file: keyFile } };
     const secured = [`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${house.caFile}`];
@@ -57,7 +57,7 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     return (await response.json()) as Record<string, unknown>;
   }
 
-  /** A busy machine needs several answers. */
+  /** Collects all pages of a result. A busy machine can need several. */
   async function all(question: string, asked: object, list: string): Promise<unknown[]> {
     const answer = await ask(question, asked);
     const found = answer[list] as unknown[];
@@ -65,8 +65,8 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     return next === undefined ? found : [...found, ...(await all(question, { ...asked, from: next }, list))];
   }
 
-  it("is told so, and sees the keys of both in one tree", async () => {
-    expect(await ask("about", {})).toMatchObject({ user: "ada", limits: ["below app/", "motto", "below zoo/"] });
+  it("sees these limits, and all readable keys in one tree", async () => {
+    expect(await ask("about", {})).toMatchObject({ user: "ada", limits: ["under app/", "motto", "under zoo/"] });
     expect(await all("level", { prefix: "" }, "branches")).toEqual([
       { kind: "prefix", name: "app/", keys: 2 },
       { kind: "key", name: "motto", keys: 1 },
@@ -77,14 +77,14 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     expect(found).toMatchObject([{ key: "motto" }, { key: "zoo/lion" }]);
   });
 
-  it("may be named by a certificate", async () => {
+  it("can be identified by a client certificate", async () => {
     const flags = shownBy(await house.issue({ commonName: "ada" }));
     await using named = await startConsole(`https://${member.endpoint}`, flags);
-    expect(await ask("about", {}, named)).toMatchObject({ user: "ada", limits: ["below app/", "motto", "below zoo/"] });
+    expect(await ask("about", {}, named)).toMatchObject({ user: "ada", limits: ["under app/", "motto", "under zoo/"] });
     expect(await ask("access", {}, named)).toMatchObject({ users: [{ name: "ada", roles: ["visitor"] }] });
   });
 
-  it("is told where it may write, and exports what it may read", async () => {
+  it("sees which keys are writable, and exports only readable keys", async () => {
     const flags = shownBy(await house.issue());
     await using writing = await startConsole(`https://${member.endpoint}`, [...flags, "--user=ada:secret", "--write"]);
     const writes = async (name: string) => (await ask("rights", { kind: "prefix", name }, writing))["writes"];
@@ -102,18 +102,18 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     ]);
   });
 
-  it("is another one than root, who may do everything without a role that anybody has added", async () => {
+  it("differs from root, who has full access although the root role was never created", async () => {
     const flags = shownBy(await house.issue());
     await using root = await startConsole(`https://${member.endpoint}`, [...flags, "--user=root:secret", "--write"]);
     expect((await ask("access", {}, root))["users"]).toContainEqual({
       name: "root",
       roles: ["root"],
-      rights: ["do everything"],
+      rights: ["full access"],
     });
     expect(await ask("rights", { kind: "prefix", name: "" }, root)).toEqual({ writes: "all" });
   });
 
-  it("hears of changes there", async () => {
+  it("receives changes to readable keys only", async () => {
     const { until } = await ask("news", { below: "" });
     await using client = createClient({
       endpoints: `https://${member.endpoint}`,
@@ -129,13 +129,13 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     expect(change).toMatchObject({ difference: ["@@ -1 +1 @@", "-zoo/lion", "+seen"], others: [] });
   });
 
-  it("is refused the rest in the words of the server", async () => {
+  it("gets the server's error for everything else", async () => {
     expect(await ask("key", { key: "other/x" })).toEqual({ error: "etcdserver: permission denied" });
     expect((await ask("snapshot", {}))["error"]).toMatch(/^(?:etcdserver|auth): permission denied$/);
     expect(await ask("access", {})).toMatchObject({
       problem: "Not all users are shown: etcdserver: permission denied",
       users: [
-        { name: "ada", roles: ["visitor"], rights: ["read below app/", "read motto", "read and write below zoo/"] },
+        { name: "ada", roles: ["visitor"], rights: ["read under app/", "read motto", "read and write under zoo/"] },
       ],
     });
   });

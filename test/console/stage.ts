@@ -1,4 +1,4 @@
-/** A member, its console and a page in a browser, for the tests of a file; and what every page is held to. */
+/** Fixture for browser tests: a member, its console and a page, plus the error and accessibility checks that every page must pass. */
 import axe from "axe-core";
 import type { Browser, BrowserContextOptions, Locator, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect } from "vitest";
@@ -14,14 +14,14 @@ export const servers: readonly Program[] = underTest([residentLitecd, etcdIn(rea
 export class Stage {
   member!: Member;
   client!: EtcdClient;
-  /** It may write. */
+  /** A console that was started with --write. */
   running!: RunningConsole;
   page!: Page;
   private browser!: Browser;
-  /** What pages have thrown, and what their policy has kept from them. */
+  /** Uncaught page errors and console messages, such as Content Security Policy violations. */
   private readonly complaints: string[] = [];
 
-  /** Lives as long as the tests of the `describe` that calls it. Each of them begins with an empty store. */
+  /** Registers hooks for the enclosing `describe`. Each test starts with an empty store. */
   constructor(program: Program) {
     beforeAll(async () => {
       this.member = await Member.create(program);
@@ -54,7 +54,7 @@ export class Stage {
     return (await this.client.list({ all: true }, { keysOnly: true })).kvs.map(({ key }) => key);
   }
 
-  /** Opens the console at a place such as "/keys/a", in a browser that has never been there. */
+  /** Opens the console at a route such as "/keys/a", in a new browser context. */
   async open(
     place = "",
     { address = this.running.address, ...options }: BrowserContextOptions & { address?: string } = {},
@@ -85,7 +85,7 @@ export class Stage {
     return this.page.getByRole("button", { name, exact: true });
   }
 
-  /** A value or a side of a difference, once it has a text. */
+  /** Locates a value or one side of a diff that contains `text`. */
   textbox(name: string, text: string): Locator {
     return this.page.getByRole("textbox", { name, exact: true }).filter({ hasText: text });
   }
@@ -99,7 +99,7 @@ export class Stage {
     return this.page.evaluate("navigator.clipboard.readText()");
   }
 
-  /** Fails if axe finds anything in what is shown, by all of its rules, or in the colours of a dark screen. */
+  /** Runs all axe accessibility rules, and the contrast rule again in dark mode. Fails on any violation. */
   async audit(): Promise<void> {
     const { page } = this;
     if (!(await page.evaluate(`"axe" in window`))) await page.evaluate(axe.source);

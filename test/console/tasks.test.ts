@@ -1,4 +1,4 @@
-/** An operator's tasks in the console, on both servers, with the mouse and with keys alone; axe looks at every view on the way. */
+/** Typical operator tasks in the console, against both servers, with the mouse and with the keyboard alone. axe checks every view. */
 import { describe, expect, it } from "vitest";
 import { createClient, op } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
@@ -7,10 +7,10 @@ import { putAll, startConsole } from "./console.js";
 import { hands } from "./hands.js";
 import { hasBrowser, Stage, servers } from "./stage.js";
 
-/** The input device makes no difference to the server, so each server gets one of them. */
+/** The server does not depend on the input device, so each server is paired with only one device. */
 const ways = hands.map((hand, at) => ({ hand, program: servers[at % servers.length] ?? residentLitecd }));
 
-describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, somebody", ({ program, hand }) => {
+describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, a user", ({ program, hand }) => {
   const stage = new Stage(program);
   const press = (name: string | RegExp): Promise<void> => hand.press(stage.button(name));
   const visit = (view: string): Promise<void> => hand.press(stage.page.getByRole("link", { name: view, exact: true }));
@@ -19,14 +19,14 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     await hand.press(stage.page.getByRole("menuitem", { name: item }));
   };
 
-  it("finds a key by half of its name", async () => {
+  it("finds a key by part of its name", async () => {
     await stage.put({ "app/note": "see the database of the shop", "shop/database": "db1", "shop/motto": "we sell" });
     const page = await stage.open();
     await page.getByRole("row", { name: "shop/ 33 B 2 keys" }).waitFor();
     await stage.audit();
     await hand.type(page.getByRole("searchbox"), "DATAB sho");
     await page.getByText("2 keys of 3").waitFor();
-    // A name goes before a value, whatever the order of the keys.
+    // Matches in names rank above matches in values, regardless of key order.
     await expect
       .poll(() => page.getByRole("option").allInnerTexts())
       .toEqual(["shop/database\ndb1", "app/note\nsee the database of the shop"]);
@@ -37,7 +37,7 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     await stage.audit();
   });
 
-  it("finds a wrong value, sees what changed with it, and puts it right", async () => {
+  it("finds a wrong value, sees the other changes of its revision, and restores the old value", async () => {
     await stage.put({ "shop/database": '{"host":"db1","port":5432}', "old/database": '{"host":"db9"}' });
     const { header } = await stage.client.txn({
       then: [op.put("shop/database", '{"host":"db9","port":5432}'), op.put("shop/deployed", "at night")],
@@ -55,42 +55,44 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     expect(await page.locator(".cm-changedText").allInnerTexts()).toEqual(["db1", "db9"]);
     await stage.audit();
     await press(new RegExp(`created · r${header.revision - 2n} `));
-    await press("Bring this value back …");
+    await press("Restore this value …");
     await press("Compare …");
     await press("Save");
     await stage.textbox("Value", '"db1"').waitFor();
     expect(await stage.stored("shop/database")).toBe('{"host":"db1","port":5432}');
     await visit("Changes");
     await page.getByRole("row", { name: `changed shop/database ${header.revision + 1n}` }).waitFor();
-    expect(await page.getByText("it is when the console saw it").count()).toBe(program === residentLitecd ? 0 : 1);
+    expect(await page.getByText("The time shown is when the console observed the change").count()).toBe(
+      program === residentLitecd ? 0 : 1,
+    );
     await stage.audit();
   });
 
-  it("edits while somebody else does, and keeps the work of both", async () => {
+  it("edits a key concurrently with another client, and merges both changes", async () => {
     await stage.put({ web: "image: shop\r\nport: 80\r\nreplicas: 7" });
     const page = await stage.open();
     await hand.open(page.getByRole("tree"), page.getByRole("treeitem", { name: "web" }));
     await press("Edit");
     await hand.type(page.getByRole("textbox", { name: "New value" }), "0");
     await stage.put({ web: "image: store\r\nport: 80\r\nreplicas: 7" });
-    await page.getByRole("alert").getByText("Somebody else has changed the key").waitFor();
+    await page.getByRole("alert").getByText("Another client has changed the key").waitFor();
     await stage.audit();
     await press("Compare …");
-    await stage.textbox("Stored now", "image: store").waitFor();
+    await stage.textbox("Current value", "image: store").waitFor();
     await stage.textbox("Yours", "replicas: 70").waitFor();
-    expect(await page.locator(":focus").innerText()).toBe("Back to typing");
+    expect(await page.locator(":focus").innerText()).toBe("Back to editing");
     await stage.audit();
     await press("Merge");
     await press("Save");
     await expect.poll(() => stage.stored("web")).toBe("image: store\r\nport: 80\r\nreplicas: 70");
   });
 
-  it("creates a key, changes it, and takes that back", async () => {
+  it("creates a key, changes it, and undoes the change", async () => {
     const page = await stage.open();
     await press("New key");
-    await hand.type(page.getByLabel("Its name"), "motto");
+    await hand.type(page.getByLabel("Key name"), "motto");
     await stage.audit();
-    await press("Go on");
+    await press("Continue");
     for (const text of ["we sell", " nothing"]) {
       if (text !== "we sell") await press("Edit");
       await hand.type(page.getByRole("textbox", { name: "New value" }), text);
@@ -100,11 +102,11 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     }
     expect(await stage.stored("motto")).toBe("we sell nothing");
     await press("Undo");
-    await page.getByText("1 key brought back.").waitFor();
+    await page.getByText("1 key restored.").waitFor();
     expect(await stage.stored("motto")).toBe("we sell");
   });
 
-  it("deletes many keys with care, and has them back", async () => {
+  it("deletes many keys after typing a confirmation, and restores them", async () => {
     const old = Array.from({ length: 101 }, (_, at) => `old/${100 + at}`);
     await putAll(stage.member.endpoint, [...old, "older"]);
     const page = await stage.open();
@@ -114,16 +116,16 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     const question = page.getByRole("dialog", { name: "Delete 101 keys?" });
     await question.getByText("and 93 more").waitFor();
     expect(await question.getByRole("listitem").first().innerText()).toBe("old/100");
-    await hand.type(question.getByLabel("Type old/ to go on"), "old");
+    await hand.type(question.getByLabel("Type old/ to confirm"), "old");
     await stage.audit();
     await page.keyboard.press("Enter");
     expect([await stage.button("Delete").isEnabled(), (await stage.keys()).length]).toEqual([false, 102]);
     await page.keyboard.type("/");
     await press("Delete");
-    await page.getByText("There are no keys below this prefix.").waitFor();
+    await page.getByText("There are no keys under this prefix.").waitFor();
     expect(await stage.keys()).toEqual(["older"]);
     await press("Undo");
-    await page.getByText("101 keys brought back.").waitFor();
+    await page.getByText("101 keys restored.").waitFor();
     expect(await stage.keys()).toEqual([...old, "older"]);
   });
 
@@ -138,7 +140,7 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     const page = await stage.open();
     await visit("Leases");
     await page.getByRole("row", { name: "23 h 59 min 1 d 46" }).waitFor();
-    await page.getByRole("group", { name: "jobs" }).getByText("has it").waitFor();
+    await page.getByRole("group", { name: "jobs" }).getByText("holder").waitFor();
     await stage.audit();
     await visit("all 46 keys");
     const list = page.getByRole("listbox", { name: "Keys of the lease" });
@@ -146,33 +148,33 @@ describe.skipIf(!hasBrowser).each(ways)("on $program.name with $hand.name, someb
     await stage.audit();
     await hand.open(list, page.getByRole("option", { name: "session/54" }));
     await stage.textbox("Value", "the value of session/54").waitFor();
-    await page.getByText("goes in 23 h 59 min").waitFor();
+    await page.getByText("expires in 23 h 59 min").waitFor();
     await visit("Access");
-    await page.getByText("Authentication is off").waitFor();
+    await page.getByText("Authentication is disabled").waitFor();
     await stage.audit();
   });
 
-  it("reports the loss of members, shows stale values without a quorum, and recovers", async () => {
+  it("sees alerts for lost members, stale values without a quorum, and the recovery", async () => {
     await using cluster = await Cluster.start({ program, size: 3, flags: quickTicks });
     const [, second, third] = cluster.members;
     await using client = createClient({ endpoints: [...cluster.endpoints] });
     await client.put("a", "1");
     await using running = await startConsole(cluster.endpoints.join(","));
     const page = await stage.open("", { address: running.address });
-    await page.getByText("All is well").waitFor();
+    await page.getByText("Healthy").waitFor();
     await page.getByText("read-only").waitFor();
     await visit("Cluster");
     await page
       .getByRole("listitem", { name: "m3" })
-      .filter({ hasText: /Calls [\d.,]+\/s.*A read takes [\d.,]+ ms/ })
+      .filter({ hasText: /Calls [\d.,]+\/s.*Read latency [\d.,]+ ms/ })
       .waitFor();
     await third?.stop();
     const banner = page.getByRole("banner");
-    await banner.getByText("m3 does not answer: if one more member fails, nothing can be written").waitFor();
+    await banner.getByText("m3 is unreachable: if one more member fails, writes become unavailable").waitFor();
     await stage.audit();
     await second?.stop();
-    await banner.getByText("1 of 3 members answers, 2 are needed: nothing can be written").waitFor();
-    await banner.getByText("Start m2 and m3 again.").waitFor();
+    await banner.getByText("1 of 3 members is reachable, a quorum needs 2: writes are unavailable").waitFor();
+    await banner.getByText("Restart m2 and m3.").waitFor();
     expect(await page.getByRole("alert").count()).toBe(1);
     await stage.audit();
     await press(/^litectl doctor/);
