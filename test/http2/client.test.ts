@@ -1,4 +1,4 @@
-/** How the HTTP/2 client reacts to a server, by the rules of RFC 9113 that bind servers. */
+/** How the HTTP/2 client handles a server's frames, following RFC 9113. */
 import { describe, expect, it } from "vitest";
 import { ClientConnection } from "../../src/http2/client.js";
 import type { Stream } from "../../src/http2/stream.js";
@@ -14,7 +14,7 @@ interface Asked {
   readonly events: string[];
 }
 
-/** A client, and a server that is written byte by byte and has not sent anything yet. */
+/** Returns a client and a raw wire on the server's side, which has not sent anything yet. */
 function connected() {
   const [socket, other] = duplexPair();
   const endings: (string | undefined)[] = [];
@@ -32,7 +32,7 @@ function connected() {
       onData: (chunk) => events.push(`data ${chunk.toString("latin1")}`),
       onEnd: (trailers) => events.push(trailers === undefined ? "end" : `end ${JSON.stringify(trailers)}`),
       onDrain: () => undefined,
-      onClose: (failure) => events.push(`closed ${failure ?? "well"}`),
+      onClose: (failure) => events.push(`closed ${failure ?? "cleanly"}`),
     });
     stream.end();
     return { stream, events };
@@ -43,10 +43,10 @@ function connected() {
 const answered = (stream: number, more: Fields = [], own: number = endHeaders): Buffer =>
   headers(stream, [[":status", "200"], ...more], own);
 const trailers = (stream: number): Buffer => headers(stream, [["grpc-status", "0"]], endHeaders | endStream);
-const well = ["status 200", "data hi", 'end {"grpc-status":"0"}', "closed well"];
+const well = ["status 200", "data hi", 'end {"grpc-status":"0"}', "closed cleanly"];
 
 describe("a client", () => {
-  it("3.4 begins with the preface and its settings, and takes no pushed streams", async () => {
+  it("3.4 starts with the preface and its SETTINGS, and disables server push", async () => {
     const [socket, other] = duplexPair();
     const first: Buffer[] = [];
     other.on("data", (chunk: Buffer) => first.push(chunk));
@@ -63,7 +63,7 @@ describe("a client", () => {
     expect(said.subarray(preface.length + 3, preface.length + 15).toString("hex")).toBe("040000000000000200000000");
   });
 
-  it("has its answer: headers, data, trailers, and an informational one before", async () => {
+  it("receives a response with headers, data and trailers, after an informational response", async () => {
     const { wire, ask } = connected();
     const { events } = ask();
     await wire.send(settings(), headers(1, [[":status", "103"]], endHeaders), answered(1), data(1, "hi"), trailers(1));
@@ -71,7 +71,7 @@ describe("a client", () => {
     expect(wire.errors).toEqual([]);
   });
 
-  it("5.1.2 opens no more streams than the server takes, and the others in their order", async () => {
+  it("5.1.2 respects the server's limit of concurrent streams, and opens queued streams in order", async () => {
     const { wire, ask } = connected();
     await wire.send(settings([[3, 1]]));
     const asked = [ask(), ask(), ask()];
@@ -81,25 +81,25 @@ describe("a client", () => {
     await wire.send(answered(1), data(1, "hi"), trailers(1));
     expect(wire.of(type.headers).map(({ stream }) => stream)).toEqual([1, 3]);
     await wire.send(answered(3), data(3, "hi"), trailers(3));
-    expect(asked.map(({ events }) => events)).toEqual([well, ["closed it was cancelled"], well]);
+    expect(asked.map(({ events }) => events)).toEqual([well, ["closed the stream was cancelled"], well]);
     expect(wire.errors).toEqual([]);
   });
 
-  it("6.8 goes on with what a server that leaves still serves, and hears at once of what it does not", async () => {
+  it("6.8 after GOAWAY, finishes the streams that the server still processes and immediately fails the others", async () => {
     const { wire, client, ask, endings } = connected();
     await wire.send(settings());
     const [first, second] = [ask(), ask()];
     await wire.send(goAway(1));
-    expect(second.events).toEqual(["closed the other side ended the connection"]);
-    expect(() => client.request(fields)).toThrow("no more requests");
-    // A second GOAWAY changes nothing, whatever it names.
+    expect(second.events).toEqual(["closed the peer ended the connection"]);
+    expect(() => client.request(fields)).toThrow("does not accept new requests");
+    // A second GOAWAY has no effect, whatever its last stream ID.
     await wire.send(goAway(3), answered(1), data(1, "hi"), trailers(1));
     expect([first.events, wire.hasEnded]).toEqual([well, true]);
     await wire.leave();
     expect(endings).toHaveLength(1);
   });
 
-  it("6.8 tells the server that it leaves, and ends its calls and the connection", async () => {
+  it("6.8 sends GOAWAY when it disconnects, and closes its streams and the connection", async () => {
     const { wire, client, ask } = connected();
     await wire.send(settings());
     const { events } = ask();
@@ -108,7 +108,7 @@ describe("a client", () => {
     expect([events, wire.errors, wire.hasEnded]).toEqual([["closed enough"], ["connection: NO_ERROR"], true]);
   });
 
-  it("8.1 keeps an answer that is whole although the server wants no more of the request", async () => {
+  it("8.1 accepts a complete response that is followed by RST_STREAM with NO_ERROR", async () => {
     const { wire, client } = connected();
     const stream = client.request(fields);
     const events: string[] = [];
@@ -116,14 +116,14 @@ describe("a client", () => {
       onData: () => undefined,
       onEnd: () => events.push("end"),
       onDrain: () => undefined,
-      onClose: (failure) => events.push(`closed ${failure ?? "well"}`),
+      onClose: (failure) => events.push(`closed ${failure ?? "cleanly"}`),
     });
     await wire.send(settings(), answered(1, [], endHeaders | endStream), reset(1, 0));
-    expect(events).toEqual(["end", "closed well"]);
+    expect(events).toEqual(["end", "closed cleanly"]);
   });
 });
 
-/** What a server sends for stream 1, whose request waits for an answer, or for the connection. */
+/** Frames that a server sends on the connection or on stream 1, whose request awaits a response. */
 type Rule = readonly [rule: string, frames: readonly Buffer[]];
 
 async function complaintsOn(frames: readonly Buffer[]): Promise<readonly string[]> {
@@ -143,51 +143,51 @@ async function complaintsOn(frames: readonly Buffer[]): Promise<readonly string[
   return errors;
 }
 
-describe("a server that breaks a rule of streams costs that stream alone, with PROTOCOL_ERROR", () => {
+describe("a stream-level violation by the server resets only that stream, with PROTOCOL_ERROR", () => {
   it.each<Rule>([
-    ["8.1 data before headers", [data(1, "hi")]],
-    ["8.1 an informational answer that ends the stream", [headers(1, [[":status", "103"]], endHeaders | endStream)]],
-    ["8.1 a second head", [answered(1), answered(1)]],
-    ["8.1.1 less data than announced", [answered(1, [["content-length", "3"]]), data(1, "hi", endStream)]],
-    ["8.2 capitals", [answered(1, [["X-Test", "a"]])]],
-    ["8.2.2 fields of a connection", [answered(1, [["connection", "close"]])]],
-    ["8.3 fields of a request", [answered(1, [[":path", "/"]])]],
+    ["8.1 DATA before HEADERS", [data(1, "hi")]],
+    ["8.1 an informational response that ends the stream", [headers(1, [[":status", "103"]], endHeaders | endStream)]],
+    ["8.1 a second set of response headers", [answered(1), answered(1)]],
+    ["8.1.1 less data than content-length", [answered(1, [["content-length", "3"]]), data(1, "hi", endStream)]],
+    ["8.2 an uppercase name", [answered(1, [["X-Test", "a"]])]],
+    ["8.2.2 a connection-specific header", [answered(1, [["connection", "close"]])]],
+    ["8.3 a request pseudo-header", [answered(1, [[":path", "/"]])]],
     ["8.3.2 no status", [headers(1, [["x", "a"]], endHeaders)]],
-    ["8.3.2 two", [headers(1, [[":status", "200"], [":status", "200"]], endHeaders)]], // biome-ignore format: they are two
-    ["8.3.2 one that is no number", [headers(1, [[":status", "ok"]], endHeaders)]],
-    ["8.6 another protocol", [headers(1, [[":status", "101"]], endHeaders)]],
-    ["6.9 no more window", [windowUpdate(1, 0)]],
+    ["8.3.2 two statuses", [headers(1, [[":status", "200"], [":status", "200"]], endHeaders)]], // biome-ignore format: keeps the case on one line
+    ["8.3.2 a non-numeric status", [headers(1, [[":status", "ok"]], endHeaders)]],
+    ["8.6 status 101", [headers(1, [[":status", "101"]], endHeaders)]],
+    ["6.9 WINDOW_UPDATE with an increment of 0", [windowUpdate(1, 0)]],
   ])("%s", async (_rule, frames) => {
     expect(await complaintsOn(frames)).toEqual(["stream 1: PROTOCOL_ERROR"]);
   });
 });
 
-describe("a server that breaks a rule of connections is left, with PROTOCOL_ERROR", () => {
+describe("a connection-level violation by the server closes the connection, with PROTOCOL_ERROR", () => {
   it.each<Rule>([
-    ["5.1 headers of a stream that nobody asked for", [answered(99)]],
-    ["5.1.1 headers of a stream of its own", [answered(2)]],
-    ["5.1 data of a stream that nobody asked for", [data(99, "hi")]],
-    ["6.4 a reset of a stream that nobody asked for", [reset(99)]],
-    ["6.5.2 settings that let it push", [settings([[2, 1]])]],
-    ["6.6 a pushed stream", [frame({ type: type.push, flags: endHeaders, stream: 1, payload: u32(2) })]],
-    ["6.9 no more window", [windowUpdate(0, 0)]],
-    ["6.10 a continuation of nothing", [frame({ type: type.continuation, flags: endHeaders, stream: 1 })]],
-    ["6.8 GOAWAY of a stream", [frame({ type: type.goaway, stream: 1, payload: Buffer.alloc(8) })]],
+    ["5.1 HEADERS on an idle stream", [answered(99)]],
+    ["5.1.1 HEADERS on a server-initiated stream", [answered(2)]],
+    ["5.1 DATA on an idle stream", [data(99, "hi")]],
+    ["6.4 RST_STREAM on an idle stream", [reset(99)]],
+    ["6.5.2 SETTINGS_ENABLE_PUSH set to 1", [settings([[2, 1]])]],
+    ["6.6 PUSH_PROMISE", [frame({ type: type.push, flags: endHeaders, stream: 1, payload: u32(2) })]],
+    ["6.9 WINDOW_UPDATE with an increment of 0", [windowUpdate(0, 0)]],
+    ["6.10 CONTINUATION without HEADERS", [frame({ type: type.continuation, flags: endHeaders, stream: 1 })]],
+    ["6.8 GOAWAY with a nonzero stream ID", [frame({ type: type.goaway, stream: 1, payload: Buffer.alloc(8) })]],
   ])("%s", async (_rule, frames) => {
     expect(await complaintsOn(frames)).toEqual(["connection: PROTOCOL_ERROR"]);
   });
 
-  it("3.4 if it does not begin with its settings", async () => {
+  it("3.4 a first frame that is not SETTINGS", async () => {
     const { wire, endings } = connected();
     await wire.send(ping);
     expect([wire.errors, wire.hasEnded]).toEqual([["connection: PROTOCOL_ERROR"], true]);
     await wire.leave();
-    expect(endings).toEqual(["PROTOCOL_ERROR: the first frame holds no settings"]);
+    expect(endings).toEqual(["PROTOCOL_ERROR: the first frame must be SETTINGS"]);
   });
 });
 
-describe("frames for a stream that is over", () => {
-  it("are overlooked if the client had reset it, and their headers are unpacked all the same", async () => {
+describe("frames on a closed stream", () => {
+  it("are ignored if the client reset the stream, but their headers are still decoded", async () => {
     const { wire, ask } = connected();
     await wire.send(settings());
     ask().stream.reset(8);
@@ -199,14 +199,14 @@ describe("frames for a stream that is over", () => {
       trailers(1),
       frame({ type: type.headers, flags: endHeaders | endStream, stream: 3, payload: Buffer.of(0x88, 0x80 | 62) }),
     );
-    expect(events).toEqual(["status 200", "end", "closed well"]);
+    expect(events).toEqual(["status 200", "end", "closed cleanly"]);
     expect(wire.errors).toEqual(["stream 1: CANCEL"]);
   });
 
   it.each([
-    ["reset it", reset(3)],
-    ["said that it would not look at it", goAway(1)],
-  ])("cost no other call its answer if the server %s, and answers all the same", async (_what, end) => {
+    ["reset the stream", reset(3)],
+    ["excluded the stream in GOAWAY", goAway(1)],
+  ])("do not affect other calls if the server %s and then responds anyway", async (_what, end) => {
     const { wire, ask } = connected();
     const { events } = ask();
     ask();
@@ -218,7 +218,7 @@ describe("frames for a stream that is over", () => {
   it.each([
     ["data", data(1, "hi")],
     ["headers", answered(1)],
-  ])("are a connection error STREAM_CLOSED if the server had ended it: %s", async (_what, late) => {
+  ])("are a connection error STREAM_CLOSED if the server ended the stream: %s", async (_what, late) => {
     const { wire, ask } = connected();
     ask();
     await wire.send(settings(), answered(1), trailers(1), late);
@@ -226,8 +226,8 @@ describe("frames for a stream that is over", () => {
   });
 });
 
-describe("the pings of a client", () => {
-  it("are answered one by one, and other answers mean nothing", async () => {
+describe("a client's pings", () => {
+  it("are each acknowledged once, and unrelated acks are ignored", async () => {
     const { wire, client } = connected();
     let answers = 0;
     client.ping(() => (answers += 1));

@@ -1,4 +1,4 @@
-/** Two ends of a connection without a socket: each reads what the other writes, in the same pieces. */
+/** An in-memory connection: each end reads what the other writes, with the same chunk boundaries. */
 import { Duplex } from "node:stream";
 
 class End extends Duplex {
@@ -25,7 +25,7 @@ class End extends Duplex {
     done(error);
   }
 
-  /** The writer waits until there is room again. */
+  /** Applies backpressure: the write completes only when the read buffer has space. */
   private receive(chunk: Buffer | null, done: () => void): void {
     if (this.destroyed || this.push(chunk) || chunk === null) done();
     else this.taken = done;
@@ -46,7 +46,7 @@ export function duplexPair(): readonly [Duplex, Duplex] {
   return pair;
 }
 
-/** Resolves when both ends have nothing more to do. No timers are involved. */
+/** Resolves when both ends are idle, without using timers. */
 export async function quiet(): Promise<void> {
   for (let turns = 0; turns < 2; turns += 1) await new Promise((resolve) => void setImmediate(resolve));
 }

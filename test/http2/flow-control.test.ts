@@ -1,4 +1,4 @@
-/** Flow control by RFC 9113 5.2 and 6.9: no side sends more than the other accepts, and everything arrives in the end. */
+/** Flow control (RFC 9113 5.2 and 6.9): neither side exceeds the other's window, and all data eventually arrives. */
 import { describe, expect, it } from "vitest";
 import { settings, type } from "../server/attacks/frames.js";
 import {
@@ -16,8 +16,8 @@ import {
 
 const initialWindow = (bytes: number): Buffer => settings([[4, bytes]]);
 
-describe("what a server sends", () => {
-  it("comes byte by byte, if the client has room for one", async () => {
+describe("data from the server", () => {
+  it("is sent byte by byte if the client's window is one byte", async () => {
     const { wire } = await greeted();
     await wire.send(initialWindow(1), request(1));
     expect(wire.dataOf(1)).toEqual(["h"]);
@@ -28,13 +28,13 @@ describe("what a server sends", () => {
     expect(wire.dataOf(1).join("")).toBe(answer);
   });
 
-  it("6.5.3 goes by the last of several windows in one frame", async () => {
+  it("6.5.3 uses the last of several initial window sizes in one SETTINGS frame", async () => {
     const { wire } = await greeted();
-    await wire.send(settings([[4, 100], [4, 1]]), request(1)); // biome-ignore format: one after the other
+    await wire.send(settings([[4, 100], [4, 1]]), request(1)); // biome-ignore format: keeps both settings on one line
     expect(wire.dataOf(1)).toEqual(["h"]);
   });
 
-  it("6.9.2 begins on a stream that is open when new settings make room", async () => {
+  it("6.9.2 starts to flow on an open stream when SETTINGS enlarges the window", async () => {
     const { wire } = await greeted();
     await wire.send(initialWindow(0), request(1));
     expect([wire.of(type.headers, 1).length, wire.dataOf(1)]).toEqual([1, []]);
@@ -42,7 +42,7 @@ describe("what a server sends", () => {
     expect(wire.dataOf(1)).toEqual(["h"]);
   });
 
-  it("6.9.2 stops at a window below nothing until that is made up for", async () => {
+  it("6.9.2 is blocked by a negative window until it becomes positive", async () => {
     const { wire } = await greeted();
     await wire.send(initialWindow(3), request(1));
     await wire.send(initialWindow(1));
@@ -55,7 +55,7 @@ describe("what a server sends", () => {
     expect(wire.dataOf(1).join("")).toBe(answer);
   });
 
-  it("6.9.1 is bounded for all streams together, and an end without data needs no room", async () => {
+  it("6.9.1 is limited by the connection window, which does not block trailers", async () => {
     const served = await greeted();
     const { wire, heard } = served;
     await wire.send(request(1, waitingFields), request(3, waitingFields), request(5, waitingFields));
@@ -74,7 +74,7 @@ describe("what a server sends", () => {
     await expectComplaint(served, undefined);
   });
 
-  it("is dropped when the client resets the stream, and takes no room from others", async () => {
+  it("is discarded when the client resets the stream, and does not use up the window of other streams", async () => {
     const served = await greeted();
     await served.wire.send(initialWindow(0), request(1), request(3));
     await served.wire.send(reset(1), initialWindow(65_535));
@@ -83,10 +83,10 @@ describe("what a server sends", () => {
   });
 });
 
-describe("what a client sends", () => {
+describe("data from the client", () => {
   const chunk = Buffer.alloc(16_384);
 
-  it("beyond the window of a stream is a stream error FLOW_CONTROL_ERROR", async () => {
+  it("that exceeds the stream's window is a stream error FLOW_CONTROL_ERROR", async () => {
     const served = await greeted();
     await served.wire.send(request(1, waitingFields, "more"));
     served.heard[0]?.stream.pause();
@@ -94,7 +94,7 @@ describe("what a client sends", () => {
     await expectComplaint(served, "stream 1: FLOW_CONTROL_ERROR");
   });
 
-  it("and nobody reads, on many streams together, is bounded: beyond it is a connection error FLOW_CONTROL_ERROR", async () => {
+  it("that is unread is limited per connection, and exceeding the limit is a connection error FLOW_CONTROL_ERROR", async () => {
     const served = await greeted({ streamWindowBytes: 2 ** 30 });
     const { wire, heard } = served;
     await wire.send(request(1, waitingFields, "more"));
@@ -107,7 +107,7 @@ describe("what a client sends", () => {
     await expectComplaint(served, "connection: FLOW_CONTROL_ERROR");
   });
 
-  it("makes room again once it is read, on the stream and on the connection", async () => {
+  it("replenishes the stream and connection windows once it is read", async () => {
     const { wire, heard } = await greeted({ connectionWindowBytes: 65_535 });
     await wire.send(request(1, waitingFields, "more"));
     for (let sent = 0; sent < 40; sent += 1) await wire.send(data(1, chunk));
@@ -118,14 +118,14 @@ describe("what a client sends", () => {
     expect(wire.errors).toEqual([]);
   });
 
-  it("is told of as it arrives, however wide the window is: on a slow line there may be no other sign of life", async () => {
+  it("triggers WINDOW_UPDATE even with a large window, since a slow link may have no other sign of liveness", async () => {
     const { wire } = await greeted({ streamWindowBytes: 2 ** 30 });
     await wire.send(request(1, waitingFields, "more"));
     for (let sent = 0; sent < 12; sent += 1) await wire.send(data(1, chunk));
     expect(wire.of(type.window, 1)).toHaveLength(3);
   });
 
-  it("counts with its padding, which nobody has to read", async () => {
+  it("counts its padding against the window, which is replenished without a read", async () => {
     const served = await greeted();
     await served.wire.send(request(1, requestFields, "more"));
     const padding = Buffer.alloc(256);
@@ -135,7 +135,7 @@ describe("what a client sends", () => {
     await expectComplaint(served, undefined);
   });
 
-  it("counts for the connection on streams that are reset, too", async () => {
+  it("counts against the connection window even on reset streams", async () => {
     const { wire, heard } = await greeted({ connectionWindowBytes: 65_535 });
     await wire.send(request(1, waitingFields, "more"));
     heard[0]?.stream.reset(8);

@@ -1,6 +1,5 @@
 /**
- * How a server reacts to frames, by RFC 9113 3 to 7: each case has its section, what arrives, and the error that must
- * follow.
+ * How the server handles frames (RFC 9113, sections 3 to 7). Each case has its section number, the frames to send, and the expected error.
  */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { FrameReader } from "../../src/http2/frames.js";
@@ -25,11 +24,11 @@ import {
 
 const { ack, endHeaders, endStream, padded, priority } = flags;
 
-/** Sends frames one after the other, each when the server has processed those before. */
+/** A test case. Each frame is sent after the server has processed the previous one. */
 type Rule = readonly [rule: string, frames: readonly Buffer[], error?: string];
 
 function follows(rules: readonly Rule[]): void {
-  it.each(rules.map(([rule, frames, error]) => [rule, error ?? "the connection goes on", frames, error] as const))(
+  it.each(rules.map(([rule, frames, error]) => [rule, error ?? "no error", frames, error] as const))(
     "%s: %s",
     async (_rule, _outcome, frames, error) => {
       const served = await greeted();
@@ -42,7 +41,7 @@ function follows(rules: readonly Rule[]): void {
 const fields = block(requestFields);
 const half = fields.subarray(0, 10);
 const otherHalf = fields.subarray(10);
-/** A request that is not complete, and one that is complete but not answered. */
+/** `open` is an incomplete request, and `halfClosed` is a complete request without a response. */
 const open = request(1, waitingFields, "more");
 const halfClosed = request(1, waitingFields);
 const whole = request(1);
@@ -57,8 +56,8 @@ const dependingOn = (stream: number): Buffer => Buffer.concat([u32(stream), Buff
 const connection = (name: string): string => `connection: ${name}`;
 const stream = (name: string, id = 1): string => `stream ${id}: ${name}`;
 
-describe("3.4 the beginning", () => {
-  it("settings are the first that a server says, and it acknowledges the client's", async () => {
+describe("3.4 connection preface", () => {
+  it("the server sends SETTINGS first, and acknowledges the client's", async () => {
     const { wire } = serve();
     await wire.send(preface, settings());
     const [first] = wire.frames;
@@ -71,12 +70,12 @@ describe("3.4 the beginning", () => {
   });
 
   it.each<[string, readonly Buffer[]]>([
-    ["something else than the preface", [Buffer.from("GET / HTTP/1.1\r\nhost: localhost\r\n\r\n")]],
-    ["something else that is shorter", [Buffer.from("GET / HTTP/1.1\r\n")]],
+    ["an HTTP/1.1 request", [Buffer.from("GET / HTTP/1.1\r\nhost: localhost\r\n\r\n")]],
+    ["invalid input that is shorter than the preface", [Buffer.from("GET / HTTP/1.1\r\n")]],
     ["a preface with one wrong byte", [Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\r"), settings()]],
-    ["a ping before the settings", [preface, ping]],
-    ["a request before the settings", [preface, request(1)]],
-    ["an acknowledgement before the settings", [preface, of(type.settings, { flags: ack }), settings()]],
+    ["PING before SETTINGS", [preface, ping]],
+    ["a request before SETTINGS", [preface, request(1)]],
+    ["a SETTINGS ack before SETTINGS", [preface, of(type.settings, { flags: ack }), settings()]],
   ])("%s is a connection error PROTOCOL_ERROR", async (_what, frames) => {
     const served = serve();
     await served.wire.send(...frames);
@@ -88,37 +87,41 @@ describe("3.4 the beginning", () => {
 describe("4 frames", () => {
   const long = Buffer.alloc(16_384);
   follows([
-    ["4.1 a type that nobody knows", [of(99, { flags: 255, stream: 7, payload: Buffer.alloc(9) })]],
-    ["4.1 flags that mean nothing", [of(type.ping, { flags: 0xfe, payload: Buffer.alloc(8) })]],
-    ["4.1 the reserved bit of the stream's number", [of(type.ping, { stream: 0x80000000, payload: Buffer.alloc(8) })]],
-    ["4.2 data as long as a frame may be", [open, data(1, long)]],
-    ["4.2 data that is longer", [open, data(1, Buffer.alloc(16_385))], connection("FRAME_SIZE_ERROR")],
+    ["4.1 an unknown frame type", [of(99, { flags: 255, stream: 7, payload: Buffer.alloc(9) })]],
+    ["4.1 undefined flags", [of(type.ping, { flags: 0xfe, payload: Buffer.alloc(8) })]],
+    ["4.1 the reserved bit of the stream ID", [of(type.ping, { stream: 0x80000000, payload: Buffer.alloc(8) })]],
+    ["4.2 DATA of the maximum frame size", [open, data(1, long)]],
+    ["4.2 oversized DATA", [open, data(1, Buffer.alloc(16_385))], connection("FRAME_SIZE_ERROR")],
     [
-      "4.2 headers that are longer",
+      "4.2 oversized HEADERS",
       [headers(1, [...requestFields, ["x", "y".repeat(16_384)]], endHeaders)],
       connection("FRAME_SIZE_ERROR"),
     ],
-    ["4.2 a length that is only announced", [of(type.data, { length: 2 ** 24 - 1 })], connection("FRAME_SIZE_ERROR")],
     [
-      "4.3 headers that cannot be unpacked",
+      "4.2 an oversized length field without a payload",
+      [of(type.data, { length: 2 ** 24 - 1 })],
+      connection("FRAME_SIZE_ERROR"),
+    ],
+    [
+      "4.3 headers that cannot be decoded",
       [of(type.headers, { flags: endHeaders, stream: 1, payload: Buffer.alloc(5, 0xff) })],
       connection("COMPRESSION_ERROR"),
     ],
     [
-      "4.3 trailers that cannot be unpacked",
+      "4.3 trailers that cannot be decoded",
       [open, of(type.headers, { flags: endHeaders | endStream, stream: 1, payload: Buffer.of(0x80) })],
       connection("COMPRESSION_ERROR"),
     ],
     [
-      "4.3 a priority within headers",
+      "4.3 PRIORITY inside a header block",
       [begun, of(type.priority, { stream: 1, payload: dependingOn(0) })],
       protocolError(),
     ],
-    ["4.3 headers of another stream within headers", [begun, request(3)], protocolError()],
-    ["5.5 an unknown type within headers", [begun, of(99, { stream: 1 })], protocolError()],
+    ["4.3 HEADERS of another stream inside a header block", [begun, request(3)], protocolError()],
+    ["5.5 an unknown frame type inside a header block", [begun, of(99, { stream: 1 })], protocolError()],
   ]);
 
-  it("4.1 flags that mean nothing do not keep a ping from its answer", async () => {
+  it("4.1 a PING with undefined flags is still acknowledged", async () => {
     const { wire } = await greeted();
     await wire.send(of(type.ping, { flags: 0xfe, stream: 0x80000000, payload: Buffer.from("whatever") }));
     const [answered] = wire.of(type.ping);
@@ -130,8 +133,8 @@ function protocolError(): string {
   return connection("PROTOCOL_ERROR");
 }
 
-describe("frames that do not end where what was read ends", () => {
-  it("are joined alone: those after them stay where they arrived", () => {
+describe("a frame that spans two reads", () => {
+  it("is the only one copied: the following frames stay in the read buffer", () => {
     const sent = Buffer.concat([1, 2, 3].map((n) => data(1, String(n).repeat(9_000))));
     const cut = 5_000;
     const [first, second] = [sent.subarray(0, cut), Buffer.allocUnsafeSlow(sent.length - cut)];
@@ -147,51 +150,50 @@ describe("frames that do not end where what was read ends", () => {
   });
 });
 
-describe("5.1 states of a stream", () => {
+describe("5.1 stream states", () => {
   follows([
-    ["idle: data", [hello], protocolError()],
-    ["idle: a reset, by clients that cancel a call before it has begun", [reset(1)]],
-    ["idle: a reset of a number of the server's", [reset(2)], protocolError()],
-    ["idle: a reset, and what may follow it", [reset(1), hello, windowUpdate(1, 100), reset(1)]],
-    ["idle: a reset, before a request with a lower number", [reset(5), request(3, waitingFields), request(7)]],
-    ["idle: a reset, and data of a stream after that", [reset(1), data(3, "hello")], protocolError()],
-    ["idle: more window", [windowUpdate(1, 100)], protocolError()],
-    ["idle: a continuation", [continued()], protocolError()],
-    ["idle: a priority", [of(type.priority, { stream: 1, payload: dependingOn(3) }), whole]],
-    ["idle: a number of the server's", [windowUpdate(2, 100)], protocolError()],
-    ["half-closed: data", [halfClosed, hello], stream("STREAM_CLOSED")],
-    ["half-closed: headers", [halfClosed, halfClosed], stream("STREAM_CLOSED")],
-    ["half-closed: a continuation", [halfClosed, continued()], protocolError()],
-    ["half-closed: more window", [halfClosed, windowUpdate(1, 100)]],
-    ["half-closed: a priority", [halfClosed, of(type.priority, { stream: 1, payload: dependingOn(3) })]],
-    ["half-closed: a reset", [halfClosed, reset(1)]],
-    ["closed by the client's reset: data", [open, reset(1), hello], stream("STREAM_CLOSED")],
-    ["closed by the client's reset: much data", [open, reset(1), ...Array(9).fill(hello)], stream("STREAM_CLOSED")],
-    ["closed by the client's reset: headers", [open, reset(1), open], stream("STREAM_CLOSED")],
+    ["idle: DATA", [hello], protocolError()],
+    ["idle: RST_STREAM, from clients that cancel a call before it starts", [reset(1)]],
+    ["idle: RST_STREAM with a server stream ID", [reset(2)], protocolError()],
+    ["idle: RST_STREAM, followed by more frames on that stream", [reset(1), hello, windowUpdate(1, 100), reset(1)]],
     [
-      "closed by the client's reset in the same turn: data",
-      [Buffer.concat([open, reset(1), hello])],
-      stream("STREAM_CLOSED"),
+      "idle: RST_STREAM, followed by a request with a lower stream ID",
+      [reset(5), request(3, waitingFields), request(7)],
     ],
-    ["left out, and reset: data", [request(5), reset(3), data(3, "hello")], stream("STREAM_CLOSED", 3)],
-    ["left out, and reset: headers", [request(5), reset(3), request(3)], stream("STREAM_CLOSED", 3)],
-    ["closed by the client's reset: a continuation", [open, reset(1), continued()], protocolError()],
-    ["closed by the client's reset: more window", [open, reset(1), windowUpdate(1, 1)]],
-    ["closed by the client's reset: another reset", [open, reset(1), reset(1)]],
-    ["closed by both ends: data", [whole, hello], connection("STREAM_CLOSED")],
-    ["closed by both ends: headers", [whole, whole], connection("STREAM_CLOSED")],
-    ["closed by both ends: a continuation", [whole, continued()], protocolError()],
-    ["closed by both ends: more window", [whole, windowUpdate(1, 100)]],
-    ["closed by both ends: a reset", [whole, reset(1)]],
-    ["closed by both ends: a priority", [whole, of(type.priority, { stream: 1, payload: dependingOn(3) })]],
+    ["idle: RST_STREAM, followed by DATA on a higher stream ID", [reset(1), data(3, "hello")], protocolError()],
+    ["idle: WINDOW_UPDATE", [windowUpdate(1, 100)], protocolError()],
+    ["idle: CONTINUATION", [continued()], protocolError()],
+    ["idle: PRIORITY", [of(type.priority, { stream: 1, payload: dependingOn(3) }), whole]],
+    ["idle: WINDOW_UPDATE with a server stream ID", [windowUpdate(2, 100)], protocolError()],
+    ["half-closed: DATA", [halfClosed, hello], stream("STREAM_CLOSED")],
+    ["half-closed: HEADERS", [halfClosed, halfClosed], stream("STREAM_CLOSED")],
+    ["half-closed: CONTINUATION", [halfClosed, continued()], protocolError()],
+    ["half-closed: WINDOW_UPDATE", [halfClosed, windowUpdate(1, 100)]],
+    ["half-closed: PRIORITY", [halfClosed, of(type.priority, { stream: 1, payload: dependingOn(3) })]],
+    ["half-closed: RST_STREAM", [halfClosed, reset(1)]],
+    ["reset by the client: DATA", [open, reset(1), hello], stream("STREAM_CLOSED")],
+    ["reset by the client: many DATA frames", [open, reset(1), ...Array(9).fill(hello)], stream("STREAM_CLOSED")],
+    ["reset by the client: HEADERS", [open, reset(1), open], stream("STREAM_CLOSED")],
+    ["reset by the client in the same read: DATA", [Buffer.concat([open, reset(1), hello])], stream("STREAM_CLOSED")],
+    ["skipped and then reset: DATA", [request(5), reset(3), data(3, "hello")], stream("STREAM_CLOSED", 3)],
+    ["skipped and then reset: HEADERS", [request(5), reset(3), request(3)], stream("STREAM_CLOSED", 3)],
+    ["reset by the client: CONTINUATION", [open, reset(1), continued()], protocolError()],
+    ["reset by the client: WINDOW_UPDATE", [open, reset(1), windowUpdate(1, 1)]],
+    ["reset by the client: another RST_STREAM", [open, reset(1), reset(1)]],
+    ["closed by both ends: DATA", [whole, hello], connection("STREAM_CLOSED")],
+    ["closed by both ends: HEADERS", [whole, whole], connection("STREAM_CLOSED")],
+    ["closed by both ends: CONTINUATION", [whole, continued()], protocolError()],
+    ["closed by both ends: WINDOW_UPDATE", [whole, windowUpdate(1, 100)]],
+    ["closed by both ends: RST_STREAM", [whole, reset(1)]],
+    ["closed by both ends: PRIORITY", [whole, of(type.priority, { stream: 1, payload: dependingOn(3) })]],
   ]);
 
-  it("closed by the server's reset: what was under way is overlooked, and its headers are unpacked all the same", async () => {
+  it("reset by the server: frames in flight are ignored, but their headers are still decoded", async () => {
     const served = await greeted();
     const { wire, heard } = served;
     await wire.send(open);
     heard[0]?.stream.reset(8);
-    // It goes into the connection's table, so that a later stream can refer to it.
+    // This field is added to the dynamic table, so a later stream can refer to it.
     const kept = Buffer.concat([Buffer.of(0x40), block([["x-kept", "yes"]]).subarray(1)]);
     await wire.send(
       hello,
@@ -209,28 +211,28 @@ describe("5.1 states of a stream", () => {
   });
 });
 
-describe("5.1.1 numbers of streams", () => {
+describe("5.1.1 stream IDs", () => {
   follows([
-    ["an even one", [request(2)], protocolError()],
-    ["none", [request(0)], protocolError()],
-    ["one that was left out", [request(5), request(3)], protocolError()],
+    ["an even ID", [request(2)], protocolError()],
+    ["stream 0", [request(0)], protocolError()],
+    ["a skipped ID", [request(5), request(3)], protocolError()],
     [
-      "one that was left out before many others",
+      "a skipped ID below several used ones",
       [...[41, 43, 45, 47].map((id) => request(id)), request(39)],
       protocolError(),
     ],
     ["gaps", [request(7), request(99), request(101)]],
-    ["gaps and gaps", Array.from({ length: 40 }, (_, at) => request(9 + 8 * at))],
+    ["many gaps", Array.from({ length: 40 }, (_, at) => request(9 + 8 * at))],
     [
-      "one that was left out, after more gaps than are worth a list",
+      "a skipped ID, after more gaps than the server tracks",
       [...Array.from({ length: 40 }, (_, at) => request(9 + 8 * at)), request(9 + 8 * 39 - 2)],
       protocolError(),
     ],
   ]);
 });
 
-describe("5.1.2 streams at a time", () => {
-  it("more than the server announced are refused, until one is over", async () => {
+describe("5.1.2 concurrent streams", () => {
+  it("above the advertised limit are refused until a stream closes", async () => {
     const served = await greeted({ concurrentStreamsMax: 2 });
     const { wire, heard } = served;
     await wire.send(request(1, waitingFields), request(3, waitingFields, "more"), request(5));
@@ -244,23 +246,26 @@ describe("5.1.2 streams at a time", () => {
 describe("5.3 and 6.3 priorities", () => {
   const first = (payload: Buffer): Buffer => of(type.priority, { stream: 1, payload });
   follows([
-    ["on itself, of a stream", [open, first(dependingOn(1))], stream("PROTOCOL_ERROR")],
+    ["PRIORITY with a self-dependency", [open, first(dependingOn(1))], stream("PROTOCOL_ERROR")],
     [
-      "on itself, in its headers",
+      "HEADERS with a self-dependency",
       [of(type.headers, { flags: 0x25, stream: 1, payload: Buffer.concat([dependingOn(1), fields]) })],
       stream("PROTOCOL_ERROR"),
     ],
-    ["on another", [of(type.headers, { flags: 0x25, stream: 1, payload: Buffer.concat([dependingOn(9), fields]) })]],
-    ["of no stream", [of(type.priority, { payload: dependingOn(1) })], protocolError()],
-    ["with a byte too little", [open, first(Buffer.alloc(4))], stream("FRAME_SIZE_ERROR")],
-    ["with a byte too many", [open, first(Buffer.alloc(6))], stream("FRAME_SIZE_ERROR")],
+    [
+      "HEADERS with a dependency on another stream",
+      [of(type.headers, { flags: 0x25, stream: 1, payload: Buffer.concat([dependingOn(9), fields]) })],
+    ],
+    ["on stream 0", [of(type.priority, { payload: dependingOn(1) })], protocolError()],
+    ["one byte too short", [open, first(Buffer.alloc(4))], stream("FRAME_SIZE_ERROR")],
+    ["one byte too long", [open, first(Buffer.alloc(6))], stream("FRAME_SIZE_ERROR")],
     // An idle stream cannot be reset, so the connection ends.
-    ["with a byte too many, of an idle stream", [first(Buffer.alloc(6))], connection("FRAME_SIZE_ERROR")],
+    ["one byte too long, on an idle stream", [first(Buffer.alloc(6))], connection("FRAME_SIZE_ERROR")],
   ]);
 });
 
 describe("5.4.1 a connection error", () => {
-  it("names the last stream that may have been served, and takes the others along", async () => {
+  it("reports the last stream that may have been processed, and closes all open streams", async () => {
     const { wire, heard, endings } = await greeted();
     await wire.send(request(1), request(7, waitingFields, "more"));
     await wire.send(of(type.ping, { payload: Buffer.alloc(7) }), request(9));
@@ -269,11 +274,11 @@ describe("5.4.1 a connection error", () => {
     expect(nameOf(last?.payload.readUInt32BE(4) ?? -1)).toBe("FRAME_SIZE_ERROR");
     expect(wire.hasEnded).toBe(true);
     expect(heard.map(({ events }) => events.at(-1))).toEqual([
-      "closed well",
-      "closed FRAME_SIZE_ERROR: a ping has a wrong length",
+      "closed cleanly",
+      "closed FRAME_SIZE_ERROR: PING has an invalid length",
     ]);
     await wire.leave();
-    expect(endings).toEqual(["FRAME_SIZE_ERROR: a ping has a wrong length"]);
+    expect(endings).toEqual(["FRAME_SIZE_ERROR: PING has an invalid length"]);
   });
 });
 
@@ -281,14 +286,14 @@ describe("6.1 DATA", () => {
   const filled = (padding: number, rest: Buffer): Buffer =>
     data(1, Buffer.concat([Buffer.of(padding), rest]), padded | endStream);
   follows([
-    ["of no stream", [data(0, "hello")], protocolError()],
+    ["on stream 0", [data(0, "hello")], protocolError()],
     ["with padding", [request(1, requestFields, "more"), filled(3, Buffer.from("hello\0\0\0"))]],
-    ["that is all padding", [request(1, requestFields, "more"), filled(8, Buffer.alloc(8))]],
-    ["with more padding than there is", [open, filled(9, Buffer.alloc(8))], protocolError()],
-    ["that says nothing of its padding", [open, data(1, "", padded)], connection("FRAME_SIZE_ERROR")],
+    ["with only padding", [request(1, requestFields, "more"), filled(8, Buffer.alloc(8))]],
+    ["with a pad length that exceeds the payload", [open, filled(9, Buffer.alloc(8))], protocolError()],
+    ["padded, but without a pad length", [open, data(1, "", padded)], connection("FRAME_SIZE_ERROR")],
   ]);
 
-  it("arrives without its padding", async () => {
+  it("is delivered without its padding", async () => {
     const { wire, heard } = await greeted();
     await wire.send(open, filled(3, Buffer.from("hello\0\0\0")));
     expect(heard[0]?.events).toEqual(["data hello", "end"]);
@@ -306,11 +311,11 @@ describe("6.2 HEADERS", () => {
       "with padding and priority",
       [headersOf(padded | priority, filledWith(4, Buffer.concat([dependingOn(0), fields, Buffer.alloc(4)])))],
     ],
-    ["with more padding than there is", [headersOf(padded, filledWith(200, fields))], protocolError()],
-    ["that say nothing of their padding", [headersOf(padded, Buffer.alloc(0))], connection("FRAME_SIZE_ERROR")],
-    ["too short for their priority", [headersOf(priority, Buffer.alloc(4))], connection("FRAME_SIZE_ERROR")],
+    ["with a pad length that exceeds the payload", [headersOf(padded, filledWith(200, fields))], protocolError()],
+    ["padded, but without a pad length", [headersOf(padded, Buffer.alloc(0))], connection("FRAME_SIZE_ERROR")],
+    ["too short for the priority fields", [headersOf(priority, Buffer.alloc(4))], connection("FRAME_SIZE_ERROR")],
     [
-      "with padding that reaches into the priority",
+      "with padding that overlaps the priority fields",
       [headersOf(padded | priority, filledWith(3, Buffer.alloc(7)))],
       protocolError(),
     ],
@@ -319,44 +324,44 @@ describe("6.2 HEADERS", () => {
 
 describe("6.4 RST_STREAM", () => {
   follows([
-    ["of no stream", [reset(0)], protocolError()],
+    ["on stream 0", [reset(0)], protocolError()],
     [
-      "with a byte too little",
+      "one byte too short",
       [open, of(type.reset, { stream: 1, payload: Buffer.alloc(3) })],
       connection("FRAME_SIZE_ERROR"),
     ],
-    ["7 with a code that nobody knows", [open, reset(1, 0xffff)]],
+    ["7 with an unknown error code", [open, reset(1, 0xffff)]],
   ]);
 
-  it("ends the request for whoever serves it", async () => {
+  it("closes the request for its handler", async () => {
     const { wire, heard } = await greeted();
     await wire.send(open);
     await wire.send(reset(1));
-    expect(heard[0]?.events).toEqual(["closed it was reset with CANCEL"]);
+    expect(heard[0]?.events).toEqual(["closed the stream was reset with CANCEL"]);
   });
 });
 
 describe("6.5 SETTINGS", () => {
   follows([
-    ["of a stream", [of(type.settings, { stream: 1 })], protocolError()],
+    ["with a nonzero stream ID", [of(type.settings, { stream: 1 })], protocolError()],
     [
-      "an acknowledgement that says more",
+      "an ack with a payload",
       [of(type.settings, { flags: ack, payload: Buffer.alloc(6) })],
       connection("FRAME_SIZE_ERROR"),
     ],
-    ["cut off", [of(type.settings, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
-    ["no push", [settings([[2, 0]])]],
-    ["push", [settings([[2, 1]])]],
-    ["push of a kind that is none", [settings([[2, 2]])], protocolError()],
-    ["a window that is too wide", [settings([[4, 2 ** 31]])], connection("FLOW_CONTROL_ERROR")],
-    ["the widest window", [settings([[4, 2 ** 31 - 1]])]],
-    ["frames that are too short", [settings([[5, 16_383]])], protocolError()],
-    ["frames that are too long", [settings([[5, 2 ** 24]])], protocolError()],
-    ["the longest frames", [settings([[5, 2 ** 24 - 1]])]],
-    ["one that nobody knows", [settings([[99, 1]])]],
+    ["truncated", [of(type.settings, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
+    ["push disabled", [settings([[2, 0]])]],
+    ["push enabled", [settings([[2, 1]])]],
+    ["an invalid value for SETTINGS_ENABLE_PUSH", [settings([[2, 2]])], protocolError()],
+    ["an initial window size above the maximum", [settings([[4, 2 ** 31]])], connection("FLOW_CONTROL_ERROR")],
+    ["the maximum initial window size", [settings([[4, 2 ** 31 - 1]])]],
+    ["a maximum frame size that is too small", [settings([[5, 16_383]])], protocolError()],
+    ["a maximum frame size that is too large", [settings([[5, 2 ** 24]])], protocolError()],
+    ["the largest maximum frame size", [settings([[5, 2 ** 24 - 1]])]],
+    ["an unknown setting", [settings([[99, 1]])]],
   ]);
 
-  it("are acknowledged, each frame for itself", async () => {
+  it("are acknowledged once per frame", async () => {
     const { wire } = await greeted();
     await wire.send(settings([[99, 1]]), settings());
     expect(wire.of(type.settings).map((each) => [each.flags, each.payload.length])).toEqual([
@@ -367,18 +372,20 @@ describe("6.5 SETTINGS", () => {
 });
 
 describe("6.6 PUSH_PROMISE", () => {
-  follows([["of a client", [open, of(type.push, { flags: endHeaders, stream: 1, payload: u32(2) })], protocolError()]]);
+  follows([
+    ["from a client", [open, of(type.push, { flags: endHeaders, stream: 1, payload: u32(2) })], protocolError()],
+  ]);
 });
 
 describe("6.7 PING", () => {
   follows([
-    ["of a stream", [of(type.ping, { stream: 1, payload: Buffer.alloc(8) })], protocolError()],
-    ["with a byte too little", [of(type.ping, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
-    ["with a byte too many", [of(type.ping, { payload: Buffer.alloc(9) })], connection("FRAME_SIZE_ERROR")],
-    ["an answer that nobody asked for", [of(type.ping, { flags: ack, payload: Buffer.alloc(8, 1) })]],
+    ["with a nonzero stream ID", [of(type.ping, { stream: 1, payload: Buffer.alloc(8) })], protocolError()],
+    ["one byte too short", [of(type.ping, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
+    ["one byte too long", [of(type.ping, { payload: Buffer.alloc(9) })], connection("FRAME_SIZE_ERROR")],
+    ["an unsolicited ack", [of(type.ping, { flags: ack, payload: Buffer.alloc(8, 1) })]],
   ]);
 
-  it("is answered with what it holds, and an answer is not", async () => {
+  it("is acknowledged with the same payload, and an ack is not acknowledged", async () => {
     const { wire } = await greeted();
     await wire.send(ping, of(type.ping, { flags: ack, payload: Buffer.alloc(8) }));
     expect(wire.of(type.ping).map((each) => [each.flags, String(each.payload)])).toEqual([[ack, "a ping.."]]);
@@ -387,20 +394,23 @@ describe("6.7 PING", () => {
 
 describe("6.8 GOAWAY", () => {
   follows([
-    ["of a stream", [of(type.goaway, { stream: 1, payload: Buffer.alloc(8) })], protocolError()],
-    ["with a byte too little", [of(type.goaway, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
+    ["with a nonzero stream ID", [of(type.goaway, { stream: 1, payload: Buffer.alloc(8) })], protocolError()],
+    ["one byte too short", [of(type.goaway, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
   ]);
 
-  it.each([0, 2, 0xffff])("of a client, with code %i, ends the connection when all is answered", async (code) => {
-    const { wire, heard } = await greeted();
-    await wire.send(request(1, waitingFields), goAway(0, code));
-    expect(wire.hasEnded).toBe(false);
-    heard[0]?.stream.respond([":status", "204"], "end of stream");
-    await wire.send();
-    expect([wire.hasEnded, wire.of(type.headers, 1).length, wire.errors]).toEqual([true, 1, []]);
-  });
+  it.each([0, 2, 0xffff])(
+    "from a client, with code %i, closes the connection after all responses are sent",
+    async (code) => {
+      const { wire, heard } = await greeted();
+      await wire.send(request(1, waitingFields), goAway(0, code));
+      expect(wire.hasEnded).toBe(false);
+      heard[0]?.stream.respond([":status", "204"], "end of stream");
+      await wire.send();
+      expect([wire.hasEnded, wire.of(type.headers, 1).length, wire.errors]).toEqual([true, 1, []]);
+    },
+  );
 
-  it("of a server comes twice: what was sent before the client knew is served, and what comes later is not", async () => {
+  it("from the server is sent twice: requests already in flight are served, and later ones are not", async () => {
     const { wire, server, heard } = await greeted();
     await wire.send(request(1, waitingFields));
     server.close();
@@ -424,7 +434,7 @@ describe("6.8 GOAWAY", () => {
 describe("a connection that has ended", () => {
   afterEach(() => void vi.useRealTimers());
 
-  it("stays until its client has taken the rest, and is cut soon after that", async () => {
+  it("stays open until the client has received the remaining data, and is destroyed soon afterwards", async () => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
     let hasRest = true;
     const { wire, server, endings } = await greeted({ hasRest: () => hasRest });
@@ -443,29 +453,29 @@ describe("a connection that has ended", () => {
 describe("6.9 WINDOW_UPDATE", () => {
   const most = 2 ** 31 - 1;
   follows([
-    ["of nothing, for the connection", [windowUpdate(0, 0)], protocolError()],
-    ["of nothing, for a stream", [open, windowUpdate(1, 0)], stream("PROTOCOL_ERROR")],
-    ["with a byte too little", [of(type.window, { payload: Buffer.alloc(3) })], connection("FRAME_SIZE_ERROR")],
+    ["an increment of 0 for the connection", [windowUpdate(0, 0)], protocolError()],
+    ["an increment of 0 for a stream", [open, windowUpdate(1, 0)], stream("PROTOCOL_ERROR")],
+    ["one byte too short", [of(type.window, { payload: Buffer.alloc(3) })], connection("FRAME_SIZE_ERROR")],
     [
-      "with a byte too many, for a stream",
+      "one byte too long, for a stream",
       [open, of(type.window, { stream: 1, payload: Buffer.alloc(5) })],
       connection("FRAME_SIZE_ERROR"),
     ],
-    ["of more than there can be, for the connection", [windowUpdate(0, most)], connection("FLOW_CONTROL_ERROR")],
-    ["of more than there can be, for a stream", [open, windowUpdate(1, most)], stream("FLOW_CONTROL_ERROR")],
+    ["overflow of the connection window", [windowUpdate(0, most)], connection("FLOW_CONTROL_ERROR")],
+    ["overflow of a stream window", [open, windowUpdate(1, most)], stream("FLOW_CONTROL_ERROR")],
     [
-      "of more than there can be, bit by bit",
+      "overflow of a stream window in several steps",
       [open, windowUpdate(1, most - 65_535), windowUpdate(1, 1)],
       stream("FLOW_CONTROL_ERROR"),
     ],
     [
-      "6.9.2 settings that make a stream's window too wide",
+      "6.9.2 SETTINGS that overflow a stream window",
       [open, windowUpdate(1, 1), settings([[4, most]])],
       connection("FLOW_CONTROL_ERROR"),
     ],
   ]);
 
-  it("of all that there can be is none too much", async () => {
+  it("up to the maximum window size is accepted", async () => {
     const served = await greeted();
     await served.wire.send(open, windowUpdate(1, most - 65_535), windowUpdate(0, most - 65_535 - 1000));
     await expectComplaint(served, undefined);
@@ -476,16 +486,16 @@ describe("6.10 CONTINUATION", () => {
   const part = (from: number, to: number, own = 0): Buffer =>
     of(type.continuation, { flags: own, stream: 1, payload: fields.subarray(from, to) });
   follows([
-    ["one", [begun, continued()]],
+    ["one frame", [begun, continued()]],
     [
-      "several, and empty ones",
+      "several frames, some of them empty",
       [begun, part(10, 20), part(20, 20), part(20, 40), part(40, fields.length), part(0, 0, endHeaders)],
     ],
-    ["something else before the end", [begun, part(10, 20), hello], protocolError()],
-    ["of no stream", [begun, continued(0)], protocolError()],
-    ["of another stream", [begun, continued(3)], protocolError()],
-    ["after headers that are whole", [halfClosed, continued()], protocolError()],
-    ["after a continuation that is the last", [begun, continued(), continued()], protocolError()],
-    ["after data", [open, hello, continued()], protocolError()],
+    ["another frame type before the end of the block", [begun, part(10, 20), hello], protocolError()],
+    ["on stream 0", [begun, continued(0)], protocolError()],
+    ["on another stream", [begun, continued(3)], protocolError()],
+    ["after a complete header block", [halfClosed, continued()], protocolError()],
+    ["after the final CONTINUATION", [begun, continued(), continued()], protocolError()],
+    ["after DATA", [open, hello, continued()], protocolError()],
   ]);
 });

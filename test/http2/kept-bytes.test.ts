@@ -1,4 +1,4 @@
-/** Bytes that wait come out unchanged, and do not keep the buffer alive in which they arrived. */
+/** Buffered bytes come out unchanged, and do not pin the read buffer in which they arrived. */
 
 import { describe, expect, it } from "vitest";
 import { MessageReader, writeFrameHeader } from "../../src/grpc/frames.js";
@@ -14,8 +14,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   fc.constant("keep" as const),
 );
 
-describe("bytes that wait for more", () => {
-  it("come out in order, whatever is added, taken and kept in between, and stay as they were taken", () => {
+describe("the receive buffer", () => {
+  it("returns bytes in order for any sequence of operations, and never modifies bytes already returned", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const bytes = new KeptBytes();
@@ -34,7 +34,7 @@ describe("bytes that wait for more", () => {
     );
   });
 
-  it("hold no more memory than twice their number", () => {
+  it("uses at most twice as much memory as it has bytes", () => {
     const bytes = new KeptBytes();
     const read = Buffer.alloc(64 * 1024, 7);
     for (let at = 0; at < 1000; at += 1) {
@@ -45,8 +45,8 @@ describe("bytes that wait for more", () => {
   });
 });
 
-describe("a long gRPC message that arrives in frames", () => {
-  it("ends in a buffer of about its own length, which its header alone cannot reserve", () => {
+describe("a long gRPC message that arrives in several frames", () => {
+  it("ends up in a buffer of about its own length, which the length prefix alone does not allocate", () => {
     const frame = writeFrameHeader(Buffer.alloc(1_000_005, 7));
     const reader = new MessageReader({ encoding: undefined, bytesMax: 2_000_000 });
     for (let at = 0; at < frame.length; at += 16_384) reader.push(frame.subarray(at, at + 16_384));

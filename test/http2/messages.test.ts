@@ -1,4 +1,4 @@
-/** Requests by RFC 9113 8: a malformed one is a stream error, and never reaches the handler. */
+/** Request validation (RFC 9113, section 8): a malformed request is a stream error and never reaches the handler. */
 import { describe, expect, it } from "vitest";
 import { block, frame, headers, type, u32 } from "../server/attacks/frames.js";
 import {
@@ -17,7 +17,7 @@ import {
 const { endHeaders, endStream } = flags;
 const malformed = "stream 1: PROTOCOL_ERROR";
 
-/** A request's fields without one, and with others at its end. */
+/** Returns the default request fields, with `more` appended and the field `without` removed. */
 function fieldsWith(more: Fields, without?: string): Fields {
   return [...requestFields.filter(([name]) => name !== without), ...more];
 }
@@ -29,11 +29,11 @@ describe("8.1 the frames of a request", () => {
   it("headers, data and trailers arrive in this order", async () => {
     const { wire, heard } = await greeted();
     await wire.send(open, data(1, "one"), data(1, "two"), trailers([["x-sum", "3"]]));
-    expect(heard[0]?.events).toEqual(["data one", "data two", 'end {"x-sum":"3"}', "closed well"]);
+    expect(heard[0]?.events).toEqual(["data one", "data two", 'end {"x-sum":"3"}', "closed cleanly"]);
     await expectServed(wire);
   });
 
-  it("headers in two frames and trailers without data are a request, too", async () => {
+  it("headers in two frames followed by trailers without data are a valid request", async () => {
     const { wire, heard } = await greeted();
     const fields = block(requestFields);
     await wire.send(
@@ -41,14 +41,14 @@ describe("8.1 the frames of a request", () => {
       frame({ type: type.continuation, flags: endHeaders, stream: 1, payload: fields.subarray(7) }),
       trailers([["x-sum", "0"]]),
     );
-    expect(heard[0]?.events).toEqual(['end {"x-sum":"0"}', "closed well"]);
+    expect(heard[0]?.events).toEqual(['end {"x-sum":"0"}', "closed cleanly"]);
   });
 
   it.each<[string, readonly Buffer[]]>([
     ["trailers that do not end the stream", [open, data(1, "one"), trailers([["x-sum", "3"]], endHeaders)]],
-    ["8.1 trailers with a field of a head", [open, trailers([[":path", "/other"]])]],
-    ["8.2.1 trailers with capitals", [open, trailers([["X-Sum", "3"]])]],
-    ["8.2.2 trailers that speak of the connection", [open, trailers([["connection", "close"]])]],
+    ["8.1 trailers with a pseudo-header", [open, trailers([[":path", "/other"]])]],
+    ["8.2.1 trailers with an uppercase name", [open, trailers([["X-Sum", "3"]])]],
+    ["8.2.2 trailers with a connection-specific header", [open, trailers([["connection", "close"]])]],
   ])("%s are a stream error PROTOCOL_ERROR", async (_what, frames) => {
     const served = await greeted();
     for (const each of frames) await served.wire.send(each);
@@ -56,7 +56,7 @@ describe("8.1 the frames of a request", () => {
     expect(served.heard[0]?.events.at(-1)).toMatch(/^closed .*PROTOCOL_ERROR/);
   });
 
-  it("an answer may come before the request is whole, and then the client may stop, or go on", async () => {
+  it("a response may precede the end of the request, and the client may keep sending", async () => {
     const served = await greeted();
     const { wire, heard } = served;
     await wire.send(request(1, waitingFields, "more"));
@@ -65,7 +65,7 @@ describe("8.1 the frames of a request", () => {
     await expectComplaint(served, undefined);
   });
 
-  it("an answer that wants no more says so with a reset NO_ERROR, after all of it", async () => {
+  it("a response that needs no more of the request is followed by RST_STREAM with NO_ERROR", async () => {
     const { wire, heard } = await greeted();
     await wire.send(request(1, waitingFields, "more"));
     const stream = heard[0]?.stream;
@@ -78,32 +78,35 @@ describe("8.1 the frames of a request", () => {
   });
 });
 
-describe("8.1.1 the length that a request says it has", () => {
+describe("8.1.1 content-length", () => {
   const announcing = (length: string, ...more: Fields): Buffer =>
     request(1, fieldsWith([["content-length", length], ...more]), "more");
 
   it.each<[string, readonly Buffer[]]>([
-    ["in one piece", [announcing("5"), data(1, "hello", endStream)]],
-    ["in two, with an empty end", [announcing("5"), data(1, "hel"), data(1, "lo"), data(1, "", endStream)]],
-    ["said twice", [announcing("5", ["content-length", "5"]), data(1, "hello", endStream)]],
-    ["and padding, which does not count", [announcing("1"), data(1, "\u0002h\0\0", flags.padded | endStream)]],
-  ])("is right: %s", async (_what, frames) => {
+    ["one DATA frame", [announcing("5"), data(1, "hello", endStream)]],
+    [
+      "two DATA frames and an empty final frame",
+      [announcing("5"), data(1, "hel"), data(1, "lo"), data(1, "", endStream)],
+    ],
+    ["a repeated header with the same value", [announcing("5", ["content-length", "5"]), data(1, "hello", endStream)]],
+    ["padding, which does not count", [announcing("1"), data(1, "\u0002h\0\0", flags.padded | endStream)]],
+  ])("is valid with %s", async (_what, frames) => {
     const served = await greeted();
     for (const each of frames) await served.wire.send(each);
     await expectComplaint(served, undefined);
-    expect(served.heard[0]?.events.at(-1)).toBe("closed well");
+    expect(served.heard[0]?.events.at(-1)).toBe("closed cleanly");
   });
 
   it.each<[string, readonly Buffer[]]>([
-    ["more than comes", [announcing("6"), data(1, "hello", endStream)]],
-    ["less than comes", [announcing("4"), data(1, "hello", endStream)]],
-    ["less than comes in two pieces", [announcing("4"), data(1, "hel"), data(1, "lo")]],
-    ["more than trailers leave", [announcing("4"), headers(1, [["x", "y"]], endHeaders | endStream)]],
-    ["something, and nothing comes", [request(1, fieldsWith([["content-length", "1"]]))]],
-    ["no number", [announcing("five"), data(1, "hello", endStream)]],
-    ["a number below nothing", [announcing("-5"), data(1, "hello", endStream)]],
-    ["two lengths", [announcing("5", ["content-length", "4"]), data(1, "hello", endStream)]],
-  ])("is wrong: %s", async (_what, frames) => {
+    ["more than the body", [announcing("6"), data(1, "hello", endStream)]],
+    ["less than the body", [announcing("4"), data(1, "hello", endStream)]],
+    ["less than a body in two frames", [announcing("4"), data(1, "hel"), data(1, "lo")]],
+    ["nonzero, with trailers but no body", [announcing("4"), headers(1, [["x", "y"]], endHeaders | endStream)]],
+    ["nonzero, with no body", [request(1, fieldsWith([["content-length", "1"]]))]],
+    ["not a number", [announcing("five"), data(1, "hello", endStream)]],
+    ["negative", [announcing("-5"), data(1, "hello", endStream)]],
+    ["two different values", [announcing("5", ["content-length", "4"]), data(1, "hello", endStream)]],
+  ])("is invalid: %s", async (_what, frames) => {
     const served = await greeted();
     await served.wire.send(...frames);
     expect(served.heard.flatMap(({ events }) => events)).not.toContain("end");
@@ -113,26 +116,26 @@ describe("8.1.1 the length that a request says it has", () => {
 
 describe("8.2 and 8.3 fields", () => {
   it.each<[string, Fields]>([
-    ["of a kind that nobody knows", fieldsWith([["x-unknown", ""]])],
-    ["with blanks within", fieldsWith([["x", "a b\tc"]])],
-    ["with bytes beyond ASCII", fieldsWith([["x", "\u00e4\u00ff"]])],
+    ["an unknown header", fieldsWith([["x-unknown", ""]])],
+    ["whitespace inside a value", fieldsWith([["x", "a b\tc"]])],
+    ["non-ASCII bytes in a value", fieldsWith([["x", "\u00e4\u00ff"]])],
     [
-      "that come twice",
+      "a repeated header",
       fieldsWith([
         ["x", "a"],
         ["x", "b"],
       ]),
     ],
     ["te: trailers", fieldsWith([["te", "trailers"]])],
-    ["8.3.1 without an authority", fieldsWith([], ":authority")],
+    ["8.3.1 no :authority", fieldsWith([], ":authority")],
     [
-      "8.2.3 cookies in pieces",
+      "8.2.3 split cookies",
       fieldsWith([
         ["cookie", "a=b"],
         ["cookie", "c=d"],
       ]),
     ],
-  ])("are right: %s", async (_what, fields) => {
+  ])("are valid: %s", async (_what, fields) => {
     const served = await greeted();
     await served.wire.send(request(1, fields));
     await expectComplaint(served, undefined);
@@ -141,26 +144,26 @@ describe("8.2 and 8.3 fields", () => {
 
   const method = ["\u003amethod", "POST"] as const;
   it.each<[string, Fields]>([
-    ["8.2 capitals", fieldsWith([["X-Test", "a"]])],
-    ["8.2.1 a name of nothing", fieldsWith([["", "a"]])],
-    ["8.2.1 a blank in a name", fieldsWith([["x y", "a"]])],
+    ["8.2 an uppercase name", fieldsWith([["X-Test", "a"]])],
+    ["8.2.1 an empty name", fieldsWith([["", "a"]])],
+    ["8.2.1 a space in a name", fieldsWith([["x y", "a"]])],
     ["8.2.1 a colon in a name", fieldsWith([["x:y", "a"]])],
     ["8.2.1 a control character in a name", fieldsWith([["x\u0001", "a"]])],
-    ["8.2.1 a byte beyond ASCII in a name", fieldsWith([["x\u00e4", "a"]])],
+    ["8.2.1 a non-ASCII byte in a name", fieldsWith([["x\u00e4", "a"]])],
     ["8.2.1 a line feed in a value", fieldsWith([["x", "a\nb: c"]])],
     ["8.2.1 a carriage return in a value", fieldsWith([["x", "a\rb"]])],
-    ["8.2.1 a zero in a value", fieldsWith([["x", "a\0"]])],
+    ["8.2.1 NUL in a value", fieldsWith([["x", "a\0"]])],
     ["8.2.2 connection", fieldsWith([["connection", "keep-alive"]])],
     ["8.2.2 keep-alive", fieldsWith([["keep-alive", "5"]])],
     ["8.2.2 proxy-connection", fieldsWith([["proxy-connection", "keep-alive"]])],
     ["8.2.2 transfer-encoding", fieldsWith([["transfer-encoding", "chunked"]])],
     ["8.2.2 upgrade", fieldsWith([["upgrade", "h2c"]])],
-    ["8.2.2 te that takes more than trailers", fieldsWith([["te", "trailers, deflate"]])],
-    ["8.3 one that nobody knows", [[":test", "a"], ...requestFields]],
-    ["8.3 one of an answer", [[":status", "200"], ...requestFields]],
-    ["8.3 one behind others", [["x", "a"], ...requestFields]],
+    ["8.2.2 te with a value other than trailers", fieldsWith([["te", "trailers, deflate"]])],
+    ["8.3 an unknown pseudo-header", [[":test", "a"], ...requestFields]],
+    ["8.3 a response pseudo-header", [[":status", "200"], ...requestFields]],
+    ["8.3 pseudo-headers after a regular header", [["x", "a"], ...requestFields]],
     [
-      "8.3 the last one behind others",
+      "8.3 only the last pseudo-header after a regular header",
       fieldsWith(
         [
           ["x", "a"],
@@ -172,23 +175,23 @@ describe("8.2 and 8.3 fields", () => {
     ["8.3.1 no method", fieldsWith([], ":method")],
     ["8.3.1 no scheme", fieldsWith([], ":scheme")],
     ["8.3.1 no path", fieldsWith([], ":path")],
-    ["8.3.1 a path of nothing", [[":path", ""], ...fieldsWith([], ":path")]],
+    ["8.3.1 an empty path", [[":path", ""], ...fieldsWith([], ":path")]],
     ["8.3.1 two methods", [method, ...requestFields]],
     ["8.3.1 two schemes", [[":scheme", "http"], ...requestFields]],
     ["8.3.1 two paths", [[":path", "/"], ...requestFields]],
     ["8.3.1 two authorities", [[":authority", "localhost"], ...requestFields]],
-    ["8.3.1 nothing at all", []],
+    ["8.3.1 no fields", []],
     ["8.5 CONNECT with a path", [[":method", "CONNECT"], ...fieldsWith([], ":method")]],
-    ["8.5 CONNECT to nowhere", [[":method", "CONNECT"]]],
+    ["8.5 CONNECT without an authority", [[":method", "CONNECT"]]],
   ])("are malformed: %s", async (_what, fields) => {
     const served = await greeted();
     await served.wire.send(request(1, fields));
     await expectComplaint(served, malformed);
-    // This request shows that the connection goes on.
+    // The only request that reached the handler is the one that checks that the connection still works.
     expect(served.heard).toHaveLength(1);
   });
 
-  it("10.5.1 are as many as fit into the size that the server announces, where each counts 32 bytes more", async () => {
+  it("10.5.1 are accepted up to the advertised header list size, with 32 bytes of overhead each", async () => {
     const own = requestFields.reduce((sum, [name, value]) => sum + name.length + value.length + 32, 0);
     const served = await greeted({ headerListBytesMax: own + 1000 * 40 });
     const many = Array.from({ length: 1001 }, (_, at): [string, string] => [`x-${1000 + at}`, "yy"]);
@@ -197,7 +200,7 @@ describe("8.2 and 8.3 fields", () => {
     await expectComplaint(served, "stream 3: ENHANCE_YOUR_CALM");
   });
 
-  it("10.5.1 more of them than the server takes are a stream error, also in trailers", async () => {
+  it("10.5.1 above the header list size are a stream error, also in trailers", async () => {
     const served = await greeted({ headerListBytesMax: 1000 });
     const long: Fields = [["x", "y".repeat(1000)]];
     await served.wire.send(request(1, fieldsWith(long)));
@@ -208,7 +211,7 @@ describe("8.2 and 8.3 fields", () => {
 });
 
 describe("10.5 headers of many streams", () => {
-  it("are refused when they take too much memory together, until some are over", async () => {
+  it("are refused when their total memory exceeds the limit, until some streams close", async () => {
     const served = await greeted({ concurrentStreamsMax: 10_000 });
     const { wire, heard } = served;
     const fields = [...waitingFields, ["x", "y".repeat(16_000)] as const];
@@ -216,7 +219,7 @@ describe("10.5 headers of many streams", () => {
     for (; wire.errors.length === 0 && next < 20_000; next += 200) {
       await wire.send(...Array.from({ length: 100 }, (_, at) => request(next + 2 * at, fields)));
     }
-    // 64 MiB, of which each takes 16 KB and some more.
+    // The limit is 64 MiB, and each stream takes a little over 16 KB.
     expect(heard.length).toBeGreaterThan(2000);
     expect(heard.length).toBeLessThan(4200);
     expect(new Set(wire.errors.map((error) => error.split(": ")[1]))).toEqual(new Set(["REFUSED_STREAM"]));
@@ -226,7 +229,7 @@ describe("10.5 headers of many streams", () => {
 });
 
 describe("8.4 a pushed stream", () => {
-  it("of a client is a connection error PROTOCOL_ERROR", async () => {
+  it("from a client is a connection error PROTOCOL_ERROR", async () => {
     const served = await greeted();
     const payload = Buffer.concat([u32(2), block(requestFields)]);
     await served.wire.send(

@@ -1,4 +1,4 @@
-/** What holds for all traffic: server and client with each other, and bytes however they are cut. */
+/** HTTP/2 property tests: arbitrary traffic between our client and server, and arbitrary chunk boundaries. */
 
 import { describe, expect, it } from "vitest";
 import { ClientConnection } from "../../src/http2/client.js";
@@ -35,7 +35,7 @@ describe("frames", () => {
     { maxLength: 12 },
   );
 
-  it("are the same wherever the bytes are cut", () => {
+  it("parse identically for any chunk boundaries", () => {
     fc.assert(
       fc.property(frames, fc.infiniteStream(fc.integer({ min: 1, max: 5000 })), (sent, lengths) => {
         const bytes = Buffer.concat([preface, ...sent.map((each) => frame(each))]);
@@ -59,7 +59,7 @@ describe("frames", () => {
     );
   });
 
-  it("make a server say and hear the same wherever they are cut", async () => {
+  it("produce the same requests and responses on a server for any chunk boundaries", async () => {
     const bytes = Buffer.concat([
       request(1),
       request(3, requestFields, "more"),
@@ -77,7 +77,7 @@ describe("frames", () => {
       const said = [1, 3, 5, 7].map((id) => wire.frames.filter(({ stream }) => stream === id));
       return { said, heads: heard.map(({ head }) => head.rawHeaders), ends: heard.map(({ events }) => events.at(-1)) };
     };
-    // Cut at least where the broken stream begins and ends: within one turn it would never be reported.
+    // Always split just before the frame that breaks stream 5. A stream that opens and fails in the same read never reaches the handler.
     const broken = bytes.length - request(7).length - 13;
     const whole = await outcome([broken]);
     await fc.assert(
@@ -89,24 +89,24 @@ describe("frames", () => {
   });
 });
 
-describe("a call that is cancelled", () => {
+describe("a cancelled call", () => {
   const late: Readonly<Record<string, (id: number) => Buffer>> = {
     data: (id) => data(id, "late"),
     end: (id) => data(id, "late", flags.endStream),
     trailers: (id) => headers(id, [["x-late", "yes"]], flags.endHeaders | flags.endStream),
     window: (id) => windowUpdate(id, 1000),
-    "too wide a window": (id) => windowUpdate(id, 2 ** 31 - 1),
+    "window overflow": (id) => windowUpdate(id, 2 ** 31 - 1),
     reset: (id) => reset(id),
   };
   const call = fc.record({
     began: fc.constantFrom("whole", "in part", "never"),
-    /** What the server does before it hears of it; it refuses what comes while it is full. */
-    server: fc.constantFrom("waits", "answers", "resets"),
+    /** The server's action before it receives the reset. The server refuses streams while it is at its limit. */
+    server: fc.constantFrom("waits", "responds", "resets"),
     late: fc.array(fc.constantFrom(...Object.keys(late)), { maxLength: 6 }),
     together: fc.boolean(),
   });
 
-  it("costs no other call anything, whatever follows its reset, and whatever the server did with it", async () => {
+  it("does not affect other calls, whatever frames follow its reset and whatever the server did with it", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(call, { minLength: 1, maxLength: 8 }), async (calls) => {
         const { wire, heard } = await greeted({ concurrentStreamsMax: 3 });
@@ -117,7 +117,7 @@ describe("a call that is cancelled", () => {
           const rest = [reset(id), ...names.map((name) => late[name]?.(id) ?? reset(id))];
           if (!together) await wire.send(...first.splice(0));
           const stream = heard.find((each) => each.stream.id === id)?.stream;
-          if (server === "answers") stream?.respond([":status", "200"], "end of stream");
+          if (server === "responds") stream?.respond([":status", "200"], "end of stream");
           if (server === "resets") stream?.reset(8);
           await wire.send(...first, ...rest);
         }
@@ -130,13 +130,13 @@ describe("a call that is cancelled", () => {
   });
 });
 
-describe("windows", () => {
+describe("flow-control windows", () => {
   const step = fc.oneof(
     fc.record({ widen: fc.constantFrom(0, 1, 3), bytes: fc.integer({ min: 1, max: 30_000 }) }),
     fc.record({ initial: fc.nat(60_000) }),
   );
 
-  it("of any size, in any order, let all data through, in order, and never more than they allow", async () => {
+  it("are never exceeded and deliver all data in order, for any sequence of updates", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 25 }), fc.nat(50_000), async (steps, length) => {
         const { wire, heard } = await greeted();
@@ -162,7 +162,7 @@ describe("windows", () => {
             widen(each.widen, each.bytes);
             await wire.send(windowUpdate(each.widen, each.bytes));
           }
-          // A window may have been wider before, when more left.
+          // Compare with the peak, since data may have been sent before the window shrank.
           for (const [id, bytes] of windows) peaks.set(id, Math.max(peaks.get(id) ?? 65_535, bytes));
           for (const [id, bytes] of peaks) expect(sentOn(id)).toBeLessThanOrEqual(bytes);
         }
@@ -177,7 +177,7 @@ describe("windows", () => {
   });
 });
 
-/** One of the two ends of a stream: what it has received, and how it ended. */
+/** One end of a stream: the data that it received, and how it closed. */
 interface End {
   readonly chunks: Buffer[];
   ending: string | undefined;
@@ -186,8 +186,8 @@ interface End {
 interface Traffic {
   readonly requestBytes: number;
   readonly answerBytes: number;
-  /** Which side resets the stream, and when: at the beginning, or after so many turns. */
-  readonly cancels: "client" | "server" | "nobody";
+  /** The side that resets the stream, after `after` event-loop iterations. */
+  readonly cancels: "client" | "server" | "neither";
   readonly after: number;
   readonly reads: "at once" | "after a pause";
 }
@@ -195,7 +195,7 @@ interface Traffic {
 const traffic: fc.Arbitrary<Traffic> = fc.record({
   requestBytes: fc.oneof(fc.nat(10), fc.nat(200_000)),
   answerBytes: fc.oneof(fc.nat(10), fc.nat(200_000)),
-  cancels: fc.constantFrom("client", "server", "nobody", "nobody", "nobody"),
+  cancels: fc.constantFrom("client", "server", "neither", "neither", "neither"),
   after: fc.nat(4),
   reads: fc.constantFrom("at once", "at once", "after a pause"),
 });
@@ -210,14 +210,14 @@ function listenTo(stream: Stream, { reads }: Traffic, onEnd: () => void): End {
     onData: (chunk) => end.chunks.push(Buffer.from(chunk)),
     onEnd,
     onDrain: () => undefined,
-    onClose: (failure) => (end.ending = failure ?? "well"),
+    onClose: (failure) => (end.ending = failure ?? "cleanly"),
   });
   return end;
 }
 
 const fill = (bytes: number, seed: number): Buffer => Buffer.alloc(bytes, `stream ${seed}, `);
 
-/** All streams of one connection at once. */
+/** Runs all planned streams concurrently on one connection. */
 async function carry(plans: readonly Traffic[], windowBytes: number): Promise<void> {
   const [here, there] = duplexPair();
   const options = { streamWindowBytes: windowBytes, connectionWindowBytes: 65_535, headerListBytesMax: 10_000 };
@@ -242,7 +242,7 @@ async function carry(plans: readonly Traffic[], windowBytes: number): Promise<vo
     },
   });
   const client = new ClientConnection(here, { ...options, onClose });
-  // Until it has heard how many streams the server takes, it may open too many.
+  // Wait for the server's SETTINGS, or the client could open too many streams.
   await quiet();
   const asked = plans.map((plan, at) => {
     const stream = client.request([...requestFields.flat(), "x-plan", String(at)]);
@@ -259,11 +259,11 @@ async function carry(plans: readonly Traffic[], windowBytes: number): Promise<vo
     expect(end?.ending).toBeDefined();
     const [answer, sent] = [fill(plan.answerBytes, at), fill(plan.requestBytes, at)];
     const [gotAnswer, gotRequest] = [end, other].map((each) => Buffer.concat(each?.chunks ?? []));
-    // Of a reset stream, a beginning has arrived.
+    // Even a reset stream must have delivered a prefix of its data.
     expect(answer.subarray(0, gotAnswer?.length).equals(gotAnswer ?? answer)).toBe(true);
     expect(sent.subarray(0, gotRequest?.length).equals(gotRequest ?? sent)).toBe(true);
-    if (plan.cancels !== "nobody") return;
-    expect([end?.ending, other?.ending]).toEqual(["well", "well"]);
+    if (plan.cancels !== "neither") return;
+    expect([end?.ending, other?.ending]).toEqual(["cleanly", "cleanly"]);
     expect([gotAnswer?.length, gotRequest?.length]).toEqual([answer.length, sent.length]);
   });
   expect([failures, client.hasEnded, server.hasEnded]).toEqual([[], false, false]);
@@ -273,8 +273,8 @@ async function carry(plans: readonly Traffic[], windowBytes: number): Promise<vo
   expect(failures).toHaveLength(2);
 }
 
-describe("a client and a server of ours", () => {
-  it("carry any traffic of many streams both ways, whoever gives up, and keep nothing of it", async () => {
+describe("our client and server", () => {
+  it("carry any bidirectional traffic on many streams, with resets from either side, and leak nothing", async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(traffic, { minLength: 1, maxLength: 25 }),
@@ -294,7 +294,7 @@ async function turns(count: number): Promise<void> {
   for (let turn = 0; turn < count; turn += 1) await quiet();
 }
 
-/** What a connection still holds: streams, unsent and unread bytes, and timers. */
+/** Sums what a connection still holds: streams, unsent and unread bytes, and timers. */
 function openStreams(connection: ClientConnection | ServerConnection): number {
   const { streams, answered, waiting, schedule, window } = connection as unknown as {
     streams: Map<number, Stream>;

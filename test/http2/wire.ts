@@ -1,4 +1,4 @@
-/** Speaks HTTP/2 byte by byte with the server or the client, and shows every frame that comes back. */
+/** A raw HTTP/2 peer for tests: sends hand-built frames to our server or client, and records every frame that comes back. */
 import { constants } from "node:http2";
 import type { Duplex } from "node:stream";
 import { expect } from "vitest";
@@ -21,7 +21,7 @@ export const requestFields: Fields = [
   [":authority", "localhost"],
 ];
 
-/** HEADERS of a request, which end it unless `more` is given. */
+/** Builds a request's HEADERS frame, with END_STREAM unless `rest` is "more". */
 export function request(stream: number, fields: Fields = requestFields, rest: "whole" | "more" = "whole"): Buffer {
   const own = rest === "whole" ? endHeaders | endStream : endHeaders;
   return frame({ type: type.headers, flags: own, stream, payload: block(fields) });
@@ -46,7 +46,7 @@ export function goAway(lastStream: number, code = constants.NGHTTP2_NO_ERROR): B
 export const ping = frame({ type: type.ping, payload: Buffer.from("a ping..") });
 const acknowledged = frame({ type: type.settings, flags: flags.ack });
 
-/** An error code of RFC 9113 7 in its words, as node:http2 knows them. */
+/** Returns the name of an error code (RFC 9113, section 7), taken from node:http2's constants. */
 export function nameOf(code: number): string {
   const names = Object.entries(constants).filter(([name, value]) => value === code && codeNames.has(name));
   return names[0]?.[0].slice("NGHTTP2_".length) ?? `code ${code}`;
@@ -61,7 +61,7 @@ const codeNames: ReadonlySet<string> = new Set(
 
 type Received = Required<Omit<Frame, "length">>;
 
-/** The other end of a connection. */
+/** The test's end of a connection. */
 export class Wire {
   readonly frames: Received[] = [];
   /** Whether the other side has closed the connection. */
@@ -69,7 +69,7 @@ export class Wire {
   private readonly socket: Duplex;
   private rest = Buffer.alloc(0);
 
-  /** A server at the other end does not begin with the preface. */
+  /** `other` is the role of the code under test. A client's preface is skipped. */
   constructor(socket: Duplex, other: "server" | "client" = "server") {
     this.socket = socket;
     let begins = other === "client";
@@ -83,29 +83,29 @@ export class Wire {
     socket.on("error", () => undefined);
   }
 
-  /** Sends the bytes at once, and waits until the other side has processed them. */
+  /** Sends the frames in one write, and waits until the other side has processed them. */
   async send(...frames: readonly Uint8Array[]): Promise<void> {
     if (!this.socket.destroyed) this.socket.write(Buffer.concat(frames));
     await quiet();
   }
 
-  /** Breaks the connection without a word. */
+  /** Closes the connection abruptly. */
   async leave(): Promise<void> {
     this.socket.destroy();
     await quiet();
   }
 
-  /** The frames that came on a stream, or on all of them. */
+  /** Returns the received frames of one type, on one stream or on all streams. */
   of(kind: number, stream?: number): readonly Received[] {
     return this.frames.filter((each) => each.type === kind && (stream === undefined || each.stream === stream));
   }
 
-  /** Data of a stream, in the pieces in which it came. */
+  /** Returns the payload of each DATA frame of a stream. */
   dataOf(stream: number): readonly string[] {
     return this.of(type.data, stream).map(({ payload }) => payload.toString("latin1"));
   }
 
-  /** Every reset of a stream, and the end of the connection. */
+  /** A description of each received RST_STREAM and GOAWAY. */
   get errors(): readonly string[] {
     return this.frames.flatMap(({ type: kind, stream, payload }) => {
       if (kind === type.reset) return [`stream ${stream}: ${nameOf(payload.readUInt32BE(0))}`];
@@ -128,7 +128,7 @@ export class Wire {
   }
 }
 
-/** What a server has heard of a request. */
+/** A request that reached the server's handler, with its events. */
 export interface Heard {
   readonly stream: Stream;
   readonly head: Head;
@@ -139,7 +139,7 @@ export interface Served {
   readonly wire: Wire;
   readonly server: ServerConnection;
   readonly heard: Heard[];
-  /** What the connection ended with: nothing yet, without a failure, or with one. */
+  /** Empty while the connection is open. Afterwards it has the failure, or undefined for a clean close. */
   readonly endings: (string | undefined)[];
 }
 
@@ -147,10 +147,10 @@ export const answer = "hello, how are you?";
 const answerFields = [":status", "200"];
 const answerTrailers = ["grpc-status", "0"];
 
-/** For a request that is never answered. */
+/** Headers of a request that the server does not respond to. */
 export const waitingFields: Fields = requestFields.map(([name, value]) => [name, name === ":path" ? "/waits" : value]);
 
-/** A server that answers each request when it is whole, unless its path is /waits, and its client. */
+/** Starts a server with a wire as its client. The server responds to each complete request, unless its path is /waits. */
 export function serve(options: Partial<ServerOptions> = {}): Served {
   const [socket, other] = duplexPair();
   const heard: Heard[] = [];
@@ -174,7 +174,7 @@ export function serve(options: Partial<ServerOptions> = {}): Served {
           stream.end(answerTrailers);
         },
         onDrain: () => undefined,
-        onClose: (failure) => events.push(`closed ${failure ?? "well"}`),
+        onClose: (failure) => events.push(`closed ${failure ?? "cleanly"}`),
       });
     },
     ...options,
@@ -182,7 +182,7 @@ export function serve(options: Partial<ServerOptions> = {}): Served {
   return { wire: new Wire(other), server, heard, endings };
 }
 
-/** As {@link serve}, after both sides have exchanged their settings. */
+/** Like {@link serve}, but also completes the SETTINGS exchange. */
 export async function greeted(options: Partial<ServerOptions> = {}): Promise<Served> {
   const served = serve(options);
   await served.wire.send(preface, settings(), acknowledged);
@@ -190,7 +190,7 @@ export async function greeted(options: Partial<ServerOptions> = {}): Promise<Ser
   return served;
 }
 
-/** Checks that the connection still works: a new stream with this number gets an answer. */
+/** Checks that the connection still works: a request on a new stream gets a response. */
 export async function expectServed(wire: Wire, stream = 1001): Promise<void> {
   await wire.send(request(stream));
   expect(wire.dataOf(stream).join("")).toBe(answer);
@@ -198,8 +198,8 @@ export async function expectServed(wire: Wire, stream = 1001): Promise<void> {
 }
 
 /**
- * Checks what follows from a rule: a stream error or a connection error in the words of `errors`, or nothing. After
- * a connection error the connection ends; after anything else it goes on.
+ * Checks that the server sent exactly `error`, in the format of `errors`, or no error if it is undefined. The connection must close after a
+ * connection error, and keep working otherwise.
  */
 export async function expectComplaint({ wire }: Pick<Served, "wire">, error: string | undefined): Promise<void> {
   expect(wire.errors).toEqual(error === undefined ? [] : [error]);

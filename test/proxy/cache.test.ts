@@ -1,4 +1,4 @@
-/** Admission to the response cache, counted in hits and in watches at a scripted member. */
+/** Admission to the response cache, measured by cache hits and by watches on a fake member. */
 import { expect, it, onTestFinished, vi } from "vitest";
 import { RangeRequest } from "../../proto/gen/etcd/rpc.js";
 import { Cache } from "../../src/proxy/cache.js";
@@ -15,7 +15,7 @@ function startCache() {
     feeds.close();
     vi.useRealTimers();
   });
-  /** Reads the keys in order, then pauses, for a number of rounds. */
+  /** Repeats `rounds` times: reads the keys in order, then pauses. */
   const poll = async (keys: readonly string[], pauseMs: number, rounds: number) => {
     for (let round = 0; round < rounds; round += 1) {
       for (const key of keys) {
@@ -45,7 +45,7 @@ it("stops caching a key whose entry expired without a hit, until it is read more
   expect(await poll(["k"], 100, 10)).toEqual({ hits: 6, watches: 2 });
 });
 
-it("keeps its entries during a scan over more keys than fit", async () => {
+it("retains its entries during a scan of more keys than it can hold", async () => {
   const keys = Array.from({ length: 2_100 }, (_, at) => `k${at}`);
   expect(await startCache()(keys, 1_000, 3)).toEqual({ hits: 2_048, watches: 2_048 });
 });

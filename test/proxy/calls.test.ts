@@ -1,4 +1,4 @@
-/** Calls through the gRPC proxy: what it keeps, what it joins, for whom, and what it tells of itself. */
+/** Calls through the gRPC proxy: caching, coalescing, namespaces, isolation between users, and the proxy's own endpoints. */
 import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { litectl } from "../cli/captured.js";
@@ -21,7 +21,7 @@ onClusterTargets("calls through the proxy", (target) => {
 
   const read = async (key: string, serializable = true, extras: CallExtras = {}): Promise<string> =>
     text((await stage.client.range({ key: bytes(key), serializable }, extras)).kvs[0]?.value);
-  /** Reads until the answer is kept. */
+  /** Reads until the response is cached. */
   const warm = async (key: string, extras: CallExtras = {}): Promise<void> => {
     const before = await stage.atProxy(hits);
     await expect.poll(() => read(key, true, extras).then(() => stage.atProxy(hits))).toBeGreaterThan(before);
@@ -29,18 +29,18 @@ onClusterTargets("calls through the proxy", (target) => {
   const proxyWith = (...flags: string[]): Promise<Front> =>
     Front.start("grpc-proxy", [`--endpoints=${stage.member.endpoint}`, ...flags]);
 
-  it("are answered without the member if they are serializable, and never if they are linearizable", async () => {
+  it("are served from the cache if serializable, and never if linearizable", async () => {
     await stage.put("kept", "1");
     await warm("kept");
-    stage.line.flow({ replies: "hold" });
+    stage.link.flow({ replies: "hold" });
     await stage.put("kept", "2");
     const linearizable = read("kept", false);
     expect(await read("kept")).toBe("1");
-    stage.line.flow({ replies: "pass" });
+    stage.link.flow({ replies: "pass" });
     expect(await linearizable).toBe("2");
   });
 
-  it("get a new answer when the watch tells of a change, long before the old one is too old", async () => {
+  it("get a fresh response as soon as a watch event invalidates the cache, before the TTL expires", async () => {
     await stage.put("told", "1");
     await warm("told");
     const stream = stage.client.watch();
@@ -50,7 +50,7 @@ onClusterTargets("calls through the proxy", (target) => {
     expect(await read("told")).toBe("2");
   });
 
-  it("read what they wrote", async () => {
+  it("read their own writes", async () => {
     const key = bytes("own");
     const { ID } = await stage.client.leaseGrant({ TTL: 60n });
     const requestPut = { $case: "requestPut", value: { key, value: bytes("txn"), lease: ID } } as const;
@@ -67,24 +67,24 @@ onClusterTargets("calls through the proxy", (target) => {
     }
   });
 
-  it("renew leases on one stream, the same lease once for many, and answer each in its order", async () => {
+  it("renew leases on one upstream stream, coalesce renewals of the same lease, and get their responses in order", async () => {
     const ids = await Promise.all([30n, 40n].map(async (TTL) => (await stage.client.leaseGrant({ TTL })).ID));
     const renewals = (name: string): Promise<number> => stage.atMember(name, "LeaseKeepAlive");
     const streams = Array.from({ length: 30 }, () => stage.client.leaseKeepAlive());
-    stage.line.delay(30);
+    stage.link.delay(30);
     for (const stream of streams) for (const ID of [...ids, 77n]) stream.send({ ID });
     for (const stream of streams) stream.halfClose();
     for (const stream of streams) expect((await stream.drain()).messages.map(({ TTL }) => TTL)).toEqual([30n, 40n, 0n]);
-    stage.line.delay(0);
+    stage.link.delay(0);
     expect(await renewals("grpc_server_started_total")).toBe(1);
     expect(await renewals("grpc_server_msg_received_total")).toBeLessThan(45);
     const after = stage.client.leaseKeepAlive();
-    stage.line.cut();
+    stage.link.cut();
     after.send({ ID: ids[0] ?? 0n });
     expect(await after.next()).toMatchObject({ TTL: 30n });
   });
 
-  it("stay in a namespace: keys, watches, leases and locks", async () => {
+  it("are confined to the namespace: keys, watches, leases and locks", async () => {
     await using proxy = await proxyWith("--namespace=team/");
     const client = stage.connect(proxy.endpoint);
     const stream = await watching(client, "app/");
@@ -101,7 +101,7 @@ onClusterTargets("calls through the proxy", (target) => {
     await expect(client.put({})).rejects.toThrow("etcdserver: key is not provided");
   });
 
-  it("take another lock than behind etcd's proxy with the same namespace, as the guide warns", async () => {
+  it("use a different lock key than through etcd's proxy with the same namespace, as the guide warns", async () => {
     const flags = [`--endpoints=${stage.member.endpoint}`, "--namespace=team/"];
     await using proxy = await Front.start("grpc-proxy", flags, etcdIn(realEtcdDirectory));
     const { ID: lease } = await stage.direct.leaseGrant({ TTL: 60n });
@@ -110,7 +110,7 @@ onClusterTargets("calls through the proxy", (target) => {
     expect((await stage.direct.range({ key })).count).toBe(1n);
   });
 
-  it("are logged on request, without values, passwords or tokens", async () => {
+  it("are logged if enabled, without values, passwords or tokens", async () => {
     await using proxy = await proxyWith("--experimental-enable-grpc-logging");
     const client = stage.connect(proxy.endpoint);
     await client.put({ key: bytes("logged"), value: bytes("hush") });
@@ -124,7 +124,7 @@ onClusterTargets("calls through the proxy", (target) => {
     expect(proxy.log).not.toContain("hush");
   });
 
-  it("are told of the proxy as the member, or of all that have registered, as etcd's proxies write it", async () => {
+  it("get the proxy or all registered proxies as the member list, registered in etcd's format", async () => {
     const { members } = await stage.client.memberList();
     expect(members).toMatchObject([{ name: hostname(), clientURLs: [stage.proxy.endpoint] }]);
     const flags = ["--resolver-prefix=proxies", "--resolver-ttl=60"];
@@ -135,7 +135,7 @@ onClusterTargets("calls through the proxy", (target) => {
     await expect.poll(listed).toEqual([one.endpoint, other.endpoint].toSorted());
     const Metadata = JSON.stringify({ name: hostname() });
     expect(JSON.parse(await read(`proxies/${one.endpoint}`))).toEqual({ Op: 0, Addr: one.endpoint, Metadata });
-    // It ends in order with an answer kept and a watch open.
+    // The proxy must shut down cleanly with a cached response and an open watch.
     const leaving = stage.connect(other.endpoint);
     for (let count = 0; count < 3; count += 1) await leaving.range({ key: bytes("k"), serializable: true });
     await watching(leaving, "k/");
@@ -143,13 +143,13 @@ onClusterTargets("calls through the proxy", (target) => {
     await expect.poll(listed).toEqual([one.endpoint]);
   });
 
-  it("do not make doctor take the proxy for a cluster that has lost its quorum", async () => {
+  it("do not make doctor mistake the proxy for a cluster without a quorum", async () => {
     const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", stage.proxy.endpoint]);
     expect({ exitCode, stdout }).toEqual({ exitCode: 2, stdout: "" });
-    expect(stderr).toContain("is a gRPC proxy, which does not tell who the members are");
+    expect(stderr).toContain("is a gRPC proxy and does not list the cluster's members");
   });
 
-  it("have health and metrics beside them, and a clear answer when no member is there", async () => {
+  it("share a port with health and metrics endpoints, and fail clearly when no member is reachable", async () => {
     const page = async (path: string): Promise<[number, string]> => {
       const response = await fetch(`http://${stage.proxy.endpoint}${path}`);
       return [response.status, await response.text()];
@@ -159,19 +159,19 @@ onClusterTargets("calls through the proxy", (target) => {
     expect((await page("/metrics"))[1]).toMatch(/^etcd_server_has_leader 1$[^]*^etcd_grpc_proxy_cache_keys_total /m);
     expect((await page("/proxy/metrics"))[1]).not.toContain("etcd_server_has_leader");
     expect((await page("/debug/pprof/"))[0]).toBe(404);
-    stage.line.admit("refuse");
-    stage.line.cut();
+    stage.link.admit("refuse");
+    stage.link.cut();
     await expect
       .poll(() => page("/health"))
       .toEqual([503, expect.stringContaining("RANGE ERROR:etcdserver: no leader")]);
     await expect(read("k", false, { metadata: { hasleader: "true" } })).rejects.toThrow("etcdserver: no leader");
     const waiting = read("kept", false);
-    stage.line.admit("all");
+    stage.link.admit("all");
     expect(await waiting).toBe("2");
   });
 
-  // The last one here: it turns authentication on.
-  it("give no user what another was allowed: no kept answer, and no shared watch", async () => {
+  // This must be the last test that uses the shared member, because it enables authentication.
+  it("never share a cached response or a watch between users", async () => {
     const { direct, client } = stage;
     await stage.put("secret/k", "s");
     for (const name of ["root", "guest"]) await direct.userAdd({ name, password: "p" });
@@ -191,14 +191,14 @@ onClusterTargets("calls through the proxy", (target) => {
     expect((await fetch(`http://${stage.proxy.endpoint}/health`)).status).toBe(200);
   });
 
-  it("go to another member when theirs hangs, found by asking the cluster, and watches with them", async () => {
+  it("fail over, along with watches, to a member found by auto-sync when their member hangs", async () => {
     await using cluster = await Cluster.start({ ...target, size: 3, flags: [...target.flags, ...quickTicks] });
     const flags = ["--endpoints-auto-sync-interval=1ms", "--experimental-serializable-ordering"];
     await using proxy = await Front.start("grpc-proxy", [`--endpoints=http://${cluster.member(1).endpoint}`, ...flags]);
     const client = rawClient(proxy.endpoint);
     try {
       const stream = await watching(client, "k/");
-      await expect.poll(() => proxy.log.match(/a member is well/g)?.length).toBe(3);
+      await expect.poll(() => proxy.log.match(/member is healthy/g)?.length).toBe(3);
       cluster.member(1).signal("SIGSTOP");
       const put = () =>
         client.put({ key: bytes("k/1"), value: bytes("v") }, { timeoutMs: 500 }).then(Boolean, () => false);

@@ -1,4 +1,4 @@
-/** Shared watches, with a scripted member, for orders of events that a real one produces only by chance. */
+/** Shared watches against a fake member, for event orders that a real member produces only by chance. */
 import { PassThrough } from "node:stream";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { type DeepPartial, WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -13,7 +13,7 @@ const caller = { id: "" } as Caller;
 const header = { revision: 6n };
 const events = [{ kv: { key, modRevision: 5n } }, { kv: { key, modRevision: 6n } }];
 
-/** A live feed that holds revisions 5 and 6, and a watch from revision 5 that may not share it. */
+/** Starts a live feed that has revisions 5 and 6, and a watch from revision 5 that is not allowed to share it. */
 async function startLateWatch() {
   vi.useFakeTimers({ toFake: ["setInterval", "setTimeout"] });
   const streams: PassThrough[] = [];
@@ -40,14 +40,14 @@ async function startLateWatch() {
   return { live, late, respond, streams };
 }
 
-it("ends a watch as compacted when the member reports that only after feeds were merged", async () => {
+it("ends a watch as compacted if the member reports the compaction only after the feeds were merged", async () => {
   const { late, respond } = await startLateWatch();
   await vi.advanceTimersByTimeAsync(3_000);
   await respond(1, { header, canceled: true, compactRevision: 6n });
   expect(late.take()).toMatchObject({ kind: "compacted", response: { compactRevision: 6n } });
 });
 
-it("asks the member again when the stream of such a watch breaks first", async () => {
+it("opens a new upstream watch if the late watch's stream breaks before delivering anything", async () => {
   const { live, late, streams } = await startLateWatch();
   streams[1]?.end();
   await new Promise(setImmediate);

@@ -18,7 +18,7 @@ function clientOf(endpoint: string): RawClient {
   return client;
 }
 
-it("ignores itself after auto-sync, behind a gateway and under another name, and survives an outage of its member", async () => {
+it("ignores itself after auto-sync, even behind a gateway and under another name, and survives an outage of its member", async () => {
   const port = await freePort();
   await using member = await Member.create(residentLitecd, [`--advertise-client-urls=http://localhost:${port}`]);
   await member.start();
@@ -34,15 +34,15 @@ it("ignores itself after auto-sync, behind a gateway and under another name, and
   await expect.poll(() => proxy.log).toMatch(loopWarning);
   line.admit("refuse");
   line.cut();
-  await expect.poll(() => proxy.log).toContain(`"a member cannot serve","endpoint":"${line.endpoint}"`);
+  await expect.poll(() => proxy.log).toContain(`"member is unavailable","endpoint":"${line.endpoint}"`);
   const put = clientOf(proxy.endpoint).put({ key: bytes("k") });
   line.admit("all");
   expect(await put).toMatchObject({ header: { revision: 2n } });
-  expect(proxy.log).not.toContain(`"calls go to a member","endpoint":"http://localhost:${port}"`);
+  expect(proxy.log).not.toContain(`"routing calls to member","endpoint":"http://localhost:${port}"`);
   expect(gateway.log).not.toMatch(loopWarning);
 });
 
-it("does not pass a call around between two proxies that list each other", async () => {
+it("does not forward a call in a loop between two proxies that list each other", async () => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   await using line = await startTcpProxy(`http://${member.endpoint}`);
@@ -52,7 +52,7 @@ it("does not pass a call around between two proxies that list each other", async
   await expect.poll(() => first.log).toMatch(loopWarning);
   line.admit("refuse");
   line.cut();
-  await expect.poll(() => first.log).toContain(`"a member cannot serve","endpoint":"${line.endpoint}"`);
+  await expect.poll(() => first.log).toContain(`"member is unavailable","endpoint":"${line.endpoint}"`);
   const client = clientOf(address);
   await expect(client.put({ key: bytes("k") }, { metadata: { hasleader: "true" } })).rejects.toThrow("no leader");
   const put = client.put({ key: bytes("k") });
@@ -72,7 +72,7 @@ it("does not register through itself, which would add its namespace twice", asyn
   expect(kvs.map(({ key }) => Buffer.from(key).toString())).toEqual([expect.stringMatching(/^team\/proxies\//)]);
 });
 
-it("closes a connection that two gateways pass to each other", async () => {
+it("closes a connection that two gateways forward to each other", async () => {
   const address = await freeAddress();
   await using first = await Front.start("gateway", [`--endpoints=${address}`]);
   await using second = await Front.start("gateway", [`--endpoints=${first.endpoint}`, `--listen-addr=${address}`]);

@@ -1,4 +1,4 @@
-/** The gRPC proxy when its member is away or replaced, and when its certificate changes. */
+/** The gRPC proxy when its member is down or replaced, and when its certificate changes. */
 import { copyFileSync, rmSync } from "node:fs";
 import { expect, it, onTestFinished } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -11,7 +11,7 @@ import { Member } from "../support/member.js";
 import { bytes, create, startStage } from "./stage.js";
 
 onClusterTargets("outages behind the proxy", (target) => {
-  it("do not hide a replaced history from a watch that saw no event, although the revision has grown", async () => {
+  it("do not hide a replaced history from a watch that saw no events, even if the revision has increased", async () => {
     await using stage = await startStage(target);
     await using client = createClient({ endpoints: stage.proxy.endpoint, requireLeader: false });
     await stage.put("c/a", "lost");
@@ -19,18 +19,18 @@ onClusterTargets("outages behind the proxy", (target) => {
     await using watch = client.watch({ prefix: "c/" }, { from: cache.revision + 1n });
     await watch.requestProgress();
     await cache.catchUp();
-    stage.line.admit("refuse");
+    stage.link.admit("refuse");
     await stage.member.stop();
     rmSync(stage.member.dataDir, { recursive: true });
     await stage.member.start();
     await using direct = createClient({ endpoints: stage.member.endpoint });
     for (const key of ["c/a", "other", "other"]) await direct.put(key, "restored");
-    stage.line.admit("all");
+    stage.link.admit("all");
     await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("restored");
     await expect(take(watch, 1)).rejects.toMatchObject({ name: "HistoryReplacedError" });
   });
 
-  it.each(["before", "after"])("do not hide that a delete was undone, made %s the watch began", async (when) => {
+  it.each(["before", "after"])("do not hide that a restore undid a delete made %s the watch started", async (when) => {
     await using stage = await startStage(target);
     await using client = createClient({ endpoints: stage.proxy.endpoint, requireLeader: false });
     await using direct = createClient({ endpoints: stage.member.endpoint });
@@ -40,30 +40,30 @@ onClusterTargets("outages behind the proxy", (target) => {
     await cache.catchUp();
     if (when === "after") await direct.delete("c/a");
     expect(await cache.get("c/a")).toBeUndefined();
-    stage.line.admit("refuse");
+    stage.link.admit("refuse");
     await stage.member.stop();
     rmSync(stage.member.dataDir, { recursive: true });
     await stage.member.start();
     for (const key of ["c/a", "c/b", "other", "other"]) await direct.put(key, "v");
-    stage.line.admit("all");
+    stage.link.admit("all");
     await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("v");
   });
 
-  it("do not fail a watch whose member goes away while it is created", async () => {
+  it("do not fail a watch whose member disconnects while the watch is being created", async () => {
     await using stage = await startStage(target);
     await create(stage.client.watch(), "first/");
-    stage.line.flow({ replies: "hold" });
+    stage.link.flow({ replies: "hold" });
     const stream = stage.client.watch();
     const created = create(stream, "w/");
     await expect.poll(() => stage.atMember("etcd_debugging_mvcc_watcher_total")).toBe(2);
-    stage.line.cut();
-    stage.line.flow({ replies: "pass" });
+    stage.link.cut();
+    stage.link.flow({ replies: "pass" });
     expect(await created).toMatchObject({ created: true, canceled: false });
     const revision = await stage.put("w/a");
     expect((await stream.next()).events).toMatchObject([{ kv: { modRevision: revision } }]);
   });
 
-  it('end a watch that requires a leader with an error that clients retry, not with "no leader"', async () => {
+  it('end a watch that requires a leader with a retryable error, not with "no leader"', async () => {
     await using stage = await startStage(target);
     const stream = stage.client.watch({ metadata: { hasleader: "true" } });
     await create(stream, "w/");
@@ -71,7 +71,7 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect(stream.next()).rejects.toThrow("no member is reachable");
   });
 
-  it('fail a login with an error that clients retry, and a write with "no leader"', async () => {
+  it('fail a login with a retryable error, and a write with "no leader"', async () => {
     await using stage = await startStage(target);
     await stage.member.stop();
     await expect.poll(() => stage.proxy.log).toContain("unreachable");
@@ -81,7 +81,7 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect(login).rejects.toThrow("there is no connection available");
   });
 
-  it("do not make it load a certificate with a common name", async () => {
+  it("do not make the proxy reload a client certificate that has a common name", async () => {
     const authority = await Authority.create("ca");
     onTestFinished(() => authority.remove());
     const [named, own] = [await authority.issue({ commonName: "root" }), await authority.issue()];

@@ -1,4 +1,4 @@
-/** `litecd gateway` and `litecd grpc-proxy` as programs: their flags, refusals, TLS and ends, and the gateway's choice of members. */
+/** The `litecd gateway` and `litecd grpc-proxy` commands: flags, startup errors, TLS, shutdown, and the gateway's load balancing. */
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server } from "node:net";
@@ -21,7 +21,7 @@ function run({ command, args }: Program, line: string) {
   return spawnSync(command, [...args, ...line.split(" ")], { encoding: "utf8", timeout: 15_000 });
 }
 
-/** Says its name and what it heard, when the client has ended its side. */
+/** Starts a TCP server that replies with its name and the received data once the client half-closes. */
 async function greeter(name: string, port = 0): Promise<Server & { endpoint: string; port: number }> {
   const server = createServer({ allowHalfOpen: true }, (socket) => {
     let heard = "";
@@ -44,13 +44,13 @@ async function answers(front: Front, count: number): Promise<string> {
   return all.split("").toSorted().join("");
 }
 
-/** litecd with this name server. */
+/** Returns a litecd program that uses the given DNS server. */
 function askingAt(address: string): Program {
   const resolver = `import dns from "node:dns"; dns.setServers(["${address}"]);`;
   return { ...litecd, args: ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...litecd.args] };
 }
 
-/** Names and defaults. */
+/** Returns the flag names and defaults in a help text. */
 function flagsIn(help: string): string[] {
   return [...help.matchAll(/^ +(?:-h, )?(--\S+).*?(\(default [^ ]*\))?$/gm)].map(
     ([, name, initial]) => `${name} ${initial}`,
@@ -61,8 +61,8 @@ function remote(endpoint: string, priority: number, weight: number, deadUntilMs 
   return { endpoint, priority, weight, deadUntilMs, address: { host: "", port: 0 } };
 }
 
-describe("the programs", () => {
-  it.each(["gateway", "grpc-proxy"])("%s has the flags and defaults of etcd's", (name) => {
+describe("the proxy commands", () => {
+  it.each(["gateway", "grpc-proxy"])("%s has the same flags and defaults as etcd's", (name) => {
     const [ours, theirs] = [litecd, etcdIn(realEtcdDirectory)].map((program) => run(program, `${name} start --help`));
     const since36 = name === "grpc-proxy" ? ["--experimental-enable-grpc-logging undefined"] : [];
     expect(new Set(flagsIn(ours?.stdout ?? ""))).toEqual(new Set([...flagsIn(theirs?.stdout ?? ""), ...since36]));
@@ -82,11 +82,11 @@ describe("the programs", () => {
     ["grpc-proxy start --tls-min-version=x", 'must be one of "TLS1.2", "TLS1.3"'],
     ["grpc-proxy start --cacert=/no/such", "open /no/such: no such file or directory"],
     ["grpc-proxy start --experimental-leasing-prefix=p", "is not supported"],
-  ])("refuse %s", (line, words) => {
+  ])("reject %s", (line, words) => {
     expect(run(litecd, line)).toMatchObject({ status: 1, stderr: expect.stringContaining(words) });
   });
 
-  it.each(["gateway", "grpc-proxy"] as const)("%s logs no password of an endpoint URL", async (name) => {
+  it.each(["gateway", "grpc-proxy"] as const)("%s does not log the password in an endpoint URL", async (name) => {
     const { endpoint } = await greeter("");
     await using front = await Front.start(name, [`--endpoints=http://ada:hush,hush@${endpoint}`]);
     expect(front.log).toContain(endpoint);
@@ -101,11 +101,11 @@ describe("the programs", () => {
     "grpc-proxy start --endpoints=http://ada:hush,hush,x@127.0.0.1:1",
     "grpc-proxy start --endpoints=http://ada:x@hush,x@127.0.0.1:1",
     "grpc-proxy start --endpoints=http://ada:hush,http://x@127.0.0.1:1",
-  ])("refuse %s without printing the password", (line) => {
+  ])("reject %s without printing the password", (line) => {
     expect(run(litecd, line)).toMatchObject({ status: 1, stderr: expect.not.stringContaining("hush") });
   });
 
-  it.each(["gateway", "grpc-proxy"])("%s says that its port is taken", async (name) => {
+  it.each(["gateway", "grpc-proxy"])("%s reports that its port is in use", async (name) => {
     const [{ endpoint }, member] = [await greeter(""), await greeter("")];
     const stderr = expect.stringContaining(`listen tcp ${endpoint}: bind: address already in use\n`);
     expect(run(litecd, `${name} start --listen-addr=${endpoint} --endpoints=${member.endpoint}`)).toMatchObject({
@@ -116,7 +116,7 @@ describe("the programs", () => {
 });
 
 describe("the gateway", () => {
-  it("spreads connections, leaves a dead member out, and tries it again", async () => {
+  it("balances connections, skips a dead member, and retries it later", async () => {
     const [a, port] = [await greeter("a"), await freePort()];
     const b = await greeter("b", port);
     await using front = await Front.start("gateway", [
@@ -131,7 +131,7 @@ describe("the gateway", () => {
     await expect.poll(() => answers(front, 2)).toBe("ab");
   });
 
-  it("passes data in both directions after SIGTERM, and then closes the remaining connections", async () => {
+  it("keeps forwarding in both directions after SIGTERM, and then closes the remaining connections", async () => {
     const member = await greeter("a");
     await using front = await Front.start("gateway", [`--endpoints=${member.endpoint}`]);
     const idle = dial(front);
@@ -143,7 +143,7 @@ describe("the gateway", () => {
     expect(await Promise.all([text(client.end("!")), text(idle), ended])).toEqual(["a!", "", 0]);
   });
 
-  it("takes the members of the lowest priority from SRV records, and none without TLS unless it is told", async () => {
+  it("uses the SRV targets with the lowest priority value, and plaintext ones only with --insecure-discovery", async () => {
     const members = [await greeter("a"), await greeter("b")];
     const records = members.map(({ port }, priority) => ({ target: "localhost", port, priority }));
     await using names = await startDnsStub(new Map([["_etcd-client._tcp.x.test", records]]));
@@ -155,7 +155,7 @@ describe("the gateway", () => {
     expect(await answers(front, 2)).toBe("bb");
   });
 
-  it("takes of the members in SRV records those that have a certificate for the domain", async () => {
+  it("uses only the SRV targets that have a certificate for the domain", async () => {
     const authority = await Authority.create("ca");
     onTestFinished(() => authority.remove());
     const records = [];
@@ -172,15 +172,15 @@ describe("the gateway", () => {
     expect(front.log).toContain(`"ready to proxy client requests","endpoints":["localhost:${records[0]?.port}"]`);
   });
 
-  it("chooses by weight, and among the dead if all are", () => {
+  it("picks by weight, and picks a dead member if all are dead", () => {
     const remotes = [remote("a", 0, 1), remote("b", 0, 3), remote("c", 1, 9)];
     expect([0, 1, 2, 3].map((chance) => pick(remotes, 0, () => chance)?.endpoint).join("")).toBe("abbb");
     expect(pick([remote("a", 0, 0, Infinity)], 0)?.endpoint).toBe("a");
   });
 });
 
-describe("rounds", () => {
-  it("answer nobody from a run that began before they asked, and all who wait from one", async () => {
+describe("the coalescer", () => {
+  it("never returns the result of a run that started before the call, and shares one run among waiting calls", async () => {
     const rounds = new Rounds<number>();
     let runs = 0;
     const ask = (): Promise<number> => rounds.run("k", async () => ++runs);
@@ -191,7 +191,7 @@ describe("rounds", () => {
 });
 
 onClusterTargets("TLS in front of a member", ({ program, flags }) => {
-  it("is passed on by the gateway, and ends at the proxy, which asks for certificates and shows one without a name", async () => {
+  it("is passed through by the gateway and terminated by the proxy, which requires client certificates and presents one without a common name", async () => {
     const authority = await Authority.create("ca");
     onTestFinished(() => authority.remove());
     const ca = authority.caFile;

@@ -1,4 +1,4 @@
-/** After a restore, etcd holds every request whose simple token was issued after the backup. */
+/** After a restore, etcd blocks every request whose simple token was issued after the backup. */
 import { cpSync, renameSync, rmSync } from "node:fs";
 import { expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
@@ -21,7 +21,7 @@ onClusterTargets("a token that is newer than the restored backup", (target) => {
     cpSync(member.dataDir, backup, { recursive: true });
     await member.start();
     await using writer = createClient({ endpoints: member.endpoint, auth });
-    // More entries than the logins after the restore add to the log.
+    // Write more log entries than the logins after the restore will add.
     for (let count = 0; count < 50; count++) await writer.put("c/a", "lost");
 
     await using near = createClient({ endpoints: member.endpoint, auth });
@@ -41,7 +41,7 @@ onClusterTargets("a token that is newer than the restored backup", (target) => {
 
     const patiently = { timeout: 40_000 };
     await expect.poll(() => caller.put("other", "v", { timeoutMs: 1_000 }), patiently).toBeDefined();
-    await expect(stream.next()).rejects.toThrow("the watch cannot go on");
+    await expect(stream.next()).rejects.toThrow("the watch cannot continue");
     for (const cache of [nearCache, farCache])
       await expect.poll(() => cache.peekList().kvs.map(({ value }) => value), patiently).toEqual(["restored"]);
   });

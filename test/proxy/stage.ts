@@ -1,4 +1,4 @@
-/** A member with a gRPC proxy in front of it, and what tests ask of both. */
+/** Fixture for proxy tests: a member with a gRPC proxy in front of it, and helpers for watches and metrics. */
 import type { WatchCreateRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { ClusterTarget } from "../support/cluster-targets.js";
@@ -11,14 +11,14 @@ export type Stage = Awaited<ReturnType<typeof startStage>>;
 export const bytes = (text: string): Buffer => Buffer.from(text);
 export const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
 
-/** `line` is between the proxy and the member. */
+/** `link` is a TCP proxy between the gRPC proxy and the member, for injecting faults. */
 export async function startStage({ program, flags, isEtcd35 }: ClusterTarget, proxyFlags: readonly string[] = []) {
   const progress = `--${isEtcd35 ? "experimental-" : ""}watch-progress-notify-interval=300ms`;
   const quick = ["--heartbeat-interval=10", "--election-timeout=100", "--bcrypt-cost=4"];
   const member = await Member.create(program, [...flags, ...quick, progress]);
   await member.start();
-  const line = await startTcpProxy(`http://${member.endpoint}`);
-  const proxy = await Front.start("grpc-proxy", [`--endpoints=${line.endpoint}`, ...proxyFlags]);
+  const link = await startTcpProxy(`http://${member.endpoint}`);
+  const proxy = await Front.start("grpc-proxy", [`--endpoints=${link.endpoint}`, ...proxyFlags]);
   const clients: RawClient[] = [];
   const connect = (endpoint = proxy.endpoint): RawClient => {
     clients.push(rawClient(endpoint));
@@ -27,24 +27,24 @@ export async function startStage({ program, flags, isEtcd35 }: ClusterTarget, pr
   const direct = connect(member.endpoint);
   return {
     member,
-    line,
+    link,
     proxy,
     direct,
     client: connect(),
     connect,
-    /** At the member; resolves with the revision. */
+    /** Puts a key directly on the member and resolves to the revision. */
     put: async (key: string, value = "v"): Promise<bigint> =>
       (await direct.put({ key: bytes(key), value: bytes(value) })).header?.revision ?? 0n,
     atMember: (name: string, having?: string) => metricAt(`http://${member.endpoint}/metrics`, name, having),
     atProxy: (name: string) => metricAt(`http://${proxy.endpoint}/proxy/metrics`, name),
     [Symbol.asyncDispose]: async (): Promise<void> => {
       for (const client of clients) client.close();
-      await Promise.all([proxy.end("SIGKILL"), line.stop(), member.dispose()]);
+      await Promise.all([proxy.end("SIGKILL"), link.stop(), member.dispose()]);
     },
   };
 }
 
-/** Makes a watch of all keys below a prefix that ends with a slash, and resolves with the first answer. */
+/** Creates a watch on a prefix that ends with a slash, and resolves to the first response. */
 export function create(
   stream: WatchStream,
   prefix: string,
@@ -66,12 +66,12 @@ export async function watching(
   return stream;
 }
 
-/** The revisions of the events of a stream, up to that one. */
+/** Collects the revisions of a stream's events, up to and including `last`. */
 export async function revisionsThrough(stream: WatchStream, last: bigint): Promise<bigint[]> {
   const found: bigint[] = [];
   while ((found.at(-1) ?? 0n) < last) {
     const { events, canceled } = await stream.next();
-    if (canceled) throw new Error(`the watch has ended after revision ${found.at(-1)}`);
+    if (canceled) throw new Error(`the watch was canceled after revision ${found.at(-1)}`);
     found.push(...events.map(({ kv }) => kv?.modRevision ?? 0n));
   }
   return found;

@@ -1,11 +1,11 @@
-/** The memory that watches really hold in the proxy, measured after garbage collection. */
+/** The memory that watches actually use in the proxy, measured after garbage collection. */
 import { expect, it } from "vitest";
 import { Front, metricAt } from "../support/front.js";
 import { isSingleFile, litecd, Member, residentLitecd } from "../support/member.js";
 import { rawClient } from "../support/raw-client.js";
 import { create } from "./stage.js";
 
-/** The second collection runs after the buffers of the first were freed. */
+/** Collects twice: the second collection runs after the first one's buffers are freed. */
 const reporter = `process.on("SIGUSR2", () => {
   gc();
   gc();
@@ -21,7 +21,7 @@ async function liveBytes(proxy: Front): Promise<number> {
   return Number(/live bytes (\d+)/.exec(proxy.log)?.[1]);
 }
 
-it.skipIf(isSingleFile)("counts about as much memory for watches and their events as they hold", async () => {
+it.skipIf(isSingleFile)("accounts for about as much memory as watches and their events actually use", async () => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   const program = { ...litecd, args: [...nodeFlags, ...litecd.args] };

@@ -1,4 +1,4 @@
-/** Watches through the gRPC proxy: shared at the member, and for each client as exact as without it. */
+/** Watches through the gRPC proxy share upstream watches, yet each client sees exactly what it would see without the proxy. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { connectionBytesMax } from "../../src/proxy/watch-memory.js";
@@ -23,7 +23,7 @@ onClusterTargets("watches through the proxy", (target) => {
     return last;
   };
 
-  it("are one at the member, wherever in the past they began, also behind a second proxy", async () => {
+  it("share one upstream watch regardless of their start revision, even behind a second proxy", async () => {
     await using second = await Front.start("grpc-proxy", [`--endpoints=${stage.proxy.endpoint}`]);
     const first = await stage.put("shared/0");
     const before = await putMany("shared/", 9);
@@ -36,7 +36,7 @@ onClusterTargets("watches through the proxy", (target) => {
     const last = await putMany("shared/", 5);
     const seen = await Promise.all(streams.map((stream) => revisionsThrough(stream, last)));
     expect(seen).toEqual(starts.map((start) => span(start === 0n ? before + 1n : start, last)));
-    // 40 watchers and the second proxy read one watch.
+    // 40 watchers and the second proxy share one watch.
     await expect.poll(() => stage.atProxy("etcd_grpc_proxy_watchers_coalescing_total")).toBe(40);
     expect(await stage.atProxy("etcd_grpc_proxy_events_coalescing_total")).toBeGreaterThanOrEqual(5 * 40);
     for (const stream of streams) stream.cancel();
@@ -44,7 +44,7 @@ onClusterTargets("watches through the proxy", (target) => {
     expect(await stage.atProxy("litecd_grpc_proxy_kept_event_bytes")).toBe(0);
   });
 
-  it("have each their own filters, previous values, start in the future and progress", async () => {
+  it("each have their own filters, prevKv, future start revision and progress notifications", async () => {
     const now = await stage.put("own/k", "1");
     const [plain, deletes, previous, later, told] = await Promise.all([
       watching(stage.client, "own/"),
@@ -61,13 +61,13 @@ onClusterTargets("watches through the proxy", (target) => {
     for (const stream of [deletes, later]) expect((await stream.next()).events).toMatchObject([{ type: 1 }]);
   });
 
-  it("go on over broken connections to the member and over its restart, without the client noticing", async () => {
+  it("continue transparently across broken connections to the member and a restart of the member", async () => {
     const stream = await watching(stage.client, "breaks/");
     const first = await stage.put("breaks/0");
     // Until the proxy has seen a put or sampled the range, it cannot rule out a restore, and ends the stream after a break.
     expect(await revisionsThrough(stream, first)).toEqual([first]);
     for (let round = 0; round < 3; round += 1) {
-      stage.line.cut();
+      stage.link.cut();
       await putMany("breaks/", 20);
     }
     await stage.member.end("SIGKILL");
@@ -77,7 +77,7 @@ onClusterTargets("watches through the proxy", (target) => {
     expect(await revisionsThrough(stream, last)).toEqual(span(first + 1n, last));
   });
 
-  it("lose nothing for the SDK when the proxy is killed", async () => {
+  it("lose no events for the SDK when the proxy is killed", async () => {
     await using client = createClient({ endpoints: stage.proxy.endpoint });
     const first = await stage.put("killed/0");
     await using watch = client.watch({ prefix: "killed/" }, { from: first });
@@ -90,7 +90,7 @@ onClusterTargets("watches through the proxy", (target) => {
     stage.client = stage.connect();
   });
 
-  it("end with a compaction, also where the proxy still has the events, and where it missed some", async () => {
+  it("end as compacted, whether the proxy still has the events or missed some", async () => {
     const live = await watching(stage.client, "compact/");
     const first = await stage.put("compact/0");
     const revision = await putMany("compact/", 3);
@@ -98,15 +98,15 @@ onClusterTargets("watches through the proxy", (target) => {
     await stage.direct.compact({ revision });
     const late = await watching(stage.client, "compact/", { startRevision: first });
     expect(await late.next()).toMatchObject({ canceled: true, compactRevision: revision, events: [] });
-    stage.line.admit("refuse");
-    stage.line.cut();
+    stage.link.admit("refuse");
+    stage.link.cut();
     const missed = await putMany("compact/", 3);
     await stage.direct.compact({ revision: missed });
-    stage.line.admit("all");
+    stage.link.admit("all");
     expect(await live.next()).toMatchObject({ canceled: true, compactRevision: missed, events: [] });
   });
 
-  it("tell of no progress that an event of the stream has passed, or that one has yet to reach", async () => {
+  it("never report progress that is behind a delivered event or ahead of an undelivered one", async () => {
     const stream = stage.client.watch();
     await create(stream, "one/");
     await create(stream, "two/");
@@ -135,7 +135,7 @@ onClusterTargets("watches through the proxy", (target) => {
     expect(answers).toBeGreaterThan(1);
   });
 
-  it("are not held up by a client that does not read, which is kept little for and loses nothing", async () => {
+  it("are not blocked by a client that does not read, which gets a bounded buffer and loses no events", async () => {
     await using slowLine = await startTcpProxy(`http://${stage.proxy.endpoint}`);
     const slow = await watching(stage.connect(slowLine.endpoint.replace("http://", "")), "slow/");
     const quick = await watching(stage.client, "slow/");
@@ -152,7 +152,7 @@ onClusterTargets("watches through the proxy", (target) => {
     expect(await revisionsThrough(slow, last)).toEqual(span(first, last));
   });
 
-  it("are refused to a connection that has too many, and to no other", async () => {
+  it("are rejected on a connection that has too many, but not on other connections", async () => {
     const key = Buffer.alloc(1 << 20, "k");
     const stream = stage.connect().watch();
     const answers = [];

@@ -1,12 +1,12 @@
-/** Header blocks written by hand, and a look into the table that a decoder keeps. */
+/** Builds header blocks by hand, and inspects a decoder's dynamic table. */
 import { CompressionError, HeaderDecoder, type HeaderListLimits } from "../../../src/http2/hpack/decoder.js";
 
 export const roomy: HeaderListLimits = { bytesMax: 1 << 20 };
 
-/** Bytes from hexadecimal digits; all other characters are ignored. */
+/** Parses hexadecimal digits, ignoring all other characters. */
 export const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(/[^\da-f]/g, ""), "hex");
 
-/** A number behind `kind`, with a prefix of so many bits (RFC 7541 5.1). */
+/** Encodes an integer with a prefix of `prefixBits` bits, and `kind` in the high bits of the first byte (RFC 7541 5.1). */
 export function integer(kind: number, prefixBits: number, value: number): Buffer {
   const mask = 2 ** prefixBits - 1;
   if (value < mask) return Buffer.of(kind | value);
@@ -16,12 +16,12 @@ export function integer(kind: number, prefixBits: number, value: number): Buffer
   return Buffer.from([...bytes, rest]);
 }
 
-/** A text as it is, without the Huffman code (RFC 7541 5.2). */
+/** Encodes a string literal without Huffman coding (RFC 7541 5.2). */
 const plain = (text: string): Buffer => Buffer.concat([integer(0, 7, text.length), Buffer.from(text, "latin1")]);
 
 export const indexed = (index: number): Buffer => integer(0x80, 7, index);
 export const tableSize = (bytes: number): Buffer => integer(0x20, 5, bytes);
-/** A literal with a new name, which goes into the table. */
+/** Encodes a literal field with incremental indexing and a new name. */
 export const added = (name: string, value: string): Buffer =>
   Buffer.concat([Buffer.of(0x40), plain(name), plain(value)]);
 
@@ -29,7 +29,7 @@ export const added = (name: string, value: string): Buffer =>
 export const decoded = (decoder: HeaderDecoder, ...parts: readonly Buffer[]): readonly string[] | "too large" =>
   decoder.decode(Buffer.concat(parts));
 
-/** Every field of the dynamic table, the newest first, as the other side could name it. */
+/** Returns the fields of the dynamic table, newest first, by decoding each index. */
 export function tableOf(decoder: HeaderDecoder): readonly string[] {
   const fields: string[] = [];
   for (let index = 62; ; index++) {

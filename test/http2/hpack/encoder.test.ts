@@ -1,18 +1,18 @@
-/** The rules of RFC 7541 for encoders, each with its section, and the choices that they leave. */
+/** The encoder rules of RFC 7541, with their section numbers, and our choices where the RFC allows several. */
 import { describe, expect, it } from "vitest";
 import { BlockWriter, HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
 import { added, decoded, hex, indexed, integer, newDecoder, tableOf, tableSize } from "./blocks.js";
 
 const get = [":method", "GET"];
-/** The new sizes of the table that a block begins with. */
+/** Returns the table size updates at the start of the next block. */
 const sizesOf = (encoder: HeaderEncoder): Buffer => {
   const block = encoder.encode([...get]);
   expect(block.at(-1)).toBe(0x82);
   return block.subarray(0, -1);
 };
 
-describe("a size of the table", () => {
-  it("4.2: is told at the beginning of the next block, and once", () => {
+describe("a table size update", () => {
+  it("4.2: is sent once, at the start of the next block", () => {
     const encoder = new HeaderEncoder();
     expect(sizesOf(encoder)).toEqual(hex(""));
     encoder.setTableBytesMax(100);
@@ -23,18 +23,18 @@ describe("a size of the table", () => {
   });
 
   it.each([
-    ["4.2: the smallest of them and the last, when the last is larger", [0, 4096], [0, 4096]],
-    ["4.2: the smallest of them and the last, in whatever order they came", [300, 50, 200, 100], [50, 100]],
-    ["4.2: the last alone if it is the smallest", [300, 50], [50]],
-    ["4.2: no more than 4096 bytes, which it has in any case", [65_536], []],
-    ["4.2: 4096 bytes where more were offered after less", [10, 2 ** 32 - 1], [10, 4096]],
+    ["4.2: sends the smallest and the final size if the final one is larger", [0, 4096], [0, 4096]],
+    ["4.2: sends the smallest and the final size, regardless of the order of changes", [300, 50, 200, 100], [50, 100]],
+    ["4.2: sends only the final size if it is the smallest", [300, 50], [50]],
+    ["4.2: is not sent for a limit above the default of 4096 bytes", [65_536], []],
+    ["4.2: is capped at 4096 bytes when the limit shrinks and then grows", [10, 2 ** 32 - 1], [10, 4096]],
   ])("%s", (_rule, announced, told) => {
     const encoder = new HeaderEncoder();
     for (const bytes of announced) encoder.setTableBytesMax(bytes);
     expect(sizesOf(encoder)).toEqual(Buffer.concat(told.map(tableSize)));
   });
 
-  it("4.2: is told when it grows again", () => {
+  it("4.2: is sent when the table grows again", () => {
     const encoder = new HeaderEncoder();
     encoder.setTableBytesMax(0);
     expect(sizesOf(encoder)).toEqual(tableSize(0));
@@ -42,7 +42,7 @@ describe("a size of the table", () => {
     expect(sizesOf(encoder)).toEqual(tableSize(1000));
   });
 
-  it("4.2: is told before a list that was sent often, too", () => {
+  it("4.2: is also sent before a cached header list", () => {
     const encoder = new HeaderEncoder();
     for (let n = 0; n < 4; n++) encoder.encode(get);
     encoder.setTableBytesMax(0);
@@ -51,7 +51,7 @@ describe("a size of the table", () => {
     expect(encoder.encode(get)).toEqual(hex("82"));
   });
 
-  it("4.3: holds for the fields that are named from then on", () => {
+  it("4.3: applies to all later fields", () => {
     const encoder = new HeaderEncoder();
     const fields = ["grpc-encoding", "gzip"];
     expect(encoder.encode([...fields])[0]).toBe(0x40);
@@ -63,13 +63,13 @@ describe("a size of the table", () => {
 });
 
 describe("a field", () => {
-  it("6.1: that a table holds is one number", () => {
+  it("6.1: is encoded as an index if it is in a table", () => {
     expect(
       new HeaderEncoder().encode([":method", "POST", ":status", "500", "accept-encoding", "gzip, deflate"]),
     ).toEqual(hex("83 8e 90"));
   });
 
-  it("6.2.1: that comes again with the same value goes into the table", () => {
+  it("6.2.1: is added to the table if its value tends to repeat", () => {
     const [encoder, decoder] = [new HeaderEncoder(), newDecoder()];
     const fields = ["content-type", "application/grpc", "user-agent", "x", ":path", "/etcdserverpb.KV/Range"];
     expect(decoder.decode(encoder.encode([...fields]))).toEqual(fields);
@@ -77,7 +77,7 @@ describe("a field", () => {
     expect(encoder.encode([...fields])).toEqual(hex("c0 bf be"));
   });
 
-  it("6.2.2: that rarely comes again stays out of the table, with its name as a number if there is one", () => {
+  it("6.2.2: is not added to the table if it rarely repeats, but uses an indexed name if possible", () => {
     const block = new HeaderEncoder().encode(["date", "X", "x-any", "1S", ":path", "/v3/kv"]);
     expect(block[0]).toBe(0x0f);
     const decoder = newDecoder();
@@ -85,7 +85,7 @@ describe("a field", () => {
     expect(tableOf(decoder)).toEqual([]);
   });
 
-  it("6.2.2: that is sent often with other values lends its name to the next ones", () => {
+  it("6.2.2: with a frequent name and varying values is added once, so that later fields can index its name", () => {
     const [encoder, decoder] = [new HeaderEncoder(), newDecoder()];
     const blocks = ["1S", "2S", "3S"].map((timeout) => encoder.encode(["grpc-timeout", timeout]));
     expect(blocks.map((block) => decoder.decode(block)[1])).toEqual(["1S", "2S", "3S"]);
@@ -93,7 +93,7 @@ describe("a field", () => {
     expect(blocks.slice(1)).toEqual([hex("0f2f 02 3253"), hex("0f2f 02 3353")]);
   });
 
-  it("6.2.2: that would push out half of the table stays out of it", () => {
+  it("6.2.2: is not added to the table if it would take more than half of it", () => {
     const [encoder, decoder] = [new HeaderEncoder(), newDecoder()];
     decoder.decode(encoder.encode(["user-agent", "x".repeat(2048 - 32 - 10)]));
     expect(tableOf(decoder)).toHaveLength(1);
@@ -102,7 +102,7 @@ describe("a field", () => {
   });
 
   it.each(["authorization", "token", "cookie", "x-api-key"])(
-    "7.1.3: that is a secret (%s) is never in a table",
+    "7.1.3: is never indexed if it is sensitive (%s)",
     (name) => {
       const encoder = new HeaderEncoder();
       for (let n = 0; n < 3; n++) {
@@ -115,7 +115,7 @@ describe("a field", () => {
     },
   );
 
-  it("5.2: is in the Huffman code only where that is shorter", () => {
+  it("5.2: is Huffman-coded only if that is shorter", () => {
     const encoder = new HeaderEncoder();
     expect(encoder.encode(["date", "000"])).toEqual(hex("0f12 82 0001"));
     expect(encoder.encode(["date", "0"])).toEqual(hex("0f12 01 30"));
@@ -124,10 +124,10 @@ describe("a field", () => {
   });
 });
 
-describe("a list that is sent again", () => {
+describe("a repeated header list", () => {
   const fields = [":status", "200", "content-type", "application/grpc"];
 
-  it("soon has the same block each time, until the table changes", () => {
+  it("reuses a cached block until the table changes", () => {
     const encoder = new HeaderEncoder();
     const decoder = newDecoder();
     const blocks = Array.from({ length: 5 }, () => encoder.encode(fields));
@@ -140,7 +140,7 @@ describe("a list that is sent again", () => {
     expect(blocks[4]).toEqual(hex("88 be"));
   });
 
-  it("is not pushed out by lists that come once", () => {
+  it("is not evicted from the cache by one-off lists", () => {
     const encoder = new HeaderEncoder();
     for (let n = 0; n < 4; n++) encoder.encode(fields);
     const kept = encoder.encode(fields);
@@ -149,8 +149,8 @@ describe("a list that is sent again", () => {
   });
 });
 
-describe("a writer of blocks", () => {
-  it.each([5, 6, 7])("5.1: writes numbers behind a prefix of %i bits", (bits) => {
+describe("BlockWriter", () => {
+  it.each([5, 6, 7])("5.1: writes integers with a prefix of %i bits", (bits) => {
     const writer = new BlockWriter();
     const mask = 2 ** bits - 1;
     for (const value of [0, 10, mask - 1, mask, mask + 127, mask + 128, 1337, 2 ** 28]) {
@@ -160,7 +160,7 @@ describe("a writer of blocks", () => {
     }
   });
 
-  it("grows for a long text, and forgets what nobody took", () => {
+  it("grows for a long string, and starts the next block empty", () => {
     const encoder = new HeaderEncoder();
     const value = "~".repeat(100_000);
     const decoder = newDecoder();

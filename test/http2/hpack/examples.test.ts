@@ -8,7 +8,7 @@ const secondDate = "Mon, 21 Oct 2013 20:13:22 GMT";
 const site = "https://www.example.com";
 const cookie = "foo=ASDJKHQKBZXOQWEOPIUAXQWEOIU; max-age=3600; version=1";
 
-/** A list of fields, one a line: a name, a space, a value. */
+/** Parses a header list with one "name value" pair per line. */
 const listOf = (text: string): readonly string[] =>
   text
     .trim()
@@ -83,7 +83,7 @@ describe("the examples of RFC 7541", () => {
     ["C.2.2", "040c 2f73 616d 706c 652f 7061 7468", ":path: /sample/path", 0],
     ["C.2.3", "1008 7061 7373 776f 7264 0673 6563 7265 74", "password: secret", 0],
     ["C.2.4", "82", ":method: GET", 0],
-  ])("%s, a field alone", (_section, digits, field, kept) => {
+  ])("%s, a single field", (_section, digits, field, kept) => {
     const decoder = newDecoder();
     const [name, value] = decoder.decode(hex(digits));
     expect(`${name}: ${value}`).toBe(field);
@@ -92,9 +92,9 @@ describe("the examples of RFC 7541", () => {
 
   it.each([
     ["C.3, requests", plainRequests, requests, 4096],
-    ["C.4, requests in the Huffman code", huffmanRequests, requests, 4096],
-    ["C.5, responses that push each other out", plainResponses, responses, 256],
-    ["C.6, responses in the Huffman code that push each other out", huffmanResponses, responses, 256],
+    ["C.4, requests with Huffman coding", huffmanRequests, requests, 4096],
+    ["C.5, responses with evictions", plainResponses, responses, 256],
+    ["C.6, responses with Huffman coding and evictions", huffmanResponses, responses, 256],
   ])("%s", (_section, blocks, expected, tableBytes) => {
     const decoder = newDecoder();
     decoded(decoder, tableSize(tableBytes));
@@ -104,7 +104,7 @@ describe("the examples of RFC 7541", () => {
     }
   });
 
-  it("C.4.1 and C.4.2, written by the encoder", () => {
+  it("C.4.1 and C.4.2, produced by the encoder", () => {
     const encoder = new HeaderEncoder();
     const written = requests.slice(0, 2).map(({ fields }) => encoder.encode(fields));
     expect(written).toEqual(huffmanRequests.slice(0, 2).map(hex));

@@ -1,4 +1,4 @@
-/** The Huffman code of RFC 7541: symbols that node:http2 refuses, the padding, and EOS. */
+/** The Huffman code of RFC 7541: symbols that node:http2 rejects, padding, and EOS. */
 
 import { describe, expect, it } from "vitest";
 import { huffmanBytes, readHuffman, writeHuffman } from "../../../src/http2/hpack/huffman.js";
@@ -13,7 +13,7 @@ function written(text: string): Buffer {
 
 const read = (bytes: Uint8Array): string | undefined => readHuffman(bytes, 0, bytes.length);
 
-/** Bytes from bits as the RFC shows them, without padding of their own. */
+/** Converts a string of bits, as printed in the RFC, to bytes. Adds no padding. */
 const bits = (text: string): Buffer =>
   Buffer.from((text.replaceAll(/[^01]/g, "").match(/.{8}/g) ?? []).map((byte) => Number.parseInt(byte, 2)));
 
@@ -40,9 +40,9 @@ describe("the Huffman code", () => {
     }
   });
 
-  it("5.2: gives back every text, after every number of bits", () => {
+  it("5.2: round-trips any string at every bit offset", () => {
     const everyByte = String.fromCharCode(...Array.from({ length: 256 }, (_, byte) => byte));
-    // "0" has five bits and "&" eight.
+    // The code of "0" has five bits, and that of "&" has eight.
     for (let shift = 0; shift < 8; shift++)
       expect(read(written("0".repeat(shift) + everyByte))).toBe("0".repeat(shift) + everyByte);
     const text = fc.string({
@@ -57,7 +57,7 @@ describe("the Huffman code", () => {
     );
   });
 
-  it("5.2: takes as padding up to seven bits, all ones", () => {
+  it("5.2: accepts up to seven one bits as padding", () => {
     const zero = "00000";
     expect(read(bits(zero + ones(3)))).toBe("0");
     expect(read(bits(zero.repeat(5) + ones(7)))).toBe("00000");
@@ -69,14 +69,14 @@ describe("the Huffman code", () => {
     ["of more than a byte", `00000${ones(11)}`],
     ["alone", ones(8)],
     ["of 24 bits", ones(24)],
-    ["with a zero at its beginning", "00000 011"],
-    ["with a zero at its end", "00000 110"],
+    ["that starts with a zero", "00000 011"],
+    ["that ends with a zero", "00000 110"],
     ["of zeros", "11111000 11111000 00000 000"],
-  ])("5.2: refuses padding %s", (_what, digits) => {
+  ])("5.2: rejects padding %s", (_what, digits) => {
     expect(read(bits(digits))).toBeUndefined();
   });
 
-  it("5.2: refuses a text that holds EOS, wherever it stands", () => {
+  it("5.2: rejects a string that contains EOS at any position", () => {
     for (let before = 0; before < 8; before++) {
       const text = "00000".repeat(before) + ones(30) + "00000".repeat(8);
       expect(read(bits(text + ones(7)))).toBeUndefined();
@@ -84,7 +84,7 @@ describe("the Huffman code", () => {
     }
   });
 
-  it("5.2: refuses a text that ends within a symbol", () => {
+  it("5.2: rejects a string that ends within a symbol", () => {
     for (const cut of [1, 2, 3]) expect(read(written("\n").subarray(0, cut))).toBeUndefined();
     expect(read(written("X\\").subarray(0, 2))).toBeUndefined();
   });

@@ -1,4 +1,4 @@
-/** Both directions against node:http2, with enough requests on a connection for the tables to fill up and drop fields. */
+/** Interoperability with node:http2 in both directions, with enough requests per connection to cause table evictions. */
 import type { OutgoingHttpHeaders } from "node:http2";
 import { describe, expect, it } from "vitest";
 import { writeHuffman } from "../../../src/http2/hpack/huffman.js";
@@ -9,7 +9,7 @@ import { NodeServer } from "./node-server.js";
 
 const head = [":method", "GET", ":scheme", "http", ":path", "/", ":authority", "a"];
 
-/** Bytes that a value may contain. A space must not be at its ends. */
+/** Bytes that a value may contain. Space is excluded, because a value must not start or end with one. */
 const visible = Array.from({ length: 256 }, (_, byte) => byte).filter((byte) => byte > 0x20 && byte !== 0x7f);
 const character = fc.constantFrom(...visible).map((byte) => String.fromCharCode(byte));
 const value = fc.oneof(
@@ -48,7 +48,7 @@ const request = fc
   ]);
 
 const status = fc.constantFrom(200, 204, 206, 304, 400, 404, 415, 500, 503);
-/** An object has each name once, and node:http2 writes the status first. */
+/** Names are unique because the headers are an object. node:http2 writes the status first. */
 const answer: fc.Arbitrary<OutgoingHttpHeaders> = fc
   .tuple(status, fc.uniqueArray(field, { selector: ([key]) => key, maxLength: 12 }))
   .map(([code, fields]) => ({ ":status": code, ...Object.fromEntries(fields) }));
@@ -65,7 +65,7 @@ const listOf = (headers: OutgoingHttpHeaders): readonly string[] =>
   Object.entries(headers).flatMap(([key, content]) => [key, String(content)]);
 
 describe("node:http2", () => {
-  it("reads what we write and writes what we read, whatever the fields and the sizes of both tables are", async () => {
+  it("interoperates with our encoder and decoder for any fields and table sizes", async () => {
     const connection = fc.tuple(tableBytes, fc.array(step, { minLength: 10, maxLength: 25 }));
     await fc.assert(
       fc.asyncProperty(connection, async ([ourTableBytes, steps]) => {
@@ -83,7 +83,7 @@ describe("node:http2", () => {
     );
   });
 
-  it("hears which fields must never be indexed (RFC 7541 6.2.3)", async () => {
+  it("recognizes our never-indexed fields (RFC 7541 6.2.3)", async () => {
     await using server = new NodeServer(4096);
     const { request: received } = await server.exchange([...head, "x-a", "1", "authorization", "b", "token", "c"], {});
     expect(received.secrets).toEqual(["authorization", "token"]);
@@ -106,7 +106,7 @@ describe("node:http2", () => {
 
   it("has the same Huffman code (RFC 7541 Appendix B)", async () => {
     await using server = new NodeServer(4096);
-    // Among enough short codes, the whole text is shorter in the code, however long that of the one byte is.
+    // The run of short codes makes Huffman coding shorter overall, however long the code of the tested byte is.
     const values = visible.map((byte) => `${"0".repeat(16)}${String.fromCharCode(byte)}0`);
     const fields = values.flatMap((text) => ["x-a", text]);
     expect(writeHuffman(values[0] ?? "", Buffer.alloc(32), 0)).toBeLessThan(18);

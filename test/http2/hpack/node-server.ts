@@ -1,4 +1,4 @@
-/** A node:http2 server, and a client in memory with just enough HTTP/2 to exchange header blocks with it. */
+/** A node:http2 server, and an in-memory client with just enough HTTP/2 to exchange header blocks with it. */
 import {
   constants,
   createServer,
@@ -29,7 +29,7 @@ export interface Exchanged {
   readonly response: readonly string[] | "too large";
 }
 
-/** A stream that passes what is written to it on to the other one. */
+/** Returns a stream that forwards its writes to the other stream. */
 function endOfPair(other: () => Duplex): Duplex {
   return new Duplex({
     read: () => undefined,
@@ -63,7 +63,7 @@ export class NodeServer implements AsyncDisposable {
   private nextId = 1;
   private settle: { resolve: (block: Buffer) => void; reject: (error: Error) => void } | undefined;
 
-  /** `tableBytes` is the table size that the decoder offers; the server uses all of it. */
+  /** `tableBytes` is the table size that our decoder advertises. The server uses all of it. */
   constructor(tableBytes: number) {
     this.decoder = new HeaderDecoder(roomy, tableBytes);
     this.server = createServer({ maxDeflateDynamicTableSize: tableBytes, maxHeaderListPairs: 1000 });
@@ -86,14 +86,14 @@ export class NodeServer implements AsyncDisposable {
     this.send(type.settings, 0, 0, offer);
   }
 
-  /** Changes the size of the table that the server keeps for the encoder. Resolves when both sides know. */
+  /** Changes the table size that the server advertises to our encoder. Resolves when the setting is acknowledged. */
   offer(tableBytes: number): Promise<void> {
     return new Promise((resolve, reject) => {
       this.session?.settings({ headerTableSize: tableBytes }, (error) => (error === null ? resolve() : reject(error)));
     });
   }
 
-  /** Sends a request with these fields; the server answers with `answer`. */
+  /** Sends a request with `fields`. The server responds with `responseHeaders`. */
   async exchange(fields: readonly string[], answer: OutgoingHttpHeaders): Promise<Exchanged> {
     this.answer = answer;
     this.request = undefined;
@@ -110,7 +110,7 @@ export class NodeServer implements AsyncDisposable {
       this.send(kind, flags, id, block.subarray(at, at + frameBytesMax));
     }
     const response = this.decoder.decode(await received);
-    if (this.request === undefined) throw new Error("the server answered without a request");
+    if (this.request === undefined) throw new Error("the server responded without receiving a request");
     return { request: this.request, response };
   }
 
@@ -152,6 +152,6 @@ export class NodeServer implements AsyncDisposable {
       if ((flags & flag.endHeaders) !== 0) this.settle?.resolve(this.block);
     }
     const code = kind === type.goAway ? payload.readUInt32BE(4) : kind === type.reset ? payload.readUInt32BE(0) : 0;
-    if (code !== constants.NGHTTP2_NO_ERROR) this.settle?.reject(new Error(`the server refuses with code ${code}`));
+    if (code !== constants.NGHTTP2_NO_ERROR) this.settle?.reject(new Error(`the server returned error code ${code}`));
   }
 }

@@ -1,4 +1,4 @@
-/** What holds for every list and every block: each can be decoded again, and invalid bytes only end the connection. */
+/** HPACK property tests: every header list round-trips, and invalid input causes nothing worse than a CompressionError. */
 
 import { describe, expect, it } from "vitest";
 import { CompressionError, HeaderDecoder } from "../../../src/http2/hpack/decoder.js";
@@ -12,7 +12,7 @@ const seed = seedOr(7541);
 const latin1 = fc.uint8Array({ maxLength: 60 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
 const text = fc.oneof(latin1, fc.constantFrom("", "a", "b", "x".repeat(1000), "\n".repeat(500)));
 
-describe("what the encoder writes", () => {
+describe("the encoder's output", () => {
   const name = fc.oneof(
     text,
     fc.constantFrom(":path", ":status", "server", "vary", "te", "token", "grpc-message", "allow"),
@@ -20,11 +20,11 @@ describe("what the encoder writes", () => {
   const list = fc.array(fc.tuple(name, text), { maxLength: 10 }).map((fields) => fields.flat());
   const step = fc.record({
     sizes: fc.array(fc.oneof(fc.nat({ max: 300 }), fc.constantFrom(4096, 2 ** 32 - 1)), { maxLength: 3 }),
-    /** Which of the lists to send: some come again as the same arrays. */
+    /** Indexes of the lists to send, so that some arrays are sent repeatedly. */
     sent: fc.array(fc.nat({ max: 5 }), { maxLength: 12 }),
   });
 
-  it("is what the decoder reads, and what the text says", () => {
+  it("round-trips through the decoder and the reference decoder", () => {
     fc.assert(
       fc.property(fc.array(list, { minLength: 6, maxLength: 6 }), fc.array(step, { maxLength: 12 }), (lists, steps) => {
         const encoder = new HeaderEncoder();
@@ -54,7 +54,7 @@ describe("the decoder", () => {
       value: latin1,
     })
     .map(({ kind, index, name, value }) => {
-      // A literal as the helper writes it, with the name in place or by its number.
+      // A literal field with either a literal name or an indexed name.
       const whole = added(name, value);
       const rest = index === 0 ? whole.subarray(1) : added("", value).subarray(2);
       return Buffer.concat([integer(kind, kind === 0x40 ? 6 : 4, index), rest]);
@@ -69,7 +69,7 @@ describe("the decoder", () => {
     .tuple(fc.oneof({ weight: 4, arbitrary: fc.constant([]) }, sizes), fc.array(part, { maxLength: 6 }))
     .map((parts) => Buffer.concat(parts.flat()));
 
-  it("says of blocks in a row what the text says, and refuses what the text refuses", () => {
+  it("agrees with the reference decoder on sequences of valid and invalid blocks", () => {
     let taken = 0;
     const property = fc.property(fc.array(block, { maxLength: 20 }), (blocks) => {
       const decoder = newDecoder(offeredBytes);
@@ -86,7 +86,7 @@ describe("the decoder", () => {
     expect(taken).toBeGreaterThan(1000);
   });
 
-  it("takes any bytes or refuses them with a CompressionError", () => {
+  it("either decodes arbitrary bytes or throws a CompressionError", () => {
     const property = fc.property(
       fc.array(fc.uint8Array({ maxLength: 300, size: "max" }), { maxLength: 5 }),
       (blocks) => {
@@ -101,21 +101,21 @@ describe("the decoder", () => {
   const repeated = (one: Buffer): Buffer => Buffer.alloc(Math.floor(manyBytes / one.length) * one.length, one);
   const value = Buffer.alloc(4000, "v").toString();
   it.each([
-    // As text this would be four gigabytes.
+    // Decoded, this would be four gigabytes.
     [
-      "names a long field again and again",
+      "refers to a long field repeatedly",
       Buffer.concat([added("a", value), Buffer.alloc(manyBytes, 0xbe)]),
       "too large",
     ],
     ["adds empty fields", repeated(hex("40 00 00")), "too large"],
-    ["adds fields that push out the whole table", repeated(added("a", value)), "too large"],
-    ["changes the size of the table again and again", repeated(hex("20 3fe11f")), []],
+    ["adds fields that evict the whole table", repeated(added("a", value)), "too large"],
+    ["resizes the table repeatedly", repeated(hex("20 3fe11f")), []],
     [
-      "has one long text",
+      "has one long string",
       Buffer.concat([hex("00 00"), integer(0x80, 7, manyBytes), Buffer.alloc(manyBytes)]),
       "too large",
     ],
-  ])("is soon done with a block that %s, and keeps little", (_what, long, result) => {
+  ])("handles a block that %s quickly and with bounded memory", (_what, long, result) => {
     const decoder = new HeaderDecoder({ bytesMax: 8192 });
     expect(decoder.decode(long)).toEqual(result);
     const bytes = tableOf(decoder).reduce((sum, field) => sum + field.length - ": ".length + 32, 0);
@@ -123,7 +123,7 @@ describe("the decoder", () => {
     expect(decoded(decoder, hex("82"))).toEqual([":method", "GET"]);
   });
 
-  it("says of a list that it is too large each time that it comes", () => {
+  it("reports an oversized list every time it is repeated", () => {
     const decoder = new HeaderDecoder({ bytesMax: 50 });
     for (let n = 0; n < 3; n++) expect(decoder.decode(hex("82 82"))).toBe("too large");
   });

@@ -1,16 +1,16 @@
 /**
- * A slow decoder that follows the text of RFC 7541 word by word, bit by bit and with a plain list as its table. The
- * fast one must agree with it. It shares only the two tables of data with it, from Appendices A and B.
+ * A slow reference decoder that follows RFC 7541 literally, bit by bit and with a plain array as its table. The real decoder must agree
+ * with it. The two share only the data tables of Appendices A and B.
  */
 import { codeBits } from "../../../src/http2/hpack/huffman.js";
 import { staticCount, staticNames, staticValues } from "../../../src/http2/hpack/tables.js";
 
 type Field = readonly [name: string, value: string];
 
-/** What the RFC calls a decoding error. */
+/** A "decoding error" in the RFC's terms. */
 export class Refusal extends Error {}
 
-/** Symbols by their codes, written as ones and zeros: codes of one length follow each other as the symbols do. */
+/** Symbols by their codes, as bit strings. The code is canonical: codes of the same length are consecutive, in symbol order. */
 const symbols = new Map<string, number>();
 for (let [length, code] = [1, 0n]; length <= 30; length++, code *= 2n) {
   for (const [symbol, bits] of codeBits.entries()) {
@@ -74,11 +74,11 @@ export class ReferenceDecoder {
 
   private byte(): number {
     const byte = this.rest.shift();
-    if (byte === undefined) throw new Refusal("the block ends too early");
+    if (byte === undefined) throw new Refusal("truncated header block");
     return byte;
   }
 
-  /** Numbers end after four more bytes: how long they may be is left to each decoder (5.1). */
+  /** Allows at most four continuation bytes. The RFC leaves this limit to the decoder (5.1). */
   private integer(prefixBits: number): number {
     const mask = 2 ** prefixBits - 1;
     let value = this.byte() % 2 ** prefixBits;
