@@ -7,12 +7,12 @@ export interface Suite {
   readonly name: string;
   /** Relative to the repository. */
   readonly files: readonly string[];
-  /** Stages run one after the other; the suites of a stage share its workers. */
+  /** Stages run sequentially. The suites of a stage share its workers. */
   readonly stage: keyof typeof stages;
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** Workers per stage, for two cores. Tests that mostly wait get more, tests of clusters with real timeouts fewer. */
+/** Workers per stage, for two cores. Tests that mostly wait get more workers, and cluster tests with real timeouts get fewer. */
 export const stages = { quick: 3, busy: 3, waiting: 5, clusters: 3, alone: 1, simulator: 2 } as const;
 
 const unassigned = new Set(
@@ -21,12 +21,12 @@ const unassigned = new Set(
     .filter((path) => path.endsWith(".test.ts") && !path.includes("/node_modules/")),
 );
 
-/** Assigns the files in these folders, or with these names, so that no later suite gets them. Throws if an entry matches nothing. */
+/** Claims the files in these folders or with these names, so that no later suite gets them. Throws if an entry matches nothing. */
 function take(entries: string, parent = "test"): string[] {
   return entries.split(" ").flatMap((entry) => {
     const prefix = `${parent}/${entry}`;
     const found = [...unassigned].filter((path) => path.startsWith(`${prefix}/`) || path === `${prefix}.test.ts`);
-    if (found.length === 0) throw new Error(`test/suites.ts: no test file is left for ${prefix}`);
+    if (found.length === 0) throw new Error(`test/suites.ts: no unassigned test file matches ${prefix}`);
     for (const path of found) unassigned.delete(path);
     return found;
   });
@@ -64,14 +64,17 @@ const quickOnLitecd = [
   ),
 ].flat();
 
-/** They need large downloads, or root and systemd, so only the nightly run has them. */
+/** Tests that need large downloads, or root and systemd. Only the nightly run includes them. */
 export const nightlyOnly: Suite = {
   name: "toolchains",
   stage: "busy",
   files: take("package/runtimes release/service weather/etcd-library"),
 };
 
-/** Without a PATH and an etcd, a test that needs another program fails as it would on a bare machine. The proxy's wrapper is one. */
+/**
+ * Removes PATH and etcd, so that a test that needs another program fails as it would on a bare machine. Not applied to proxied runs,
+ * because the proxy wrapper needs other programs.
+ */
 const bareMachine = isProxied ? {} : { LITECD_TEST_ETCD: "none", PATH: "none" };
 
 export const suites: readonly Suite[] = [
@@ -102,4 +105,4 @@ export const suites: readonly Suite[] = [
   { name: "simulator", stage: "simulator", files: take("sim fuzz") },
 ];
 
-if (unassigned.size > 0) throw new Error(`test/suites.ts: no suite has ${[...unassigned].join(", ")}`);
+if (unassigned.size > 0) throw new Error(`test/suites.ts: not in any suite: ${[...unassigned].join(", ")}`);

@@ -25,7 +25,7 @@ function override(target: object, name: string, value: unknown): void {
   });
 }
 
-/** Loads the module afresh on a pretended runtime, whose fcntl fails with each of `errors` and then succeeds. */
+/** Reloads the module on a fake runtime whose fcntl fails with each of `errors` and then succeeds. */
 async function load(platform: string, bun: string | undefined, errors: number[] = []) {
   vi.resetModules();
   const module = await import("../../src/base/disk-sync.js");
@@ -51,7 +51,7 @@ const syncs: Readonly<Record<string, (module: Module) => Promise<void>>> = {
 };
 
 describe.each(Object.entries(syncs))("%s", (_, sync) => {
-  it("issues F_FULLFSYNC with Bun on macOS, again if it is interrupted", async () => {
+  it("issues F_FULLFSYNC with Bun on macOS, and retries if it is interrupted", async () => {
     const { module, fcntl } = await load("darwin", "1.5.0", [constants.errno.EINTR]);
     await sync(module);
     expect(fcntl.mock.calls).toEqual([

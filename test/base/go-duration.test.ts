@@ -1,10 +1,10 @@
-/** Go's durations in both directions. */
+/** Parsing and formatting of Go durations. */
 
 import { describe, expect, it } from "vitest";
 import { formatDuration, parseDuration } from "../../src/base/go.js";
 import { fc } from "../support/fast-check.js";
 
-describe("reading a duration", () => {
+describe("parseDuration", () => {
   it.each([
     ["0", 0n],
     ["5s", 5_000_000_000n],
@@ -20,7 +20,7 @@ describe("reading a duration", () => {
     ["3μs", 3_000n],
     ["7ns", 7n],
     ["1h1h", 7_200_000_000_000n],
-  ])("takes %s", (text, nanoseconds) => {
+  ])("parses %s", (text, nanoseconds) => {
     expect(parseDuration(text)).toBe(nanoseconds);
   });
 
@@ -34,12 +34,12 @@ describe("reading a duration", () => {
     ["1x", 'time: unknown unit "x" in duration "1x"'],
     ["1m 3s", 'time: unknown unit "m " in duration "1m 3s"'],
     ["9999999h", 'time: invalid duration "9999999h"'],
-  ])("refuses %j", (text, message) => {
+  ])("rejects %j", (text, message) => {
     expect(() => parseDuration(text)).toThrow(message);
   });
 });
 
-describe("printing a duration", () => {
+describe("formatDuration", () => {
   it.each([
     [0n, "0s"],
     [7n, "7ns"],
@@ -49,11 +49,11 @@ describe("printing a duration", () => {
     [90_000_000_000n, "1m30s"],
     [3_600_500_000_000n, "1h0m0.5s"],
     [-2_000_000_000n, "-2s"],
-  ])("gives %s ns as %s", (nanoseconds, text) => {
+  ])("formats %s ns as %s", (nanoseconds, text) => {
     expect(formatDuration(nanoseconds)).toBe(text);
   });
 
-  it("is undone by reading", () => {
+  it("round-trips through parseDuration", () => {
     fc.assert(
       fc.property(fc.bigInt({ min: -(2n ** 62n), max: 2n ** 62n }), (nanoseconds) => {
         expect(parseDuration(formatDuration(nanoseconds))).toBe(nanoseconds);

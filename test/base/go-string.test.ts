@@ -1,11 +1,11 @@
-/** Go string literals, and strings that hold any bytes. */
+/** Go string literals, and strings that represent arbitrary bytes. */
 
 import { describe, expect, it } from "vitest";
 import { bytesOf, byteText, goQuote, leadingLiteral, unquote } from "../../src/base/go.js";
 import { fc } from "../support/fast-check.js";
 
-describe("byte text", () => {
-  it("gives any bytes back", () => {
+describe("bytes stored in a string", () => {
+  it("round-trip for arbitrary input", () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         expect([...bytesOf(byteText(bytes))]).toEqual([...bytes]);
@@ -13,23 +13,23 @@ describe("byte text", () => {
     );
   });
 
-  it("is the plain string for UTF-8", () => {
+  it("equal the decoded string if they are valid UTF-8", () => {
     expect(byteText(Buffer.from("bé 日本 🎉"))).toBe("bé 日本 🎉");
   });
 });
 
-describe("a literal", () => {
+describe("a Go string literal", () => {
   it.each([
     ['"plain"', "plain"],
     ['"a\\tb\\n\\"\\\\"', 'a\tb\n"\\'],
     ['"\\a\\b\\f\\r\\v"', "\x07\b\f\r\v"],
     ['"\\x41\\101\\u00e9\\U0001f389"', "AAé🎉"],
     ["`raw \\n \r`", "raw \\n "],
-  ])("%s says what Go makes of it", (literal, text) => {
+  ])("%s is unquoted as in Go", (literal, text) => {
     expect(unquote(literal)).toBe(text);
   });
 
-  it("may hold bytes that are no UTF-8", () => {
+  it("may contain bytes that are not valid UTF-8", () => {
     expect([...bytesOf(unquote('"\\xff\\x00\\377"') ?? "")]).toEqual([0xff, 0, 0xff]);
   });
 
@@ -45,11 +45,11 @@ describe("a literal", () => {
     '"a"b"',
     '"line\nbreak"',
     "`a`b`",
-  ])("%j is none", (literal) => {
+  ])("%j is rejected", (literal) => {
     expect(unquote(literal)).toBeUndefined();
   });
 
-  it("is found at the start of a text, with what follows it", () => {
+  it("is parsed from the start of a text, and the remainder is returned", () => {
     expect(leadingLiteral('"k\\"") = "1"')).toEqual({ value: 'k"', after: ') = "1"' });
     expect(leadingLiteral("k)")).toBeUndefined();
   });
@@ -67,11 +67,11 @@ describe("%q", () => {
     expect(goQuote(text)).toBe(quoted);
   });
 
-  it("shows bytes that are no UTF-8 as \\xNN", () => {
+  it("escapes invalid UTF-8 bytes as \\xNN", () => {
     expect(goQuote(Uint8Array.of(0, 0xff, 0xfe, 0x41, 0xc3))).toBe('"\\x00\\xff\\xfeA\\xc3"');
   });
 
-  it("is undone by unquoting, for any bytes", () => {
+  it("round-trips arbitrary bytes through unquote", () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         expect([...bytesOf(unquote(goQuote(bytes)) ?? "not a literal")]).toEqual([...bytes]);

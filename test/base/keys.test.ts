@@ -1,4 +1,4 @@
-/** What key and range_end mean together. */
+/** Key intervals as defined by `key` and `range_end`. */
 
 import { describe, expect, it } from "vitest";
 import { contains, intervalOf, isEmpty, isSingleKey, keyBytes, keyText, prefixEnd } from "../../src/base/keys.js";
@@ -8,7 +8,7 @@ const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
 const anyKey = fc.uint8Array({ maxLength: 4 });
 
 describe("an interval", () => {
-  it("with an empty range end holds the key alone", () => {
+  it("with an empty range end contains only the key", () => {
     const interval = intervalOf(bytes(1, 2), bytes());
     expect(isSingleKey(interval)).toBe(true);
     expect(contains(interval, keyText(bytes(1, 2)))).toBe(true);
@@ -16,27 +16,27 @@ describe("an interval", () => {
     expect(contains(interval, keyText(bytes(1)))).toBe(false);
   });
 
-  it("with a range end of one zero byte holds every key from the key on", () => {
+  it("with a range end of one zero byte contains the key and all greater keys", () => {
     const interval = intervalOf(bytes(7), bytes(0));
     expect(contains(interval, keyText(bytes(255, 255)))).toBe(true);
     expect(contains(interval, keyText(bytes(6, 255)))).toBe(false);
     expect(isEmpty(interval)).toBe(false);
   });
 
-  it("takes two zero bytes as an ordinary end", () => {
+  it("treats two zero bytes as an ordinary range end", () => {
     const interval = intervalOf(bytes(0), bytes(0, 0));
     expect(contains(interval, keyText(bytes(0)))).toBe(true);
     expect(contains(interval, keyText(bytes(1)))).toBe(false);
     expect(isEmpty(intervalOf(bytes(1), bytes(0, 0)))).toBe(true);
   });
 
-  it("is empty when the end is not above the key", () => {
+  it("is empty when the range end is not greater than the key", () => {
     expect(isEmpty(intervalOf(bytes(5), bytes(5)))).toBe(true);
     expect(isEmpty(intervalOf(bytes(5), bytes(4)))).toBe(true);
     expect(isEmpty(intervalOf(bytes(5), bytes(5, 0)))).toBe(false);
   });
 
-  it("compares keys as bytes, shorter first", () => {
+  it("compares keys bytewise, with a prefix sorting first", () => {
     fc.assert(
       fc.property(anyKey, anyKey, anyKey, (key, end, probe) => {
         fc.pre(end.length > 1);
@@ -54,11 +54,11 @@ describe("a prefix", () => {
     [bytes(97, 254), bytes(97, 255)],
     [bytes(255, 255), bytes(0)],
     [bytes(), bytes(0)],
-  ])("%o ends below %o", (prefix, end) => {
+  ])("%o has the range end %o", (prefix, end) => {
     expect(prefixEnd(prefix)).toEqual(end);
   });
 
-  it("holds exactly the keys that start with it", () => {
+  it("covers exactly the keys that start with it", () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 3 }), anyKey, (prefix, probe) => {
         const starts = Buffer.compare(probe.subarray(0, prefix.length), prefix) === 0;
@@ -68,7 +68,7 @@ describe("a prefix", () => {
   });
 });
 
-it("turns keys into text and back without loss", () => {
+it("converts keys to strings and back without loss", () => {
   fc.assert(
     fc.property(fc.uint8Array(), (key) => {
       expect([...keyBytes(keyText(key))]).toEqual([...key]);

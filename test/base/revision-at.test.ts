@@ -1,4 +1,4 @@
-/** The warnings about a revision that was found by a time. */
+/** Warnings when a revision is looked up by time. */
 import { expect, it, vi } from "vitest";
 import { findRevision } from "../../src/base/revision-at.js";
 import type { Calls } from "../../src/client/calls/call.js";
@@ -17,7 +17,7 @@ it("warns about all writes of the second if the server records whole seconds", a
   );
 });
 
-it("names the end of a restored backup", async () => {
+it("reports where the history of a restored backup ends", async () => {
   expect(await findRevision(restoredServer, past, format)).toMatchObject({
     unordered: undefined,
     missing: expect.stringMatching(/restored from a backup whose history ends at 50000$/) as string,

@@ -1,4 +1,4 @@
-/** Which sequences of responses prove two endpoints to be separate stores, and which a single cluster can produce. */
+/** Tests which response sequences prove that two endpoints are separate stores, and which a single cluster can produce. */
 import { expect, it } from "vitest";
 import { proveSeparate, type StoreCalls } from "../../src/base/separate-stores.js";
 
@@ -10,7 +10,7 @@ interface Shown {
   readonly version?: string;
 }
 
-/** Shows one state for each sample; the last one stays. */
+/** A fake endpoint that returns one state per sample and then repeats the last state. */
 function endpoint(...states: readonly Shown[]): StoreCalls {
   let sample = -1;
   const now = () => {
@@ -42,7 +42,7 @@ it.each<[string, StoreCalls, StoreCalls, boolean]>([
   ["one member id with two member lists", endpoint({}), endpoint({ ids: [1n] }), false],
   ["two members that each have a quorum alone", endpoint({ ids: [1n] }), endpoint({ id: 2n, ids: [2n] }), true],
   ["two current members at different revisions", endpoint({}), endpoint({ id: 2n, revision: 3n }), true],
-])("finds %s", async (_title, one, other, linearizable) => {
+])("detects %s", async (_title, one, other, linearizable) => {
   expect(await proveSeparate([one, other], linearizable)).toBeDefined();
 });
 

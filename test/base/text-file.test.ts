@@ -1,4 +1,4 @@
-/** Text files in the encodings of editors and shells, certificates and keys among them. */
+/** Reading text files, including certificates and keys, in the encodings that editors and shells produce. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -13,13 +13,13 @@ import { markedEncodings } from "../support/text-encodings.js";
 
 const text = "näme: 名\r\n🙂\r\n";
 
-describe("the text of a file", () => {
-  it.each(markedEncodings)("is read in %s, without the mark", (_name, encode) => {
+describe("a text file", () => {
+  it.each(markedEncodings)("is decoded from %s, and the BOM is removed", (_name, encode) => {
     expect(decodeText(encode(text))).toBe(text);
     expect(decodeText(encode(""))).toBe("");
   });
 
-  it("is UTF-8 without a mark", () => {
+  it("is decoded as UTF-8 if it has no BOM", () => {
     expect(decodeText(Buffer.from(text))).toBe(text);
     expect(decodeText(new Uint8Array())).toBe("");
     expect(decodeText(Uint8Array.of(0xff, 0x41))).toBe("\uFFFDA");
@@ -35,7 +35,7 @@ describe("PEM", () => {
   });
   afterAll(() => authority.remove());
 
-  /** The certificate files of a member or a client, written again in this encoding. */
+  /** Writes the certificate, key and CA files in the given encoding. */
   function rewritten(encode: (pem: string) => Buffer) {
     const write = (name: string, pem: string): string => {
       const path = join(authority.directory, name);
@@ -50,12 +50,12 @@ describe("PEM", () => {
     };
   }
 
-  it.each(markedEncodings)("in %s is as good for a server as any", async (_name, encode) => {
+  it.each(markedEncodings)("in %s is accepted by a server", async (_name, encode) => {
     const { write, cert, key, ca } = rewritten(encode);
     const lines: string[] = [];
     const pair = { cert: { flag: "--cert-file", path: cert }, key: { flag: "--key-file", path: key } };
     const caFile = { flag: "--trusted-ca-file", path: ca };
-    // Throws for a certificate or a key that it cannot read.
+    // Throws if it cannot parse the certificate or key.
     const credentials = new Credentials({ pair, ca: caFile, protocol: plainTls.protocol }, logTo(lines)).current();
     expect(String(credentials.ca)).toBe(authority.ca);
     const crl = write("w.crl", await authority.revocationList([issued]));
@@ -64,7 +64,7 @@ describe("PEM", () => {
     expect(lines).toEqual([]);
   });
 
-  it.each(markedEncodings)("in %s is as good for a client as any", async (_name, encode) => {
+  it.each(markedEncodings)("in %s is accepted by a client", async (_name, encode) => {
     const { cert, key, ca } = rewritten(encode);
     const files = { ca: { file: ca }, cert: { file: cert }, key: { file: key } };
     const { own } = await new TlsIdentity(files, () => undefined).material();

@@ -1,4 +1,4 @@
-/** Streams of text in the encodings of editors and shells, cut into chunks at any place. */
+/** Decoding of text streams in the encodings that editors and shells produce, with arbitrary chunk boundaries. */
 import { describe, expect, it } from "vitest";
 import { utf8Chunks } from "../../src/base/text.js";
 
@@ -16,32 +16,32 @@ async function joined(chunks: AsyncIterable<Uint8Array>): Promise<Buffer> {
   return Buffer.concat(all);
 }
 
-/** A line, and then silence. */
+/** Yields one line and throws if the consumer reads further. */
 async function* lineThenNothing(): AsyncGenerator<Uint8Array> {
   yield Buffer.from("\n");
-  throw new Error("nobody asked for more");
+  throw new Error("unexpected read");
 }
 
-describe("a stream of text", () => {
+describe("utf8Chunks", () => {
   it.each([
     ["UTF-8", Buffer.from(text), Buffer.from(text)],
     ["UTF-8 with a byte order mark", Buffer.from(mark + text), Buffer.from(text)],
     ["UTF-16LE", Buffer.from(mark + text, "utf16le"), Buffer.from(text)],
     ["UTF-16BE", utf16be(mark + text), Buffer.from(text)],
-    ["a mark alone", Buffer.from(mark, "utf16le"), Buffer.alloc(0)],
-    ["no text", Buffer.of(0xef, 0xbb, 0, 0xff), Buffer.of(0xef, 0xbb, 0, 0xff)],
-    ["the beginning of a mark", Buffer.of(0xef, 0xbb), Buffer.of(0xef, 0xbb)],
-    ["nothing", Buffer.alloc(0), Buffer.alloc(0)],
-    // What is no character must not turn into one.
-    ["UTF-16 with half a character", Buffer.from(`${mark}a\ud83db`, "utf16le"), Buffer.from([0x61, 0xff, 0x62])],
-    ["UTF-16 that was cut within a character", utf16be(`${mark}a😀`).subarray(0, 7), Buffer.of(0x61, 0xff)],
-  ])("of %s comes as UTF-8", async (_, bytes, expected) => {
+    ["a byte order mark alone", Buffer.from(mark, "utf16le"), Buffer.alloc(0)],
+    ["binary data", Buffer.of(0xef, 0xbb, 0, 0xff), Buffer.of(0xef, 0xbb, 0, 0xff)],
+    ["a partial byte order mark", Buffer.of(0xef, 0xbb), Buffer.of(0xef, 0xbb)],
+    ["empty input", Buffer.alloc(0), Buffer.alloc(0)],
+    // An invalid sequence must not be converted to a valid character.
+    ["UTF-16 with a lone surrogate", Buffer.from(`${mark}a\ud83db`, "utf16le"), Buffer.from([0x61, 0xff, 0x62])],
+    ["UTF-16 truncated within a character", utf16be(`${mark}a😀`).subarray(0, 7), Buffer.of(0x61, 0xff)],
+  ])("converts %s to UTF-8", async (_, bytes, expected) => {
     for (const chunkBytes of [1, 2, 3, 5, 100]) {
       expect(await joined(utf8Chunks(cut(bytes, chunkBytes)))).toEqual(expected);
     }
   });
 
-  it("passes on what is whole at once, for somebody may wait for an answer to it", async () => {
+  it("yields complete input immediately, since the sender may be waiting for a response", async () => {
     await expect(utf8Chunks(lineThenNothing()).next()).resolves.toEqual({ done: false, value: Buffer.from("\n") });
   });
 });

@@ -1,15 +1,15 @@
-/** Timers that are never early. */
+/** Timers that never fire early. */
 import { describe, expect, it } from "vitest";
 import { after, timerMsMax } from "../../src/base/timers.js";
 
-/** Uses the processor for so long, as a turn of the event loop with much to do. */
+/** Blocks the event loop for `ms`, like a busy event-loop iteration. */
 function work(ms: number): void {
   const endMs = performance.now() + ms;
   while (performance.now() < endMs);
 }
 
 describe("a timer", () => {
-  it("never calls back before its time, wherever in a turn of the event loop it was set", async () => {
+  it("never fires early, regardless of when in an event-loop iteration it was set", async () => {
     const early = await Promise.all(
       Array.from({ length: 60 }, async (_, index) => {
         work((index % 7) / 5);
@@ -22,14 +22,14 @@ describe("a timer", () => {
     expect(early).toEqual(early.map(() => 0));
   });
 
-  it("does not call back after it was cancelled", async () => {
+  it("does not fire after it is cancelled", async () => {
     const calls: string[] = [];
     after(1, () => calls.push("cancelled")).cancel();
     await new Promise<void>((resolve) => after(5, resolve));
     expect(calls).toEqual([]);
   });
 
-  it("is for ever where Node's timers would fire at once", async () => {
+  it("never fires for a delay so large that Node's timers would fire immediately", async () => {
     const calls: string[] = [];
     const timers = [timerMsMax + 1, Number.POSITIVE_INFINITY].map((ms) => after(ms, () => calls.push(`${ms}`)));
     await new Promise<void>((resolve) => after(5, resolve));

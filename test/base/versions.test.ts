@@ -1,4 +1,4 @@
-/** What clients hear of versions that members agree on, and what members understand of a client's. */
+/** Mapping between the versions that members use among themselves and the versions that clients see. */
 import { expect, it } from "vitest";
 import {
   memberVersion,
@@ -10,7 +10,7 @@ import {
 } from "../../src/base/versions.js";
 import { memberVersionAt } from "../support/versions.js";
 
-it("has one major version for members and clients, and members' patch is 0", () => {
+it("uses the same major version for members and clients, and patch 0 for members", () => {
   expect(parseMinor(memberVersion)?.major).toBe(parseMinor(serverVersion)?.major);
   expect(memberVersion).toMatch(/^\d+\.\d+\.0$/);
 });
@@ -19,12 +19,12 @@ it.each([
   [0, "3.7.0"],
   [-1, "3.6.0"],
   [1, "3.8.0"],
-])("what is %i minor versions after ours among members is %s for clients", (distance, clients) => {
+])("maps a member version %i minor versions from ours to client version %s", (distance, clients) => {
   expect(versionForClients(memberVersionAt(distance))).toBe(clients);
   expect(versionFromClient(clients)).toBe(memberVersionAt(distance));
 });
 
-it("takes a version from a client in every form that etcd takes", () => {
+it("accepts a client's version in every format that etcd accepts", () => {
   const before = memberVersionAt(-1);
   expect(["3.6", "3.6.0", "3.6.5-rc.1", "3.6.2+build"].map(versionFromClient)).toEqual([
     before,
@@ -35,11 +35,11 @@ it("takes a version from a client in every form that etcd takes", () => {
   for (const text of ["", "3", "v3.6", "3.6.", "3.x"]) expect(versionFromClient(text)).toBeUndefined();
 });
 
-it("tells no version where there is none", () => {
+it("maps an undefined version to undefined", () => {
   expect(versionForClients(undefined)).toBeUndefined();
 });
 
-it("calls the storage what the cluster is, and never more than this server offers", () => {
+it("reports the cluster version as the storage version, capped at this server's version", () => {
   const agreed = [undefined, memberVersionAt(-1), memberVersionAt(0), memberVersionAt(1)];
   expect(agreed.map(storageVersionIn)).toEqual(["3.7.0", "3.6.0", "3.7.0", "3.7.0"]);
 });

@@ -1,4 +1,4 @@
-/** Files are complete whenever they have their name; links, pipes and devices stay what they are. */
+/** Atomic file writes: the target is never incomplete, and symlinks, pipes and devices are not replaced. */
 import { execFile, execFileSync } from "node:child_process";
 import {
   chmodSync,
@@ -31,11 +31,11 @@ const save = (name: string | Buffer, text: string) => writeWhole(name, ".part", 
 
 async function breakOff({ write }: Draft): Promise<void> {
   await write("half");
-  throw new Error("broken off");
+  throw new Error("interrupted");
 }
 
 describe("a file", () => {
-  it("has its name when it is whole, and is for its owner alone", async () => {
+  it("is replaced only when complete, and is accessible only to its owner", async () => {
     writeFileSync(at("db"), "old");
     chmodSync(at("db"), 0o644);
     const result = await writeWhole(at("db"), ".part", async ({ part, write }) => {
@@ -48,30 +48,30 @@ describe("a file", () => {
     expect(readdirSync(folder)).toEqual(["db"]);
   });
 
-  it("stays as it was when the work fails, and nothing else is left", async () => {
+  it("is unchanged when the write fails, and no temporary file is left", async () => {
     writeFileSync(at("db"), "old");
-    await expect(writeWhole(at("db"), ".part", breakOff)).rejects.toThrow("broken off");
+    await expect(writeWhole(at("db"), ".part", breakOff)).rejects.toThrow("interrupted");
     expect([readdirSync(folder), readFileSync(at("db"), "utf8")]).toEqual([["db"], "old"]);
   });
 
-  it("takes the place of a part that somebody left, with nobody else's permissions", async () => {
+  it("replaces a leftover temporary file without inheriting its permissions", async () => {
     writeFileSync(at("db.part"), "a part that is longer", { mode: 0o666 });
     await save(at("db"), "new");
     expect([readFileSync(at("db"), "utf8"), statSync(at("db")).mode & 0o777]).toEqual(["new", 0o600]);
   });
 
-  it("may have a name that is no text", async () => {
+  it("may have a name that is not valid UTF-8", async () => {
     const name = Buffer.concat([Buffer.from(at("sauvegard")), Buffer.of(0xe9)]);
     await save(name, "new");
     expect(readdirSync(folder, "buffer")).toEqual([name.subarray(folder.length + 1)]);
   });
 });
 
-describe("a link", () => {
+describe("a symlink", () => {
   it.each([
     ["to a file", true],
-    ["to no file yet", false],
-  ])("%s stays one, and leads to what was written", async (_, isThere) => {
+    ["to a missing file", false],
+  ])("%s is preserved, and its target is written", async (_, isThere) => {
     mkdirSync(at("disk"));
     mkdirSync(at("links"));
     if (isThere) writeFileSync(at("disk/db"), "old");
@@ -83,14 +83,14 @@ describe("a link", () => {
     expect([readdirSync(folder).toSorted(), readdirSync(at("disk"))]).toEqual([["disk", "far", "links"], ["db"]]);
   });
 
-  it("that leads in a circle is an error", async () => {
+  it("that forms a loop is an error", async () => {
     symlinkSync("there", at("here"));
     symlinkSync("here", at("there"));
     await expect(save(at("here"), "new")).rejects.toMatchObject({ code: "ELOOP" });
     expect(readdirSync(folder).toSorted()).toEqual(["here", "there"]);
   });
 
-  it("to a device leaves both", async () => {
+  it("to a device is preserved, as is the device", async () => {
     symlinkSync("/dev/null", at("nothing"));
     await save(at("nothing"), "new");
     expect([readlinkSync(at("nothing")), statSync(at("nothing")).isCharacterDevice()]).toEqual(["/dev/null", true]);
@@ -99,7 +99,7 @@ describe("a link", () => {
 });
 
 describe("a pipe", () => {
-  it("gets the bytes, and stays one", async () => {
+  it("receives the bytes and remains a pipe", async () => {
     execFileSync("mkfifo", [at("pipe")]);
     const reading = run("cat", [at("pipe")], { timeout: 10_000 });
     await writeWhole(at("pipe"), ".part", async ({ part, write, sync }) => {
@@ -112,7 +112,7 @@ describe("a pipe", () => {
     expect([lstatSync(at("pipe")).isFIFO(), readdirSync(folder)]).toEqual([true, ["pipe"]]);
   });
 
-  it("that has the part's name is nobody's to remove", async () => {
+  it("with the temporary file's name is not removed", async () => {
     execFileSync("mkfifo", [at("db.part")]);
     await expect(save(at("db"), "new")).rejects.toMatchObject({ code: "EEXIST" });
     expect(lstatSync(at("db.part")).isFIFO()).toBe(true);

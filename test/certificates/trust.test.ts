@@ -1,6 +1,6 @@
 /**
- * Which certificates are trusted: those that Go trusts, and no others. Each is tried on the client, on a server's ports and on calls
- * among members, and on the real etcdctl and etcd.
+ * litecd trusts exactly the certificates that Go trusts. Each case runs against the SDK, a server's listener and peer connections, and
+ * against the real etcdctl and etcd.
  */
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from "node:net";
 import { connect, createServer as createSecureServer, type TLSSocket } from "node:tls";
@@ -16,14 +16,14 @@ import { type GrpcStub, startGrpcStub } from "../support/grpc-stub.js";
 import { etcdIn, Member } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
-/** Whose certificate it is. */
+/** The side that presents the certificate. */
 type Role = "server" | "client";
 const otherThan = { server: "client", client: "server" } as const;
 
-/** A certificate, and the authorities that the other side trusts. */
+/** A certificate, and the CAs that the other side trusts. */
 interface Case {
   readonly what: string;
-  /** Whether Go trusts it; a role if it does so only for that. */
+  /** Whether Go trusts the certificate, or the only role in which it does. */
   readonly trusted: boolean | Role;
   make(role: Role): Promise<{ readonly shown: Issued; readonly ca: string }>;
 }
@@ -31,7 +31,7 @@ interface Case {
 let root: Authority;
 let stranger: Authority;
 beforeAll(async () => {
-  [root, stranger] = await Promise.all([Authority.create("root"), Authority.create("stranger")]);
+  [root, stranger] = await Promise.all([Authority.create("root"), Authority.create("untrusted")]);
 });
 afterAll(() => {
   root.remove();
@@ -40,7 +40,7 @@ afterAll(() => {
 
 const expired = { from: -48, until: -24 };
 
-/** A critical extension that allows only names below allowed.test (RFC 5280, 4.2.1.10). */
+/** A critical name constraints extension that permits only names under allowed.test (RFC 5280, 4.2.1.10). */
 async function namesOfAllowedTest(): Promise<X509.Extension> {
   const { Extension } = await import("@peculiar/x509");
   const nested = [0x82, 0x30, 0xa0, 0x30];
@@ -51,12 +51,12 @@ async function namesOfAllowedTest(): Promise<X509.Extension> {
   return new Extension("2.5.29.30", true, value);
 }
 
-/** Issued by the root. */
+/** A certificate issued by the root CA. */
 function plain(what: string, trusted: Case["trusted"], options: (role: Role) => CertificateOptions): Case {
   return { what, trusted, make: async (role) => ({ shown: await root.issue(options(role)), ca: root.caFile }) };
 }
 
-/** For any purpose, issued by an intermediate authority with these limits. */
+/** A certificate with anyExtendedKeyUsage, issued by an intermediate CA with the given constraints. */
 function below(
   what: string,
   trusted: boolean,
@@ -66,67 +66,67 @@ function below(
     const middle = await root.intermediate("middle", await limits(role));
     return { shown: await middle.issue({ usages: ["any"] }), ca: root.caFile };
   };
-  return { what: `for any purpose, of an authority ${what}`, trusted, make };
+  return { what: `with anyExtendedKeyUsage, from a CA ${what}`, trusted, make };
 }
 
-/** Issued by an intermediate authority, which is trusted without its root. */
+/** A certificate issued by an intermediate CA that is trusted without its root. */
 function anchored(what: string, options: CertificateOptions): Case {
   const make: Case["make"] = async () => {
     const middle = await root.intermediate("middle");
     return { shown: await middle.issue(options), ca: middle.caFile };
   };
-  return { what: `${what}, of an authority that is trusted without its root`, trusted: true, make };
+  return { what: `${what}, from a CA that is trusted without its root`, trusted: true, make };
 }
 
-/** Trusted by itself, not through an authority. */
+/** A certificate that is itself in the CA file. */
 function itself(what: string, trusted: Case["trusted"], options: CertificateOptions): Case {
   const make: Case["make"] = async () => {
     const shown = await root.issue(options);
     return { shown, ca: shown.certFile };
   };
-  return { what: `that is itself in the file${what}`, trusted, make };
+  return { what: `that is itself in the CA file${what}`, trusted, make };
 }
 
 const cases: readonly Case[] = [
-  plain("for any purpose", true, () => ({ usages: ["any"] })),
-  plain("for no purpose in particular", true, () => ({ usages: [] })),
-  plain("whose key may only encipher", true, () => ({ algorithm: "RSA", keyUsage: "keyEncipherment" })),
-  plain("for the other end", false, (role) => ({ usages: [otherThan[role]] })),
-  plain("for any purpose, whose time is over", false, () => ({ usages: ["any"], validHours: expired })),
-  plain("for any purpose, and for another host", "client", () => ({ usages: ["any"], names: ["IP:192.0.2.1"] })),
-  plain("for any purpose, without a name but the common one", "client", () => ({
+  plain("with anyExtendedKeyUsage", true, () => ({ usages: ["any"] })),
+  plain("without an extended key usage", true, () => ({ usages: [] })),
+  plain("whose only key usage is keyEncipherment", true, () => ({ algorithm: "RSA", keyUsage: "keyEncipherment" })),
+  plain("for the opposite role", false, (role) => ({ usages: [otherThan[role]] })),
+  plain("with anyExtendedKeyUsage, expired", false, () => ({ usages: ["any"], validHours: expired })),
+  plain("with anyExtendedKeyUsage, for another host", "client", () => ({ usages: ["any"], names: ["IP:192.0.2.1"] })),
+  plain("with anyExtendedKeyUsage and a common name, but no SAN", "client", () => ({
     usages: ["any"],
     names: [],
     commonName: "127.0.0.1",
   })),
-  anchored("for both ends", {}),
-  anchored("for any purpose", { usages: ["any"] }),
+  anchored("for both roles", {}),
+  anchored("with anyExtendedKeyUsage", { usages: ["any"] }),
   itself("", true, {}),
-  itself(", for any purpose", true, { usages: ["any"] }),
-  itself(", whose time is over", false, { validHours: expired }),
-  itself(", and for another host", "client", { names: ["IP:192.0.2.1"] }),
+  itself(", with anyExtendedKeyUsage", true, { usages: ["any"] }),
+  itself(", expired", false, { validHours: expired }),
+  itself(", for another host", "client", { names: ["IP:192.0.2.1"] }),
   {
-    what: "of the root, when only an authority below it is trusted",
+    what: "from the root CA, when only an intermediate CA is trusted",
     trusted: false,
     make: async () => ({ shown: await root.issue(), ca: (await root.intermediate("other")).caFile }),
   },
   {
-    what: "for any purpose, of an authority that nobody trusts",
+    what: "with anyExtendedKeyUsage, from an untrusted CA",
     trusted: false,
     make: async () => ({ shown: await stranger.issue({ usages: ["any"] }), ca: root.caFile }),
   },
   {
-    what: "for any purpose, of an authority that may have none below it and has",
+    what: "with anyExtendedKeyUsage, from a chain that exceeds a path length constraint",
     trusted: false,
     make: async () => {
       const middle = await root.intermediate("middle", { intermediatesMax: 0 });
       return { shown: await (await middle.intermediate("lower")).issue({ usages: ["any"] }), ca: root.caFile };
     },
   },
-  below("for any purpose, too", true, () => ({ usages: ["any"] })),
-  below("for the other end", false, (role) => ({ usages: [otherThan[role]] })),
-  below("whose time is over", false, () => ({ validHours: expired })),
-  below("for other names", false, async () => ({ more: [await namesOfAllowedTest()] })),
+  below("that also has anyExtendedKeyUsage", true, () => ({ usages: ["any"] })),
+  below("for the opposite role", false, (role) => ({ usages: [otherThan[role]] })),
+  below("that has expired", false, () => ({ validHours: expired })),
+  below("that is constrained to other names", false, async () => ({ more: [await namesOfAllowedTest()] })),
 ];
 
 const isTrusted = ({ trusted }: Case, role: Role): boolean => trusted === true || trusted === role;
@@ -134,11 +134,11 @@ const isTrusted = ({ trusted }: Case, role: Role): boolean => trusted === true |
 interface Attempt {
   readonly ca: string;
   readonly shown?: Issued;
-  /** Whether it is expected to succeed. If not, the deadline is short, since etcdctl tries until then. */
+  /** Whether the put should succeed. If not, the timeout is short, because etcdctl retries until it expires. */
   readonly isTaken: boolean;
 }
 
-/** A put by the real etcdctl. */
+/** Runs a put with the real etcdctl. */
 function put(endpoint: string, { ca, shown, isTaken }: Attempt): Promise<Captured> {
   const identity = shown === undefined ? [] : ["--cert", shown.certFile, "--key", shown.keyFile];
   const deadline = isTaken ? "15s" : "3s";
@@ -160,17 +160,17 @@ function onSecured({ socket }: Secured): void {
   socket.end("in");
 }
 
-/** "trusted" for a connection that works; otherwise why it failed. */
+/** Resolves to "trusted" if the connection works, or else to the reason for the failure. */
 function outcome(socket: TLSSocket): Promise<string> {
   return new Promise((resolve) => {
     socket.once("data", () => resolve("trusted"));
     socket.once("error", ({ message }) => resolve(message));
-    socket.once("close", () => resolve("hung up"));
+    socket.once("close", () => resolve("connection closed"));
   }).finally(() => socket.destroy()) as Promise<string>;
 }
 
 describe.each(cases)("a certificate $what", (given) => {
-  describe(`of a server is ${isTrusted(given, "server") ? "taken" : "refused"}`, () => {
+  describe(`is ${isTrusted(given, "server") ? "accepted" : "rejected"} as a server certificate`, () => {
     let shown: Issued;
     let ca: string;
     let stub: GrpcStub;
@@ -180,7 +180,7 @@ describe.each(cases)("a certificate $what", (given) => {
     });
     afterAll(() => stub[Symbol.asyncDispose]());
 
-    it("by the client", async () => {
+    it("by the SDK", async () => {
       await using client = createClient({ endpoints: stub.endpoint, tls: { ca: { file: ca } }, timeoutMs: 15_000 });
       const asked = client.get("x").then(
         () => "trusted",
@@ -192,11 +192,11 @@ describe.each(cases)("a certificate $what", (given) => {
       expect(stub.headers.length > 0).toBe(isTrusted(given, "server"));
     });
 
-    it("by members that call it", async () => {
+    it("by a connecting peer", async () => {
       const { dialer } = await opened({ ...plainTls, trustedCaFile: ca });
       const port = Number(new URL(stub.endpoint).port);
       const secured = dialer.secure(connectTcp(port, "127.0.0.1"), "127.0.0.1");
-      // The preface of HTTP/2, which the server answers with its settings.
+      // The HTTP/2 preface, to which the server responds with its SETTINGS.
       secured.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0");
       const said = await outcome(secured);
       if (isTrusted(given, "server")) expect(said).toBe("trusted");
@@ -210,8 +210,8 @@ describe.each(cases)("a certificate $what", (given) => {
     });
   });
 
-  describe(`of a client is ${isTrusted(given, "client") ? "taken" : "refused"}`, () => {
-    it("by our ports", async () => {
+  describe(`is ${isTrusted(given, "client") ? "accepted" : "rejected"} as a client certificate`, () => {
+    it("by litecd's listeners", async () => {
       const { shown, ca } = await given.make("client");
       const identity = showing(await root.issue());
       const { admission } = await opened({
@@ -221,7 +221,7 @@ describe.each(cases)("a certificate $what", (given) => {
         trustedCaFile: ca,
         skipAddressCheck: true,
       });
-      if (admission === undefined) throw new Error("there is a certificate");
+      if (admission === undefined) throw new Error("expected TLS to be enabled");
       const lines: string[] = [];
       const complaints = new RefusalLog(logTo(lines));
       const acceptor = new TlsAcceptor({ admission, protocols: [], endpoint: "client", complaints, onSecured });
@@ -261,7 +261,7 @@ describe.each(cases)("a certificate $what", (given) => {
   });
 });
 
-it("nothing is sent to a server that is refused, however early it was written", async () => {
+it("sends nothing to an untrusted server, even data written before the handshake", async () => {
   const { cert, key } = await stranger.issue();
   const received: string[] = [];
   let closed = 0;
@@ -282,7 +282,7 @@ it("nothing is sent to a server that is refused, however early it was written", 
     secured.write("a secret");
     expect(await outcome(secured)).toMatch(/issuer|first certificate/);
   }
-  // A server that is trusted gets what the dialer sends.
+  // Control: a trusted server does receive the data.
   const trusting = (await opened({ ...plainTls, trustedCaFile: stranger.caFile })).dialer;
   const secured = trusting.secure(connectTcp(port, "127.0.0.1"), "127.0.0.1");
   secured.write("hello");

@@ -1,4 +1,4 @@
-/** scripts/etcd.mjs, with shell scripts in place of etcd and a local server in place of its releases. */
+/** Tests scripts/etcd.mjs, with shell scripts as fake etcd binaries and a local server as the release mirror. */
 import { execFile, execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
@@ -77,16 +77,16 @@ it("prefers an etcd in the PATH, if it has a suitable version", async () => {
   expect(installed("etcd-3.5")).toContain("3.5.31");
 });
 
-it("installs no 3.5 if LITECD_TEST_ETCD names one, and fails if it names none", async () => {
+it("skips 3.5 if LITECD_TEST_ETCD contains an etcd, and fails if it does not", async () => {
   expect(await install({ LITECD_TEST_ETCD: fakeEtcd("own", "3.5.21") })).toMatchObject({ code: 0 });
   expect(readdirSync(join(home, "litecd"))).toEqual(["etcd-3.4"]);
   expect(await install({ LITECD_TEST_ETCD: home })).toEqual({
     code: 1,
-    stderr: expect.stringContaining("has no etcd"),
+    stderr: expect.stringContaining("must contain working etcd, etcdctl and etcdutl binaries"),
   });
 });
 
-it("refuses an archive with a wrong checksum, and leaves nothing behind", async () => {
+it("rejects an archive with a wrong checksum, and leaves no files behind", async () => {
   files.set(`/v3.5.30/etcd-v3.5.30-${system}.tar.gz`, "damaged");
   expect(await install()).toEqual({ code: 1, stderr: expect.stringContaining("is not in SHA256SUMS") });
   expect(readdirSync(join(home, "litecd"))).toEqual([]);

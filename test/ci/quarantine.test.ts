@@ -1,14 +1,14 @@
-/** The limits of the quarantine list, and that it is the only source of retries. */
+/** Checks the limits of the quarantine list, and that no other tests are retried. */
 import { readFileSync } from "node:fs";
 import { beforeAll, describe, expect, it } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
 import { nightlyOnly, suites } from "../suites.js";
 
 const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
-/** Consensus, storage, backup and conformance: a rare failure there is the bug that the tests look for. */
+/** Consensus, storage, backup and conformance tests. A rare failure in these is exactly the kind of bug that they exist to find. */
 const critical = /^test\/(?:server|cluster|crash|chaos|sim|check|conformance|end-to-end|cli\/utl)\/|snapshot|backup/;
 
-it("holds at most five existing tests, each with a reason, and no critical one", () => {
+it("the quarantine list has at most five tests, each existing, non-critical and with a reason", () => {
   expect(quarantine.length).toBeLessThanOrEqual(5);
   for (const { file, test, reason } of quarantine) {
     expect(read(file)).toContain(test);
@@ -17,7 +17,7 @@ it("holds at most five existing tests, each with a reason, and no critical one",
   }
 });
 
-it("is the only place that makes vitest retry", () => {
+it("only the quarantine list makes vitest retry", () => {
   const tests = [...suites, nightlyOnly].flatMap(({ files }) => files);
   const files = [...tests, "vitest.config.ts", "package.json", ".ci/run", ".ci/nightly"];
   expect(files.filter((file) => /\bretry: (?:\d|\{ count)|-{2}retry[= ]\d/.test(read(file)))).toEqual([]);

@@ -1,4 +1,4 @@
-/** How the environment changes a test run: the documented variables do, and the developer's own settings do not. */
+/** The documented environment variables affect a test run, and the developer's own settings do not. */
 import { afterEach, expect, it, vi } from "vitest";
 import { isolate } from "../support/isolation.js";
 
@@ -17,12 +17,12 @@ it.each([
   ["LITECD_TEST_SERVER", "foo"],
   ["LITECD_TEST_PROGRAMS", "/missing"],
   ["LITECD_GOLDEN", "/missing"],
-])("refuses %s=%s", async (name, value) => {
+])("rejects %s=%s", async (name, value) => {
   setOnly({ [name]: value });
   await expect(import("../support/settings.js")).rejects.toThrow(`invalid ${name} "${value}"`);
 });
 
-it("takes 0 and an empty value as off", async () => {
+it("treats 0 and an empty value as off", async () => {
   setOnly({ LITECD_NIGHTLY: "0", LITECD_TEST_PROXY: "", LITECD_TEST_PROGRAMS: "" });
   const { isNightly, isProxied, programsDirectory } = await import("../support/settings.js");
   expect([isNightly, isProxied, programsDirectory]).toEqual([false, false, undefined]);
@@ -41,7 +41,7 @@ it.each([
   expect(running[0]?.env?.["PATH"]).toBe(path);
 });
 
-it("hides the developer's etcd variables, HTTP proxy and contexts from tests, and leaves the proxy to npm", () => {
+it("hides the developer's etcd variables, HTTP proxy and contexts from tests, but passes the proxy to npm", () => {
   const mine = { ETCDCTL_ENDPOINTS: "prod:2379", ETCD_NAME: "mine", LITECTL_CONTEXT: "prod", XDG_CONFIG_HOME: "/mine" };
   const env = { ...mine, HTTP_PROXY: "http://proxy", grpc_proxy: "http://proxy", LITECD_TEST_SEED: "7" };
   isolate(env, "/empty");

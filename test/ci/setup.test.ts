@@ -1,4 +1,4 @@
-/** scripts/setup.mjs, in a small clone with a fake npm that records its calls. */
+/** Tests scripts/setup.mjs in a minimal clone, with a fake npm that records its calls. */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -60,7 +60,7 @@ it.each([
   expect(setUp()).toMatchObject({ status: 0, calls });
 });
 
-it("names what SQLite needs if it does not compile, and installs it on the next run", () => {
+it("lists the prerequisites if SQLite does not compile, and installs it on the next run", () => {
   rmSync(at(sqlite), { recursive: true });
   write("no-compiler");
   expect(setUp()).toMatchObject({ status: 1, stderr: expect.stringContaining("needs a C++ compiler") });

@@ -1,4 +1,4 @@
-/** The assignment of test files to suites leaves no comparison with etcd out. */
+/** Checks that the suite definitions omit no test that should also run against etcd. */
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { expect, it } from "vitest";

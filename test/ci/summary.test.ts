@@ -1,4 +1,4 @@
-/** CI's reporter and summary, on made-up test files that the real vitest runs. */
+/** Tests the CI reporter and summary by running vitest on fixture test files. */
 import { execFile } from "node:child_process";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -52,7 +52,7 @@ describe("the summary of a test run", () => {
 
   afterAll(() => rm(folder, { recursive: true }));
 
-  it("counts every kind of failure, with its reason, and names retried tests", async () => {
+  it("counts every kind of failure with its reason, and lists retried tests", async () => {
     const [counts, ...lines] = await summaryOf("server");
     expect(counts).toBe("4 5");
     expect(lines.filter((line) => line.startsWith("FLAKY"))).toEqual(["FLAKY test/moody.test.ts > fails once"]);

@@ -1,4 +1,4 @@
-/** A test process that spins is killed, and one that only waits or works in steps is not. */
+/** The watchdog kills a test process that spins, but not one that waits or yields to the event loop. */
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
@@ -14,7 +14,7 @@ function runWatched(code: string) {
 it.each([
   ["a synchronous loop", "for (;;);"],
   ["a loop of promises", "(async () => { for (;;) await 0; })();"],
-])("kills %s, and names the file", (_what, code) => {
+])("kills %s, and reports the test file", (_what, code) => {
   expect(runWatched(code)).toMatchObject({
     signal: "SIGKILL",
     stderr: "a.test.ts blocked the event loop for 1 s of CPU time\n",
@@ -24,6 +24,6 @@ it.each([
 it.each([
   ["a synchronous wait", "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3500);"],
   ["work that yields", "(function work() { if (process.cpuUsage().user < 2.5e6) setImmediate(work); })();"],
-])("leaves %s alone", (_what, code) => {
+])("does not kill %s", (_what, code) => {
   expect(runWatched(code)).toMatchObject({ status: 0, stderr: "" });
 });

@@ -1,4 +1,4 @@
-/** The files of deploy/: they are well-formed for the programs that read them, and start a cluster. */
+/** The files in deploy/ are valid for the tools that read them, and start a working cluster. */
 import { execFile } from "node:child_process";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -25,7 +25,7 @@ const deploy = fileURLToPath(new URL("../../deploy/", import.meta.url));
 const read = (name: string): Promise<string> => readFile(join(deploy, name), "utf8");
 
 describe("every YAML file", () => {
-  it.skipIf(!isInstalled("yamllint"))("is what yamllint takes", async () => {
+  it.skipIf(!isInstalled("yamllint"))("passes yamllint", async () => {
     const rules = { "line-length": { max: 250 }, "document-start": "disable", "comments-indentation": "disable" };
     const config = JSON.stringify({ extends: "default", rules: { ...rules, comments: "disable" } });
     const files = ["docker-compose.yml", "kubernetes.yml", "litecd.conf.yml"].map((name) => join(deploy, name));
@@ -33,7 +33,7 @@ describe("every YAML file", () => {
   });
 });
 
-/** The schema names itself and its parts in the words of an older language than it is written in. */
+/** Whether a key is `$schema` or `id`. The compose schema uses these as in an older JSON Schema draft than the rest of it. */
 function isName(key: string, value: unknown): boolean {
   return ["$schema", "id"].includes(key) && typeof value === "string";
 }
@@ -43,7 +43,7 @@ describe("the compose file", () => {
     readonly services: Readonly<Record<string, { readonly environment: Readonly<Record<string, string>> }>>;
   }
 
-  it("keeps to the schema of compose files", async () => {
+  it("conforms to the compose schema", async () => {
     const schema = JSON.parse(JSON.stringify(composeSchema), (key, value: unknown) =>
       isName(key, value) ? undefined : value,
     ) as object;
@@ -52,7 +52,7 @@ describe("the compose file", () => {
     expect(validator.errors).toBe(null);
   });
 
-  it("builds its image once, and pulls it from no registry", async () => {
+  it("builds its image once, and never pulls it from a registry", async () => {
     const { services } = parse(await read("docker-compose.yml"), { merge: true }) as {
       services: Record<string, object>;
     };
@@ -62,7 +62,7 @@ describe("the compose file", () => {
     );
   });
 
-  it("describes three members that are a cluster", async () => {
+  it("describes three members that form a cluster", async () => {
     const { services } = parse(await read("docker-compose.yml"), { merge: true }) as Compose;
     const members = Object.entries(services).map(([host, { environment: env }]) => ({ host, args: [], env }));
     await using cluster = await runDescribed(members, "/var/lib/litecd");
@@ -80,7 +80,7 @@ describe("the Kubernetes manifests", () => {
     return parseAllDocuments(await read("kubernetes.yml")).map((document) => document.toJS() as { kind: Kind });
   }
 
-  it("keep to the schemas of their kinds", async () => {
+  it("conform to their schemas", async () => {
     const all = await objects();
     expect(all.map(({ kind }) => kind)).toEqual(["Service", "Service", "PodDisruptionBudget", "StatefulSet"]);
     for (const object of all) new models[object.kind](object as never).validate();
@@ -88,7 +88,7 @@ describe("the Kubernetes manifests", () => {
     expect(() => new Service(broken as never).validate()).toThrow();
   });
 
-  it("tell each member what it needs to found the cluster with the others", async () => {
+  it("give each member valid flags to bootstrap the cluster", async () => {
     const set = (await objects()).find(({ kind }) => kind === "StatefulSet") as unknown as StatefulSet;
     const args = set.spec?.template.spec?.containers[0]?.args ?? [];
     const pods = Array.from({ length: set.spec?.replicas ?? 0 }, (_, at) => `${set.metadata?.name}-${at}`);
@@ -111,7 +111,7 @@ describe("the Dockerfile", () => {
     ]);
   });
 
-  it("has no fault that its language server would mark, and runs programs of the package", async () => {
+  it("has no lint errors, and runs the package's programs", async () => {
     const text = await read("Dockerfile");
     expect(validate(text)).toEqual([]);
     const { bin } = JSON.parse(await readFile(join(deploy, "../package.json"), "utf8")) as { bin: object };
@@ -120,24 +120,27 @@ describe("the Dockerfile", () => {
   });
 });
 
-describe("the unit of systemd", () => {
+describe("the systemd unit", () => {
   it("does not restart a member after a storage failure", async () => {
     const [, statuses = ""] = /^RestartPreventExitStatus=(.*)$/m.exec(await read("litecd.service")) ?? [];
     expect(statuses.split(" ")).toEqual(["2", `${new StorageFailure("corrupt", "").exitCode}`, "SIGBUS"]);
   });
 
-  it.skipIf(!isInstalled("systemd-analyze"))("is one, and leaves little open", async () => {
-    const directory = await mkdtemp(join(tmpdir(), "litecd-unit-"));
-    try {
-      const unit = join(directory, "litecd.service");
-      const program = fileURLToPath(new URL("../../bin/litecd.js", import.meta.url));
-      await writeFile(unit, (await read("litecd.service")).replace("/usr/bin/litecd", program));
-      const { stderr } = await run("systemd-analyze", ["verify", "--man=no", unit]);
-      expect(stderr).toBe("");
-      // Of 100, where 0 is a program that can do nothing.
-      await run("systemd-analyze", ["security", "--offline=true", "--threshold=20", unit]);
-    } finally {
-      await rm(directory, { recursive: true });
-    }
-  });
+  it.skipIf(!isInstalled("systemd-analyze"))(
+    "passes systemd-analyze verify, and has a low exposure score",
+    async () => {
+      const directory = await mkdtemp(join(tmpdir(), "litecd-unit-"));
+      try {
+        const unit = join(directory, "litecd.service");
+        const program = fileURLToPath(new URL("../../bin/litecd.js", import.meta.url));
+        await writeFile(unit, (await read("litecd.service")).replace("/usr/bin/litecd", program));
+        const { stderr } = await run("systemd-analyze", ["verify", "--man=no", unit]);
+        expect(stderr).toBe("");
+        // The exposure score ranges from 0 (fully sandboxed) to 100.
+        await run("systemd-analyze", ["security", "--offline=true", "--threshold=20", unit]);
+      } finally {
+        await rm(directory, { recursive: true });
+      }
+    },
+  );
 });

@@ -1,4 +1,4 @@
-/** Runs members as a file of deploy/ describes them, on ports and in directories of this machine. */
+/** Runs the members that a file in deploy/ describes, with local ports and directories. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -6,22 +6,22 @@ import { join } from "node:path";
 import { freePorts } from "../support/free-ports.js";
 import { litecd } from "../support/member.js";
 
-/** One member's flags and variables, as they stand in the file. */
+/** A member's flags and environment variables, as written in the file. */
 export interface Described {
-  /** The host name by which the others know its machine. */
+  /** The host name that the other members use for this member. */
   readonly host: string;
   readonly args: readonly string[];
   readonly env: Readonly<Record<string, string>>;
 }
 
 export interface Running extends AsyncDisposable {
-  /** "host:port" for clients, member by member. */
+  /** Each member's client endpoint, as "host:port". */
   readonly endpoints: readonly string[];
 }
 
 const ready = "ready to serve client requests";
 
-/** Starts all members with the flags of the file, except for hosts, ports and directories. Resolves when they serve. */
+/** Starts all members with the file's flags, substituting hosts, ports and directories. Resolves when all are ready. */
 export async function runDescribed(members: readonly Described[], dataRoot: string): Promise<Running> {
   const directory = await mkdtemp(join(tmpdir(), "litecd-deploy-"));
   const ports = await freePorts(2 * members.length);
@@ -64,7 +64,7 @@ function serves(child: ChildProcess): Promise<void> {
       log += chunk.toString();
       if (log.includes(ready)) resolve();
     });
-    child.once("exit", () => reject(new Error(`the member has ended: ${log}`)));
+    child.once("exit", () => reject(new Error(`the member exited: ${log}`)));
   });
 }
 

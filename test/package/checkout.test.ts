@@ -1,6 +1,6 @@
 /**
- * What npm does with a clone. To install the package from git it makes one of its own, where it fetches what the lock file has for the
- * top folder, runs install scripts and packs.
+ * How npm handles a clone. To install the package from git, npm makes a temporary clone, fetches the root folder's dependencies from the
+ * lock file, runs install scripts and packs.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { root } from "./installed.js";
 
 interface Locked {
-  /** Its programs, by name. */
+  /** The package's executables, by name. */
   readonly bin?: Readonly<Record<string, string>>;
   readonly dependencies?: object;
   readonly devDependencies?: object;
@@ -22,7 +22,7 @@ const { packages } = JSON.parse(readFileSync(join(root, "package-lock.json"), "u
   readonly packages: Readonly<Record<string, Locked>>;
 };
 
-/** The places of all packages that come with the one at `from`. Only of that one are those for its development among them. */
+/** Returns the lock file paths of all transitive dependencies of the package at `from`. Only its own devDependencies are included. */
 function fetchedFor(from: string): ReadonlySet<string> {
   const places = new Set<string>();
   const add = (at: string, { dependencies, optionalDependencies, peerDependencies, ...rest }: Locked): void => {
@@ -38,8 +38,8 @@ function fetchedFor(from: string): ReadonlySet<string> {
   return places;
 }
 
-describe("what is fetched to build the package", () => {
-  it("is nothing that only tests and checks need", () => {
+describe("the dependencies needed to build the package", () => {
+  it("exclude tools that only tests and checks need", () => {
     const built = fetchedFor("");
     expect(built).toContain("node_modules/typescript");
     expect(built).toContain("node_modules/better-sqlite3");
@@ -51,12 +51,12 @@ describe("what is fetched to build the package", () => {
   });
 });
 
-it("the lock file copies the node-gyp wrapper as .npmrc asks, so that npm install leaves it unchanged", () => {
+it("the lock file has the node-gyp wrapper as a copy, as .npmrc requires, so that npm install does not change it", () => {
   expect(packages["node_modules/litecd-node-gyp"]).toMatchObject({ resolved: "file:scripts/node-gyp" });
 });
 
-describe("a program that two packages bring", () => {
-  /** By its name, the packages that have it. */
+describe("an executable that two packages provide", () => {
+  /** The packages that provide each executable. */
   const places = new Map<string, readonly string[]>();
   for (const [place, { bin = {} }] of Object.entries(packages)) {
     if (place.lastIndexOf("node_modules/") !== 0) continue;
@@ -64,7 +64,7 @@ describe("a program that two packages bring", () => {
   }
   const shared = [...places].filter(([, { length }]) => length > 1);
 
-  it("is that of the first by name, in whichever order they were installed", () => {
+  it("comes from the alphabetically first package, regardless of the installation order", () => {
     expect(shared.map(([name]) => name)).toContain("tsc");
     for (const [name, packagesWithIt] of shared) {
       const [first] = packagesWithIt.toSorted();
@@ -79,7 +79,7 @@ function compile(env: Readonly<Record<string, string>>): { status: number | null
   return spawnSync(process.execPath, [shim, "rebuild", "--release"], { encoding: "utf8", env: clean });
 }
 
-describe("the node-gyp of a clone", () => {
+describe("the node-gyp wrapper", () => {
   let directory: string;
   let real: string;
   beforeAll(() => {
@@ -89,13 +89,13 @@ describe("the node-gyp of a clone", () => {
   });
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-  it("is npm's own, with its exit code", () => {
+  it("runs npm's node-gyp and returns its exit code", () => {
     const { status, stdout } = compile({ npm_config_node_gyp: real });
     expect({ status, stdout }).toEqual({ status: 7, stdout: "compiled with rebuild,--release\n" });
   });
 
-  it("compiles nothing where npm only packs", () => {
+  it("compiles nothing in npm's temporary clone", () => {
     const { status, stdout } = compile({ npm_config_node_gyp: real, _PACOTE_NO_PREPARE_: "git+file:///litecd" });
-    expect({ status, stdout }).toEqual({ status: 0, stdout: "Nothing is compiled in a clone that is only packed\n" });
+    expect({ status, stdout }).toEqual({ status: 0, stdout: "Skipping native compilation in npm's temporary clone\n" });
   });
 });

@@ -1,6 +1,6 @@
 /**
- * The package for loaders that cannot require an ES module, here Node's without that ability: what they get is CommonJS, and gets on with
- * the copy that `import` loads in the same process.
+ * The CommonJS build, for loaders that cannot require an ES module (here Node with that feature disabled). It must work alongside the copy
+ * that `import` loads in the same process.
  */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
@@ -17,7 +17,7 @@ afterAll(async () => {
   await project[Symbol.asyncDispose]();
 });
 
-/** What a program prints whose loader cannot require an ES module. It has `endpoints`. */
+/** Runs a program with require(esm) disabled and returns its stdout. The program can use the constant `endpoints`. */
 async function printed(file: string, code: string): Promise<string> {
   const program = `const endpoints = ${JSON.stringify(server.endpoint)};\n${code}`;
   const { stdout, stderr } = await project.node(file, program, ["--no-experimental-require-module"]);
@@ -26,7 +26,7 @@ async function printed(file: string, code: string): Promise<string> {
 }
 
 describe("a loader that cannot require an ES module", () => {
-  it("gets from every entry what an import gets", async () => {
+  it("gets the same exports from every entry point as an import does", async () => {
     const code = `
       const different = async (entry) => {
         const [required, imported] = [require(entry), await import(entry)];
@@ -39,7 +39,7 @@ describe("a loader that cannot require an ES module", () => {
     expect(await printed("entries.cjs", code)).toBe("[]\n");
   });
 
-  it("gets one copy for all entries", async () => {
+  it("gets one shared copy for all entry points", async () => {
     const code = `
       const { EtcdError } = require("litecd");
       console.log(Object.getPrototypeOf(require("litecd/concurrency").LockLostError) === EtcdError);
@@ -47,7 +47,7 @@ describe("a loader that cannot require an ES module", () => {
     expect(await printed("one-copy.cjs", code)).toBe("true\n");
   });
 
-  it("starts a server, whose threads are programs of their own", async () => {
+  it("can start a server, whose worker threads are separate bundles", async () => {
     const code = `
       const { startTestServer } = require("litecd/testing");
       startTestServer({ tls: true, auth: true }).then(async (server) => {
@@ -60,7 +60,7 @@ describe("a loader that cannot require an ES module", () => {
     expect(await printed("server.cjs", code)).toBe("value\n");
   });
 
-  it("gets tokens that are signed by a package without CommonJS", async () => {
+  it("can sign JWTs, although the signing package has no CommonJS build", async () => {
     const code = `
       const { generateKeyPairSync } = require("node:crypto");
       const { writeFileSync } = require("node:fs");
@@ -80,8 +80,8 @@ describe("a loader that cannot require an ES module", () => {
   });
 });
 
-describe("two copies in a process", () => {
-  it("know each other's errors, each by its class", async () => {
+describe("two copies of the package in one process", () => {
+  it("recognize each other's error classes", async () => {
     const code = `
       const required = require("litecd");
       import("litecd").then(async (imported) => {
@@ -101,7 +101,7 @@ describe("two copies in a process", () => {
     expect(await printed("errors.cjs", code)).toBe(`false\n${each}${each}`);
   });
 
-  it("keep out each other's holders of a lock that share a lease", async () => {
+  it("exclude each other from a lock, even with a shared lease", async () => {
     const code = `
       const required = require("litecd/concurrency");
       const { createClient } = require("litecd");
@@ -119,7 +119,7 @@ describe("two copies in a process", () => {
     expect(await printed("locks.cjs", code)).toBe("undefined\ntrue\n");
   });
 
-  it("tell each other's leases that the server does not know them", async () => {
+  it("abort each other's leases when the server reports the lease as not found", async () => {
     const code = `
       const required = require("litecd");
       import("litecd").then(async (imported) => {

@@ -1,6 +1,6 @@
 /**
- * The package as a user gets it: packed, and installed with npm into a new project, without optional dependencies. The other packages
- * come from the registry or from npm's cache.
+ * Creates test projects that install the packed package as a user would, without optional dependencies. Other packages come from the
+ * registry or from npm's cache.
  */
 import { execFile } from "node:child_process";
 import { mkdir, mkdtemp, readdir, rename, rm, symlink, writeFile } from "node:fs/promises";
@@ -10,14 +10,14 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 const run = promisify(execFile);
-/** The top of this repository. */
+/** The repository root. */
 export const root = fileURLToPath(new URL("../..", import.meta.url));
 
 export interface Project extends AsyncDisposable {
   readonly directory: string;
-  /** The packed package: what is published. */
+  /** The tarball that would be published. */
   readonly tarball: string;
-  /** Writes a file, runs it with node, and resolves with what it printed. Rejects if it failed. */
+  /** Writes a file, runs it with Node, and resolves to its output. Rejects if it fails. */
   node(file: string, code: string, flags?: readonly string[]): Promise<{ stdout: string; stderr: string }>;
   command(
     program: string,
@@ -35,12 +35,12 @@ export function sdkOnlyProject(): Promise<Project> {
   });
 }
 
-/** A project that has the packed package beside it, and has installed nothing. */
+/** A project that contains the tarball but has installed nothing. */
 export function packedProject(): Promise<Project> {
   return projectWith(() => Promise.resolve());
 }
 
-/** A project with the packed package and every other package of this repository, which are linked: it is there at once. */
+/** A project with the unpacked package and symlinks to this repository's dependencies, which avoids a slow installation. */
 export function linkedProject(): Promise<Project> {
   return projectWith(async (project) => {
     const { directory, tarball } = project;
@@ -48,7 +48,7 @@ export function linkedProject(): Promise<Project> {
     await mkdir(join(modules, "litecd"), { recursive: true });
     await project.command("tar", ["-xzf", tarball, "--strip-components=1", "-C", join(modules, "litecd")]);
     const places = new Map<string, string>();
-    // What the tests have of their own is what they take: ts-jest, with a TypeScript that has an interface.
+    // The tests' own packages take precedence: ts-jest needs a TypeScript version that has a compiler API.
     for (const home of [join(root, "node_modules"), join(root, "test/node_modules")]) {
       for (const name of await readdir(home)) places.set(name, join(home, name));
     }
@@ -73,15 +73,15 @@ async function projectWith(install: (project: Project) => Promise<void>): Promis
 
 async function packedName(directory: string): Promise<string> {
   const name = (await readdir(directory)).find((file) => file.endsWith(".tgz"));
-  if (name === undefined) throw new Error("npm pack left no tarball");
+  if (name === undefined) throw new Error("npm pack produced no tarball");
   return name;
 }
 
 const withoutOptional = ["--omit=optional", "--no-audit", "--no-fund", "--prefer-offline", "--silent"];
 
 /**
- * Installs the package of the project globally, under a new prefix, with which it resolves. npm links programs and manual pages as it
- * does for a tarball, and the dependencies are those of the project.
+ * Installs the project's copy of the package globally under a new prefix, and resolves to that prefix. npm links executables and man pages
+ * as it does for a tarball, but uses the project's dependencies.
  */
 export async function globalPrefix(project: Project): Promise<string> {
   const prefix = join(project.directory, "global");

@@ -1,4 +1,4 @@
-/** What the programs and every entry of the library say on an old Node. Needs `dist`. */
+/** The error that the programs and every library entry point report on an unsupported Node version. Needs `dist`. */
 import { execFile } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -31,7 +31,7 @@ interface Ended {
   readonly stderr: string;
 }
 
-/** Runs this Node under the version number of another one. */
+/** Runs the current Node with a faked version number. */
 function run(version: string, ...args: readonly string[]): Promise<Ended> {
   const disguise = join(directory, `${version}.cjs`);
   const versions = `{ ...process.versions, node: ${JSON.stringify(version)} }`;
@@ -43,11 +43,10 @@ function run(version: string, ...args: readonly string[]): Promise<Ended> {
   });
 }
 
-const demand = (version: string): string =>
-  `litecd needs Node 20 from 20.19 on, or Node 22.14 or later. This is Node ${version}.`;
+const demand = (version: string): string => `litecd requires Node 20.19+ or 22.14+, but this is Node ${version}.`;
 
 describe("an old Node", () => {
-  it("is one that lacks what is imported, and the demand is that of package.json", () => {
+  it("is rejected if it lacks an imported API, and the message matches the engines in package.json", () => {
     const [old, good] = [
       ["0.10.48", "12.22.12", "18.20.8", "20.14.0", "21.7.3", "22.1.0"],
       ["20.15.0", "20.19.0", "22.2.0", "22.14.0", "24.0.0", "26.1.0", process.versions.node],
@@ -57,7 +56,7 @@ describe("an old Node", () => {
     expect(engines.node).toBe("^20.19.0 || >=22.14.0");
   });
 
-  it.each(["litecd", "litectl"])("is told so by %s in one line", async (program) => {
+  it.each(["litecd", "litectl"])("gets a one-line error from %s", async (program) => {
     const file = join("bin", `${program}.js`);
     expect(await run("12.22.12", file, "--version")).toEqual({
       code: 1,
@@ -70,7 +69,7 @@ describe("an old Node", () => {
     }
   });
 
-  it.each(entries)("is told so by %s, imported or required", async (name) => {
+  it.each(entries)("gets an error from %s, whether imported or required", async (name) => {
     const use = `(all) => console.log(typeof all), (error) => console.log(error.message)`;
     const imported = `import(${JSON.stringify(name)}).then(${use})`;
     const required = `try { require(${JSON.stringify(name)}); } catch (error) { console.log(error.message); }`;
@@ -81,7 +80,7 @@ describe("an old Node", () => {
   });
 });
 
-/** Lines that a target would have to be given in another way. */
+/** Returns the lines that would have to be transpiled for the target. */
 function tooNew(path: string, target: string): readonly string[] {
   const code = readFileSync(join(root, path), "utf8").replace(/^#!.*\n/, "");
   const print = (options: object): string => transformSync(code, { logLevel: "silent", ...options }).code;
@@ -91,7 +90,7 @@ function tooNew(path: string, target: string): readonly string[] {
     .filter((line) => !old.has(line));
 }
 
-describe("what it reads before it can be told", () => {
+describe("the code that runs before the version check", () => {
   it("is ES2019 in the programs and for require()", () => {
     const required = readdirSync(join(root, "dist/lib")).filter((name) => name.endsWith(".cjs"));
     expect(required).toHaveLength(entries.length);
@@ -106,7 +105,7 @@ describe("what it reads before it can be told", () => {
     expect(tooNew("bin/compile-cache.js", "es2019")).not.toEqual([]);
   });
 
-  it("is for import what Node 18 reads and links", () => {
+  it("can be parsed and linked by Node 18 when imported", () => {
     const files = readdirSync(join(root, "dist/lib")).filter((name) => name.endsWith(".js"));
     expect(files.flatMap((name) => tooNew(`dist/lib/${name}`, "node18"))).toEqual([]);
     const named = files.flatMap((name) => [

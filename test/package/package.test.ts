@@ -1,6 +1,6 @@
 /**
- * What a user gets from npm. For the SDK alone nothing is compiled and little is loaded, and every kind of import works; a global
- * installation has programs and manual pages.
+ * The package as installed from npm. An SDK-only installation compiles nothing, loads little, and works with every kind of import. A global
+ * installation has the programs and man pages.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
@@ -24,7 +24,7 @@ afterAll(async () => {
   await project[Symbol.asyncDispose]();
 });
 
-/** Prints the URL of every module that is loaded, whichever way. */
+/** Prints every module that is loaded, by import or by require. */
 const tracer = `
 import { register } from "node:module";
 import Module from "node:module";
@@ -46,7 +46,7 @@ async function main() {
 main();
 `;
 
-describe("an installation without what is optional", () => {
+describe("an installation without optional dependencies", () => {
   it("has no native code and no SQLite", async () => {
     expect(existsSync(join(project.directory, "node_modules/better-sqlite3"))).toBe(false);
     const files = await readdir(join(project.directory, "node_modules"), { recursive: true });
@@ -54,7 +54,7 @@ describe("an installation without what is optional", () => {
     expect(files.length).toBeGreaterThan(100);
   });
 
-  it("loads neither oclif nor SQLite nor gRPC for importing the root", async () => {
+  it("does not load oclif, SQLite or gRPC when the main entry point is imported", async () => {
     await project.command(process.execPath, [
       "-e",
       `require("fs").writeFileSync("tracer.mjs", ${JSON.stringify(tracer)})`,
@@ -65,12 +65,12 @@ describe("an installation without what is optional", () => {
     expect(loaded.filter((url) => /oclif|sqlite|grpc-js|inquirer/.test(url))).toEqual([]);
   });
 
-  it("talks to a server as an ES module", async () => {
+  it("connects to a server as an ES module", async () => {
     const { stdout, stderr } = await project.node("esm.mjs", roundTrip('import { createClient } from "litecd";'));
     expect({ stdout, stderr }).toEqual({ stdout: "hello\n", stderr: "" });
   });
 
-  it("talks to a server by require(), without a warning", async () => {
+  it("connects to a server through require(), without a warning", async () => {
     const { stdout, stderr } = await project.node(
       "common.cjs",
       roundTrip('const { createClient } = require("litecd");'),
@@ -78,7 +78,7 @@ describe("an installation without what is optional", () => {
     expect({ stdout, stderr }).toEqual({ stdout: "hello\n", stderr: "" });
   });
 
-  it("is one copy, whether required or imported", async () => {
+  it("loads the same copy, whether required or imported", async () => {
     const code = `
       const required = require("litecd");
       import("litecd").then((imported) => console.log(required.EtcdError === imported.EtcdError));
@@ -91,7 +91,7 @@ describe("an installation without what is optional", () => {
     expect((await project.node(`${name}.mjs`, code)).stdout).toBe("true\n");
   });
 
-  it("says what to do when a server is wanted", async () => {
+  it("explains how to install SQLite when a server is started", async () => {
     const code = `
       import { startTestServer } from "litecd/testing";
       await startTestServer().catch((error) => console.log(error.message));
@@ -99,18 +99,18 @@ describe("an installation without what is optional", () => {
     expect((await project.node("testing.mjs", code)).stdout).toMatch(/better-sqlite3.*npm install/s);
   });
 
-  it("has a litectl that works", async () => {
+  it("has a working litectl", async () => {
     const litectl = join(project.directory, "node_modules/.bin/litectl");
     const put = await project.command(litectl, ["put", "by", "litectl", "--endpoints", server.endpoint]);
     expect(put.stdout).toBe("OK\n");
   });
 });
 
-/** Where npm has unpacked the tarball. */
+/** The directory in which npm unpacked the tarball. */
 const unpacked = (): string => join(project.directory, "node_modules/litecd");
 
 describe("the tarball", () => {
-  it("holds the bundles, the declarations of what is exported, the pages and the examples, and nothing else", async () => {
+  it("contains only the bundles, the public type declarations, the documentation and the examples", async () => {
     const { stdout } = await project.command("tar", ["-tzf", project.tarball]);
     const files = stdout
       .trim()
@@ -135,7 +135,7 @@ describe("the tarball", () => {
     }
   });
 
-  it("has whatever its pages link to", async () => {
+  it("contains every file that its documentation links to", async () => {
     const files = await readdir(unpacked(), { recursive: true });
     const pages = files.filter((file) => file.endsWith(".md"));
     const links = pages.flatMap((page) =>
@@ -151,7 +151,7 @@ describe("the tarball", () => {
   });
 });
 
-/** Where the links of a page lead within the package, without what is code. */
+/** Returns the relative link targets of a Markdown page, ignoring code. */
 function linksIn(markdown: string): readonly string[] {
   const text = markdown.replace(/^```.*?^```/gms, "").replace(/`[^`\n]*`/g, "");
   const links = [...text.matchAll(/\]\(([^)\s#]+)[^)]*\)/g)].map(([, link]) => decodeURI(link ?? ""));
@@ -174,12 +174,12 @@ describe("a global installation", () => {
     expect(got.stdout).toMatch(/^\{"header":\{"cluster_id":\d+/);
   });
 
-  it("links every page where man looks for it", async () => {
+  it("links every man page into the man directories", async () => {
     const linked = await Promise.all(["man1", "man8"].map((name) => readdir(join(prefix, "share/man", name))));
     expect(linked.flat().toSorted()).toEqual((await readdir(join(root, "man"))).toSorted());
   });
 
-  it.skipIf(!isInstalled("man"))("has pages that man finds next to the programs in PATH", async () => {
+  it.skipIf(!isInstalled("man"))("has man pages that man finds through the programs' PATH entry", async () => {
     const { stdout } = await project.command("man", ["litectl-get"], env);
     expect(stdout).toMatch(/^LITECTL-GET\(1\)/);
     expect(stdout).toContain("Gets the key or a range of keys");
@@ -192,17 +192,17 @@ describe("a global installation", () => {
   });
 });
 
-/** A compiler takes seconds, and many on a busy machine. */
+/** A compiler run takes seconds, and much longer on a busy machine. */
 describe("the types", { timeout: 600_000 }, () => {
   it.each(programs)("satisfy TypeScript 5.9 with $name", (program) => {
     expect(complaints(project.directory, program)).toEqual([]);
   });
 
-  it.each(entries)("of %s need nothing that the program does not bring", (entry) => {
+  it.each(entries)("of %s compile without any other imports or ambient types", (entry) => {
     expect(complaints(project.directory, aloneWith(entry))).toEqual([]);
   });
 
-  it("satisfy the newest TypeScript, which looks at every declaration", async () => {
+  it("satisfy the newest TypeScript, which checks every declaration", async () => {
     const configs = await Promise.all(programs.map((program) => writeProgram(project.directory, program)));
     const compile = [join(root, "node_modules/typescript/bin/tsc"), "--build", ...configs];
     const { stdout } = await project.command(process.execPath, compile).catch((error: { stdout: string }) => error);
@@ -213,11 +213,11 @@ describe("the types", { timeout: 600_000 }, () => {
 describe("a bundle made by esbuild", () => {
   it.each(entries)("runs with %s as an ES module that has no require()", async (entry) => {
     const outfile = join(project.directory, "alone", `${entry.replace("/", "-")}.mjs`);
-    // Of what is optional, a bundler only asks for what it sees.
+    // Optional dependencies that the bundler would otherwise try to resolve.
     const external = ["jose", "ws"];
     const options = { bundle: true, external, platform: "node", format: "esm", logLevel: "silent" } as const;
     const face = (await import(join(unpacked(), "dist/lib", `${entry.split("/")[1] ?? "index"}.js`))) as object;
-    // What needs grpc-js is for programs that have it, and with it a \`require\`.
+    // `registerEtcdResolver` needs grpc-js, which is CommonJS and so needs `require`.
     const names = Object.keys(face).filter((name) => name !== "registerEtcdResolver");
     const contents = `import { ${names.join(", ")} } from "${entry}"; console.log([${names.join(", ")}].length);`;
     await build({ ...options, stdin: { contents, resolveDir: project.directory }, outfile });
@@ -227,7 +227,7 @@ describe("a bundle made by esbuild", () => {
   it.each<{ format: Format; file: string }>([
     { format: "esm", file: "bundled.mjs" },
     { format: "cjs", file: "bundled.cjs" },
-  ])("runs as $format, alone", async ({ format, file }) => {
+  ])("runs standalone as $format", async ({ format, file }) => {
     await build({
       stdin: {
         contents: roundTrip('import { createClient } from "litecd";'),
@@ -246,6 +246,6 @@ describe("a bundle made by esbuild", () => {
   });
 });
 
-/** grpc-js is CommonJS: a bundle that is an ES module has to bring a \`require\` for Node's own modules. */
+/** grpc-js is CommonJS, so an ES module bundle must define `require` for Node's built-in modules. */
 const requireForEsm =
   'import { createRequire as nodeRequire } from "node:module"; const require = nodeRequire(import.meta.url);';

@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => project[Symbol.asyncDispose]());
 
-/** Writes the blocks that begin with the name of a file, into a folder that is called as the section. */
+/** Writes each code block that starts with a file name into a folder named after the section. */
 async function writeSection(section: string): Promise<void> {
   const folder = join(project.directory, section.split("\n")[0]?.replace(":", "-") ?? "");
   await mkdir(folder);
@@ -45,7 +45,7 @@ it.each([
   expect(stdout + stderr).toMatch(passed);
 });
 
-/** Needs the server's event loop, the client's reconnect and a deadline; then the same server with real timers again. */
+/** Exercises the server's event loop, a client reconnect and a deadline, and then uses the same server with real timers. */
 const scenario = (fake: string, restore: string): string => `
   const server = await startTestServer({ faults: true, tls: true });
   try {

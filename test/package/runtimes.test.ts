@@ -1,10 +1,10 @@
-/** The library in Bun and in Deno, which npm installs. They are some 200 MB. */
+/** The library in Bun and Deno. The test installs both from npm, about 200 MB. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type Project, packedProject } from "./installed.js";
 
-/** A test server with TLS, a client, a watch, and of two leases the one that is renewed. */
+/** Uses a test server with TLS, a client, a watch, and two leases of which only one is renewed. */
 const program = `
 import { createClient } from "litecd";
 import { startTestServer } from "litecd/testing";

@@ -1,6 +1,6 @@
 /**
- * The single file where there is nothing else: a root folder with a C library. Needs the rights to change the root, and the file that
- * `npm run single-file` makes, which it makes itself unless LITECD_TEST_PROGRAMS says where it is.
+ * The standalone binary in a chroot that contains only the C library. Needs permission to chroot. Builds the binary unless
+ * LITECD_TEST_PROGRAMS points to one.
  */
 
 import { type ChildProcessByStdio, execFile, spawn } from "node:child_process";
@@ -20,9 +20,9 @@ import { programsDirectory } from "../support/settings.js";
 const run = promisify(execFile);
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const system = `${process.platform}-${process.arch}`;
-const missing = process.getuid?.() === 0 && process.platform === "linux" ? undefined : "it takes root on Linux";
+const missing = process.getuid?.() === 0 && process.platform === "linux" ? undefined : "requires root on Linux";
 
-/** Only for finding chroot. */
+/** PATH is needed only to find chroot. */
 const env = { PATH: process.env["PATH"] };
 let bare: string;
 const running = new Set<ChildProcessByStdio<null, Readable, Readable>>();
@@ -52,12 +52,12 @@ afterAll(async () => {
   if (missing === undefined) await rm(bare, { recursive: true, force: true });
 });
 
-/** Runs a command in the bare root; resolves with its stdout. */
+/** Runs a command in the chroot and resolves to its stdout. */
 async function inBare(...words: readonly string[]): Promise<string> {
   return (await run("chroot", [bare, ...words], { env })).stdout;
 }
 
-/** Starts a server there, and waits for a text in its output. */
+/** Starts a server in the chroot, and waits until its output matches `ready`. */
 async function start(words: readonly string[], ready: RegExp, variables: Readonly<Record<string, string>> = {}) {
   const child = spawn("chroot", [bare, "/bin/litecd", ...words], {
     env: { ...env, ...variables },
@@ -85,7 +85,7 @@ async function start(words: readonly string[], ready: RegExp, variables: Readonl
   return { output: () => output, end };
 }
 
-/** Reads the key "greeting" three times over one connection, with the offer that Java's HttpClient and `curl --http2` make. */
+/** Reads the key "greeting" three times on one connection, with the h2c upgrade headers that Java's HttpClient and `curl --http2` send. */
 async function rangesOfferingUpgrades(port: number): Promise<readonly unknown[]> {
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   const body = JSON.stringify({ key: btoa("greeting") });
@@ -100,8 +100,8 @@ async function rangesOfferingUpgrades(port: number): Promise<readonly unknown[]>
   return values;
 }
 
-describe.skipIf(missing !== undefined)("the single file, in a root folder with a C library alone", () => {
-  it("serves, answers, and restores what it has saved", async () => {
+describe.skipIf(missing !== undefined)("the standalone binary, in a chroot with only the C library", () => {
+  it("serves requests, and saves and restores a snapshot", async () => {
     const [client = 0, peer = 0] = await freePorts(2);
     const flags = (dir: string) => [
       `--data-dir=/data/${dir}`,
@@ -119,7 +119,7 @@ describe.skipIf(missing !== undefined)("the single file, in a root folder with a
     expect(await rangesOfferingUpgrades(client)).toEqual(["aGVsbG8=", "aGVsbG8=", "aGVsbG8="]);
     const profile = (name: string) => fetch(`http://127.0.0.1:${client}/debug/pprof/${name}?seconds=0.1`);
     expect((await profile("profile")).status).toBe(200);
-    expect(await (await profile("heap")).text()).toMatch(/takes no profiles of memory: run litecd on Node/);
+    expect(await (await profile("heap")).text()).toMatch(/does not support heap profiles: run litecd on Node/);
     await litectl("user", "add", "root:secret");
     await litectl("user", "grant-role", "root", "root");
     expect(await litectl("auth", "enable")).toBe("Authentication Enabled\n");
@@ -131,7 +131,7 @@ describe.skipIf(missing !== undefined)("the single file, in a root folder with a
     expect(await second.end()).toBe(0);
   });
 
-  it("advises /proc or TMPDIR when it can load SQLite from neither, and starts with TMPDIR", async () => {
+  it("suggests /proc or TMPDIR when it cannot load SQLite from either, and starts with TMPDIR", async () => {
     const [client = 0, peer = 0] = await freePorts(2);
     const flags = [
       "--data-dir=/data/without-tmp",
@@ -151,7 +151,7 @@ describe.skipIf(missing !== undefined)("the single file, in a root folder with a
     }
   });
 
-  it("has a cluster for development, which goes on without its leader", async () => {
+  it("runs a development cluster that survives the loss of its leader", async () => {
     const cluster = await start(["--dev", "3"], /litectl console/);
     const [, endpoints = ""] = /ETCDCTL_ENDPOINTS=(\S+)/.exec(cluster.output()) ?? [];
     const [, leader = ""] = /process (\d+), the leader/.exec(cluster.output()) ?? [];
@@ -163,9 +163,9 @@ describe.skipIf(missing !== undefined)("the single file, in a root folder with a
     await cluster.end();
   });
 
-  it("has everything inside: manual pages, completion, the page of the console", async () => {
+  it("embeds the man pages, shell completion and the console's page", async () => {
     expect(await inBare("/bin/litectl", "man", "--to", "/data/man")).toBe(
-      `${(await readdir(join(root, "man"))).length} pages written below /data/man\n`,
+      `${(await readdir(join(root, "man"))).length} pages written to /data/man\n`,
     );
     expect((await readdir(join(bare, "data/man/man8"))).map((path) => basename(path))).toEqual(["litecd.8"]);
     expect(await inBare("/bin/litectl", "completion", "bash")).toContain("complete");

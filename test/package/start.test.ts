@@ -1,4 +1,4 @@
-/** `npm start` serves, passes its flags on, and prints commands that work. */
+/** `npm start` starts a server, forwards its flags, and prints working example commands. */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

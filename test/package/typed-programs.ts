@@ -1,6 +1,6 @@
 /**
- * Programs in TypeScript that use all of the package, for each way in which a compiler resolves types, and the errors that TypeScript
- * 5.9 finds in them. The newest TypeScript has no interface for that, and is run as a command.
+ * TypeScript programs that use the whole package, one per module resolution mode, and a function that checks them with TypeScript 5.9. The
+ * newest TypeScript has no compiler API, so the tests run it as a command.
  */
 import { readFileSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
@@ -10,31 +10,31 @@ import { root } from "./installed.js";
 
 export interface TypedProgram {
   readonly name: string;
-  /** As in tsconfig.json. */
+  /** Compiler options, as in tsconfig.json. */
   readonly options: Readonly<Record<string, string>>;
-  /** Its extension makes it an ES module or CommonJS. */
+  /** The file name. Its extension selects ES module or CommonJS. */
   readonly file: string;
   readonly text: string;
 }
 
 const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { exports: object };
-/** What can be imported, as it is written in an import. */
+/** The package's entry points, as import specifiers. */
 export const entries = Object.keys(exports)
   .filter((path) => path !== "./package.json")
   .map((path) => path.replace(/^\./, "litecd"));
 
-/** Every way in, and a type that would be `any` if a declaration could not be found. */
+/** Imports every entry point, and checks a type that would be `any` if a declaration were missing. */
 const everything = `
 import { createClient, type KeyValue } from "litecd";
-${entries.map((entry, number) => `import * as face${number} from "${entry}";`).join("\n")}
+${entries.map((entry, number) => `import * as entry${number} from "${entry}";`).join("\n")}
 const client = createClient({ endpoints: "127.0.0.1:2379" });
 export const kv: Promise<KeyValue<string> | undefined> = client.get("a");
 // @ts-expect-error: a revision is a bigint
 export const revision: Promise<number> = client.put("a", "b").then(({ header }) => header.revision);
-export const faces: readonly object[] = [${entries.map((_, number) => `face${number}`).join(", ")}];
+export const modules: readonly object[] = [${entries.map((_, number) => `entry${number}`).join(", ")}];
 `;
 
-/** With `commonjs` alone, TypeScript 5 looks for types as Node 10 did, and does not read "exports". */
+/** With only `module: "commonjs"`, TypeScript 5 uses node10 resolution and ignores "exports". */
 export const programs: readonly TypedProgram[] = [
   { name: "ES modules, node16", options: { module: "node16" }, file: "node16.mts", text: everything },
   { name: "ES modules, nodenext", options: { module: "nodenext" }, file: "nodenext.mts", text: everything },
@@ -48,18 +48,18 @@ export const programs: readonly TypedProgram[] = [
   { name: "CommonJS, nodenext", options: { module: "nodenext" }, file: "nodenext.cts", text: everything },
 ];
 
-/** A program that imports only this entry, so that its types cannot depend on those of another. */
+/** Returns a program that imports only one entry point, so that its types cannot depend on another's. */
 export function aloneWith(entry: string): TypedProgram {
   const file = `${entry.replace("/", "-")}.mts`;
   return {
     name: entry,
     options: { module: "nodenext" },
     file,
-    text: `import * as face from "${entry}"; export const all: object = face;`,
+    text: `import * as entry from "${entry}"; export const all: object = entry;`,
   };
 }
 
-/** No types are included that the program does not import, as is the default since TypeScript 6. */
+/** `types` is empty, as is the default since TypeScript 6, so only imported types are included. */
 const strict = {
   noEmit: true,
   strict: true,
@@ -69,7 +69,7 @@ const strict = {
   types: [],
 };
 
-/** Writes the program into a directory of its own within the project, and resolves with its configuration's path. */
+/** Writes the program to its own directory in the project, and resolves to the path of its tsconfig.json. */
 export async function writeProgram(directory: string, { options, file, text }: TypedProgram): Promise<string> {
   const home = join(directory, "typed", file);
   await mkdir(home, { recursive: true });
@@ -79,12 +79,12 @@ export async function writeProgram(directory: string, { options, file, text }: T
   return config;
 }
 
-/** Parsed files, by their options too: most are the same for all programs. */
+/** Cache of parsed files, by module format and path. Most files are shared by all programs. */
 const read = new Map<string, ts.SourceFile | undefined>();
 
 /**
- * The errors of TypeScript 5.9 in the program and in all declarations of the package that it uses. Declarations of other packages are not
- * checked, which would take most of the time.
+ * Returns TypeScript 5.9's errors for the program and for the litecd declarations that it uses. Declarations of other packages are skipped,
+ * since they would take most of the time.
  */
 export function complaints(directory: string, { options, file, text }: TypedProgram): readonly string[] {
   const parsed = ts.convertCompilerOptionsFromJson({ ...strict, ...options }, directory);

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs FOLDER/run as root on a throw-away machine with systemd: `unshare --mount test/release/machine.sh FOLDER`. Prints what that prints.
-# The machine has the files of this one, without this clone and what is started at boot, and those of FOLDER in /srv. What changes there is
-# gone afterwards.
+# Runs FOLDER/run as root in a temporary systemd container, and prints its output: `unshare --mount test/release/machine.sh FOLDER`.
+# The container is an overlay of the host's file system, without this clone and without the host's enabled services. The files of FOLDER
+# are in /srv. All changes are discarded afterwards.
 set -euo pipefail
 clone=$(realpath "$(dirname "$0")/../..")
 log=$1/boot

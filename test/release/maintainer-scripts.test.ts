@@ -1,4 +1,4 @@
-/** What the Debian package's postinst asks of systemd. Every program that it calls is a stub that records its arguments. */
+/** The systemd calls of the Debian package's postinst. Every program that it runs is a stub that records its arguments. */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,7 +14,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(root, { recursive: true, force: true }));
 
-/** Returns the calls that enable or start the service. `failing` is the query that deb-systemd-helper denies. */
+/** Returns the calls that enable or start the service. `failing` is the deb-systemd-helper query that should fail. */
 function run(args: readonly string[], failing = "none"): readonly string[] {
   const stub = `#!/bin/sh\necho "$*" >> "${root}/calls"\ncase "$*" in *${failing}*) exit 1;; esac\n`;
   for (const name of ["adduser", "deb-systemd-helper", "systemctl", "timeout"]) {
@@ -27,19 +27,19 @@ function run(args: readonly string[], failing = "none"): readonly string[] {
   );
 }
 
-it("neither enables nor starts the service at installation", () => {
+it("neither enables nor starts the service on installation", () => {
   expect(run(["configure", ""], "debian-installed")).toEqual(["try-restart"]);
 });
 
-it("keeps an enabled service enabled at an upgrade, and restarts it only if it runs", () => {
+it("keeps an enabled service enabled on upgrade, and restarts it only if it is running", () => {
   expect(run(["configure", "1.0.0"])).toEqual(["enable", "try-restart"]);
 });
 
-it("keeps a disabled service disabled at an upgrade", () => {
+it("keeps a disabled service disabled on upgrade", () => {
   expect(run(["configure", "1.0.0"], "was-enabled")).toEqual(["try-restart"]);
 });
 
-it("starts a member that has data again after a failed removal", () => {
+it("restarts a member that has data after a failed removal", () => {
   mkdirSync(join(root, "var/lib/litecd/member"), { recursive: true });
   expect(run(["abort-remove"])).toContain("start");
 });

@@ -1,4 +1,4 @@
-/** `npm run release` in small: what it refuses, and what it makes around a program that is quickly packed. */
+/** `npm run release` on a small scale: its preflight checks, and the artifacts that it builds around a stub program. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -71,44 +71,44 @@ describe("a clone", () => {
     git("commit", "--quiet", "--message", "All there is");
   });
 
-  it("is released when its version is new and described", () => {
+  it("can be released if its version is new and has release notes", () => {
     git("tag", "v1.1.0");
     expect(refusal(folder)).toBe(undefined);
   });
 
-  it("with a change that is not committed is refused, and nothing is made", () => {
+  it("with uncommitted changes is rejected, and nothing is built", () => {
     writeFileSync(join(folder, "new.ts"), "");
     const { status, stdout, stderr } = spawnSync(process.execPath, [join(root, "scripts/release.mjs")], {
       cwd: folder,
       encoding: "utf8",
     });
     expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
-    expect(stderr).toMatch(/^release: the clone has changes that are not committed.*\n\?\? new\.ts\n$/);
+    expect(stderr).toMatch(/^release: the clone has uncommitted changes.*\n\?\? new\.ts\n$/);
     expect(git("status", "--porcelain", "--ignored")).toBe("?? new.ts\n");
   });
 
-  it("with a version that has its tag is refused", () => {
+  it("whose version is already tagged is rejected", () => {
     git("tag", "v1.2.0");
-    expect(refusal(folder)).toContain("version 1.2.0 exists, as the tag v1.2.0");
+    expect(refusal(folder)).toContain("tag v1.2.0 already exists");
   });
 
-  it("that says another version somewhere is refused", () => {
+  it("with inconsistent version numbers is rejected", () => {
     writeFileSync(join(folder, "src/base/versions.ts"), 'export const litecdVersion = "1.1.0";');
     git("commit", "--quiet", "--all", "--message", "Go back");
     expect(refusal(folder)).toContain("package.json has version 1.2.0, but src/base/versions.ts has 1.1.0");
   });
 
   it.each([
-    ["says nothing of the version", changelog.replace("1.2.0", "1.2.1")],
-    ["has only its heading", changelog.replace(/### Added[^]*?(?=## )/, "")],
-  ])("whose changelog %s is refused", (_, text) => {
+    ["has no section for the version", changelog.replace("1.2.0", "1.2.1")],
+    ["has an empty section for the version", changelog.replace(/### Added[^]*?(?=## )/, "")],
+  ])("whose changelog %s is rejected", (_, text) => {
     writeFileSync(join(folder, "CHANGELOG.md"), text);
     git("commit", "--quiet", "--all", "--message", "Write less");
-    expect(refusal(folder)).toContain('write it under "## [1.2.0] - YYYY-MM-DD"');
+    expect(refusal(folder)).toContain('add them under "## [1.2.0] - YYYY-MM-DD"');
   });
 });
 
-describe("the notes", () => {
+describe("the release notes", () => {
   it("are the version's section of the changelog, one line for each item", () => {
     expect(notesOf(changelog, "1.2.0")).toBe("### Added\n\n- One thing, which takes two lines.\n  - A part of it.\n");
     expect(notesOf(changelog, "1.1.0")).toBe("- Another.\n");
@@ -116,10 +116,10 @@ describe("the notes", () => {
   });
 });
 
-describe("what is inside", () => {
+describe("bundled packages", () => {
   const packages = ["node_modules/@bufbuild/protobuf", "node_modules/@grpc/grpc-js", "node_modules/ws"];
 
-  it("is listed as CycloneDX wants it, the same each time", () => {
+  it("are listed in a valid and reproducible CycloneDX SBOM", () => {
     const ajv = new Ajv({ strict: false, logger: false });
     for (const name of ["spdx", "jsf-0.82", "cryptography-defs"]) {
       ajv.addSchema({ ...schema(name), $id: `http://cyclonedx.org/schema/${name}.SNAPSHOT.schema.json` });
@@ -135,15 +135,15 @@ describe("what is inside", () => {
     expect(contentsOf("1.2.0", packages)).toEqual(contents);
   });
 
-  it("comes with its licences, also where a package brings none", () => {
+  it("have their licences collected, and a missing licence text is an error", () => {
     const text = licencesOf(packages);
     for (const holder of ["Buf Technologies", "Google Inc.", "Einar Otto Stangvik"]) expect(text).toContain(holder);
     writeFileSync(join(folder, "package.json"), JSON.stringify({ name: "secretive", version: "1.0.0" }));
-    expect(() => licencesOf([folder])).toThrow("secretive brings no licence text");
+    expect(() => licencesOf([folder])).toThrow("secretive has no licence text");
   });
 });
 
-/** A program that is packed in no time, and where to pack it. */
+/** Returns packaging options with a tiny stub program and fresh work and output directories. */
 function small(): { program: string; licences: string; time: string; work: string; out: string } {
   const program = join(folder, "litecd");
   writeFileSync(program, '#!/bin/sh\necho "this is ${0##*/}"\n', { mode: 0o755 });
@@ -178,7 +178,7 @@ describe("the archive", () => {
     }
   });
 
-  it("has both programs under their names, and the same bytes each time", async () => {
+  it("has both programs, and is reproducible", async () => {
     const first = await archived();
     expect((await archived()).equals(first)).toBe(true);
     run("tar", "-xf", "out/litecd-1.2.0-linux-x64.tar.gz");
@@ -190,7 +190,7 @@ describe("the archive", () => {
 });
 
 describe.skipIf(!isInstalled("dpkg-deb"))("the Debian package (skipped without dpkg-deb)", () => {
-  it("has the programs, the service, pages, completions and licences where Debian looks for them", async () => {
+  it("has the programs, the service, man pages, completions and licences in Debian's standard locations", async () => {
     const name = "litecd_1.2.0~rc.1_arm64.deb";
     const first = await packaged("1.2.0-rc.1", name);
     expect((await packaged("1.2.0-rc.1", name)).equals(first)).toBe(true);

@@ -1,4 +1,4 @@
-/** What tests call of the scripts that make a release, which are plain JavaScript. */
+/** Type declarations for the release scripts, which are plain JavaScript. */
 
 interface Packed {
   readonly program: string;
@@ -11,7 +11,7 @@ interface Packed {
 declare module "*/release/archive.mjs" {
   export function archive(parts: Packed & { readonly name: string }): Promise<void>;
 }
-declare module "*/release/contents.mjs" {
+declare module "*/release/sbom.mjs" {
   export function contentsOf(
     version: string,
     folders: readonly string[],
@@ -28,6 +28,6 @@ declare module "*/release/licences.mjs" {
 declare module "*/release/notes.mjs" {
   export function notesOf(changelog: string, version: string): string | undefined;
 }
-declare module "*/release/refusals.mjs" {
+declare module "*/release/preflight.mjs" {
   export function refusal(folder: string): string | undefined;
 }

@@ -1,4 +1,4 @@
-/** The Debian package with the real program on a machine with systemd, and under lintian. */
+/** The Debian package with the real binary, in a container with systemd and under lintian. */
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -16,13 +16,13 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 function reasonToSkip(): string | undefined {
   if (!isInPath("systemd-nspawn")) return "systemd-nspawn is not installed";
   const mayMount = spawnSync("unshare", ["--mount", "mount", "-t", "tmpfs", "none", "/mnt"]).status === 0;
-  return mayMount ? undefined : "nothing may be mounted here";
+  return mayMount ? undefined : "mounting is not permitted";
 }
 
 const reason = reasonToSkip();
-const title = `has a service that starts only when asked to, survives upgrades, stays down on damaged data, and leaves its data when removed${reason === undefined ? "" : ` (skipped: ${reason})`}`;
+const title = `has a service that starts only on request, survives upgrades, stays down on corrupt data, and keeps its data when removed${reason === undefined ? "" : ` (skipped: ${reason})`}`;
 
-/** Each command prints what is compared; what dpkg says in between is left out. */
+/** Prints the lines that the test compares. dpkg's own output is suppressed. */
 const script = `
 quiet() { "$@" >/srv/log 2>&1 || { echo "FAILED $*"; cat /srv/log; journalctl --no-pager --unit litecd; }; }
 quiet dpkg --install /srv/*.deb

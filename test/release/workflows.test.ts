@@ -1,4 +1,4 @@
-/** The workflows of the repository's host: it takes them, they run what is run everywhere, and are allowed little. */
+/** The GitHub Actions workflows are valid, run only the repository's own scripts, and have minimal permissions. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -32,7 +32,7 @@ const { scripts } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"))
 let parser: typeof import("@actions/workflow-parser");
 
 beforeAll(async () => {
-  // The host's own parser. It imports JSON in a way that Node refuses, and bundlers do not.
+  // GitHub's own parser. It is bundled first, because Node rejects the way that it imports JSON.
   const { outputFiles } = await build({
     entryPoints: ["@actions/workflow-parser"],
     absWorkingDir: root,
@@ -45,7 +45,7 @@ beforeAll(async () => {
   );
 });
 
-/** What the host itself would say is wrong with a workflow. */
+/** Returns the errors that GitHub's parser finds in a workflow. */
 async function faults(name: string, content: string): Promise<readonly string[]> {
   const { convertWorkflowTemplate, NoOperationTraceWriter, parseWorkflow } = parser;
   const { context, value } = parseWorkflow({ name, content }, new NoOperationTraceWriter());
@@ -53,7 +53,7 @@ async function faults(name: string, content: string): Promise<readonly string[]>
   return context.errors.getErrors().map(({ message }) => message);
 }
 
-/** Whether a line of `run` is one command of the house: a script of the repository or of package.json. */
+/** Whether a `run` line is a single project command: a script in the repository or in package.json. */
 function isOurs(line: string): boolean {
   const [, script, path] =
     /^(?:npm ci|npm run ([\w:-]+)|(\.ci\/\w+)(?: release)?)(?:(?: --)? \$\{\{ matrix\.\w+ \}\})?$/.exec(line) ?? [];
@@ -66,22 +66,22 @@ describe.each(readdirSync(folder))("the workflow %s", (name) => {
   const { permissions, jobs } = parse(text) as Workflow;
   const steps = Object.values(jobs).flatMap((job) => job.steps);
 
-  it("is one that the host takes", async () => {
+  it("is accepted by GitHub's parser", async () => {
     expect(await faults(name, text)).toEqual([]);
   });
 
-  it("runs scripts that exist, and nothing else", () => {
+  it("runs only existing project scripts", () => {
     const lines = steps.flatMap(({ run }) => run ?? []);
     expect(lines.length).toBeGreaterThan(0);
     expect(lines.filter((line) => !isOurs(line))).toEqual([]);
   });
 
-  it("uses actions at a commit, with its version beside it", () => {
+  it("pins actions to a commit, with the version in a comment", () => {
     const used = [...text.matchAll(/uses: (.*)/g)].map(([, action]) => action);
     expect(used.filter((action) => !/^actions\/[\w-]+@[0-9a-f]{40} # v\d+\.\d+\.\d+$/.test(action ?? ""))).toEqual([]);
   });
 
-  it("may only read, leaves no credentials to its scripts, and ends", () => {
+  it("has read-only permissions, does not persist credentials, and has a timeout", () => {
     expect(permissions).toEqual({ contents: "read" });
     for (const job of Object.values(jobs)) {
       expect(job.permissions).toBe(undefined);
@@ -93,7 +93,7 @@ describe.each(readdirSync(folder))("the workflow %s", (name) => {
 });
 
 describe("the workflows", () => {
-  it("run the checks and every suite but the transcripts, which are not in the repository", () => {
+  it("run the checks and every suite except the transcripts, which are not in the repository", () => {
     const { jobs } = parse(readFileSync(join(folder, "tests.yml"), "utf8")) as Workflow;
     const names = suites.map(({ name }) => name).filter((name) => name !== "transcripts");
     expect(jobs["linux"]?.strategy?.matrix["suite"]).toEqual(["checks", ...names]);
@@ -105,7 +105,7 @@ describe("the workflows", () => {
     expect(jobs["night"]?.strategy?.matrix["part"]).toEqual(parts.split(" "));
   });
 
-  it("would be refused with a fault", async () => {
+  it("are checked by functions that reject invalid input", async () => {
     expect(await faults("x.yml", "on: push\njobs:\n  a:\n    steps:\n      - rum: x\n")).not.toEqual([]);
     expect(["npm run nothing", ".ci/nothing", "curl x | sh", "npm ci && ls"].filter(isOurs)).toEqual([]);
   });

@@ -1,4 +1,4 @@
-/** Keeps the documents true: the paths, links and scripts that they name exist. */
+/** Checks that the paths, links and npm scripts that the documentation mentions exist. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -21,7 +21,7 @@ const documents = [
 ];
 const scripts = Object.keys((JSON.parse(read("package.json")) as { scripts: Record<string, string> }).scripts);
 
-/** Files and folders in backquotes: what ends in a slash or in a source suffix, but no pattern and no placeholder. */
+/** Returns the paths in backticks that end in a slash or a source file extension, excluding patterns and placeholders. */
 function pathsIn(text: string): string[] {
   const quoted = [...text.matchAll(/`([\w./-]+(?:\/|\.(?:ts|mjs|json|md)))`/g)].map(([, path]) => path ?? "");
   // origin.json is in a member's data directory.
@@ -47,10 +47,10 @@ function scriptsIn(text: string): string[] {
 describe.each(documents)("%s", (name) => {
   const text = read(name);
 
-  it("names files and folders that exist", () => {
-    // Rooms of the server are named without the folders above them.
-    const homes = ["", "proto", "src", "src/server", "src/cli", "src/client", "src/server/state", "test"];
-    const missing = pathsIn(text).filter((path) => !homes.some((home) => existsSync(join(root, home, path))));
+  it("mentions only files and folders that exist", () => {
+    // Modules may be mentioned without their parent folders.
+    const parents = ["", "proto", "src", "src/server", "src/cli", "src/client", "src/server/state", "test"];
+    const missing = pathsIn(text).filter((path) => !parents.some((parent) => existsSync(join(root, parent, path))));
     expect(missing).toEqual([]);
   });
 
@@ -67,12 +67,12 @@ describe.each(documents)("%s", (name) => {
     expect(broken.map(([link]) => link)).toEqual([]);
   });
 
-  it("names scripts of package.json", () => {
+  it("mentions only scripts that are in package.json", () => {
     expect(scriptsIn(text).filter((script) => !scripts.includes(script))).toEqual([]);
   });
 });
 
-describe("reading a document", () => {
+describe("document parsing", () => {
   it("finds paths and scripts, and nothing else", () => {
     const text = "`src/nowhere/x.ts` and `raft/`, `/v3/kv/`, `a b.ts`; `npm run nothing`, npm test";
     expect(pathsIn(text)).toEqual(["src/nowhere/x.ts", "raft/"]);

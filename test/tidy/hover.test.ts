@@ -1,4 +1,4 @@
-/** Whoever points an editor at a name of this package is told what it is. */
+/** Every public name of the package has a doc comment that editors show on hover. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ function withoutSentence(found: readonly Hover[]): string[] {
   return found.filter(({ sentence }) => sentence === "").map(({ name, place }) => `${name} (${place})`);
 }
 
-/** What a declaration file with this text is found to say. It may import `./proto/made.js`. */
+/** Returns the hovers of a declaration file with this text, which may import `./proto/made.js`. */
 function hoversIn(text: string, generated = ""): readonly Hover[] {
   const directory = mkdtempSync(join(tmpdir(), "litecd-hover-"));
   try {
@@ -29,13 +29,13 @@ function hoversIn(text: string, generated = ""): readonly Hover[] {
 describe("the package's declarations", () => {
   const found = hovers(declaredEntries(root), join(root, "dist"));
 
-  it("have a sentence for every name that a user can reach", () => {
+  it("have a doc comment for every public name", () => {
     expect(withoutSentence(found)).toEqual([]);
   });
 
-  it("are read whole", () => {
+  it("are traversed completely", () => {
     const names = new Set(found.map(({ name }) => name));
-    // A method, an option of an option, what a function returns, a property of a class, and one entry after the other.
+    // A method, a nested option, a return type and a class property, followed by a name from each entry point.
     for (const name of [
       "Kv.put",
       "ClientOptions.keepAlive.timeMs",
@@ -59,7 +59,7 @@ describe("the package's declarations", () => {
 });
 
 describe("a declaration", () => {
-  it("without a sentence is found, wherever it is", () => {
+  it("without a doc comment is detected at any depth", () => {
     const found = hoversIn(`
       /** A. */
       export interface A extends Inner {
@@ -87,7 +87,7 @@ describe("a declaration", () => {
     ]);
   });
 
-  it("without a sentence is found if it comes from generated code", () => {
+  it("without a doc comment is detected if it is inherited from generated code", () => {
     const found = hoversIn(
       `
         import type { Messages } from "./proto/made.js";

@@ -1,19 +1,19 @@
-/** Finds every name that a user of the package can reach, and what an editor says when it is pointed at. */
+/** Finds every public name of the package, and the doc comment that an editor shows for it on hover. */
 import { readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import ts from "typescript-5.9";
 
-/** Where one name is declared, and what an editor shows there. */
+/** A public name, its location and its doc comment. */
 export interface Hover {
   /** Such as `KeyValue.value`. */
   readonly name: string;
   /** File and line of its declaration. */
   readonly place: string;
-  /** Empty if there is none. */
+  /** The doc comment, or an empty string if there is none. */
   readonly sentence: string;
 }
 
-/** The declarations of the package's entries, but for `proto`, which is made from etcd's own files. */
+/** Returns the declaration files of the package's entry points, except `proto`, which is generated from etcd's files. */
 export function declaredEntries(root: string): string[] {
   const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
     exports: Record<string, { readonly types?: string }>;
@@ -21,19 +21,21 @@ export function declaredEntries(root: string): string[] {
   return Object.values(exports).flatMap(({ types }) => (types?.startsWith("./dist/src/") ? [join(root, types)] : []));
 }
 
-/** All that the entries export, what it consists of, and what its types name in turn. Entries are declaration files below `root`. */
+/**
+ * Returns all exports of the entry points, their members, and the types that they refer to. `entries` are declaration files under `root`.
+ */
 export function hovers(entries: readonly string[], root: string): readonly Hover[] {
   const program = programOf(entries, root);
   const tour = new Tour(program.getTypeChecker(), root);
   for (const file of entries) {
     const source = program.getSourceFile(file);
-    if (source === undefined) throw new Error(`${file} is not there: npm run build makes it`);
+    if (source === undefined) throw new Error(`${file} not found: run npm run build`);
     tour.module(source);
   }
   return tour.found;
 }
 
-/** Reads only files below `root`: the types of Node and of the language have nothing of ours, and take seconds. */
+/** Reads only files under `root`. Node's types and the standard library are not needed, and take seconds to load. */
 function programOf(files: readonly string[], root: string): ts.Program {
   const options: ts.CompilerOptions = { module: ts.ModuleKind.NodeNext, noLib: true, types: [] };
   const host = ts.createCompilerHost(options);
@@ -70,16 +72,16 @@ class Tour {
     }
   }
 
-  /** Members that an interface of ours has of what is generated: only there is a comment on them, if there is one. */
+  /** Records the members that an interface inherits from generated code, where any doc comment on them has to be. */
   private inherited(node: ts.InterfaceDeclaration, symbol: ts.Symbol): void {
     for (const member of this.checker.getDeclaredTypeOfSymbol(symbol).getProperties()) {
       if (member.declarations?.some(isEtcds) === true) this.note(`${symbol.name}.${member.name}`, node, member);
     }
   }
 
-  /** Goes through a declaration: its members, and the types that it names. */
+  /** Visits a declaration's members and the types that it refers to. */
   private inside(node: ts.Node, owner: string): void {
-    // Conditions on types are for the compiler, and nobody holds a value of them.
+    // Type parameters and conditional types exist only for the compiler, so users never hover over their values.
     if (ts.isTypeParameterDeclaration(node) || ts.isConditionalTypeNode(node)) return;
     const member = ts.isTypeElement(node) || ts.isClassElement(node) ? node : undefined;
     if (member !== undefined && !isPublic(member)) return;
@@ -102,7 +104,7 @@ class Tour {
     });
   }
 
-  /** An overload is shown with its own comment only. Whatever has none is shown with that of what it overrides. */
+  /** An overload shows only its own comment. A member without a comment shows the comment of the member that it overrides. */
   private comment(node: ts.Declaration, symbol: ts.Symbol): ts.SymbolDisplayPart[] {
     if (!ts.isFunctionLike(node)) return symbol.getDocumentationComment(this.checker);
     return this.checker.getSignatureFromDeclaration(node)?.getDocumentationComment(this.checker) ?? [];
@@ -111,7 +113,7 @@ class Tour {
 
 type Member = ts.TypeElement | ts.ClassElement;
 
-/** etcd's messages, and the table of its errors, whose names and texts are etcd's. */
+/** Whether a node is one of etcd's messages or errors, whose names and texts come from etcd. */
 function isEtcds(node: ts.Node): boolean {
   return node.getSourceFile().fileName.includes("/proto/");
 }
@@ -122,13 +124,13 @@ function isPublic(member: Member): boolean {
   return !(ts.getCombinedModifierFlags(member) & (ts.ModifierFlags.Private | ts.ModifierFlags.Protected));
 }
 
-/** A property with one possible value only tells variants apart. */
+/** Whether a property has only one possible value. Such a discriminant needs no comment. */
 function speaksForItself(node: Member): boolean {
   if (ts.isPropertyDeclaration(node) && node.initializer !== undefined) return true;
   return ts.isPropertySignature(node) && node.type !== undefined && ts.isLiteralTypeNode(node.type);
 }
 
-/** The name that a part of a type refers to. */
+/** Returns the name that a type node refers to. */
 function namedBy(node: ts.Node): ts.Node | undefined {
   if (ts.isTypeReferenceNode(node)) return node.typeName;
   if (ts.isTypeQueryNode(node)) return node.exprName;

@@ -1,4 +1,4 @@
-/** The API reference can be read: its pages are of a size that people and tools open whole, and all that they link to is there. */
+/** Checks the API reference: no page is too large to open in full, and no link is broken. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -8,12 +8,12 @@ const folder = fileURLToPath(new URL("../../docs/api", import.meta.url));
 const pageBytesMax = 60 * 1024;
 const pages = new Map(readdirSync(folder).map((name) => [name, readFileSync(join(folder, name), "utf8")]));
 
-/** Without code, where brackets mean something else. */
+/** Removes code, in which brackets are not links. */
 function proseOf(text: string): string {
   return text.replace(/^```[^]*?^```$/gm, "").replace(/(`+)[^]*?\1/g, "");
 }
 
-/** The places that links can lead to, as GitHub makes them of headings: a second one of a name gets a number. */
+/** Returns a page's heading anchors as GitHub generates them. A repeated heading gets a numeric suffix. */
 function anchorsOf(text: string): ReadonlySet<string> {
   const anchors = new Set<string>();
   for (const [, heading = ""] of text.matchAll(/^#+ (.*)$/gm)) {
@@ -28,7 +28,7 @@ function anchorsOf(text: string): ReadonlySet<string> {
   return anchors;
 }
 
-/** Links that lead nowhere: to no page, to no heading, or by a name whose address the page does not give. */
+/** Returns the broken links: a missing page, a missing heading, or an undefined reference label. */
 function deadLinks(name: string, all: ReadonlyMap<string, string>): string[] {
   const prose = proseOf(all.get(name) ?? "");
   const addresses = new Map([...prose.matchAll(/^\[(.+)\]: (\S+)$/gm)].map(([, label = "", to = ""]) => [label, to]));
@@ -43,12 +43,12 @@ function deadLinks(name: string, all: ReadonlyMap<string, string>): string[] {
 }
 
 describe("the API reference", () => {
-  it.each([...pages.keys()])("has a page %s that is not too long, and whose links lead somewhere", (name) => {
+  it.each([...pages.keys()])("has a page %s that is within the size limit and has no broken links", (name) => {
     expect(Buffer.byteLength(pages.get(name) ?? "")).toBeLessThanOrEqual(pageBytesMax);
     expect(deadLinks(name, pages)).toEqual([]);
   });
 
-  it("leads to every page from its first", () => {
+  it("links to every page from its index", () => {
     const first = pages.get("README.md") ?? "";
     const others = [...pages.keys()].filter((name) => name !== "README.md");
     expect(others.length).toBeGreaterThan(10);
@@ -56,8 +56,8 @@ describe("the API reference", () => {
   });
 });
 
-describe("a link", () => {
-  it("that leads nowhere is found", () => {
+describe("the link check", () => {
+  it("finds broken links", () => {
     const text = "# A b()\n# A b()\n[x](#a-b) [x](#a-b-1) [x](#c) [x](b.md) [x](c.md) [d] [e] `[f]`\n\n[d]: b.md#g\n";
     const all = new Map([
       ["a.md", text],
