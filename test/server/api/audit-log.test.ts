@@ -1,4 +1,4 @@
-/** The log lines for changes of users, roles and members, and for failed logins. */
+/** Audit log lines for user, role and membership changes and for failed logins. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
@@ -21,7 +21,7 @@ function capturedLog(format: "json" | "console" = "json") {
   return { raw, logger, take };
 }
 
-/** Authentication is on, and root is logged in. */
+/** Returns a fixture with authentication enabled and root logged in. */
 async function authenticated(format: "json" | "console" = "json") {
   const log = capturedLog(format);
   const timers: (() => void)[] = [];
@@ -44,7 +44,7 @@ async function authenticated(format: "json" | "console" = "json") {
 const byRoot = { level: "info", "by-user": "root", "remote-addr": remote };
 
 describe("the audit log", () => {
-  it("has every change of users and roles with its caller, and no password, hash or token", async () => {
+  it("records every user and role change with its caller, but no password, hash or token", async () => {
     const { auth, root, take, setup } = await authenticated();
     expect(setup.map((line) => JSON.parse(line).msg)).toEqual([
       "added a user",
@@ -79,7 +79,7 @@ describe("the audit log", () => {
     );
   });
 
-  it("has every change of the membership", async () => {
+  it("records every membership change", async () => {
     const { cluster, root, take } = await authenticated();
     await cluster.memberAdd({ peerURLs: ["http://a:1"], isLearner: true }, root);
     await cluster.memberPromote({ ID: 9n }, root);
@@ -93,7 +93,7 @@ describe("the audit log", () => {
     ]);
   });
 
-  it("omits refused changes, and has those with an unknown outcome, rate-limited except for administrators", async () => {
+  it("omits rejected changes, and records changes with an unknown outcome, rate-limited except for administrators", async () => {
     const { world, auth, root, anonymous, take } = await authenticated();
     await expect(auth.userDelete({ name: "nobody" }, root)).rejects.toThrow(/not found/);
     await expect(auth.authDisable({}, anonymous)).rejects.toThrow(/user name is empty/);
@@ -107,7 +107,7 @@ describe("the audit log", () => {
     expect(lines[0]).toMatchObject({ level: "warn", change: "created a role", error: status.Timeout.message });
   });
 
-  it("has failed logins, without names that belong to no user", async () => {
+  it("records failed logins, omitting user names that do not exist", async () => {
     const { auth, root, failLogin, take } = await authenticated();
     await auth.userAdd({ name: "robot", password: "", hashedPassword: "", options: { noPassword: true } }, root);
     take();
@@ -151,7 +151,7 @@ describe("the audit log", () => {
     const login = { method: "POST", body: '{"name":"root","password":"wrong"}' };
     for (let count = 0; count < 3; count++) await fetch(`${server.endpoints[0]}/v3/auth/authenticate`, login);
     await server.close();
-    // On a slow machine a window may end in between.
+    // On a slow machine, a rate-limit window may end between the logins.
     const failures = take().filter(({ msg, message = msg }) => message === "authentication failed");
     expect(failures.reduce((sum, { suppressed = 1 }) => sum + Number(suppressed), 0)).toBe(3);
   });
@@ -167,7 +167,7 @@ describe("the audit log", () => {
     expect(long.length).toBeLessThan(1000);
   });
 
-  it("has the client's address for requests over gRPC and over the JSON gateway", async () => {
+  it("records the client's address for gRPC and JSON gateway requests", async () => {
     const { logger, take } = capturedLog();
     await using server = await startTestServer({ logger });
     await server.client().raw.auth.roleAdd({ name: "grpc" });

@@ -89,7 +89,9 @@ describe("JWT setup", () => {
   }
 
   it("refuses an empty secret", async () => {
-    await expect(open("HS256", "privateKeyFile", "")).rejects.toThrow("does not fit sign-method=HS256");
+    await expect(open("HS256", "privateKeyFile", "")).rejects.toThrow(
+      "the private key cannot be used with sign-method=HS256",
+    );
   });
 
   it.each([

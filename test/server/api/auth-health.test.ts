@@ -1,4 +1,4 @@
-/** Auth on a server that has it off, and the health service. */
+/** The Auth service while authentication is disabled, and the Health service. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { HealthCheckResponse_ServingStatus as Serving } from "../../../proto/gen/etcd/health.js";
 import { status } from "../../../proto/status.js";
@@ -9,14 +9,14 @@ import { clusterId, memberId, worlds } from "./world.js";
 const world = worlds(afterEach);
 const header = { clusterId, memberId, revision: 1n, raftTerm: 2n };
 
-describe("auth that is off", () => {
-  it("says so, and can be switched off again", async () => {
+describe("the Auth service with authentication disabled", () => {
+  it("reports that authentication is disabled, and accepts AuthDisable", async () => {
     const { services, context } = world();
     expect(await services.auth.authStatus({}, context())).toEqual({ header, enabled: false, authRevision: 1n });
     expect(await services.auth.authDisable({}, context())).toEqual({ header });
   });
 
-  it("knows no root user, and authenticates nobody, behind the barrier", async () => {
+  it("rejects AuthEnable without a root user, and rejects Authenticate after a read barrier", async () => {
     const { services, context, replica } = world();
     await expect(services.auth.authEnable({}, context())).rejects.toMatchObject(like(status.RootUserNotExist));
     const login = () => services.auth.authenticate({ name: "root", password: "p" }, context());
@@ -26,7 +26,7 @@ describe("auth that is off", () => {
     await expect(login()).rejects.toMatchObject(like(status.Timeout));
   });
 
-  it("lists nobody and finds nobody", async () => {
+  it("returns empty lists, and not-found errors for users and roles", async () => {
     const { services, context } = world();
     const { auth } = services;
     expect(await auth.userList({}, context())).toEqual({ header, users: [] });
@@ -50,7 +50,7 @@ describe("auth that is off", () => {
     }
   });
 
-  it("wants a name for whatever is added", async () => {
+  it("rejects an empty user or role name", async () => {
     const { services, context } = world();
     const { auth } = services;
     const user = (name: string) =>
@@ -59,7 +59,7 @@ describe("auth that is off", () => {
     await expect(auth.roleAdd({ name: "" }, context())).rejects.toMatchObject(like(status.RoleEmpty));
   });
 
-  it("checks a permission before the role", async () => {
+  it("validates a permission before it looks up the role", async () => {
     const { services, context } = world();
     const grant = (key: string | undefined, rangeEnd = "") => {
       const perm = key === undefined ? undefined : { permType: 0 as const, key: bytes(key), rangeEnd: bytes(rangeEnd) };
@@ -72,8 +72,8 @@ describe("auth that is off", () => {
   });
 });
 
-describe("health", () => {
-  it("is that of the server as a whole, and of no other service", async () => {
+describe("the Health service", () => {
+  it("reports the status of the whole server, and rejects other service names", async () => {
     const { services, context } = world();
     expect(await services.health.check({ service: "" }, context())).toEqual({ status: 1 });
     const other = services.health.check({ service: "etcdserverpb.KV" }, context());
@@ -83,7 +83,7 @@ describe("health", () => {
   it.each([
     ["", 1],
     ["other", 3],
-  ])("of %j is watched until the caller leaves", async (service, serving) => {
+  ])("streams the status of service %j until the caller cancels", async (service, serving) => {
     const { services, context } = world();
     const abort = new AbortController();
     const stream = services.health.watch({ service }, context(abort.signal))[Symbol.asyncIterator]();
@@ -93,7 +93,7 @@ describe("health", () => {
     await expect(ending).rejects.toMatchObject(like(status.Canceled));
   });
 
-  it("is not to serve while the member defragments, if it was told to say so", async () => {
+  it("reports NOT_SERVING during defragmentation if stopServingOnDefrag is set", async () => {
     const limits = { stopServingOnDefrag: true };
     const { services, context, replica } = world({ limits });
     const abort = new AbortController();

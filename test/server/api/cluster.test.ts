@@ -1,4 +1,4 @@
-/** The Cluster service: its own checks, what it asks of the replica, and its answers. */
+/** The Cluster service: request validation, calls to the replica, and responses. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { like } from "./wire.js";
@@ -8,7 +8,7 @@ const world = worlds(afterEach);
 const learner = { ...soleMember, id: 5n, name: "", peerUrls: ["http://localhost:3380"], clientUrls: [], learner: true };
 
 describe("the member list", () => {
-  it("is sorted by id, its header has no revision", async () => {
+  it("is sorted by ID and has no revision in its header", async () => {
     const { services, context } = world({ members: [soleMember, learner] });
     const { header, members } = await services.cluster.memberList({ linearizable: false }, context());
     expect(header).toEqual({ clusterId, memberId, revision: 0n, raftTerm: 2n });
@@ -24,7 +24,7 @@ describe("the member list", () => {
     ]);
   });
 
-  it("waits for the barrier only when asked to", async () => {
+  it("waits for a read barrier only if the request is linearizable", async () => {
     const { services, context, replica } = world();
     replica.refusal = status.Timeout;
     await services.cluster.memberList({ linearizable: false }, context());
@@ -51,7 +51,7 @@ describe("peer URLs", () => {
     [["unix://"]],
     [["\0"]],
     [["http://h:1", "bad"]],
-  ])("%j are refused by add and update", async (peerURLs) => {
+  ])("%j are rejected by MemberAdd and MemberUpdate", async (peerURLs) => {
     const { services, context } = world();
     const add = services.cluster.memberAdd({ peerURLs, isLearner: false }, context());
     await expect(add).rejects.toMatchObject(like(status.MemberBadURLs));
@@ -65,7 +65,7 @@ describe("peer URLs", () => {
     [["http://[::1]:2380"]],
     [["unix://socket:1", "unixs:///run/peer.sock"]],
     [["http://host_name.example:2380"]],
-  ])("%j are good, and lose the spaces around them", async (peerURLs) => {
+  ])("%j are accepted, with surrounding spaces trimmed", async (peerURLs) => {
     const { services, context, replica } = world();
     await services.cluster.memberAdd({ peerURLs, isLearner: true }, context());
     await services.cluster.memberUpdate({ ID: memberId, peerURLs }, context());
@@ -74,8 +74,8 @@ describe("peer URLs", () => {
   });
 });
 
-describe("a change", () => {
-  it("is asked of the replica and answered with the members", async () => {
+describe("a membership change", () => {
+  it("is passed to the replica and returns the member list", async () => {
     const { services, context, replica } = world({ members: [soleMember, learner] });
     const { cluster } = services;
     const header = { clusterId, memberId, revision: 0n, raftTerm: 2n };
@@ -92,7 +92,7 @@ describe("a change", () => {
     expect(replica.changes).toEqual(["add voter http://h:1", "remove 5", "update 5 http://h:2", "promote 5"]);
   });
 
-  it("fails as the replica says", async () => {
+  it("fails with the replica's error", async () => {
     const { services, context, replica } = world();
     replica.refusal = status.Unhealthy;
     const { cluster } = services;

@@ -1,4 +1,4 @@
-/** Web tokens: every method, and keys that do not fit. How calls with bad tokens end is in the conformance suite. */
+/** JWTs: every signing method, and unusable keys. The conformance suite covers calls with invalid tokens. */
 import { generateKeyPairSync, randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -46,7 +46,7 @@ function open(method: string, keys: Partial<KeyFiles>): Promise<JwtTokens> {
   return JwtTokens.open({ method, ttlMs: 60_000, clock, ...none, ...keys } satisfies JwtTokensOptions);
 }
 
-/** The same keys as another editor writes them. */
+/** Copies the key files in another text encoding. */
 function inEncoding(encode: (pem: string) => Buffer, keys: KeyFiles): KeyFiles {
   files += 1;
   const [publicKeyFile, privateKeyFile] = [join(dir, `${files}.pub`), join(dir, `${files}.key`)];
@@ -57,7 +57,7 @@ function inEncoding(encode: (pem: string) => Buffer, keys: KeyFiles): KeyFiles {
 
 const alice = { user: "alice", authRevision: 7 };
 
-describe("a web token", () => {
+describe("a JWT", () => {
   const rsa = keyFiles("RS");
   const methods: readonly (readonly [string, Partial<KeyFiles>])[] = [
     ...["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"].map((method) => [method, rsa] as const),
@@ -67,24 +67,27 @@ describe("a web token", () => {
     ["EdDSA", keyFiles("Ed")],
   ];
 
-  it.each(markedEncodings)("takes its keys from files in %s", async (_name, encode) => {
+  it.each(markedEncodings)("can use key files encoded in %s", async (_name, encode) => {
     const tokens = await open("RS256", inEncoding(encode, rsa));
     expect(await tokens.identify(await tokens.assign(alice))).toEqual(alice);
   });
 
-  it.each(methods)("signed with %s says who and for which revision, for its time", async (method, keys) => {
-    const tokens = await open(method, keys);
-    const token = await tokens.assign(alice);
-    expect(decodeProtectedHeader(token)).toMatchObject({ alg: method });
-    expect(decodeJwt(token)).toEqual({ username: "alice", revision: 7, exp: nowMs / 1000 + 60 });
-    expect(await tokens.identify(token)).toEqual(alice);
-    nowMs += 59_999;
-    expect(await tokens.identify(token)).toEqual(alice);
-    nowMs += 1;
-    expect(await tokens.identify(token)).toBeUndefined();
-  });
+  it.each(methods)(
+    "signed with %s carries the user and the auth revision, and is valid until it expires",
+    async (method, keys) => {
+      const tokens = await open(method, keys);
+      const token = await tokens.assign(alice);
+      expect(decodeProtectedHeader(token)).toMatchObject({ alg: method });
+      expect(decodeJwt(token)).toEqual({ username: "alice", revision: 7, exp: nowMs / 1000 + 60 });
+      expect(await tokens.identify(token)).toEqual(alice);
+      nowMs += 59_999;
+      expect(await tokens.identify(token)).toEqual(alice);
+      nowMs += 1;
+      expect(await tokens.identify(token)).toBeUndefined();
+    },
+  );
 
-  it("signed with a secret needs one file", async () => {
+  it("signed with a secret needs only priv-key", async () => {
     const privateKeyFile = join(dir, "secret");
     writeFileSync(privateKeyFile, randomBytes(64));
     const tokens = await open("HS256", { privateKeyFile });
@@ -92,19 +95,19 @@ describe("a web token", () => {
     await expect(open("HS256", { publicKeyFile: privateKeyFile })).rejects.toThrow("sign-method=HS256 needs priv-key");
   });
 
-  it("of another member is good, also where there is only the public key, which gives out none", async () => {
+  it("from another member is accepted by a member with only the public key, which cannot issue tokens", async () => {
     const issuer = await open("RS256", { privateKeyFile: rsa.privateKeyFile });
     const verifier = await open("RS256", { publicKeyFile: rsa.publicKeyFile });
     expect(await verifier.identify(await issuer.assign(alice))).toEqual(alice);
     await expect(verifier.assign(alice)).rejects.toMatchObject(like(status.TokenVerifyOnly));
   });
 
-  it("of another method of the same key is no good", async () => {
+  it("signed with the same key but another method is rejected", async () => {
     const token = await (await open("PS256", rsa)).assign(alice);
     expect(await (await open("RS256", rsa)).identify(token)).toBeUndefined();
   });
 
-  it("is not remembered beyond the thousand that were used last, and still good", async () => {
+  it("stays valid after eviction from the cache of the 1000 most recently used tokens", async () => {
     const tokens = await open("ES256", keyFiles("ES256"));
     const all: string[] = [];
     for (let revision = 1; revision <= 1100; revision += 1) {
@@ -114,7 +117,7 @@ describe("a web token", () => {
     expect(await tokens.identify(all[0] ?? "")).toEqual({ user: "alice", authRevision: 1 });
   });
 
-  it("is no garbage, however long", async () => {
+  it("is rejected if malformed, whatever its length", async () => {
     const tokens = await open("RS256", rsa);
     for (const garbage of ["", ".", "..", "a.b.c", "{}", "\0", "é.é.é", "x".repeat(100_000), ".".repeat(100_000)]) {
       expect(await tokens.identify(garbage), garbage.slice(0, 10)).toBeUndefined();
@@ -122,21 +125,36 @@ describe("a web token", () => {
   });
 });
 
-describe("a server does not start with", () => {
+describe("JWT setup fails with", () => {
   const rsa = keyFiles("RS");
   const cases: readonly (readonly [string, string, Partial<KeyFiles>, RegExp])[] = [
     ["no key", "RS256", {}, /needs pub-key or priv-key/],
-    ["a file that is not there", "RS256", { privateKeyFile: join(dir, "none") }, /priv-key cannot be read: ENOENT/],
-    ["a private key that is public", "RS256", { privateKeyFile: rsa.publicKeyFile }, /priv-key holds no key in PEM/],
-    ["a key of another kind", "ES256", rsa, /does not fit sign-method=ES256/],
+    ["a missing key file", "RS256", { privateKeyFile: join(dir, "none") }, /failed to read priv-key: ENOENT/],
     [
-      "a public key of another kind",
+      "a public key in place of the private key",
+      "RS256",
+      { privateKeyFile: rsa.publicKeyFile },
+      /priv-key does not contain a PEM key/,
+    ],
+    ["a key of the wrong type", "ES256", rsa, /the key type is rsa, but sign-method=ES256 requires/],
+    [
+      "a public key of the wrong type",
       "EdDSA",
       { publicKeyFile: rsa.publicKeyFile },
-      /key \(rsa\) does not fit sign-method=EdDSA/,
+      /the key type is rsa, but sign-method=EdDSA requires/,
     ],
-    ["a key of another curve", "ES256", keyFiles("ES384"), /key \(ec secp384r1\) does not fit sign-method=ES256/],
-    ["keys that are no pair", "RS256", { ...rsa, publicKeyFile: keyFiles("RS").publicKeyFile }, /are no pair/],
+    [
+      "a key on the wrong curve",
+      "ES256",
+      keyFiles("ES384"),
+      /the key type is ec secp384r1, but sign-method=ES256 requires/,
+    ],
+    [
+      "keys that do not form a pair",
+      "RS256",
+      { ...rsa, publicKeyFile: keyFiles("RS").publicKeyFile },
+      /the public key does not match the private key/,
+    ],
   ];
   it.each(cases)("%s", async (_what, method, keys, complaint) => {
     await expect(open(method, keys)).rejects.toThrow(complaint);

@@ -1,4 +1,4 @@
-/** KV requests that are refused before anything is read or proposed: order of the checks and texts. */
+/** Validation of KV requests before any read or proposal: the order of the checks and the error messages. */
 import { describe, expect, it, vi } from "vitest";
 import type { RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -30,17 +30,17 @@ function check(parts: Fields<ReturnType<typeof txn>>): () => void {
   return () => validateTxn(txn(parts), opsMax);
 }
 
-/** A nested transaction with so many puts, in a list of 64. */
+/** Returns a list of 64 operations, the first of which is a transaction with `nested` puts. */
 function besidePuts(nested: number): RequestOp[] {
   return [op.txn({ success: times(nested, (n) => op.put(`n${n}`)) }), ...times(63, (n) => op.put(`p${n}`))];
 }
 
-/** A nested transaction with so many ranges, in a list of 128. */
+/** Returns a list of 128 operations, the first of which is a transaction with `nested` ranges. */
 function besideRanges(nested: number): RequestOp[] {
   return [op.txn({ success: times(nested, () => op.range("a")) }), ...times(127, () => op.range("a"))];
 }
 
-/** A nested transaction that puts every even key of a stretch and deletes every odd one. */
+/** Returns a nested transaction that puts every even key in an interval and deletes every odd key. */
 function evenAndOdd(first: number): RequestOp {
   return op.txn({
     success: times(42, (n) => op.put(numbered(2 * (first + n)))),
@@ -53,11 +53,11 @@ function numbered(n: number): string {
 }
 
 describe("a range", () => {
-  it("needs a key, also when it has an end", () => {
+  it("requires a key even if it has a range end", () => {
     expect(() => validateRange(range("", "z"))).toThrow(status.EmptyKey.message);
   });
 
-  it("may sort only by what the API names; the key comes first", () => {
+  it("rejects unknown sort options, after checking the key", () => {
     for (const odd of [{ sortOrder: unknown }, { sortTarget: unknown }, { sortTarget: -1 as never }]) {
       expect(() => validateRange(range("a", "", odd))).toThrow(status.InvalidSortOption.message);
       expect(() => validateRange(range("", "", odd))).toThrow(status.EmptyKey.message);
@@ -77,31 +77,31 @@ describe("a put", () => {
 });
 
 describe("a compaction", () => {
-  it.each([0n, -5n])("at %s counts as compacted", (revision) => {
+  it.each([0n, -5n])("at revision %s is rejected as already compacted", (revision) => {
     expect(() => validateCompaction({ revision, physical: false })).toThrow(status.Compacted.message);
   });
 });
 
-describe("the limit of operations", () => {
-  it.each(["compare", "success", "failure"] as const)("counts %s alone", (list) => {
+describe("the operation limit", () => {
+  it.each(["compare", "success", "failure"] as const)("applies to the %s list separately", (list) => {
     const many = (count: number) => ({ [list]: Array.from({ length: count }, (_, n) => entry(n)) });
     const entry = (n: number) => (list === "compare" ? compare(`k${n}`) : op.put(`k${n}`));
     expect(check(many(opsMax))).not.toThrow();
     expect(check(many(opsMax + 1))).toThrow(status.TooManyOps.message);
   });
 
-  it("comes before every other check", () => {
+  it("is checked before everything else", () => {
     expect(check({ success: times(opsMax + 1, () => op.none) })).toThrow(status.TooManyOps.message);
   });
 
-  it("leaves a nested transaction what its parent did not use", () => {
+  it("gives a nested transaction the budget that its parent did not use", () => {
     expect(check({ success: besidePuts(64) })).not.toThrow();
     expect(check({ success: besidePuts(65) })).toThrow(status.TooManyOps.message);
     expect(check({ success: besideRanges(0) })).not.toThrow();
     expect(check({ success: besideRanges(1) })).toThrow(status.TooManyOps.message);
   });
 
-  it("refuses nesting of any depth without running out of stack", () => {
+  it("rejects very deep nesting without overflowing the stack", () => {
     let deep = op.put("a");
     for (let depth = 0; depth < 5000; depth += 1) deep = op.txn({ success: [deep] });
     expect(check({ success: [deep] })).toThrow(status.TooManyOps.message);
@@ -109,14 +109,14 @@ describe("the limit of operations", () => {
 });
 
 describe("the parts of a transaction", () => {
-  it("are checked as compares, then success, then failure", () => {
+  it("are validated in order: compare, success, failure", () => {
     const parts = { compare: [compare("")], success: [op.none], failure: [op.range("", "", { sortTarget: unknown })] };
     expect(check(parts)).toThrow(status.EmptyKey.message);
     expect(check({ ...parts, compare: [] })).toThrow(status.KeyNotFound.message);
     expect(check({ ...parts, compare: [], success: [] })).toThrow(status.EmptyKey.message);
   });
 
-  it("include those of nested transactions, before any overlap is looked for", () => {
+  it("are validated in nested transactions too, before the overlap check", () => {
     const twice = [op.put("a"), op.put("a")];
     expect(check({ success: [...twice, op.txn({ failure: [op.put("")] })] })).toThrow(status.EmptyKey.message);
     expect(check({ success: [op.txn({ compare: [compare("a", { result: unknown })] })] })).toThrow(
@@ -124,41 +124,44 @@ describe("the parts of a transaction", () => {
     );
   });
 
-  it("may compare only by what the API names", () => {
+  it("must use known compare targets and results", () => {
     expect(check({ compare: [compare("a", { target: unknown })] })).toThrow(status.InvalidCompare.message);
     expect(check({ compare: [compare("a", { result: 3, target: 4 })] })).not.toThrow();
   });
 });
 
-describe("writes of one list that meet in a key", () => {
+describe("the check for overlapping writes", () => {
   const duplicate = status.DuplicateKey.message;
 
   it.each<[string, Parameters<typeof check>[0]]>([
     ["two puts", { success: [op.put("a"), op.put("a")] }],
     ["two puts in the failure list", { failure: [op.put("a"), op.put("a")] }],
     ["a delete and a put of its key", { success: [op.del("a"), op.put("a")] }],
-    ["a put and a later delete over it", { success: [op.put("b"), op.del("a", "c")] }],
-    ["a put and a delete with an open end", { success: [op.put("x"), op.del("a", open)] }],
+    ["a put and a later delete that covers its key", { success: [op.put("b"), op.del("a", "c")] }],
+    ["a put and an open-ended delete", { success: [op.put("x"), op.del("a", open)] }],
     ["a put and a nested delete", { success: [op.put("a"), op.txn({ success: [op.del("a")] })] }],
     ["a nested put and an outer delete", { success: [op.txn({ failure: [op.put("a")] }), op.del("a")] }],
     [
       "a put and a put nested twice",
       { success: [op.put("a"), op.txn({ success: [op.txn({ success: [op.put("a")] })] })] },
     ],
-    ["puts of two siblings", { success: [op.txn({ success: [op.put("a")] }), op.txn({ failure: [op.put("a")] })] }],
+    [
+      "puts in two sibling transactions",
+      { success: [op.txn({ success: [op.put("a")] }), op.txn({ failure: [op.put("a")] })] },
+    ],
     [
       "a sibling's delete and a later sibling's put",
       { success: [op.txn({ success: [op.del("a")] }), op.txn({ success: [op.put("a")] })] },
     ],
     ["two puts inside a nested branch", { success: [op.txn({ failure: [op.put("a"), op.put("a")] })] }],
-  ])("refuses %s", (_what, parts) => {
+  ])("rejects %s", (_what, parts) => {
     expect(check(parts)).toThrow(duplicate);
   });
 
   it.each<[string, Parameters<typeof check>[0]]>([
-    ["the two branches at the top", { success: [op.put("a")], failure: [op.put("a")] }],
+    ["the same key in both top-level branches", { success: [op.put("a")], failure: [op.put("a")] }],
     [
-      "the two branches of a nested transaction",
+      "the same key in both branches of a nested transaction",
       { success: [op.txn({ success: [op.put("a")], failure: [op.put("a")] })] },
     ],
     ["two deletes", { success: [op.del("a"), op.del("a", "c")] }],
@@ -167,13 +170,13 @@ describe("writes of one list that meet in a key", () => {
       "a sibling's put and a later sibling's delete",
       { success: [op.txn({ success: [op.put("a")] }), op.txn({ success: [op.del("a")] })] },
     ],
-    ["a put at the end that a delete leaves out", { success: [op.put("c"), op.del("a", "c")] }],
-    ["a put inside a delete that is reversed", { success: [op.put("b"), op.del("c", "a")] }],
-  ])("takes %s", (_what, parts) => {
+    ["a put at the exclusive end of a delete", { success: [op.put("c"), op.del("a", "c")] }],
+    ["a put inside a reversed delete range", { success: [op.put("b"), op.del("c", "a")] }],
+  ])("accepts %s", (_what, parts) => {
     expect(check(parts)).not.toThrow();
   });
 
-  it("are searched among 150 000 operations without comparing each put with each delete", () => {
+  it("handles 150 000 operations without comparing each put with each delete", () => {
     const success = times(42, (a) => op.txn({ success: times(42, (b) => evenAndOdd(42 * (42 * a + b))) }));
     comparisons.count = 0;
     expect(check({ success })).not.toThrow();
@@ -183,7 +186,7 @@ describe("writes of one list that meet in a key", () => {
 });
 
 describe("a transaction is", () => {
-  it("read-only when it holds ranges alone, and needs no barrier when all of them are serializable", () => {
+  it("read-only if it has only ranges, and serializable if all of them are serializable", () => {
     const local = op.range("a", "", { serializable: true });
     const cases: readonly [Fields<ReturnType<typeof txn>>, boolean, boolean][] = [
       [{ success: [local], failure: [local] }, true, true],
@@ -200,7 +203,7 @@ describe("a transaction is", () => {
   });
 });
 
-it("refuses with the code that belongs to the text", () => {
+it("rejects with the status code that belongs to the message", () => {
   expect.assertions(1);
   try {
     validatePut({ ...put("a"), key: bytes("") });

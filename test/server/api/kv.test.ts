@@ -1,4 +1,4 @@
-/** The KV service over a real state: barriers, headers, quota, chunks. */
+/** The KV service on a real state machine: read barriers, response headers, the quota and RangeStream. */
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction, AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -8,8 +8,8 @@ import { clusterId, memberId, worlds } from "./world.js";
 const world = worlds(afterEach);
 const header = (revision: bigint) => ({ clusterId, memberId, revision, raftTerm: 2n });
 
-describe("headers", () => {
-  it("name the member, its term and the revision of the effect", async () => {
+describe("response headers", () => {
+  it("contain the member, its term and the revision after the request", async () => {
     const { services, context } = world();
     const call = context();
     expect((await services.kv.put(put("a"), call)).header).toEqual(header(2n));
@@ -20,14 +20,14 @@ describe("headers", () => {
     expect((await services.kv.compact({ revision: 3n, physical: false }, call)).header).toEqual(header(4n));
   });
 
-  it("of a historical range show the revision of today", async () => {
+  it("contain the current revision for a historical range", async () => {
     const { services, context } = world();
     for (const value of ["1", "2"]) await services.kv.put(put("a", value), context());
     const old = await services.kv.range(range("a", "", { revision: 2n }), context());
     expect([old.header?.revision, text(old.kvs[0]?.value)]).toEqual([3n, "1"]);
   });
 
-  it("inside a transaction carry a revision only", async () => {
+  it("contain only the revision inside a transaction", async () => {
     const { services, context } = world();
     const { responses } = await services.kv.txn(txn({ success: [op.range("a"), op.put("a")] }), context());
     const inner = responses.map(({ response }) => response?.value.header);
@@ -38,8 +38,8 @@ describe("headers", () => {
   });
 });
 
-describe("the barrier", () => {
-  it("stands before reads unless they are serializable", async () => {
+describe("the read barrier", () => {
+  it("precedes every read that is not serializable", async () => {
     const { services, context, replica } = world();
     await services.kv.range(range("a", "", { serializable: true }), context());
     await services.kv.txn(txn({ success: [op.range("a", "", { serializable: true })] }), context());
@@ -52,7 +52,7 @@ describe("the barrier", () => {
     expect(replica.proposed).toEqual([]);
   });
 
-  it("comes after validation and its failure is the answer", async () => {
+  it("runs after validation, and fails the request if it fails", async () => {
     const { services, context, replica } = world();
     replica.refusal = status.Timeout;
     await expect(services.kv.range(range(""), context())).rejects.toMatchObject(like(status.EmptyKey));
@@ -62,7 +62,7 @@ describe("the barrier", () => {
   });
 });
 
-it("counts what succeeded, and nothing else", async () => {
+it("counts only successful calls", async () => {
   const { services, context, calls } = world();
   await services.kv.put(put("a"), context());
   await expect(services.kv.put(put(""), context())).rejects.toThrow(WireError);
@@ -72,7 +72,7 @@ it("counts what succeeded, and nothing else", async () => {
   expect(calls).toEqual(["put", "range", "deleteRange", "txn"]);
 });
 
-it("answers a physical compaction when the history is gone from the file", async () => {
+it("responds to a physical compaction only after the history is deleted from the file", async () => {
   const { services, context, state } = world();
   for (let n = 0; n < 5; n += 1) await services.kv.put(put("a"), context());
   await services.kv.compact({ revision: 5n, physical: true }, context());
@@ -82,7 +82,7 @@ it("answers a physical compaction when the history is gone from the file", async
 describe("the quota", () => {
   const quota = { limits: { quotaBackendBytes: 1 } };
 
-  it("refuses writes that cost space before it validates them, and raises the alarm once", async () => {
+  it("rejects writes that need space before validating them, and raises the alarm once", async () => {
     const { services, context, replica } = world(quota);
     for (const call of [
       services.kv.put(put(""), context()),
@@ -98,20 +98,20 @@ describe("the quota", () => {
     expect(replica.proposed.every(({ $case }) => $case === "alarm")).toBe(true);
   });
 
-  it("lets pass what costs nothing", async () => {
+  it("allows requests that need no space", async () => {
     const { services, context } = world(quota);
     await services.kv.deleteRange(del("a"), context());
     await services.kv.range(range("a"), context());
     await services.kv.txn(txn({ success: [op.del("a"), op.range("a")] }), context());
   });
 
-  it("refuses the write although the alarm could not be raised", async () => {
+  it("rejects the write even if the alarm cannot be raised", async () => {
     const { services, context, replica } = world(quota);
     replica.refusal = status.Timeout;
     await expect(services.kv.put(put("a"), context())).rejects.toMatchObject(like(status.NoSpace));
   });
 
-  it("is off when it is negative and 2 GiB when it is 0", async () => {
+  it("is disabled if negative, and defaults to 2 GiB if 0", async () => {
     for (const [quotaBackendBytes, shown] of [
       [-1, -1n],
       [0, 2_147_483_648n],
@@ -122,7 +122,7 @@ describe("the quota", () => {
     }
   });
 
-  it("counts what was written since it last looked at the file", async () => {
+  it("counts the bytes written since the file size was last measured", async () => {
     const { services, context, state } = world({ limits: { quotaBackendBytes: 400_000 } });
     const write = () => services.kv.put(put("a", "x".repeat(50_000)), context());
     await expect(
@@ -130,11 +130,11 @@ describe("the quota", () => {
         for (let n = 0; n < 40; n += 1) await write();
       })(),
     ).rejects.toMatchObject(like(status.NoSpace));
-    // The file never passed the quota by more than one write and the pages that it takes.
+    // The file exceeds the quota by at most one write and its pages.
     expect(state.reader.size().allocatedBytes).toBeLessThan(480_000);
   });
 
-  it("stays closed while the alarm is on, and opens when it is taken back and space was found", async () => {
+  it("rejects writes while a NOSPACE alarm is active, and accepts them once it is deactivated", async () => {
     const { services, context, replica } = world();
     const { kv, maintenance } = services;
     await maintenance.alarm(
@@ -155,8 +155,8 @@ function keyOf(n: number): string {
   return `k${String(n).padStart(4, "0")}`;
 }
 
-describe("a range in chunks", () => {
-  it("gives ten keys first, then twice as many each time, at one revision", async () => {
+describe("RangeStream", () => {
+  it("sends ten keys first, then doubles the chunk size, all at one revision", async () => {
     const { services, context } = world();
     for (let n = 0; n < 4; n += 1) {
       await services.kv.txn(txn({ success: times(25, (m) => op.put(keyOf(n * 25 + m))) }), context());
@@ -180,14 +180,14 @@ describe("a range in chunks", () => {
     ]);
   });
 
-  it("gives fewer keys when values are large", async () => {
+  it("sends smaller chunks when values are large", async () => {
     const { services, context } = world({ limits: { requestBytesMax: 4000 } });
     for (let n = 0; n < 30; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(1000)), context());
     const messages = await all(services.kv.rangeStream(range("k", "l"), context()));
     expect(messages.map(({ rangeResponse }) => rangeResponse?.kvs.length)).toEqual([10, 5, 5, 5, 5]);
   });
 
-  it("never passes the caller's limit, and says whether there is more", async () => {
+  it("respects the request's limit and reports whether there are more keys", async () => {
     const { services, context } = world();
     for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyOf(n)), context());
     for (const [limit, lengths, more] of [
@@ -204,7 +204,7 @@ describe("a range in chunks", () => {
     }
   });
 
-  it("sorts the whole result by a target that comes without an order, as the unary call does", async () => {
+  it("sorts the whole result if a sort target is given without an order, as Range does", async () => {
     const { services, context } = world();
     for (let n = 0; n < 35; n += 1) await services.kv.put(put(keyOf(n), String((n * 11) % 35).padStart(2)), context());
     for (const limit of [0n, 15n]) {
@@ -218,7 +218,7 @@ describe("a range in chunks", () => {
     }
   });
 
-  it("refuses orders and filters that chunks cannot have", async () => {
+  it("rejects sort orders and filters that cannot be streamed", async () => {
     const { services, context } = world();
     const ask = (more: Parameters<typeof range>[2]) => all(services.kv.rangeStream(range("a", "b", more), context()));
     await expect(ask({ sortOrder: 2 })).rejects.toMatchObject(like(status.RangeStreamSortUnsupported));
@@ -228,7 +228,7 @@ describe("a range in chunks", () => {
     expect(await ask({ sortOrder: 1 })).toHaveLength(1);
   });
 
-  it("ends with the compacted error when its revision is compacted away meanwhile", async () => {
+  it("fails with the compacted error if its revision is compacted mid-stream", async () => {
     const { services, context } = world();
     for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyOf(n)), context());
     const stream = services.kv.rangeStream(range("k", "l"), context())[Symbol.asyncIterator]();
@@ -238,7 +238,7 @@ describe("a range in chunks", () => {
     await expect(stream.next()).rejects.toMatchObject(like(status.Compacted));
   });
 
-  it("stops when its caller leaves", async () => {
+  it("stops when the caller cancels", async () => {
     const { services, context } = world();
     for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyOf(n)), context());
     const abort = new AbortController();
@@ -249,7 +249,7 @@ describe("a range in chunks", () => {
   });
 });
 
-it("passes prev_kv of puts and deletes on", async () => {
+it("returns prev_kv for puts and deletes", async () => {
   const { services, context } = world();
   await services.kv.put(put("a", "1"), context());
   expect(text((await services.kv.put(put("a", "2", { prevKv: true }), context())).prevKv?.value)).toBe("1");
@@ -258,7 +258,7 @@ it("passes prev_kv of puts and deletes on", async () => {
   expect(deleted.deleted).toBe(1n);
 });
 
-it("compares before it writes", async () => {
+it("evaluates a transaction's compares before its writes", async () => {
   const { services, context } = world();
   const absent = compare("a", { target: 1, targetUnion: { $case: "createRevision", value: 0n } });
   const create = txn({ compare: [absent], success: [op.put("a", "mine")], failure: [op.range("a")] });

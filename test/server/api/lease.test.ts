@@ -1,4 +1,4 @@
-/** The Lease service over a real state. Time is kept elsewhere: here a lease has its TTL less one second left. */
+/** The Lease service on a real state machine. The lease clock is a stub that always reports one second less than the TTL. */
 import { afterEach, describe, expect, it } from "vitest";
 import type { LeaseKeepAliveRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -7,8 +7,8 @@ import { worlds } from "./world.js";
 
 const world = worlds(afterEach);
 
-describe("a grant", () => {
-  it("keeps the id it is given, also a negative one, and raises a short time to live to the minimum", async () => {
+describe("LeaseGrant", () => {
+  it("uses the requested ID, even a negative one, and raises a short TTL to the minimum", async () => {
     const { services, context } = world();
     for (const [ID, TTL, granted] of [
       [77n, 30n, 30n],
@@ -22,14 +22,14 @@ describe("a grant", () => {
     }
   });
 
-  it("without an id gets one before it is proposed", async () => {
+  it("assigns a missing ID before proposing", async () => {
     const { services, context, replica } = world();
     const { ID } = await services.lease.leaseGrant({ ID: 0n, TTL: 10n }, context());
     expect(ID).toBeGreaterThan(0n);
     expect(replica.proposed).toEqual([{ $case: "leaseGrant", value: { id: ID, ttlSeconds: 10n } }]);
   });
 
-  it("is refused for too long a time before the id is looked at, and for an id in use", async () => {
+  it("rejects an excessive TTL before checking the ID, and rejects an ID in use", async () => {
     const { services, context } = world();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     const tooLong = services.lease.leaseGrant({ ID: 7n, TTL: 9_000_000_001n }, context());
@@ -40,8 +40,8 @@ describe("a grant", () => {
   });
 });
 
-describe("a revocation", () => {
-  it("deletes the keys in one revision, which its header shows", async () => {
+describe("LeaseRevoke", () => {
+  it("deletes the attached keys in one revision and returns that revision in the header", async () => {
     const { services, context } = world();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     for (const key of ["b", "a"]) await services.kv.put(put(key, "v", { lease: 7n }), context());
@@ -50,7 +50,7 @@ describe("a revocation", () => {
     expect((await services.kv.range(range("a", "z"), context())).count).toBe(0n);
   });
 
-  it("of an unknown lease is not found", async () => {
+  it("fails with LeaseNotFound for an unknown lease", async () => {
     const { services, context } = world();
     for (const ID of [0n, 5n]) {
       await expect(services.lease.leaseRevoke({ ID }, context())).rejects.toMatchObject(like(status.LeaseNotFound));
@@ -58,8 +58,8 @@ describe("a revocation", () => {
   });
 });
 
-describe("keeping alive", () => {
-  it("answers each request in order, TTL 0 for an unknown lease, and ends with its requests", async () => {
+describe("LeaseKeepAlive", () => {
+  it("responds to each request in order, with TTL 0 for an unknown lease, and ends when the request stream ends", async () => {
     const { services, context, calls } = world();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     const requests = new Inbox<LeaseKeepAliveRequest>();
@@ -74,7 +74,7 @@ describe("keeping alive", () => {
     expect(calls).toEqual(["leaseGrant", "leaseRenew", "leaseRenew"]);
   });
 
-  it("shows the revision from before the renewal", async () => {
+  it("returns the revision from before the renewal", async () => {
     const { services, context, replica } = world();
     Object.assign(replica.leases, {
       renew: async () => {
@@ -89,7 +89,7 @@ describe("keeping alive", () => {
     requests.close();
   });
 
-  it("ends with the error of a renewal", async () => {
+  it("fails the stream if a renewal fails", async () => {
     const { WireError } = await import("../../../proto/status.js");
     const { services, context, replica } = world();
     Object.assign(replica.leases, { renew: () => Promise.reject(new WireError(status.NotPrimaryLessor)) });
@@ -100,8 +100,8 @@ describe("keeping alive", () => {
   });
 });
 
-describe("the time left", () => {
-  it("comes with what was granted, and with the keys if asked for", async () => {
+describe("LeaseTimeToLive", () => {
+  it("returns the remaining and granted TTL, and the keys on request", async () => {
     const { services, context } = world();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     await services.kv.put(put("a", "v", { lease: 7n }), context());
@@ -110,13 +110,13 @@ describe("the time left", () => {
     expect((await services.lease.leaseTimeToLive({ ID: 7n, keys: false }, context())).keys).toEqual([]);
   });
 
-  it("is -1 for an unknown lease", async () => {
+  it("returns -1 for an unknown lease", async () => {
     const { services, context } = world();
     const answer = await services.lease.leaseTimeToLive({ ID: 7n, keys: true }, context());
     expect(answer).toMatchObject({ ID: 7n, TTL: -1n, grantedTTL: 0n, keys: [] });
   });
 
-  it("is never made up: it fails as the leader's clock does", async () => {
+  it("fails if the leader's lease clock fails, instead of estimating the TTL", async () => {
     const { services, context, replica } = world();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     replica.refusal = status.LeaderChanged;
@@ -124,7 +124,7 @@ describe("the time left", () => {
     await expect(ask).rejects.toMatchObject(like(status.LeaderChanged));
   });
 
-  it("comes with keys only behind a barrier", async () => {
+  it("waits for a read barrier only if keys are requested", async () => {
     const { services, context, replica } = world();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     await services.lease.leaseTimeToLive({ ID: 7n, keys: false }, context());
@@ -134,7 +134,7 @@ describe("the time left", () => {
   });
 });
 
-it("leases are listed as stored by a member that keeps no time", async () => {
+it("lists the stored leases on a member that does not track expiry", async () => {
   const { services, context, replica } = world();
   await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
   Object.assign(replica.leases, { ordered: () => [] });

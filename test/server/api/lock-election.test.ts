@@ -1,4 +1,4 @@
-/** Locks and elections, which are layers on KV, Lease and Watch inside the server. */
+/** The Lock and Election services, which the server builds on KV, Lease and Watch. */
 import { afterEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../../proto/status.js";
 import { bytes, del, like, next, open, put, range, text } from "./wire.js";
@@ -15,13 +15,13 @@ async function keys({ services, context }: ApiWorld): Promise<string[]> {
   return (await services.kv.range(range("\0", open), context())).kvs.map(({ key }) => text(key));
 }
 
-/** Resolves when the key is there: the waiter has queued up. */
+/** Resolves once the key exists, which means that its waiter is in the queue. */
 async function queued(one: ApiWorld, key: string): Promise<void> {
   await expect.poll(() => keys(one)).toContain(key);
 }
 
 describe("a lock", () => {
-  it("is a key of name and lease in hex, held by the oldest", async () => {
+  it("is a key made of the name and the lease ID in hex, and the same lease can acquire it again", async () => {
     const one = world();
     const { services, context } = one;
     await grant(one, 0x77n);
@@ -47,7 +47,7 @@ describe("a lock", () => {
     expect(text(key)).toBe(`L/${lease?.id.toString(16)}`);
   });
 
-  it("goes from one holder to the next in the order they came", async () => {
+  it("is granted to waiters in arrival order", async () => {
     const one = world();
     const { services, context } = one;
     const order: string[] = [];
@@ -69,14 +69,14 @@ describe("a lock", () => {
     await third;
   });
 
-  it("of a longer name is another lock", async () => {
+  it("is independent of a lock whose name it is a prefix of", async () => {
     const one = world();
     for (const lease of [1n, 2n]) await grant(one, lease);
     await one.services.lock.lock({ name: bytes("L"), lease: 1n }, one.context());
     await one.services.lock.lock({ name: bytes("L2"), lease: 2n }, one.context());
   });
 
-  it("is not held by a waiter whose lease has ended meanwhile", async () => {
+  it("is not granted to a waiter whose lease has been revoked", async () => {
     const one = world();
     const { services, context } = one;
     for (const lease of [1n, 2n]) await grant(one, lease);
@@ -88,7 +88,7 @@ describe("a lock", () => {
     await expect(waiting).rejects.toMatchObject(like(status.MutexSessionExpired));
   });
 
-  it("is left by a waiter who gives up, and its watch with it", async () => {
+  it("removes the key and the watch of a waiter that cancels", async () => {
     const one = world();
     const { services, context, hub } = one;
     for (const lease of [1n, 2n]) await grant(one, lease);
@@ -103,7 +103,7 @@ describe("a lock", () => {
     expect(hub.stats().streams).toBe(0);
   });
 
-  it("survives a compaction past what the waiter was watching from", async () => {
+  it("survives a compaction past the start revision of the waiter's watch", async () => {
     const one = world({ watchLimits: { queueMessagesMax: 1 } });
     const { services, context } = one;
     for (const lease of [1n, 2n]) await grant(one, lease);
@@ -116,7 +116,7 @@ describe("a lock", () => {
     expect(text((await waiting).key)).toBe("L/2");
   });
 
-  it("fails with code UNKNOWN and the inner text", async () => {
+  it("fails with code UNKNOWN and the message of the underlying error", async () => {
     const { services, context } = world();
     const lock = services.lock.lock({ name: bytes("L"), lease: 99n }, context());
     await expect(lock).rejects.toMatchObject(unknown(status.LeaseNotFound));
@@ -129,7 +129,7 @@ describe("a lock", () => {
 describe("an election", () => {
   const name = bytes("E");
 
-  it("is won by the first, and its leader can proclaim and resign", async () => {
+  it("is won by the first candidate, which can then proclaim and resign", async () => {
     const one = world();
     const { election } = one.services;
     await grant(one, 0xabn);
@@ -143,7 +143,7 @@ describe("an election", () => {
     await expect(election.leader({ name }, one.context())).rejects.toMatchObject(like(status.ElectionNoLeader));
   });
 
-  it("lets a candidate change its value by standing again", async () => {
+  it("lets a candidate change its value by campaigning again", async () => {
     const one = world();
     const { election } = one.services;
     await grant(one, 1n);
@@ -164,7 +164,7 @@ describe("an election", () => {
     expect((await second).leader?.rev).toBe(3n);
   });
 
-  it("knows who leads no more: proclaiming fails, resigning does nothing", async () => {
+  it("rejects Proclaim and ignores Resign with a stale leader key, and rejects both without a leader key", async () => {
     const one = world();
     const { election } = one.services;
     const stale = { name, key: bytes("E/1"), rev: 99n, lease: 0n };
@@ -179,7 +179,7 @@ describe("an election", () => {
     }
   });
 
-  it("is left by a candidate who gives up, and lost by one whose lease has ended", async () => {
+  it("removes a candidate that cancels, and fails a candidate whose lease has been revoked", async () => {
     const one = world();
     const { election, lease: leases } = one.services;
     for (const lease of [1n, 2n, 3n]) await grant(one, lease);
@@ -197,7 +197,7 @@ describe("an election", () => {
     expect(await keys(one)).toEqual([]);
   });
 
-  it("is observed: nothing until there is a leader, then each value and each leader", async () => {
+  it("sends observers nothing until there is a leader, then every new value and leader", async () => {
     const one = world();
     const { election } = one.services;
     for (const lease of [1n, 2n]) await grant(one, lease);
@@ -219,7 +219,7 @@ describe("an election", () => {
     expect(one.hub.stats().streams).toBe(0);
   });
 
-  it("fails with code UNKNOWN and the inner text", async () => {
+  it("fails with code UNKNOWN and the message of the underlying error", async () => {
     const { services, context, replica } = world();
     const campaign = services.election.campaign({ name, lease: 99n, value: bytes("v") }, context());
     await expect(campaign).rejects.toMatchObject(unknown(status.LeaseNotFound));

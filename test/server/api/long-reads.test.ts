@@ -1,4 +1,4 @@
-/** Which reads go to the range thread, and that their responses equal those of the main thread. */
+/** Checks which reads run on the range thread, and that their responses equal those of the main thread. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { Compare_CompareTarget } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext, Services } from "../../../src/server/api/types.js";
@@ -14,7 +14,7 @@ const keyOf = (n: number): string => `k${String(n).padStart(4, "0")}`;
 
 type Call = (services: Services, context: CallContext) => Promise<unknown>;
 
-/** `isLong` makes a call without and with a range thread, compares the responses, and returns whether the thread was used. */
+/** The returned `isLong` makes a call without and with a range thread, compares the responses, and returns whether the thread was used. */
 function member() {
   const { services, context, replica } = world();
   const isLong = async (call: Call): Promise<boolean> => {
@@ -33,7 +33,7 @@ function member() {
   return { services, context, replica, isLong };
 }
 
-/** Independent of the order of fields, and much faster than a deep comparison of megabytes. */
+/** Serializes a value independently of field order. Comparing the strings is much faster than a deep comparison of megabytes. */
 function plain(value: unknown): string {
   if (value instanceof Uint8Array) return text(value);
   if (typeof value !== "object" || value === null) return String(value);
@@ -71,9 +71,9 @@ describe("the range thread", () => {
     }
     const cases: Record<string, readonly [Call, boolean]> = {
       sorted: [ranged("k", "l", { sortOrder: 2 }), true],
-      "sorted, the first only": [ranged("k", "l", { sortOrder: 1, sortTarget: 2, limit: 1n }), false],
-      "sorted by value, the first only": [ranged("k", "l", { sortOrder: 1, sortTarget: 4, limit: 1n }), true],
-      "a few sorted": [ranged("k", keyOf(100), { sortOrder: 2 }), false],
+      "sorted, limit 1": [ranged("k", "l", { sortOrder: 1, sortTarget: 2, limit: 1n }), false],
+      "sorted by value, limit 1": [ranged("k", "l", { sortOrder: 1, sortTarget: 4, limit: 1n }), true],
+      "a few keys, sorted": [ranged("k", keyOf(100), { sortOrder: 2 }), false],
       "sorted stream": [streamed, true],
       "range in a transaction": [transacted({ success: [op.range("other"), op.range("k", "l")] }), true],
       "range in the failure branch": [transacted({ compare: [compare("other")], failure: [op.range("k", "l")] }), true],
@@ -81,13 +81,13 @@ describe("the range thread", () => {
       "count in a transaction": [transacted({ success: [op.range("k", "l", { countOnly: true })] }), false],
       gets: [transacted({ success: times(100, (n) => op.range(keyOf(n))) }), false],
       "range comparison": [transacted({ compare: [compare("k", everyKey)] }), true],
-      "keys of a full lease": [withKeys(7n), true],
-      "keys of another lease": [withKeys(8n), false],
+      "keys of a lease with many keys": [withKeys(7n), true],
+      "keys of a lease with one key": [withKeys(8n), false],
     };
     for (const [name, [call, expected]] of Object.entries(cases)) expect(await isLong(call), name).toBe(expected);
   });
 
-  it("performs the reads that load a few large values, also deleted ones", async () => {
+  it("performs the reads that load a few large values, including deleted values", async () => {
     const { services, context, replica, isLong } = member();
     for (let n = 0; n < 5; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(900_000)), context());
     expect(await isLong(ranged("k", "l", { minModRevision: 1n }))).toBe(true);
@@ -101,7 +101,7 @@ describe("the range thread", () => {
     expect(await isLong(ranged("k", "l", { sortOrder: 2, revision }))).toBe(true);
   });
 
-  it("lists many leases, in the order of their expiry", async () => {
+  it("lists leases if there are many, in expiry order", async () => {
     const { services, context, isLong } = member();
     const grant = (n: number) =>
       services.lease.leaseGrant({ ID: BigInt(2 * n - 201), TTL: BigInt(900 - n) }, context());
@@ -111,7 +111,7 @@ describe("the range thread", () => {
     expect(await isLong(listed)).toBe(true);
   });
 
-  it("reads a key at a revision that a long history follows", async () => {
+  it("reads a key at a revision that is followed by a long history", async () => {
     const { services, context, replica, isLong } = member();
     const rewrite = () => services.kv.put(put("k"), context());
     while (replica.state.revision() <= 2 + changesBackMax) await rewrite();
@@ -120,7 +120,7 @@ describe("the range thread", () => {
     expect(await isLong(ranged("k", "", { revision: 1000n }))).toBe(false);
   });
 
-  it("reads every piece of a range at a revision that many changes in few revisions follow", async () => {
+  it("reads every chunk of a range at a revision that is followed by many changes in few revisions", async () => {
     const { services, context, replica, isLong } = member();
     const rewrite = () => services.kv.txn(txn({ success: times(125, (n) => op.put(keyOf(n))) }), context());
     for (let changes = 0; changes <= changesBackMax + 125; changes += 125) await rewrite();
@@ -138,12 +138,15 @@ describe("the range thread", () => {
     });
     const wholeAside: WholeAside = (read, caller, done) =>
       done({ kind: "read", result: encodeRead(read.kind === "piece" ? onThread : replica.state, read, caller) });
-    Object.assign(replica.state, { wholeAside, rangePiece: () => expect.unreachable("a piece on the main thread") });
+    Object.assign(replica.state, {
+      wholeAside,
+      rangePiece: () => expect.unreachable("a chunk was read on the main thread"),
+    });
     for (const call of calls) await call(services, context());
   });
 });
 
-it("checks a transaction of thousands of nested operations in several turns, and still finds a duplicate key", async () => {
+it("validates a transaction with thousands of nested operations in several time slices, and still finds a duplicate key", async () => {
   using after = vi.spyOn(systemClock, "after");
   const { services, context } = world();
   const nested = (last: string) => {
@@ -156,7 +159,7 @@ it("checks a transaction of thousands of nested operations in several turns, and
   expect(after.mock.calls.filter(([delayMs]) => delayMs === 0)).toHaveLength(3);
 });
 
-it("ends a piece of a range early when large values follow small ones", async () => {
+it("ends a chunk of a range early when large values follow small values", async () => {
   const { services, context, replica } = world();
   await services.kv.txn(txn({ success: times(100, (n) => op.put(keyOf(n))) }), context());
   for (let n = 100; n < 112; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(900_000)), context());

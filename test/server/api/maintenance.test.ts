@@ -1,4 +1,4 @@
-/** The Maintenance service over a real state. */
+/** The Maintenance service on a real state machine. */
 import { createHash } from "node:crypto";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType, type DowngradeResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -10,13 +10,13 @@ import { type ApiWorld, clusterId, memberId, worlds } from "./world.js";
 
 const world = worlds(afterEach);
 
-/** As members know it: clients hear 3.7 of it. */
+/** Sets the internal cluster version. The default is reported to clients as 3.7. */
 async function setClusterVersion({ replica }: ApiWorld, version = memberVersionAt(0)): Promise<void> {
   await replica.propose({ $case: "clusterVersionSet", value: { version } });
 }
 
 describe("status", () => {
-  it("tells versions, sizes, indexes and the leader", async () => {
+  it("reports versions, sizes, indexes and the leader", async () => {
     const { services, context, state } = world();
     await services.kv.put(put("a"), context());
     const { allocatedBytes, inUseBytes } = state.reader.size();
@@ -37,7 +37,7 @@ describe("status", () => {
     });
   });
 
-  it("names what is wrong: no leader, then each alarm in text form", async () => {
+  it("lists errors: a missing leader first, then each alarm as text", async () => {
     const { services, context, replica } = world();
     replica.statusNow = { leader: undefined };
     for (const [memberID, alarm] of [
@@ -52,7 +52,7 @@ describe("status", () => {
     expect(errors.slice(1).toSorted()).toEqual(["alarm:CORRUPT", "memberID:7 alarm:NOSPACE"]);
   });
 
-  it("needs no leader, no barrier and no proposal", async () => {
+  it("needs no leader, read barrier or proposal", async () => {
     const { services, context, replica } = world();
     replica.refusal = status.Timeout;
     await services.maintenance.status({}, context());
@@ -60,7 +60,7 @@ describe("status", () => {
 });
 
 describe("alarms", () => {
-  it("go through the log, also to be read", async () => {
+  it("go through the Raft log, even for GET", async () => {
     const { services, context, replica } = world();
     const on = { action: Action.ACTIVATE, memberID: 7n, alarm: AlarmType.NOSPACE };
     const get = { action: Action.GET, memberID: 99n, alarm: AlarmType.NONE };
@@ -72,7 +72,7 @@ describe("alarms", () => {
     expect(replica.proposed).toHaveLength(4);
   });
 
-  it("with values that the API does not name never reach the log", async () => {
+  it("with an unknown action or type never reach the Raft log", async () => {
     const { services, context, replica } = world();
     for (const odd of [
       { action: 9 as never, alarm: AlarmType.NOSPACE },
@@ -87,7 +87,7 @@ describe("alarms", () => {
 });
 
 describe("hashes", () => {
-  it("of a revision come with the revision that was hashed and the current one", async () => {
+  it("from HashKV come with the hashed revision and the current revision", async () => {
     const { services, context } = world();
     for (let n = 0; n < 3; n += 1) await services.kv.put(put("a"), context());
     const at = (revision: bigint) => services.maintenance.hashKv({ revision }, context());
@@ -101,7 +101,7 @@ describe("hashes", () => {
     await expect(at(2n)).rejects.toMatchObject(like(status.Compacted));
   });
 
-  it("of everything move with the state", async () => {
+  it("from Hash change with the state", async () => {
     const { services, context } = world();
     const before = await services.maintenance.hash({}, context());
     await services.kv.put(put("a"), context());
@@ -112,7 +112,7 @@ describe("hashes", () => {
 });
 
 describe("a snapshot", () => {
-  it("is blobs of 32 KiB, what remains after each, and their SHA-256 at the end", async () => {
+  it("is sent as 32 KiB blobs with the remaining byte count, followed by their SHA-256", async () => {
     const { services, context, replica } = world();
     await services.kv.put(put("a", "x".repeat(100_000)), context());
     const messages = await all(services.maintenance.snapshot({}, context()));
@@ -136,7 +136,7 @@ describe("a snapshot", () => {
     expect(replica.snapshots).toMatchObject([{ isClosed: true }]);
   });
 
-  it("is closed when its caller goes", async () => {
+  it("is closed when the caller cancels", async () => {
     const { services, context, replica } = world();
     await services.kv.put(put("a", "x".repeat(100_000)), context());
     const abort = new AbortController();
@@ -148,7 +148,7 @@ describe("a snapshot", () => {
     expect(replica.snapshots).toMatchObject([{ isClosed: true }]);
   });
 
-  it("is refused while sixteen others are being read, not counting cancelled ones", async () => {
+  it("is rejected while sixteen others are being read, not counting cancelled snapshots", async () => {
     const { services, context, replica } = world();
     const read = () => services.maintenance.snapshot({}, context())[Symbol.asyncIterator]();
     const readers = Array.from({ length: 16 }, read);
@@ -162,15 +162,15 @@ describe("a snapshot", () => {
     for (const reader of [...late, ...readers]) await reader.return?.();
   });
 
-  it("stops rather than end short", async () => {
+  it("fails instead of ending early if it is truncated", async () => {
     const { services, context, replica } = world();
     replica.maintenance.openSnapshot = async () => streamOf(Buffer.from("short"), 50);
-    await expect(all(services.maintenance.snapshot({}, context()))).rejects.toThrow(/shorter than announced/);
+    await expect(all(services.maintenance.snapshot({}, context()))).rejects.toThrow(/shorter than its declared size/);
   });
 });
 
-describe("defragment and move leader", () => {
-  it("answer without a header", async () => {
+describe("Defragment and MoveLeader", () => {
+  it("respond without a header", async () => {
     const { services, context, replica } = world();
     expect(await services.maintenance.defragment({}, context())).toEqual({ header: undefined });
     expect(replica.defragmented).toBe(1);
@@ -178,7 +178,7 @@ describe("defragment and move leader", () => {
     expect(replica.changes).toEqual(["transfer 5"]);
   });
 
-  it("fail as the replica says", async () => {
+  it("fail with the replica's error", async () => {
     const { services, context, replica } = world();
     replica.refusal = status.BadLeaderTransferee;
     const move = services.maintenance.moveLeader({ targetID: 9n }, context());
@@ -191,7 +191,7 @@ function ask({ services, context }: ApiWorld, action: number, version = ""): Pro
 }
 
 describe("downgrade", () => {
-  it("validates the form, then that it is one minor version back", async () => {
+  it("validates the version format, then that the target is one minor version lower", async () => {
     const one = world();
     await setClusterVersion(one);
     for (const version of ["3.6", "3.6.0", "3.6.5-rc.1"]) expect((await ask(one, 0, version)).version).toBe("3.7");
@@ -203,14 +203,14 @@ describe("downgrade", () => {
     }
   });
 
-  it("goes into the log as members know it", async () => {
+  it("stores the target as an internal member version", async () => {
     const one = world();
     await setClusterVersion(one);
     await ask(one, 1, "3.6.5");
     expect(one.replica.state.downgradeTarget()).toBe(memberVersionAt(-1));
   });
 
-  it("waits until the cluster has left the version before", async () => {
+  it("is rejected while the cluster is still at the previous version", async () => {
     const one = world();
     await setClusterVersion(one, memberVersionAt(-1));
     const { storageVersion } = await one.services.maintenance.status({}, one.context());
@@ -224,7 +224,7 @@ describe("downgrade", () => {
     await expect(ask(world(), 0, "3.6")).rejects.toMatchObject(like(status.ClusterVersionUnavailable));
   });
 
-  it("enables one job at a time, which status shows, and cancels it, also if there is none", async () => {
+  it("allows one downgrade at a time, reports it in Status, and accepts a cancel even if none is in progress", async () => {
     const one = world();
     await setClusterVersion(one);
     expect((await ask(one, 2)).version).toBe("3.7");
@@ -238,7 +238,7 @@ describe("downgrade", () => {
     expect((await one.services.maintenance.status({}, one.context())).downgradeInfo?.enabled).toBe(false);
   });
 
-  it("knows no other action", async () => {
+  it("rejects an unknown action", async () => {
     await expect(ask(world(), 9)).rejects.toMatchObject(like(status.UnknownMethod));
   });
 });

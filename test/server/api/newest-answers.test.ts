@@ -1,4 +1,4 @@
-/** The cache of Range answers: it serves equal requests, ends with a write, respects rights, and stays small. */
+/** The Range response cache: hits for identical requests, invalidation on writes, permission checks and size limits. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
 import { type ObservedRead, readKnown } from "../../../src/server/api/dependencies.js";
@@ -16,8 +16,8 @@ function refuse(): never {
   throw new WireError(status.PermissionDenied);
 }
 
-describe("the newest answers", () => {
-  it("are found by who asks the same, until something is written or another term begins", async () => {
+describe("the Range response cache", () => {
+  it("serves identical requests until the next write or term change", async () => {
     const { services, context, replica } = world();
     const answers = new NewestAnswers(replica);
     const answer = answerOf(10);
@@ -35,14 +35,14 @@ describe("the newest answers", () => {
     expect(answers.find(range("a", "b"), theServer)).toBeUndefined();
   });
 
-  it("of an older revision are read anew each time", () => {
+  it("does not cache historical reads", () => {
     const { replica } = world();
     const answers = new NewestAnswers(replica);
     answers.keep(range("a", "", { revision: 1n }), 1, answerOf(10));
     expect(answers.find(range("a", "", { revision: 1n }), theServer)).toBeUndefined();
   });
 
-  it("come to 4 MiB at most, the oldest go first, and none is longer than 1 MiB", () => {
+  it("holds at most 4 MiB, evicts the oldest entries first, and skips responses of 1 MiB or more", () => {
     const { replica } = world();
     const answers = new NewestAnswers(replica);
     const revision = replica.state.revision();
@@ -57,7 +57,7 @@ describe("the newest answers", () => {
     expect(kept(many).length).toBeLessThan(2 ** 22 / 500);
   });
 
-  it("are for those who may read them", async () => {
+  it("checks the caller's read permission on a hit", async () => {
     const { services, context, replica } = world();
     await services.kv.put(put("secret"), context());
     const root = { name: "root", password: "p", options: undefined, hashedPassword: "" };
@@ -71,13 +71,13 @@ describe("the newest answers", () => {
     expect(answers.find(range("secret"), theServer)).toBeDefined();
   });
 
-  it("count as reads, and so does a refusal", () => {
+  it("reports hits and denied requests as reads, but not misses", () => {
     const told: unknown[] = [];
     const { replica } = world();
     const deps = { replica, clock: systemClock, onRead: (read: ObservedRead) => told.push(read.result) };
     expect(readKnown(deps, range("a"), () => undefined)).toBeUndefined();
     expect(told).toEqual([]);
-    expect(readKnown(deps, range("a"), () => "answer")).toBe("answer");
+    expect(readKnown(deps, range("a"), () => "response")).toBe("response");
     expect(() => readKnown(deps, range("a"), refuse)).toThrow(WireError);
     expect(told).toEqual(["known", undefined]);
   });

@@ -1,4 +1,4 @@
-/** Passwords: hashed and checked in threads of their own. */
+/** Password hashing and verification on worker threads. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { isBcryptCost, PasswordThreads } from "../../../src/server/api/passwords.js";
@@ -18,7 +18,7 @@ function threads(cost: number): PasswordThreads {
 const { signal } = new AbortController();
 
 describe("passwords", () => {
-  it("match the hash that was made of them, with the cost that was asked for, and no other", async () => {
+  it("are hashed with a fresh salt at the configured cost, and only the same password matches", async () => {
     const passwords = threads(5);
     const hash = await passwords.hash("päss\0word", { signal });
     expect(hash).toMatch(/^\$2[aby]\$05\$.{53}$/);
@@ -27,8 +27,8 @@ describe("passwords", () => {
     expect(await passwords.matches("päss", hash, { signal })).toBe(false);
   });
 
-  it("match the hashes of other makes of bcrypt", async () => {
-    // Of the word "U*U", from the test vectors of bcrypt's author.
+  it("match hashes from other bcrypt implementations", async () => {
+    // The hash of "U*U", from the test vectors of bcrypt's author.
     const hash = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW";
     expect(await threads(4).matches("U*U", hash, { signal })).toBe(true);
   });
@@ -39,7 +39,7 @@ describe("passwords", () => {
     }
   });
 
-  it("do not hold up the event loop", async () => {
+  it("are hashed without blocking the event loop", async () => {
     const passwords = threads(10);
     await passwords.hash("warm", { signal });
     const hashing = Promise.all(Array.from({ length: 6 }, () => passwords.hash("password", { signal })));
@@ -51,11 +51,11 @@ describe("passwords", () => {
       turns += 1;
     }
     await hashing;
-    // Hashed on this thread, each would hold up all else for some 50 ms, and the loop would come round six times.
+    // On the main thread, each hash would block for about 50 ms and the event loop would iterate only six times.
     expect(turns).toBeGreaterThan(150);
   });
 
-  it("that nobody waits for any more are not looked at, and too many are refused", async () => {
+  it("are not hashed once the caller has cancelled, and are rejected when the queue is full", async () => {
     const passwords = threads(8);
     const gone = new AbortController();
     const outcomes = Array.from({ length: 300 }, () => passwords.hash("p", { signal: gone.signal }));
@@ -67,7 +67,7 @@ describe("passwords", () => {
     expect(reasons.filter((reason) => reason === "hashed").length).toBeLessThan(10);
   });
 
-  it("are refused once it is closed, also those that wait", async () => {
+  it("are rejected after close, including pending jobs", async () => {
     const passwords = threads(12);
     const waiting = passwords.hash("p", { signal });
     const closed = expect(waiting).rejects.toMatchObject(like(status.Stopped));
@@ -77,6 +77,6 @@ describe("passwords", () => {
   });
 });
 
-it("bcrypt knows costs from 4 to 31", () => {
+it("accepts bcrypt costs from 4 to 31", () => {
   expect([3, 4, 10, 31, 32, 4.5].map(isBcryptCost)).toEqual([false, true, true, true, false, false]);
 });

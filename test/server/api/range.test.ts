@@ -1,4 +1,4 @@
-/** Long ranges: read in pieces with other work in between, and yet one answer at one revision. */
+/** Long ranges are read in chunks, interleaved with other work, and still return one response at one revision. */
 import { afterEach, describe, expect, it } from "vitest";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -29,8 +29,8 @@ describe("a range of many keys", () => {
     return place;
   }
 
-  it("lets others have their turn, and is of one revision all the same", async () => {
-    // Time enough for one piece a turn, however quick the machine is.
+  it("yields to other requests and still reads at a single revision", async () => {
+    // This clock allows only one chunk per time slice, however fast the machine is.
     let lookedAt = 0;
     const clock = { ...systemClock, monotonicMs: () => 5 * ++lookedAt };
     const { services, context } = await filled({ clock });
@@ -51,14 +51,14 @@ describe("a range of many keys", () => {
     expect(kvs.every((kv) => text(kv.value) === value)).toBe(true);
   });
 
-  it("is read in pieces of 2048 keys at most, however small they are", () => {
+  it("is read in chunks of at most 2048 keys, however small the keys are", () => {
     const sizes = [32];
     while (sizes.length < 12) sizes.push(nextKeys(0, sizes.at(-1) ?? 0, 1_572_864));
     expect(sizes.slice(0, 4)).toEqual([32, 64, 128, 256]);
     expect(sizes.slice(-2)).toEqual([2048, 2048]);
   });
 
-  it("gives the newest state although that is compacted meanwhile, and an old one not", async () => {
+  it("survives a concurrent compaction at the latest revision, but fails at an explicit older revision", async () => {
     const { services, context } = await filled();
     const compactSoon = async () => {
       const { header: head } = await services.kv.put(put("z"), context());
@@ -74,7 +74,7 @@ describe("a range of many keys", () => {
     await expect(old).rejects.toMatchObject(like(status.Compacted));
   });
 
-  it("keeps the caller's limit, keys without values, and the order from the end", async () => {
+  it("respects limit, keysOnly, descending order and revision filters", async () => {
     const { services, context } = await filled();
     for (const [more, length, first] of [
       [{ limit: 250n }, 250, 0],
@@ -91,7 +91,7 @@ describe("a range of many keys", () => {
     }
   });
 
-  it("is encoded in parts also when few values are large", async () => {
+  it("is also encoded in chunks if it has a few large values", async () => {
     const { services, context } = world();
     for (let n = 0; n < 5; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(700_000)), context());
     const answer = await services.kv.rangeEncoded(range("k", "l"), context());
@@ -101,7 +101,7 @@ describe("a range of many keys", () => {
     expect(encode(merged(answer)).equals(encode(await services.kv.range(range("k", "l"), context())))).toBe(true);
   });
 
-  it("does not keep a shorter one waiting", async () => {
+  it("does not block a shorter range", async () => {
     const { services, context } = await filled();
     const order: string[] = [];
     const long = services.kv.range(range("k", "l"), context()).then(() => order.push("long"));
@@ -111,7 +111,7 @@ describe("a range of many keys", () => {
     expect(order).toEqual(["short", "long"]);
   });
 
-  it("ends when its caller leaves, and lets the next one read", async () => {
+  it("stops when the caller cancels, and lets the next range proceed", async () => {
     const { services, context } = await filled();
     const abort = new AbortController();
     const left = services.kv.range(range("k", "l"), context(abort.signal));

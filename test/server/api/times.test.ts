@@ -1,4 +1,4 @@
-/** The service that tells when revisions were made: what it takes, and whom it tells. */
+/** The revision timestamp service: request validation and responses. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { theServer } from "../../../src/server/state/auth-types.js";
@@ -21,7 +21,7 @@ async function datedWorld() {
 }
 
 describe("the revision at a time", () => {
-  it("is the newest one by then, or 0 with the first time that is known", async () => {
+  it("is the latest revision at that time, or 0 before the earliest timestamp", async () => {
     const { services, context, replica } = await datedWorld();
     const at = async (seconds: bigint) => {
       const { revision, uncertain, earliestSeconds } = await services.times.revisionAt({ seconds }, context());
@@ -42,8 +42,8 @@ describe("the revision at a time", () => {
   });
 });
 
-describe("the moments of revisions", () => {
-  it("are told in the order that was asked for, without those that have changed none of the keys", async () => {
+describe("revision timestamps", () => {
+  it("are returned in request order, omitting revisions that changed no key in the range", async () => {
     const { services, context } = await datedWorld();
     const { moments, header } = await services.times.moments({ ...all, revisions: [3n, 9n, 2n] }, context());
     expect(moments).toEqual([
@@ -55,19 +55,19 @@ describe("the moments of revisions", () => {
     expect(ofA.moments.map(({ revision }) => revision)).toEqual([2n]);
   });
 
-  it("are missing for revisions that cannot exist", async () => {
+  it("are omitted for revisions that cannot exist", async () => {
     const { services, context } = await datedWorld();
     const revisions = [-(2n ** 63n), -(2n ** 44n), -1n, 0n, 2n ** 43n, 2n ** 63n - 1n];
     expect((await services.times.moments({ ...all, revisions }, context())).moments).toEqual([]);
   });
 
-  it("need a key, and are a thousand at most", async () => {
+  it("require a key, and are limited to 1000 revisions per request", async () => {
     const { services, context } = await datedWorld();
     const none = { key: bytes(""), rangeEnd: bytes(""), revisions: [2n] };
     await expect(services.times.moments(none, context())).rejects.toMatchObject(like(status.EmptyKey));
     const revisions = Array.from({ length: 1001 }, () => 2n);
     await expect(services.times.moments({ ...all, revisions }, context())).rejects.toMatchObject({
-      message: "litecd: 1001 revisions asked for at once; 1000 are allowed",
+      message: "litecd: too many revisions in one request: 1001, the maximum is 1000",
     });
   });
 });

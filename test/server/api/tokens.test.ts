@@ -1,4 +1,4 @@
-/** Simple tokens: who gets one, how long it is valid, and how calls carry it. */
+/** Simple tokens: issuing, expiry, invalidation, and how calls carry them. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { AuthUserAddRequest } from "../../../proto/gen/etcd/rpc.js";
 import { Command } from "../../../proto/gen/internal/command.js";
@@ -29,7 +29,7 @@ async function login(name: string, password = `${name}'s secret`): Promise<strin
   return (await world.services.auth.authenticate({ name, password }, world.context())).token;
 }
 
-/** The result of a harmless call by a user. */
+/** Makes a read-only call that requires an authenticated user. */
 function use(token: string | undefined, metadata?: Readonly<Record<string, string>>): Promise<unknown> {
   const context: CallContext = world.context(undefined, token);
   const more = new Map(Object.entries(metadata ?? {}).map(([key, value]) => [key, [value]]));
@@ -42,7 +42,7 @@ function use(token: string | undefined, metadata?: Readonly<Record<string, strin
 const refused = like(status.InvalidAuthToken);
 
 describe("a simple token", () => {
-  it("is 16 letters and the index of the entry that gave it out", async () => {
+  it("consists of 16 letters and the index of the Raft entry that issued it", async () => {
     const token = await login("alice");
     expect(token).toMatch(/^[A-Za-z]{16}\.\d+$/);
     expect(token.split(".")[1]).toBe(String(world.state.reader.appliedIndex()));
@@ -50,7 +50,7 @@ describe("a simple token", () => {
     await use(token);
   });
 
-  it("lives as long as it is used within its time, and no longer", async () => {
+  it("stays valid while it is used within its TTL, and expires otherwise", async () => {
     const token = await login("alice");
     for (let uses = 0; uses < 5; uses += 1) {
       nowMs += ttlMs - 1;
@@ -62,7 +62,7 @@ describe("a simple token", () => {
     await expect(use(token)).rejects.toMatchObject(refused);
   });
 
-  it("leaves nothing behind when its time is over and another one is given out", async () => {
+  it("is purged after expiry when the next token is issued", async () => {
     const tokens = [await login("alice"), await login("alice"), await login("alice")];
     nowMs += ttlMs - 1;
     await use(tokens[1]);
@@ -71,7 +71,7 @@ describe("a simple token", () => {
     expect(world.tokens.count).toBe(2);
   });
 
-  it("dies with the password of its user, and leaves others alone", async () => {
+  it("is invalidated by a password change of its user only", async () => {
     const [root, alice] = [await login("root"), await login("alice")];
     const change = { name: "alice", password: "new", hashedPassword: "" };
     await world.services.auth.userChangePassword(change, world.context(undefined, root));
@@ -81,7 +81,7 @@ describe("a simple token", () => {
     await use(await login("alice", "new"));
   });
 
-  it("dies with its user, and is no good for one who comes after under that name", async () => {
+  it("is invalidated when its user is deleted, even if the name is reused", async () => {
     const [root, alice] = [await login("root"), await login("alice")];
     const asRoot = world.context(undefined, root);
     await world.services.auth.userDelete({ name: "alice" }, asRoot);
@@ -89,7 +89,7 @@ describe("a simple token", () => {
     await expect(use(alice)).rejects.toMatchObject(refused);
   });
 
-  it("dies when authentication is switched off, even if it is on again", async () => {
+  it("is invalidated when authentication is disabled, even if it is enabled again", async () => {
     const root = await login("root");
     await world.services.auth.authDisable({}, world.context(undefined, root));
     await use("anything goes");
@@ -97,13 +97,13 @@ describe("a simple token", () => {
     await expect(use(root)).rejects.toMatchObject(refused);
   });
 
-  it("dies when the state is replaced: nobody knows what happened to its user in between", async () => {
+  it("is invalidated by a snapshot restore, since its user may have changed", async () => {
     const alice = await login("alice");
     world.tokens.restored();
     await expect(use(alice)).rejects.toMatchObject(refused);
   });
 
-  it("is not found by its index, nor by its letters with another index", async () => {
+  it("is rejected unless both the letters and the index match", async () => {
     const token = await login("alice");
     const [letters = "", index = ""] = token.split(".");
     const other = letters.replace(/^./, (letter) => (letter === "a" ? "b" : "a"));
@@ -114,36 +114,39 @@ describe("a simple token", () => {
     await use(token);
   });
 
-  it("of an entry that is not applied here yet is waited for with a barrier, and not longer", async () => {
+  it("from an entry that this member has not applied is rejected after one read barrier", async () => {
     const { barriers } = world.replica;
     await expect(use("AbCdEfGhIjKlMnOp.999999999")).rejects.toMatchObject(refused);
     expect(world.replica.barriers).toBe(barriers + 1);
   });
 });
 
-describe("a caller brings its token", () => {
+describe("the token in a call's metadata", () => {
   it.each([
-    ["as token", (token: string) => ({ token })],
-    ["as authorization", (token: string) => ({ authorization: token })],
-    ["as a bearer", (token: string) => ({ authorization: `Bearer ${token}` })],
-    ["as a bearer in token", (token: string) => ({ token: `Bearer ${token}` })],
-    ["as token, which counts more", (token: string) => ({ token, authorization: "garbage" })],
+    ["is accepted in the token field", (token: string) => ({ token })],
+    ["is accepted in the authorization field", (token: string) => ({ authorization: token })],
+    [
+      "is accepted with a Bearer prefix in the authorization field",
+      (token: string) => ({ authorization: `Bearer ${token}` }),
+    ],
+    ["is accepted with a Bearer prefix in the token field", (token: string) => ({ token: `Bearer ${token}` })],
+    ["is taken from the token field if both fields are set", (token: string) => ({ token, authorization: "garbage" })],
   ])("%s", async (_how, metadata) => {
     await use(undefined, metadata(await login("alice")));
   });
 
-  it("or none, and then is nobody", async () => {
+  it("is required, or else the call fails with UserEmpty", async () => {
     await expect(use(undefined)).rejects.toMatchObject(like(status.UserEmpty));
     await expect(use(undefined, { Token: "x" })).rejects.toMatchObject(like(status.UserEmpty));
   });
 
-  it("and a bad one is not made good by a good one elsewhere", async () => {
+  it("is rejected if the token field is invalid, even if the authorization field is valid", async () => {
     const metadata = { token: "garbage", authorization: await login("alice") };
     await expect(use(undefined, metadata)).rejects.toMatchObject(refused);
   });
 });
 
-/** The context of a caller with a certificate. */
+/** Makes a call as a client with a certificate for `certificateName`. */
 function named(certificateName: string, metadata: Readonly<Record<string, string>> = {}): Promise<unknown> {
   const entries = Object.entries(metadata).map(([key, value]): [string, string[]] => [key, [value]]);
   const context = { ...world.context(), certificateName, metadata: new Map(entries) };
@@ -151,14 +154,14 @@ function named(certificateName: string, metadata: Readonly<Record<string, string
 }
 
 describe("a caller with a certificate", () => {
-  it("is the user of its common name", async () => {
+  it("is authenticated as the certificate's common name", async () => {
     await named("alice");
     await named("root");
     await expect(named("bob")).rejects.toMatchObject(like(status.UserNotFound));
     await expect(named("")).rejects.toMatchObject(like(status.UserEmpty));
   });
 
-  it("is the user that its token names, if it brings one", async () => {
+  it("is authenticated by its token instead, if it sends one", async () => {
     await world.services.auth.userAdd(
       AuthUserAddRequest.create({ name: "bob", password: "b" }),
       world.context(undefined, await login("root")),
@@ -167,13 +170,13 @@ describe("a caller with a certificate", () => {
     await expect(named("root", { token: "garbage" })).rejects.toMatchObject(refused);
   });
 
-  it("is nobody behind the gateway, whose certificate it is", async () => {
+  it("is unauthenticated behind the gateway, since the certificate is the gateway's", async () => {
     await expect(named("root", { "grpcgateway-accept": "*/*" })).rejects.toMatchObject(like(status.UserEmpty));
   });
 });
 
-describe("what is written down", () => {
-  it("holds no password and no token", async () => {
+describe("the Raft log", () => {
+  it("contains no password and no token", async () => {
     const token = await login("alice");
     await world.services.auth.userChangePassword(
       { name: "alice", password: "alice's next secret", hashedPassword: "" },
@@ -188,13 +191,13 @@ describe("what is written down", () => {
 });
 
 describe("a login", () => {
-  it("that is refused says the same for a name that does not exist and for a password that is wrong", async () => {
+  it("fails with the same error for an unknown user and for a wrong password", async () => {
     await expect(login("mallory")).rejects.toMatchObject(like(status.AuthFailed));
     await expect(login("alice", "wrong")).rejects.toMatchObject(like(status.AuthFailed));
     await expect(login("alice", "")).rejects.toMatchObject(like(status.AuthFailed));
   });
 
-  it("looks at the password again if the store changed meanwhile, and does not take the former one", async () => {
+  it("checks the password again if the auth store changed meanwhile, and rejects the old password", async () => {
     const root = world.context(undefined, await login("root"));
     const { passwords } = world;
     const matches = passwords.matches.bind(passwords);

@@ -1,5 +1,5 @@
 /**
- * Requests that crash etcd 3.5.30 or make it answer wrongly, and must do neither here. Those that need several members are in
+ * Requests that crash etcd 3.5.30 or get a wrong response from it, and must do neither in litecd. Cases that need several members are in
  * test/cluster.
  */
 import { afterEach, expect, it } from "vitest";
@@ -12,7 +12,7 @@ import { memberId, worlds } from "./world.js";
 const world = worlds(afterEach);
 const unknown = 9 as never;
 
-it("an unknown sort target is refused, alone and inside a write transaction, and never enters the log", async () => {
+it("rejects an unknown sort target, alone or in a write transaction, before it reaches the Raft log", async () => {
   const { services, context, replica } = world();
   const odd = { sortTarget: unknown };
   for (const call of [
@@ -25,7 +25,7 @@ it("an unknown sort target is refused, alone and inside a write transaction, and
   expect(replica.proposed).toEqual([]);
 });
 
-it("a delete with an open end covers every higher key, at every level, and nothing of it enters the log", async () => {
+it("treats an open-ended delete as overlapping every higher key at any nesting level, before it reaches the Raft log", async () => {
   const { services, context, replica } = world();
   const keep = { ignoreValue: true };
   for (const success of [
@@ -39,7 +39,7 @@ it("a delete with an open end covers every higher key, at every level, and nothi
   expect(replica.proposed).toEqual([]);
 });
 
-it("a write of a key that the same transaction deleted before fails whole, or not at all", async () => {
+it("applies a nested put with ignoreValue and a later sibling's delete of the same key in one revision", async () => {
   const { services, context, replica } = world();
   await services.kv.put(put("z"), context());
   // Siblings in this order pass the overlap check, as in etcd.
@@ -52,21 +52,21 @@ it("a write of a key that the same transaction deleted before fails whole, or no
   expect(replica.state.revision()).toBe(3);
 });
 
-it("a member update with garbage for URLs is refused", async () => {
+it("rejects MemberUpdate with malformed URLs", async () => {
   const { services, context, replica } = world();
   const update = services.cluster.memberUpdate({ ID: memberId, peerURLs: ["garbage"] }, context());
   await expect(update).rejects.toMatchObject(like(status.MemberBadURLs));
   expect(replica.proposed).toEqual([]);
 });
 
-it("an unknown alarm action is refused", async () => {
+it("rejects an unknown alarm action", async () => {
   const { services, context, replica } = world();
   const call = services.maintenance.alarm({ action: unknown, memberID: 0n, alarm: AlarmType.NONE }, context());
   await expect(call).rejects.toMatchObject({ code: Code.INVALID_ARGUMENT });
   expect(replica.proposed).toEqual([]);
 });
 
-it("nested puts in either branch are refused over the quota and under a NOSPACE alarm", async () => {
+it("rejects nested puts in either branch when over the quota or under a NOSPACE alarm", async () => {
   const nested = [op.txn({ failure: [op.txn({ success: [op.put("a")] })] })];
   const full = world({ limits: { quotaBackendBytes: 1 } });
   const alarmed = world();
@@ -79,7 +79,7 @@ it("nested puts in either branch are refused over the quota and under a NOSPACE 
   }
 });
 
-it("a compaction at 0 is refused and changes no hash", async () => {
+it("rejects a compaction at revision 0 and leaves the hash unchanged", async () => {
   const { services, context } = world();
   await services.kv.put(put("a"), context());
   const before = await services.maintenance.hashKv({ revision: 0n }, context());
@@ -95,7 +95,7 @@ it("enabling and canceling a downgrade both return a response", async () => {
   expect((await services.maintenance.downgrade({ action: 2, version: "" }, context())).version).toBe("3.7");
 });
 
-it("a transaction that only compares waits for the barrier", async () => {
+it("waits for a read barrier in a transaction that only compares", async () => {
   const { services, context, replica } = world();
   await services.kv.txn(txn({}), context());
   await services.kv.txn(txn({ compare: [compare("a")] }), context());

@@ -1,4 +1,4 @@
-/** The Watch service: the shapes of its messages, its stream, and what a slow or a vanished client does to it. */
+/** The Watch service: response formats, the stream's lifecycle, and slow or disconnected clients. */
 import { afterEach, describe, expect, it } from "vitest";
 import { type WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -48,8 +48,8 @@ const nothing = {
 };
 const header = (revision: bigint) => ({ clusterId, memberId, revision, raftTerm: 2n });
 
-describe("the messages of a watch", () => {
-  it("are created, events, canceled", async () => {
+describe("watch responses", () => {
+  it("report creation, events and cancellation", async () => {
     const { world, requests, responses } = watching();
     requests.send(watchCreate("a"));
     expect(await next(responses)).toEqual({ ...nothing, header: header(1n), created: true });
@@ -63,16 +63,20 @@ describe("the messages of a watch", () => {
 
   it.each([
     ["an empty range", watchCreate("b", { rangeEnd: bytes("a") }), "mvcc: watcher range is empty"],
-    ["the id for all", watchCreate("b", { watchId: -1n }), "mvcc: duplicate watch ID provided on the WatchStream"],
-    ["a negative start", watchCreate("b", { startRevision: -1n }), status.Compacted.message],
-  ])("refuse %s under id -1", async (_what, request, cancelReason) => {
+    [
+      "the reserved watch ID -1",
+      watchCreate("b", { watchId: -1n }),
+      "mvcc: duplicate watch ID provided on the WatchStream",
+    ],
+    ["a negative start revision", watchCreate("b", { startRevision: -1n }), status.Compacted.message],
+  ])("reject %s with watch ID -1", async (_what, request, cancelReason) => {
     const { requests, responses } = watching();
     requests.send(request);
     const refused = { ...nothing, header: header(1n), watchId: -1n, created: true, canceled: true, cancelReason };
     expect(await next(responses)).toEqual(refused);
   });
 
-  it("for a compacted start are created, then canceled without a reason and with revision 0", async () => {
+  it("report a compacted start revision as created, then canceled with no reason and header revision 0", async () => {
     const { world, requests, responses } = watching();
     for (let n = 0; n < 4; n += 1) await world.services.kv.put(put("a"), world.context());
     await world.services.kv.compact({ revision: 4n, physical: false }, world.context());
@@ -82,7 +86,7 @@ describe("the messages of a watch", () => {
     expect(await next(responses)).toEqual(canceled);
   });
 
-  it("answer a progress request with id -1 and the current revision", async () => {
+  it("have watch ID -1 and the current revision for a progress request", async () => {
     const { world, requests, responses } = watching();
     requests.send(watchProgress, watchCreate("a"));
     await next(responses);
@@ -91,7 +95,7 @@ describe("the messages of a watch", () => {
     expect(await next(responses)).toEqual({ ...nothing, header: header(2n), watchId: -1n });
   });
 
-  it("ignore a request without content and filters that the API does not name", async () => {
+  it("are unaffected by an empty request or an unknown filter", async () => {
     const { world, requests, responses } = watching();
     requests.send({ requestUnion: undefined }, watchCreate("a", { filters: [9 as never, 1] }));
     await next(responses);
@@ -103,8 +107,8 @@ describe("the messages of a watch", () => {
   });
 });
 
-describe("what is watched", () => {
-  it("is one zero byte for an empty key, and everything with an open end", async () => {
+describe("a watch", () => {
+  it("treats an empty key as one zero byte, which matches all keys with an open end", async () => {
     const { world, requests, responses } = watching();
     requests.send(watchCreate(""), watchCreate("", { rangeEnd: bytes(open) }));
     await next(responses);
@@ -117,14 +121,14 @@ describe("what is watched", () => {
     ]);
   });
 
-  it("may start at a revision that no store will reach", async () => {
+  it("accepts a start revision that no store will reach", async () => {
     const { requests, responses } = watching();
     requests.send(watchCreate("a", { startRevision: 2n ** 63n - 1n }), watchProgress, watchCancel(0n));
     expect((await next(responses)).created).toBe(true);
     expect((await next(responses)).canceled).toBe(true);
   });
 
-  it("is replayed and then goes on live", async () => {
+  it("replays history and then continues with live events", async () => {
     const { world, requests, responses } = watching();
     for (let n = 0; n < 3; n += 1) await world.services.kv.put(put("a"), world.context());
     requests.send(watchCreate("a", { startRevision: 1n }));
@@ -134,7 +138,7 @@ describe("what is watched", () => {
     expect((await next(responses)).events).toHaveLength(1);
   });
 
-  it("carries the previous pair only when asked for", async () => {
+  it("includes prev_kv only on request", async () => {
     const { world, requests, responses } = watching();
     await world.services.kv.put(put("a", "old"), world.context());
     requests.send(watchCreate("a", { prevKv: true }), watchCreate("a"));
@@ -172,7 +176,7 @@ describe("fragments", () => {
     }
   }
 
-  it("split one revision by size, in order, all but the last marked", async () => {
+  it("split one revision by size, in order, with the fragment flag on all but the last", async () => {
     const pieces = await large(true);
     expect(pieces.map(({ events, fragment }) => [events.length, fragment])).toEqual([
       [5, true],
@@ -187,11 +191,11 @@ describe("fragments", () => {
     expect(keys).toEqual(Array.from({ length: 12 }, (_, n) => `k${n}`));
   });
 
-  it("are not made unless asked for, whatever the size", async () => {
+  it("are used only on request, whatever the size", async () => {
     expect((await large(false)).map(({ events }) => events.length)).toEqual([12]);
   });
 
-  it("are not made of one event", async () => {
+  it("never split a single event", async () => {
     const { world, requests, responses } = watching({ limits });
     requests.send(watchCreate("a", { fragment: true }));
     await next(responses);
@@ -219,7 +223,7 @@ it("a long message is encoded in chunks, once for all its watchers", async () =>
 });
 
 describe("the stream", () => {
-  it("lives on when the client has closed its side", async () => {
+  it("stays open after the client half-closes", async () => {
     const { world, requests, responses } = watching();
     requests.send(watchCreate("a"));
     await next(responses);
@@ -228,7 +232,7 @@ describe("the stream", () => {
     expect((await next(responses)).events).toHaveLength(1);
   });
 
-  it("ends with the caller, and its watchers with it", async () => {
+  it("ends and removes its watchers when the caller cancels", async () => {
     const { world, requests, responses, abort } = watching();
     requests.send(watchCreate("a"));
     await next(responses);
@@ -238,7 +242,7 @@ describe("the stream", () => {
     expect(world.hub.stats()).toMatchObject({ streams: 0, watchers: 0 });
   });
 
-  it("ends with the error that its abort carries", async () => {
+  it("fails with the abort reason", async () => {
     const { responses, abort } = watching();
     const waiting = responses.next();
     const { WireError } = await import("../../../proto/status.js");
@@ -246,7 +250,7 @@ describe("the stream", () => {
     await expect(waiting).rejects.toMatchObject(like(status.NoLeader));
   });
 
-  it("ends when its requests fail", async () => {
+  it("fails when the request stream fails", async () => {
     const { world, requests, responses } = watching();
     const waiting = responses.next();
     requests.fail(new Error("bad frame"));
@@ -254,7 +258,7 @@ describe("the stream", () => {
     expect(world.hub.stats().streams).toBe(0);
   });
 
-  it("is closed when the reader walks away", async () => {
+  it("is closed when the consumer stops iterating", async () => {
     const { world, requests, responses } = watching();
     requests.send(watchCreate("a"));
     await next(responses);
@@ -262,7 +266,7 @@ describe("the stream", () => {
     expect(world.hub.stats()).toMatchObject({ streams: 0, watchers: 0 });
   });
 
-  it("does not read requests on while the client takes no answers", async () => {
+  it("stops reading requests while the client is not reading responses", async () => {
     const { requests, responses } = watching({ watchLimits: { queueMessagesMax: 4 } });
     requests.send(...Array.from({ length: 50 }, () => watchCreate("a")));
     await next(responses);
@@ -271,7 +275,7 @@ describe("the stream", () => {
     expect(requests.unread).toBe(0);
   });
 
-  it("gives a slow client every event once, in order, in a bounded queue", async () => {
+  it("delivers every event to a slow client exactly once and in order, with a bounded queue", async () => {
     const { world, requests, responses } = watching({ watchLimits: { queueMessagesMax: 8, blockRevisionsMax: 50 } });
     requests.send(watchCreate("a"));
     await next(responses);

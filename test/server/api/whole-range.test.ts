@@ -1,4 +1,4 @@
-/** Long ranges that need all keys at once: another thread reads them, and the answer is that of one revision all the same. */
+/** Long ranges that need all keys at once (counts, sorts, filters) run on a worker thread and still read at one revision. */
 import { afterEach, describe, expect, it } from "vitest";
 import { RangeResponse, type RangeStreamResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -16,7 +16,7 @@ const keyOf = (n: number): string => `k${String(n).padStart(5, "0")}`;
 const merged = (answer: RangeResponse | Encoded): RangeResponse =>
   answer instanceof Encoded ? RangeResponse.decode(Buffer.concat(answer.pieces)) : answer;
 
-/** A member whose other thread reads when `whileWaiting` is over. */
+/** Returns a member with many keys and a fake worker thread that reads after `whileWaiting` resolves. */
 async function filled({ whileWaiting = async () => undefined }: { whileWaiting?: () => Promise<unknown> } = {}) {
   const { services, context, replica } = world();
   for (let n = 0; n < keys; n += 100) {
@@ -33,14 +33,14 @@ async function filled({ whileWaiting = async () => undefined }: { whileWaiting?:
 }
 
 describe("a long range that needs all keys at once", () => {
-  it("is counted by another thread, and a short one is not", async () => {
+  it("is counted on the worker thread, unlike a short range", async () => {
     const { services, context, asked } = await filled();
     const count = async (to: string) => (await services.kv.range(range("k", to, { countOnly: true }), context())).count;
     expect([await count(keyOf(9000)), asked.length]).toEqual([9000n, 0]);
     expect([await count("l"), asked.length]).toEqual([BigInt(keys), 1]);
   });
 
-  it("is sorted and filtered there, with the same answer", async () => {
+  it("is sorted and filtered on the worker thread, with the same response", async () => {
     const { services, context, asked, replica } = await filled();
     for (const more of [
       { sortOrder: 2, limit: 3n },
@@ -56,7 +56,7 @@ describe("a long range that needs all keys at once", () => {
     expect(asked).toHaveLength(3);
   });
 
-  it("has keys and count of one revision, whatever is written meanwhile", async () => {
+  it("returns keys and count from one revision despite concurrent writes", async () => {
     let puts = 0;
     const place = await filled({
       whileWaiting: async () => place.services.kv.put(put(`k/${puts++}`, "new"), place.context()),
@@ -74,7 +74,7 @@ describe("a long range that needs all keys at once", () => {
     expect(chunks.flatMap(({ rangeResponse }) => rangeResponse?.kvs ?? [])).toHaveLength(40);
   });
 
-  it("is not read for a caller who has left while others were read", async () => {
+  it("is not read if the caller cancels while it is queued", async () => {
     const { services, context, asked } = await filled();
     const abort = new AbortController();
     const first = services.kv.range(range("k", "l", { countOnly: true }), context());

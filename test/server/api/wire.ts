@@ -1,4 +1,4 @@
-/** Short constructors of requests, and readers of responses. */
+/** Short request builders and response readers for the API tests. */
 import {
   Compare,
   DeleteRangeRequest,
@@ -20,7 +20,7 @@ export function text(data: Uint8Array | undefined): string {
   return Buffer.from(data ?? []).toString("latin1");
 }
 
-/** `range_end` for every key from the key on. */
+/** The `range_end` that selects all keys from `key` onward. */
 export const open = "\0";
 
 export function put(key: string, value = "v", more: Fields<PutRequest> = {}): PutRequest {
@@ -55,7 +55,7 @@ export const op = {
   none: { request: undefined } satisfies RequestOp,
 };
 
-/** The same operation so many times. */
+/** Builds `count` operations. */
 export function times(count: number, one: (n: number) => RequestOp): RequestOp[] {
   return Array.from({ length: count }, (_, n) => one(n));
 }
@@ -71,7 +71,7 @@ export function watchCancel(watchId: bigint): WatchRequest {
 
 export const watchProgress: WatchRequest = { requestUnion: { $case: "progressRequest", value: {} } };
 
-/** Requests that a test sends one by one; closing it is the client's half-close. */
+/** A request stream that a test feeds one request at a time. `close` is the client's half-close. */
 export class Inbox<T> implements AsyncIterable<T> {
   private readonly waiting: T[] = [];
   private closed = false;
@@ -108,7 +108,7 @@ export class Inbox<T> implements AsyncIterable<T> {
   }
 }
 
-/** The next message; the stream must not end. */
+/** Returns the next message. Throws if the stream has ended. */
 export async function next<T>(stream: AsyncIterator<T>): Promise<T> {
   const { value, done } = await stream.next();
   if (done === true) throw new Error("the stream has ended");
@@ -121,7 +121,7 @@ export async function all<T>(stream: AsyncIterable<T>): Promise<T[]> {
   return messages;
 }
 
-/** Checks for an error with exactly this code and text. */
+/** Returns a `toMatchObject` pattern for an error with exactly this code and message. */
 export function like(wire: { readonly code: number; readonly message: string }): object {
   return { code: wire.code, message: wire.message };
 }

@@ -1,4 +1,6 @@
-/** The services over a real state in a temporary directory; commands are applied at once, without a log. */
+/**
+ * Test fixture: the API services on a real state machine in a temporary directory. Commands are applied immediately, without a Raft log.
+ */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -55,7 +57,7 @@ const defaultLimits: ApiLimits = {
   stopServingOnDefrag: false,
 };
 
-/** Applies what is proposed at once, counts barriers, and can be told to refuse. */
+/** A fake replica that applies proposals immediately, counts read barriers, and can be configured to fail. */
 export class DirectReplica implements Replica {
   readonly #state: State;
   readonly dir: string;
@@ -104,7 +106,7 @@ export class DirectReplica implements Replica {
       while (this.#state.compactStep());
     },
   };
-  /** What was asked of the membership, as words; nothing changes. */
+  /** The requested membership changes, as text. They are recorded but not applied. */
   readonly changes: string[] = [];
   readonly members: MembershipControl = {
     add: async ({ peerUrls, learner }) => {
@@ -211,7 +213,7 @@ export class ApiWorld {
     this.services = createServices(deps);
   }
 
-  /** The context of a caller that stays until the world ends, or until `signal` aborts. */
+  /** Returns a call context that is cancelled when `signal` aborts, by default when the fixture closes. */
   readonly context = (signal: AbortSignal = this.#abort.signal, token?: string): CallContext => ({
     metadata: new Map(token === undefined ? [] : [["token", [token]]]),
     signal,
@@ -227,7 +229,7 @@ export class ApiWorld {
   }
 }
 
-/** Opens worlds and closes them after each test. */
+/** Returns a function that opens fixtures, which are closed after each test. */
 export function worlds(afterEach: (close: () => void) => void): (options?: WorldOptions) => ApiWorld {
   const open: ApiWorld[] = [];
   afterEach(() => {
