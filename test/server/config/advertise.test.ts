@@ -1,4 +1,4 @@
-/** The URLs that a member advertises when no flag says them. */
+/** The URLs that a member advertises when no flag sets them. */
 import { isIPv4 } from "node:net";
 import { describe, expect, it } from "vitest";
 import type { ServerConfig } from "../../../src/server/config/config.js";
@@ -11,8 +11,8 @@ function configOn(host: string | undefined, line: string, content = ""): ServerC
   return parsed.config;
 }
 
-describe("a member that listens everywhere", () => {
-  it("is at the machine's address and at the port that it listens on, as etcd's would be", () => {
+describe("a member that listens on 0.0.0.0", () => {
+  it("advertises the machine's address with its listen port, as etcd does", () => {
     const config = configOn("10.0.0.7", "--name a --listen-peer-urls http://0.0.0.0:13380");
     expect(config.initialAdvertisePeerUrls).toEqual(["http://10.0.0.7:13380"]);
     expect(config.initialCluster).toEqual([{ name: "a", peerUrls: ["http://10.0.0.7:13380"] }]);
@@ -20,7 +20,7 @@ describe("a member that listens everywhere", () => {
     expect(fromFile.advertiseClientUrls).toEqual(["http://10.0.0.7:1"]);
   });
 
-  it("is where it is told to be, and at localhost on a machine without a way out", () => {
+  it("prefers an explicit URL, and falls back to localhost on a machine without a default route", () => {
     const listen = "--listen-peer-urls http://0.0.0.0:2380";
     const told = configOn("10.0.0.7", `${listen} --initial-advertise-peer-urls http://m1:2380`);
     expect(told.initialAdvertisePeerUrls).toEqual(["http://m1:2380"]);
@@ -30,7 +30,7 @@ describe("a member that listens everywhere", () => {
     ]);
   });
 
-  it("asks the system, which knows an address or none", () => {
+  it("gets an IPv4 address or undefined from the system", () => {
     const host = defaultHost();
     expect(host === undefined || isIPv4(host)).toBe(true);
   });

@@ -1,91 +1,101 @@
-/** The command line as etcd reads it. */
+/** Command-line parsing, compatible with etcd. */
 import { describe, expect, it } from "vitest";
 import { configOf, errorOf, parse, warningsOf } from "./parse.js";
 
 const urls = "--listen-client-urls http://127.0.0.1:1 --advertise-client-urls http://127.0.0.1:1";
 
 describe("a command line", () => {
-  it("takes a value after a space or an equals sign, and one dash or two", () => {
+  it("accepts a value after a space or an equals sign, and one or two dashes", () => {
     for (const line of ["--name a", "--name=a", "-name a", "-name=a"]) expect(configOf(line).name).toBe("a");
   });
 
-  it("lets the last of several settings win", () => {
+  it("uses the last value of a repeated flag", () => {
     expect(configOf("--max-txn-ops=1 --max-txn-ops=2").maxTxnOps).toBe(2);
   });
 
-  it("takes switches alone or with =, in every spelling that Go knows", () => {
+  it("accepts boolean flags alone or with =, in every spelling that Go accepts", () => {
     expect(configOf("--pre-vote").preVote).toBe(true);
     for (const no of ["false", "f", "F", "0", "False", "FALSE"])
       expect(configOf(`--pre-vote=${no}`).preVote).toBe(false);
     expect(errorOf("--pre-vote=maybe")).toBe("2 --pre-vote=maybe: must be true or false");
   });
 
-  it("does not take the next word as the value of a switch", () => {
-    expect(errorOf("--pre-vote false")).toBe('1 "false" is not a flag, and nothing else is taken');
+  it("does not use the next argument as the value of a boolean flag", () => {
+    expect(errorOf("--pre-vote false")).toBe('1 unexpected argument "false": litecd takes only flags');
   });
 
-  it("refuses a flag that does not exist with exit code 2 and its name", () => {
-    expect(errorOf("--bogus")).toMatch(/^2 there is no flag --bogus /);
-    expect(errorOf("--data_dirr d")).toBe(
-      "2 there is no flag --data_dirr; did you mean --data-dir? (litecd --help lists them all)",
-    );
+  it("rejects an unknown flag by name, with exit code 2", () => {
+    expect(errorOf("--bogus")).toMatch(/^2 unknown flag --bogus /);
+    expect(errorOf("--data_dirr d")).toBe("2 unknown flag --data_dirr; did you mean --data-dir? (see litecd --help)");
     expect(errorOf("--bogus=1 --name a")).toMatch(/^2 .*--bogus /);
   });
 
-  it("refuses a flag without its value", () => {
-    expect(errorOf("--name")).toBe("2 --name needs a value");
+  it("rejects a flag without its value", () => {
+    expect(errorOf("--name")).toBe("2 --name requires a value");
   });
 
-  it.each(["---name=a", "--=a", "-"])("refuses %s", (word) => {
-    expect(errorOf(word)).toMatch(word === "-" ? /^1 "-" is not a flag/ : /^2 this is no flag: /);
+  it.each(["---name=a", "--=a", "-"])("rejects %s", (word) => {
+    expect(errorOf(word)).toMatch(word === "-" ? /^1 unexpected argument "-"/ : /^2 invalid flag syntax: /);
   });
 
-  it("refuses words that are no flags with exit code 1", () => {
-    expect(errorOf("start")).toMatch(/^1 "start" is not a flag/);
-    expect(errorOf("--name a -- more")).toMatch(/^1 "more" is not a flag/);
+  it("rejects positional arguments with exit code 1", () => {
+    expect(errorOf("start")).toMatch(/^1 unexpected argument "start"/);
+    expect(errorOf("--name a -- more")).toMatch(/^1 unexpected argument "more"/);
   });
 
   it.each([
-    ["--max-txn-ops=abc", "must be a whole number not less than 0"],
-    ["--max-txn-ops=-1", "must be a whole number not less than 0"],
-    ["--max-txn-ops=1.5", "must be a whole number not less than 0"],
-    ["--max-concurrent-streams=4294967296", "must be a whole number from 0 to 4294967295"],
-    ["--quota-backend-bytes=9999999999999999999", "must be a whole number between -2^53 and 2^53"],
+    ["--max-txn-ops=abc", "must be an integer of at least 0"],
+    ["--max-txn-ops=-1", "must be an integer of at least 0"],
+    ["--max-txn-ops=1.5", "must be an integer of at least 0"],
+    ["--max-concurrent-streams=4294967296", "must be an integer from 0 to 4294967295"],
+    ["--quota-backend-bytes=9999999999999999999", "must be an integer between -2^53 and 2^53"],
     [
       "--quota-backend-bytes=8GB",
-      "must be a whole number of bytes without a unit: 8 GB is 8000000000, 8 GiB is 8589934592",
+      "must be an integer number of bytes, without a unit suffix: 8 GB is 8000000000, 8 GiB is 8589934592",
     ],
     [
       "--max-request-bytes=1.5MiB",
-      "must be a whole number of bytes without a unit: 1.5 MB is 1500000, 1.5 MiB is 1572864",
+      "must be an integer number of bytes, without a unit suffix: 1.5 MB is 1500000, 1.5 MiB is 1572864",
     ],
-    ["--bootstrap-defrag-threshold-megabytes=1g", "must be a whole number of MiB without a unit: 1 GiB is 1024"],
-    ["--heartbeat-interval=0.5s", "must be a whole number of milliseconds without a unit: 0.5s is 500"],
-    ["--auth-token-ttl=5m", "must be a whole number of seconds without a unit: 5m is 300"],
-    ["--auth-token-ttl=5ms", "must be a whole number not less than 0"],
+    [
+      "--bootstrap-defrag-threshold-megabytes=1g",
+      "must be an integer number of MiB, without a unit suffix: 1 GiB is 1024",
+    ],
+    ["--heartbeat-interval=0.5s", "must be an integer number of milliseconds, without a unit suffix: 0.5s is 500"],
+    ["--auth-token-ttl=5m", "must be an integer number of seconds, without a unit suffix: 5m is 300"],
+    ["--auth-token-ttl=5ms", "must be an integer of at least 0"],
     ["--grpc-keepalive-min-time=5", 'must be a duration such as "300ms" or "1h30m"'],
     ["--initial-cluster-state=foo", 'must be one of "new", "existing"'],
     ["--log-level=foo", 'must be one of "info", "debug", "warn", "error", "panic", "fatal"'],
     [
       "--listen-peer-urls=ftp://127.0.0.1:1",
-      'holds "ftp://127.0.0.1:1", whose scheme is none of http, https, unix, unixs',
+      'contains "ftp://127.0.0.1:1", whose scheme must be http, https, unix or unixs',
     ],
-    ["--listen-peer-urls=127.0.0.1:1", 'holds "127.0.0.1:1", which is no URL'],
-    ["--listen-peer-urls=http://127.0.0.1", 'holds "http://127.0.0.1", which is not scheme://host:port'],
-    ["--listen-peer-urls=http://127.0.0.1:1/", 'holds "http://127.0.0.1:1/", which has a path'],
-    ["--listen-peer-urls=http://127.0.0.1:99999", 'holds "http://127.0.0.1:99999", which is not scheme://host:port'],
-    ["--feature-gates=Nonsense=true", "names a gate that does not exist: Nonsense"],
-    ["--feature-gates=LeaseCheckpoint", 'holds "LeaseCheckpoint", which is not Gate=true or Gate=false'],
-  ])("refuses %s with exit code 2 and one line", (line, complaint) => {
+    ["--listen-peer-urls=127.0.0.1:1", 'contains "127.0.0.1:1", which is not a URL'],
+    [
+      "--listen-peer-urls=http://127.0.0.1",
+      'contains "http://127.0.0.1", which does not have the form scheme://host:port',
+    ],
+    ["--listen-peer-urls=http://127.0.0.1:1/", 'contains "http://127.0.0.1:1/", which must not have a path'],
+    [
+      "--listen-peer-urls=http://127.0.0.1:99999",
+      'contains "http://127.0.0.1:99999", which does not have the form scheme://host:port',
+    ],
+    ["--feature-gates=Nonsense=true", "contains an unknown feature gate: Nonsense"],
+    [
+      "--feature-gates=LeaseCheckpoint",
+      'contains "LeaseCheckpoint", which does not have the form Gate=true or Gate=false',
+    ],
+  ])("rejects %s with exit code 2 and a one-line message", (line, complaint) => {
     expect(errorOf(line)).toBe(`2 ${line}: ${complaint}`);
   });
 
-  it("refuses what etcd looks at only when all flags are read with exit code 1", () => {
+  it("exits with code 1 instead of 2 for values that etcd validates only after parsing all flags", () => {
     expect(errorOf("--metrics=foo")).toBe('1 --metrics=foo: must be one of "basic", "extensive"');
-    expect(errorOf("--cors=foo")).toBe('2 --cors=foo: holds "foo", which is not * or scheme://host');
+    expect(errorOf("--cors=foo")).toBe('2 --cors=foo: contains "foo", which is neither * nor scheme://host');
   });
 
-  it("accepts the flags of a distant past and says nothing", () => {
+  it("silently accepts flags from very old etcd versions", () => {
     expect(warningsOf("--force --snapshot=true -v --peer-election-timeout=1 --name a")).toEqual([]);
     expect(configOf("-v --name a").name).toBe("a");
   });
@@ -98,21 +108,21 @@ describe("a command line", () => {
     }
     expect(warningsOf("--experimental-initial-corrupt-check")).toEqual([]);
     expect(warningsOf("--experimental-set-member-localaddr")).toEqual([
-      "this feature gate has no effect in this version yet: SetMemberLocalAddr",
+      "this feature gate has no effect in this version: SetMemberLocalAddr",
     ]);
   });
 
-  it("knows a switch that became a feature gate, also together with the gates", () => {
+  it("accepts a boolean flag that became a feature gate, also together with --feature-gates", () => {
     const line = "--feature-gates=LeaseCheckpointPersist=true --experimental-enable-lease-checkpoint=true";
     expect(parse(line).kind).toBe("config");
     expect(errorOf("--experimental-enable-lease-checkpoint-persist")).toBe(
-      "1 --feature-gates: LeaseCheckpointPersist needs LeaseCheckpoint",
+      "1 --feature-gates: LeaseCheckpointPersist requires LeaseCheckpoint",
     );
   });
 
   it("accepts the feature gates of etcd 3.8", () => {
     expect(warningsOf("--feature-gates=NonBlockingDefrag=true")).toEqual([
-      "this feature gate has no effect in this version yet: NonBlockingDefrag",
+      "this feature gate has no effect in this version: NonBlockingDefrag",
     ]);
   });
 
@@ -128,26 +138,26 @@ describe("a command line", () => {
     expect(features.filter(({ enabled }) => enabled).map(({ name }) => name)).toEqual(expected);
   });
 
-  it("refuses one flag under two spellings", () => {
+  it("rejects two spellings of the same flag", () => {
     expect(errorOf("--max-learners=1 --experimental-max-learners=2")).toBe(
-      "1 --max-learners and --experimental-max-learners are the same flag; set one of them",
+      "1 --max-learners and --experimental-max-learners are the same flag; set only one of them",
     );
   });
 
-  it("says of each flag without effect that it has none, once", () => {
+  it("warns once about each flag that has no effect", () => {
     expect(warningsOf("--max-wals=3 --max-snapshots=1 --max-wals=4")).toEqual([
-      "this flag has no meaning here and is ignored: --max-wals",
-      "this flag has no meaning here and is ignored: --max-snapshots",
+      "this flag does not apply to litecd and is ignored: --max-wals",
+      "this flag does not apply to litecd and is ignored: --max-snapshots",
     ]);
     expect(warningsOf("--feature-gates=LeaseCheckpoint=true,PriorityRequest=true")).toEqual([
-      "this feature gate has no effect in this version yet: PriorityRequest",
+      "this feature gate has no effect in this version: PriorityRequest",
     ]);
     expect(warningsOf(`--name a --logger zap --log-level debug ${urls}`)).toEqual([]);
   });
 });
 
-describe("values that are rarely meant", () => {
-  it("are obeyed with a warning above the recommended maximum, and without one at it", () => {
+describe("unusually large values", () => {
+  it("cause a warning above the recommended maximum, but not at the maximum", () => {
     const line = "--quota-backend-bytes=8589934593 --max-request-bytes=10485761";
     expect(warningsOf(line)).toEqual([
       "this flag is above the recommended maximum: --quota-backend-bytes 8589934593 8589934592",

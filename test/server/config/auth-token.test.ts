@@ -1,8 +1,8 @@
-/** The flag --auth-token. */
+/** Parsing of --auth-token. */
 import { expect, it } from "vitest";
 import { parseAuthToken } from "../../../src/server/config/build.js";
 
-it("is simple, or jwt with its options", () => {
+it("parses simple, and jwt with options", () => {
   expect(parseAuthToken("simple")).toEqual({ kind: "simple" });
   expect(parseAuthToken("jwt,pub-key=a=b.pub,priv-key=/c,sign-method=PS384,ttl=1h30m")).toEqual({
     kind: "jwt",
@@ -18,14 +18,14 @@ it("is simple, or jwt with its options", () => {
 });
 
 it.each([
-  ["paper", /must be "simple", or "jwt" with its options/],
-  ["simple,ttl=1m", /must be "simple", or "jwt" with its options/],
+  ["paper", /must be "simple", or "jwt" followed by options/],
+  ["simple,ttl=1m", /must be "simple", or "jwt" followed by options/],
   ["jwt", /sign-method must be one of RS256, /],
   ["jwt,sign-method=none", /sign-method must be one of/],
   ["jwt,sign-method=RS256,sign-method=HS256", /an option is given twice/],
-  ["jwt,sign-method=RS256,kid=1", /there is no option kid/],
-  ["jwt,sign-method=RS256,pub-key", /"pub-key" is not option=value/],
+  ["jwt,sign-method=RS256,kid=1", /unknown option kid/],
+  ["jwt,sign-method=RS256,pub-key", /"pub-key" must have the form option=value/],
   ["jwt,sign-method=RS256,ttl=soon", /ttl/],
-])("refuses %s", (text, complaint) => {
+])("rejects %s", (text, complaint) => {
   expect(() => parseAuthToken(text)).toThrow(complaint);
 });

@@ -1,4 +1,4 @@
-/** The identity of a member without data, from its flags and from the answers of a running cluster. */
+/** How a member without data derives its identity from its flags and from the responses of a running cluster. */
 import { describe, expect, it } from "vitest";
 import {
   type ClusterView,
@@ -27,17 +27,17 @@ function view(more: Partial<ClusterView> = {}): ClusterView {
   return { clusterId: 77n, members, clusterVersion: "3.7.0", removed: [], ...more };
 }
 
-describe("a member that joins", () => {
-  it("asks all the others", () => {
+describe("a joining member", () => {
+  it("queries all other members", () => {
     expect(otherPeerUrls(config)).toEqual([url.a, url.b]);
     expect(otherPeerUrls(configOf("--name alone"))).toEqual([]);
   });
 
-  it("is who its peer URLs say, whatever names the flags use", () => {
+  it("is identified by its peer URLs, regardless of the names in the flags", () => {
     expect(joiningIdentity(config, [view()], ours)).toEqual({ clusterId: 77n, memberId: 3n });
   });
 
-  it("takes a cluster without a version yet, and one that is behind", () => {
+  it("accepts a cluster that has no version yet or is at most one version behind", () => {
     for (const clusterVersion of ["", "3.6.0", "3.7.0"]) {
       expect(joiningIdentity(config, [view({ clusterVersion })], ours)).toMatchObject({ memberId: 3n });
     }
@@ -46,7 +46,7 @@ describe("a member that joins", () => {
   it.each<[string, Partial<ClusterView>, RegExp]>([
     ["fewer members", { members: [viewed(1n, url.a), added] }, /member count is unequal \(3 in .*, 2 in the cluster\)/],
     [
-      "another URL",
+      "a different peer URL",
       { members: [viewed(1n, url.a), viewed(2n, "http://x:2"), added] },
       /no match found .*\(2, http:\/\/x:2\)/,
     ],
@@ -54,29 +54,29 @@ describe("a member that joins", () => {
     ["a version that is two behind", { clusterVersion: "3.5.0" }, /incompatible with current running cluster/],
     ["another major version", { clusterVersion: "2.3.0" }, /incompatible/],
     [
-      "itself as a member that was there before",
+      "this member already bootstrapped",
       { members: [viewed(1n, url.a), viewed(2n, url.b), viewed(3n, url.c)] },
       /member 3 has already been bootstrapped/,
     ],
-    ["its id among the removed", { removed: [3n] }, /member 3 has been permanently removed/],
+    ["this member's ID among the removed members", { removed: [3n] }, /member 3 has been permanently removed/],
     [
       "too many learners",
       { members: [viewed(1n, url.a), viewed(2n, url.b, { learner: true }), { ...added, learner: true }] },
       /2 learners, but --max-learners is 1/,
     ],
-  ])("refuses a cluster with %s, and knows a way out", (_what, more, text) => {
+  ])("rejects a cluster with %s, and suggests a remedy", (_what, more, text) => {
     const problem = joiningIdentity(config, [view(more)], ours);
     expect(problem).toMatch(text);
     expect(remedyFor(problem as string)).toMatch(/litectl|upgrade/);
   });
 });
 
-describe("a member that joins, and whom some members know better than others", () => {
+describe("a joining member whose peers have different views of the membership", () => {
   const unaware = view({ members: [viewed(1n, url.a), viewed(2n, url.b)] });
   const refusing = view({ members: [viewed(1n, url.a), viewed(2n, url.b), viewed(3n, url.c)] });
   const removing = view({ members: [viewed(1n, url.a), viewed(2n, url.b)], removed: [3n] });
 
-  it("is let in by one that has heard of it", () => {
+  it("joins if at least one peer has applied its addition", () => {
     for (const views of [
       [unaware, view()],
       [view(), unaware],
@@ -85,7 +85,7 @@ describe("a member that joins, and whom some members know better than others", (
     }
   });
 
-  it("is refused when any of them knows that it was there before or was removed, in whatever order they answer", () => {
+  it("is rejected if any peer reports it as already bootstrapped or removed, in any response order", () => {
     for (const views of [
       [view(), refusing],
       [refusing, view()],
@@ -100,7 +100,7 @@ describe("a member that joins, and whom some members know better than others", (
     }
   });
 
-  it("comes as the member that took the place of one at the same URL", () => {
+  it("uses the ID of the member that replaced a removed member at the same URL", () => {
     const readded = view({ members: [viewed(1n, url.a), viewed(2n, url.b), { ...added, id: 4n }], removed: [3n] });
     for (const views of [
       [refusing, readded],
@@ -112,15 +112,15 @@ describe("a member that joins, and whom some members know better than others", (
   });
 });
 
-describe("a founder", () => {
+describe("an initial member", () => {
   const memberId = memberIdOf([url.c], "etcd-cluster");
 
-  it("founds when the others do not know it, or know it and have never seen it", () => {
+  it("bootstraps if the other members do not list it, or list it as never started", () => {
     expect(foundingProblem(config, view())).toBeUndefined();
     expect(foundingProblem(config, view({ members: [viewed(memberId, url.c, { clientUrls: [] })] }))).toBeUndefined();
   });
 
-  it("does not when it has been there before and has lost its data", () => {
+  it("does not bootstrap if it has lost its data or has been removed", () => {
     const members = [viewed(1n, url.a), viewed(memberId, url.c)];
     expect(foundingProblem(config, view({ members }))).toBe(
       `member ${memberId.toString(16)} has already been bootstrapped`,

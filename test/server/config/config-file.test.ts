@@ -1,11 +1,11 @@
-/** Config files: words that YAML takes for numbers, keys of etcd's sample, misspelt keys. */
+/** Config files: strings that YAML reads as numbers or booleans, etcd's sample file, and misspelled keys. */
 import { describe, expect, it } from "vitest";
 import { etcdSample } from "./etcd-sample.js";
 import { configOf, errorOf, file, parse, warningsOf } from "./parse.js";
 
 const line = "--config-file c.yaml";
 
-describe("text that YAML takes for something else", () => {
+describe("an unquoted string that YAML reads as another type", () => {
   it.each([
     ["1e3", "1000"],
     ["5e10", "50000000000"],
@@ -19,15 +19,15 @@ describe("text that YAML takes for something else", () => {
     ["-.inf", "-Infinity"],
     [".NaN", "NaN"],
     ["12345678901234567890", "12345678901234567000"],
-  ])("is refused when it would become other text: %s", (written, before) => {
+  ])("is rejected if converting the number back would change it: %s", (written, before) => {
     for (const key of ["name", "initial-cluster-token", "data-dir", "host-whitelist", "discovery-srv"]) {
       expect(parse(line, file(`${key}: ${written}`))).toEqual({
         kind: "error",
         exitCode: 1,
-        message: `${key}: ${written} in the config file is a number in YAML, and text has to be in quotes: ${key}: "${written}"`,
+        message: `${key}: ${written} in the config file is a number in YAML, but must be a quoted string: ${key}: "${written}"`,
         warnings: [
           {
-            message: expect.stringMatching(/^litecd 0\.1\.0 took a number/) as string,
+            message: expect.stringMatching(/^litecd 0\.1\.0 read this unquoted number as a different string/) as string,
             fields: { written: `${key}: ${written}`, keeps: `${key}: "${before}"` },
           },
         ],
@@ -36,38 +36,38 @@ describe("text that YAML takes for something else", () => {
     expect(configOf(line, file(`name: "${written}"`)).name).toBe(written);
   });
 
-  it.each(["yes", "no", "on", "Off", "true", "FALSE", "y"])("is refused as a boolean: %s", (written) => {
+  it.each(["yes", "no", "on", "Off", "true", "FALSE", "y"])("is rejected if it is read as a boolean: %s", (written) => {
     expect(errorOf(line, file(`name: ${written}`))).toBe(
-      `1 name: ${written} in the config file is a boolean in YAML, and text has to be in quotes: name: "${written}"`,
+      `1 name: ${written} in the config file is a boolean in YAML, but must be a quoted string: name: "${written}"`,
     );
   });
 
-  it("is refused in lists, in sections, behind aliases and in JSON", () => {
+  it("is rejected in lists, sections, aliases and JSON", () => {
     expect(errorOf(line, file("log-outputs: [stdout, 1e3]"))).toContain(': log-outputs: ["stdout","1e3"]');
     expect(errorOf(line, file("peer-transport-security: {allowed-cn: [0x10]}"))).toContain('allowed-cn: ["0x10"]');
     expect(errorOf(line, file("max-txn-ops: &many 1e3\nname: *many"))).toContain('name: "1e3"');
     expect(errorOf(line, file('{"name": 1e3}'))).toContain('name: "1e3"');
   });
 
-  it("is answered with what the option takes if quotes would not help", () => {
+  it("gets the option's own validation error if quoting would not help", () => {
     expect(errorOf(line, file("log-level: yes"))).toMatch(/^1 log-level: yes in the config file must be one of "info"/);
     expect(errorOf(line, file("tls-min-version: 1.20"))).toMatch(
       /^1 tls-min-version: 1\.20 .* must be one of "TLS1\.2"/,
     );
-    expect(errorOf(line, file("listen-client-urls: [1e3]"))).toMatch(/ holds "1e3", which is no URL$/);
+    expect(errorOf(line, file("listen-client-urls: [1e3]"))).toMatch(/ contains "1e3", which is not a URL$/);
   });
 
-  it("does not get into the log if it is a password", () => {
+  it("is redacted in the error if it is a password", () => {
     const complaint = errorOf(line, file("discovery-config: {client: {auth: {password: 1e3}}}"));
-    expect(complaint).toMatch(/^1 discovery-config\.client\.auth\.password: \.\.\. .* has to be in quotes$/);
+    expect(complaint).toMatch(/^1 discovery-config\.client\.auth\.password: \.\.\. .* must be a quoted string$/);
   });
 
-  it("stays what it is if it is the same as text", () => {
+  it("is accepted if it converts back to the same string", () => {
     const config = configOf(line, file("name: 5\ninitial-cluster-token: 1.5\nhost-whitelist: 12:30"));
     expect(config).toMatchObject({ name: "5", initialClusterToken: "1.5", hostWhitelist: ["12:30"] });
   });
 
-  it("is a number where a number is wanted", () => {
+  it("is read as a number for a numeric option", () => {
     const content = "max-txn-ops: 0x10\nquota-backend-bytes: 1e9\nmax-request-bytes: 1_000\nheartbeat-interval: 0100";
     expect(configOf(line, file(content))).toMatchObject({
       maxTxnOps: 16,
@@ -78,15 +78,15 @@ describe("text that YAML takes for something else", () => {
   });
 });
 
-describe("etcd's own sample of a config file", () => {
-  it("starts a member, and what has no meaning here is named", () => {
+describe("etcd's sample config file", () => {
+  it("is accepted, with a warning for each key that does not apply", () => {
     expect(configOf(line, file(etcdSample))).toMatchObject({
       name: "default",
       dataDir: "default.etcd",
       strictReconfigCheck: false,
       autoCompaction: { kind: "periodic", retentionMs: 3_600_000 },
     });
-    const without = "this key has no meaning here";
+    const without = "ignoring an obsolete key in the config file";
     expect(warningsOf(line, file(etcdSample))).toEqual([
       `${without}: proxy`,
       `${without}: proxy-failure-wait`,
@@ -94,14 +94,14 @@ describe("etcd's own sample of a config file", () => {
       `${without}: proxy-dial-timeout`,
       `${without}: proxy-write-timeout`,
       `${without}: proxy-read-timeout`,
-      "this flag has no meaning here and is ignored: --max-snapshots",
-      "this flag has no meaning here and is ignored: --max-wals",
-      "this flag has no meaning here and is ignored: --discovery-fallback",
+      "this flag does not apply to litecd and is ignored: --max-snapshots",
+      "this flag does not apply to litecd and is ignored: --max-wals",
+      "this flag does not apply to litecd and is ignored: --discovery-fallback",
     ]);
   });
 });
 
-describe("a misspelt key", () => {
+describe("a misspelled key", () => {
   it.each([
     ["nmae: a", "nmae name"],
     ["listen_client_urls: http://127.0.0.1:1", "listen_client_urls listen-client-urls"],
@@ -110,7 +110,7 @@ describe("a misspelt key", () => {
     ["client-transport-securty: {auto-tls: true}", "client-transport-securty client-transport-security"],
     ["peer-transport-security: {cert-fil: c}", "peer-transport-security.cert-fil peer-transport-security.cert-file"],
     ["something-else: 1", "something-else"],
-  ])("is a warning with the nearest one, and the member starts: %s", (content, names) => {
+  ])("causes only a warning, which suggests the closest key: %s", (content, names) => {
     expect(warningsOf(line, file(content))).toEqual([`unrecognized key in the config file: ${names}`]);
   });
 });

@@ -1,4 +1,4 @@
-/** The config that flags make: defaults, what depends on several flags, and the checks before a start. */
+/** Building the config from flags: defaults, values derived from several flags, and startup checks. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -36,17 +36,17 @@ describe("the config", () => {
     });
   });
 
-  it("keeps its data in a directory named after the member", () => {
+  it("names the default data directory after the member", () => {
     expect(configOf("--name a").dataDir).toBe("a.etcd");
     expect(configOf("--name a --data-dir /d").dataDir).toBe("/d");
   });
 
-  it("founds a cluster of its own name when only a name is given", () => {
+  it("defaults the initial cluster to this member alone, under its --name", () => {
     const line = "--name a --initial-advertise-peer-urls http://10.0.0.1:1";
     expect(configOf(line).initialCluster).toEqual([{ name: "a", peerUrls: ["http://10.0.0.1:1"] }]);
   });
 
-  it("collects the URLs of a member that --initial-cluster names several times", () => {
+  it("merges the URLs of a member that appears several times in --initial-cluster", () => {
     const line = "--initial-cluster a=http://h:1,b=http://i:1,a=http://h:2";
     expect(configOf(line).initialCluster).toEqual([
       { name: "a", peerUrls: ["http://h:1", "http://h:2"] },
@@ -80,35 +80,35 @@ describe("the config", () => {
 
   const client = "--advertise-client-urls http://h:1";
   it.each([
-    ["--listen-client-urls http://127.0.0.1:1", "--advertise-client-urls must be set when --listen-client-urls is"],
-    [`--listen-client-urls= ${client}`, "--listen-client-urls must name at least one URL"],
+    ["--listen-client-urls http://127.0.0.1:1", "--advertise-client-urls is required when --listen-client-urls is set"],
+    [`--listen-client-urls= ${client}`, "--listen-client-urls must contain at least one URL"],
     [
       `--listen-client-urls http://foo:1 ${client}`,
-      "--listen-client-urls holds http://foo:1, but one can listen only on an IP address or localhost",
+      "--listen-client-urls contains http://foo:1, but a listen URL must use an IP address or localhost",
     ],
     [
       `--listen-client-urls http://:1 ${client}`,
-      "--listen-client-urls holds http://:1, but one can listen only on an IP address or localhost",
+      "--listen-client-urls contains http://:1, but a listen URL must use an IP address or localhost",
     ],
     [
       `--listen-client-urls https://127.0.0.1:1 ${client}`,
-      "--listen-client-urls holds https://127.0.0.1:1, which needs --cert-file and --key-file, or --auto-tls",
+      "--listen-client-urls contains https://127.0.0.1:1, which requires --cert-file and --key-file, or --auto-tls",
     ],
     [
       "--listen-metrics-urls http://foo:1",
-      "--listen-metrics-urls holds http://foo:1, but one can listen only on an IP address or localhost",
+      "--listen-metrics-urls contains http://foo:1, but a listen URL must use an IP address or localhost",
     ],
-    ["--advertise-client-urls http://:1", "--advertise-client-urls holds http://:1, which names no host"],
+    ["--advertise-client-urls http://:1", "--advertise-client-urls contains http://:1, which has no host"],
     [
       "--election-timeout=499 --heartbeat-interval=100",
       "--election-timeout (499 ms) must be at least 5 times --heartbeat-interval (100 ms)",
     ],
-    ["--election-timeout=50001", "--election-timeout (50001 ms) must not be more than 50000 ms"],
-    ["--heartbeat-interval=0", "--heartbeat-interval must be more than 0 ms"],
-    ["--initial-cluster a", '--initial-cluster holds "a", which is not name=url'],
+    ["--election-timeout=50001", "--election-timeout (50001 ms) must be at most 50000 ms"],
+    ["--heartbeat-interval=0", "--heartbeat-interval must be greater than 0 ms"],
+    ["--initial-cluster a", '--initial-cluster contains "a", which does not have the form name=url'],
     [
       "--initial-cluster a=ftp://h:1",
-      '--initial-cluster holds "ftp://h:1", whose scheme is none of http, https, unix, unixs',
+      '--initial-cluster contains "ftp://h:1", whose scheme must be http, https, unix or unixs',
     ],
     [
       "--auto-compaction-retention=abc",
@@ -120,20 +120,20 @@ describe("the config", () => {
     ],
     [
       "--initial-cluster a=http://h:1 --discovery-srv d",
-      "--initial-cluster and --discovery-srv are both set; there is one way to bootstrap",
+      "--initial-cluster and --discovery-srv cannot be used together: choose one bootstrap method",
     ],
-    ["--discovery-token t", "--discovery-endpoints and --discovery-token go together"],
+    ["--discovery-token t", "--discovery-endpoints and --discovery-token must be set together"],
     [
       "--peer-cert-allowed-cn a --peer-cert-allowed-hostname b",
-      "--peer-cert-allowed-cn and --peer-cert-allowed-hostname exclude each other",
+      "--peer-cert-allowed-cn and --peer-cert-allowed-hostname cannot be used together",
     ],
-    ["--compact-hash-check-time 0s", "--compact-hash-check-time must be more than 0"],
+    ["--compact-hash-check-time 0s", "--compact-hash-check-time must be greater than 0"],
     [
       "--tls-min-version TLS1.3 --cipher-suites A",
-      "--tls-min-version=TLS1.3 goes neither with --tls-max-version=TLS1.2 nor with --cipher-suites",
+      "--tls-min-version=TLS1.3 cannot be used with --tls-max-version=TLS1.2 or with --cipher-suites",
     ],
-    ["--auth-token paper", '--auth-token=paper: must be "simple", or "jwt" with its options'],
-  ])("refuses %s with exit code 1", (line, complaint) => {
+    ["--auth-token paper", '--auth-token=paper: must be "simple", or "jwt" followed by options'],
+  ])("rejects %s with exit code 1", (line, complaint) => {
     expect(errorOf(line)).toBe(`1 ${complaint}`);
   });
 
@@ -144,7 +144,7 @@ describe("the config", () => {
 });
 
 describe("a duration", () => {
-  it("may have days if etcd does not have the flag", () => {
+  it("may be given in days for flags that etcd does not have", () => {
     expect(durationWithDays("0", "now", "").parse("1.5d30m")).toBe(parseDurationMs("36h30m"));
   });
 
@@ -161,7 +161,7 @@ describe("a duration", () => {
     expect(parseDurationMs(text)).toBeCloseTo(ms, 6);
   });
 
-  it.each(["", "5", "s", "5 s", "5x", "5s5", "1h-2m", "--5s"])("%j is none", (text) => {
+  it.each(["", "5", "s", "5 s", "5x", "5s5", "1h-2m", "--5s"])("%j is invalid", (text) => {
     expect(() => parseDurationMs(text)).toThrow("must be a duration");
   });
 });
@@ -181,7 +181,7 @@ function problem(line: string): string | undefined {
   return bootstrapProblem(configOf(line));
 }
 
-describe("founding or joining a cluster", () => {
+describe("bootstrapping or joining a cluster", () => {
   it("works with the defaults, with a name, and with several members", () => {
     expect(problem("")).toBeUndefined();
     expect(problem("--name a")).toBeUndefined();
@@ -199,18 +199,18 @@ describe("founding or joining a cluster", () => {
       "--name a --initial-cluster a=http://localhost:2380,b=http://localhost:2380",
       "the initial cluster has a duplicate url: http://localhost:2380",
     ],
-  ])("does not with %s", (line, complaint) => {
+  ])("fails with %s", (line, complaint) => {
     expect(problem(line)).toBe(complaint);
   });
 
-  it("does not mind the order of URLs", () => {
+  it("ignores the order of URLs", () => {
     const line =
       "--name a --initial-cluster a=http://h:1,a=http://h:2 --initial-advertise-peer-urls http://h:2,http://h:1";
     expect(problem(line)).toBeUndefined();
   });
 });
 
-describe("ids", () => {
+describe("member and cluster IDs", () => {
   it("depend on URLs and token, not on the order of the URLs", () => {
     const id = memberIdOf(["http://h:1", "http://h:2"], "t");
     expect(memberIdOf(["http://h:2", "http://h:1"], "t")).toBe(id);
@@ -218,14 +218,14 @@ describe("ids", () => {
     expect(memberIdOf(["http://h:1"], "t")).not.toBe(id);
   });
 
-  it("are those of etcd's own defaults", () => {
-    // The id of an etcd that is started without any flag.
+  it("match etcd's for the default flags", () => {
+    // The member ID of an etcd that is started without flags.
     expect(memberIdOf(["http://localhost:2380"], "etcd-cluster").toString(16)).toBe("8e9e05c52164694d");
     const founders = [{ name: "default", peerUrls: ["http://localhost:2380"] }];
     expect(clusterIdOf(founders, "etcd-cluster").toString(16)).toBe("cdf818194e3a8c32");
   });
 
-  it("of a cluster do not depend on the order of its founders", () => {
+  it("do not depend on the order of the initial members", () => {
     const [a, b] = [
       { name: "a", peerUrls: ["http://a:1"] },
       { name: "b", peerUrls: ["http://b:1"] },
@@ -234,15 +234,15 @@ describe("ids", () => {
   });
 });
 
-describe("our version", () => {
-  it("is that of the package", () => {
+describe("the litecd version", () => {
+  it("matches package.json", () => {
     const manifest = JSON.parse(readFileSync(new URL("../../../package.json", import.meta.url), "utf8")) as unknown;
     expect(manifest).toMatchObject({ version: litecdVersion });
   });
 });
 
 describe("against a real etcd", () => {
-  it("computes the same ids", async () => {
+  it("computes the same member and cluster IDs", async () => {
     await using member = await startEtcd();
     const body = { method: "POST", body: "{}" };
     const answer = await fetch(`http://${member.endpoint}/v3/cluster/member/list`, body);
@@ -257,7 +257,7 @@ describe("against a real etcd", () => {
     expect(clusterIdOf(founders, "etcd-cluster")).toBe(BigInt(header.cluster_id));
   });
 
-  it("takes every flag that etcd's help lists, except those that 3.7 removed", () => {
+  it("accepts every flag in etcd's help, except those that 3.7 removed", () => {
     const help = execFileSync(join(realEtcdDirectory, "etcd"), ["--help"], {
       encoding: "utf8",
       stdio: "pipe",
@@ -266,7 +266,7 @@ describe("against a real etcd", () => {
     const removed = /^(discovery|discovery-proxy|enable-v2|proxy.*|experimental-enable-v2v3)$/;
     const refused = names.filter((name) => {
       const parsed = parse(`--${name}`);
-      return parsed.kind === "error" && parsed.message.startsWith("there is no flag");
+      return parsed.kind === "error" && parsed.message.startsWith("unknown flag");
     });
     expect(names.length).toBeGreaterThan(90);
     expect(refused.filter((name) => !removed.test(name))).toEqual([]);

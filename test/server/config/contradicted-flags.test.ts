@@ -1,4 +1,4 @@
-/** Which cluster flags count as contradicting a member's data, and which are merely outdated. */
+/** Distinguishes cluster flags that contradict a member's data from flags that are merely outdated. */
 import { expect, it } from "vitest";
 import { clusterIdOf, memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";
@@ -34,24 +34,29 @@ const cases: readonly [string, Partial<ServerConfig>, StoredCluster, readonly st
   ["no cluster flags at all", { ...defaultConfig(), name: "m1" }, founded, []],
   ["a cluster that has grown", {}, { ...joined, members: [...three, m4] }, []],
   ["a cluster that replaced a member", {}, { ...joined, members: [m1, m2, m4], removedCount: 1 }, []],
-  ["a cluster that was forced down to one", {}, { ...joined, members: [m1], removedCount: 2 }, []],
-  ["another member that has moved", {}, { ...joined, members: [m1, m2, member("m3", "elsewhere")] }, []],
-  ["a member that only the log has so far", {}, { ...joined, members: [m1, m2], logged: [{ ...m3, name: "" }] }, []],
+  ["a cluster that was forced down to one member", {}, { ...joined, members: [m1], removedCount: 2 }, []],
+  ["another member whose peer URL has changed", {}, { ...joined, members: [m1, m2, member("m3", "elsewhere")] }, []],
   [
-    "a move that only the log has so far",
+    "an added member that is only in the Raft log so far",
+    {},
+    { ...joined, members: [m1, m2], logged: [{ ...m3, name: "" }] },
+    [],
+  ],
+  [
+    "a peer URL update that is only in the Raft log so far",
     { initialAdvertisePeerUrls: movedM1.peerUrls },
     { ...founded, logged: [movedM1] },
     [],
   ],
-  ["a joiner without a state", {}, { ...joined, members: [] }, []],
-  ["data of a single member", {}, { ...joined, members: [m1], founders: [m1] }, ["--initial-cluster"]],
+  ["a joining member that has no state yet", {}, { ...joined, members: [] }, []],
+  ["the data of a single-member cluster", {}, { ...joined, members: [m1], founders: [m1] }, ["--initial-cluster"]],
   ["a restore without the cluster's flags", {}, { ...joined, members: [m1] }, ["--initial-cluster"]],
   ["a member that was never added", { initialCluster: [...three, m4] }, founded, ["--initial-cluster"]],
   ["new peer URLs", { initialAdvertisePeerUrls: movedM1.peerUrls }, founded, ["--initial-advertise-peer-urls"]],
   ["a new token", { initialClusterToken: "other" }, founded, ["--initial-cluster-token"]],
 ];
 
-it.each(cases)("judges %s", (_title, flags, stored, expected) => {
+it.each(cases)("reports the contradicted flags, if any, for %s", (_title, flags, stored, expected) => {
   const warnings = contradictedFlags({ ...config, ...flags }, stored);
   expect(warnings.map(({ message }) => message.split(" ")[0])).toEqual(expected);
 });

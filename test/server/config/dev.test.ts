@@ -5,7 +5,7 @@ import { configOf, errorOf, parse } from "./parse.js";
 
 function devOf(line: string, env: Readonly<Record<string, string>> = {}): DevConfig {
   const parsed = parse(line, { env });
-  if (parsed.kind !== "dev") throw new Error(`no development cluster but ${JSON.stringify(parsed)}`);
+  if (parsed.kind !== "dev") throw new Error(`expected a development cluster, got ${JSON.stringify(parsed)}`);
   return parsed.dev;
 }
 
@@ -24,7 +24,7 @@ describe("--dev", () => {
     expect(devOf(line)).toEqual({ memberCount, portBase: 0, dataDir: undefined, memberFlags });
   });
 
-  it("keeps the data where it is told, and then waits for the disk", () => {
+  it("uses the given data directory, and then keeps fsync on", () => {
     expect(devOf("--dev 3 --data-dir d --dev-port 4000 --log-level=info")).toEqual({
       memberCount: 3,
       portBase: 4000,
@@ -36,33 +36,33 @@ describe("--dev", () => {
   });
 
   it.each([
-    ["--dev 0", "2 --dev=0: must be a whole number from 1 to 9"],
-    ["--dev=x", "2 --dev=x: must be a whole number from 1 to 9"],
-    ["--dev three", `1 "three" is not a flag, and nothing else is taken`],
-    ["--dev 3 --name a", "1 --dev chooses names and addresses itself: --name does not go with it"],
+    ["--dev 0", "2 --dev=0: must be an integer from 1 to 9"],
+    ["--dev=x", "2 --dev=x: must be an integer from 1 to 9"],
+    ["--dev three", `1 unexpected argument "three": litecd takes only flags`],
+    ["--dev 3 --name a", "1 --name cannot be used with --dev, which chooses names and addresses itself"],
     [
       "--dev --initial-cluster a=http://h:1",
-      "1 --dev chooses names and addresses itself: --initial-cluster does not go with it",
+      "1 --initial-cluster cannot be used with --dev, which chooses names and addresses itself",
     ],
-    ["--dev --auto-tls", "1 --dev speaks in clear, on this machine only: --auto-tls does not go with it"],
+    ["--dev --auto-tls", "1 --auto-tls cannot be used with --dev, which uses plaintext on loopback only"],
     [
       "--dev --cert-file c --key-file k",
-      "1 --dev speaks in clear, on this machine only: --cert-file does not go with it",
+      "1 --cert-file cannot be used with --dev, which uses plaintext on loopback only",
     ],
-    ["--dev --peer-auto-tls", "1 --dev speaks in clear, on this machine only: --peer-auto-tls does not go with it"],
-    ["--dev-port 4000", "1 --dev-port goes with --dev"],
+    ["--dev --peer-auto-tls", "1 --peer-auto-tls cannot be used with --dev, which uses plaintext on loopback only"],
+    ["--dev-port 4000", "1 --dev-port requires --dev"],
     ["--dev --election-timeout 100", /at least 5 times/],
-  ])("%s is refused", (line, complaint) => {
+  ])("%s is rejected", (line, complaint) => {
     expect(errorOf(line)).toMatch(complaint);
   });
 
-  it("is not taken from a config file, which is about one member", () => {
+  it("is ignored in a config file, which describes a single member", () => {
     const files = { "c.yaml": "dev: 3\nname: a\n" };
     expect(configOf("--config-file c.yaml", { files }).name).toBe("a");
   });
 });
 
-it("members do not inherit what the cluster takes for itself", () => {
+it("members do not inherit the environment variables that configure the development cluster", () => {
   const env = { ETCD_DEV: "3", ETCD_DEV_PORT: "1", ETCD_DATA_DIR: "d", ETCD_LOG_LEVEL: "info", PATH: "p" };
   expect(memberEnvironment(env)).toEqual({ ETCD_LOG_LEVEL: "info", PATH: "p" });
 });

@@ -1,4 +1,4 @@
-/** The sample config file of etcd 3.5: its keys with the values that they have there, some of them empty. */
+/** The keys and values of etcd 3.5's sample config file. Some values are empty there. */
 
 export const etcdSample = `# This member
 name: 'default'
@@ -11,14 +11,14 @@ quota-backend-bytes: 0
 max-snapshots: 5
 max-wals: 5
 
-# Where it listens, and what it tells others
+# Listen and advertise URLs
 listen-peer-urls: http://localhost:2380
 listen-client-urls: http://localhost:2379
 initial-advertise-peer-urls: http://localhost:2380
 advertise-client-urls: http://localhost:2379
 cors:
 
-# How it begins
+# Bootstrap
 discovery:
 discovery-fallback: 'proxy'
 discovery-proxy:
@@ -29,7 +29,7 @@ initial-cluster-state: 'new'
 strict-reconfig-check: false
 force-new-cluster: false
 
-# The proxy of etcd 2
+# etcd v2 proxy
 proxy: 'off'
 proxy-failure-wait: 5000
 proxy-refresh-interval: 30000
@@ -58,7 +58,7 @@ cipher-suites: [
 tls-min-version: 'TLS1.2'
 tls-max-version: 'TLS1.3'
 
-# What is seen of it, and what it throws away
+# Profiling, logging and compaction
 enable-pprof: true
 log-level: debug
 logger: zap

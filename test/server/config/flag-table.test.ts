@@ -1,6 +1,6 @@
 /**
- * What each of the server's flags changes in the config, and that it changes nothing else. The table has a row for every flag,
- * or it does not compile.
+ * Checks that each server flag changes the expected config fields and nothing else. The table must have a row for every flag, or it does
+ * not compile.
  */
 import { describe, expect, it } from "vitest";
 import type { DiscoveryService, ServerConfig } from "../../../src/server/config/config.js";
@@ -9,7 +9,7 @@ import { defaultConfig } from "../../../src/server/config/parse.js";
 import type { TlsConfig } from "../../../src/server/tls/files.js";
 import { configOf } from "./parse.js";
 
-/** A command line that has the flag, and what it changes. */
+/** A command line that uses the flag, and the config fields that it changes. */
 type Row = readonly [line: string, changes: Partial<ServerConfig>];
 
 const usual = defaultConfig();
@@ -245,7 +245,7 @@ function founder(name: string, url = "http://localhost:2380"): ServerConfig["ini
   return { name, peerUrls: [url] };
 }
 
-describe("a flag changes what it is for, and nothing else", () => {
+describe("a flag changes only its own config fields", () => {
   it.each(Object.entries(rows))("--%s", (name, [line, changes]) => {
     expect(line).toMatch(new RegExp(`--${name}(?:=|$| )`));
     expect(configOf(line)).toEqual({ ...usual, ...changes });

@@ -1,4 +1,4 @@
-/** Short ways to parse a config in tests. */
+/** Shorthands for parsing a config in tests. */
 import type { ServerConfig } from "../../../src/server/config/config.js";
 import { type ParsedConfig, parseConfig } from "../../../src/server/config/parse.js";
 
@@ -7,7 +7,7 @@ interface Sources {
   readonly files?: Readonly<Record<string, string>>;
 }
 
-/** Parses a command line given as one string of words. */
+/** Parses a command line given as one space-separated string. */
 export function parse(line: string, { env = {}, files = {} }: Sources = {}): ParsedConfig {
   const readFile = (path: string): string => {
     const content = files[path];
@@ -17,28 +17,28 @@ export function parse(line: string, { env = {}, files = {} }: Sources = {}): Par
   return parseConfig({ argv: line.split(" ").filter((word) => word !== ""), env, readFile });
 }
 
-/** The config of a command line that must be good. */
+/** Returns the config of a command line. Throws if the command line is invalid. */
 export function configOf(line: string, sources: Sources = {}): ServerConfig {
   const parsed = parse(line, sources);
-  if (parsed.kind !== "config") throw new Error(`no config but ${JSON.stringify(parsed)}`);
+  if (parsed.kind !== "config") throw new Error(`expected a config, got ${JSON.stringify(parsed)}`);
   return parsed.config;
 }
 
-/** The messages and flags of the warnings of a command line that must be good. */
+/** Returns the warnings of a command line as "message: field values". Throws if the command line is invalid. */
 export function warningsOf(line: string, sources: Sources = {}): string[] {
   const parsed = parse(line, sources);
-  if (parsed.kind !== "config") throw new Error(`no config but ${JSON.stringify(parsed)}`);
+  if (parsed.kind !== "config") throw new Error(`expected a config, got ${JSON.stringify(parsed)}`);
   return parsed.warnings.map(({ message, fields }) => `${message}: ${Object.values(fields).join(" ")}`);
 }
 
-/** Exit code and message of a command line that must be bad. */
+/** Returns the exit code and message of an invalid command line. Throws if the command line is valid. */
 export function errorOf(line: string, sources: Sources = {}): string {
   const parsed = parse(line, sources);
-  if (parsed.kind !== "error") throw new Error(`no error but ${JSON.stringify(parsed)}`);
+  if (parsed.kind !== "error") throw new Error(`expected an error, got ${JSON.stringify(parsed)}`);
   return `${parsed.exitCode} ${parsed.message}`;
 }
 
-/** A config file with this content. */
+/** Returns sources in which c.yaml has this content. */
 export function file(content: string): { readonly files: Readonly<Record<string, string>> } {
   return { files: { "c.yaml": content } };
 }

@@ -1,4 +1,4 @@
-/** The sample of a config file: its defaults are true, and each of its options can be used. */
+/** The sample config file shows the real defaults, and every option in it is valid. */
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
@@ -8,23 +8,23 @@ import { defaultConfig } from "../../../src/server/config/parse.js";
 import { configOf, file, warningsOf } from "./parse.js";
 
 const sample = sampleConfig();
-/** The sample with every option in use. */
+/** The sample with every option uncommented. */
 const whole = sample.replaceAll(/^#(?=\S| {2}.*:)/gm, "");
 
-describe("the sample of a config file", () => {
-  it("is what npm run man writes", () => {
+describe("the sample config file", () => {
+  it("matches the copy in deploy/ that npm run man generates", () => {
     const path = fileURLToPath(new URL("../../../deploy/litecd.conf.yml", import.meta.url));
     expect(readFileSync(path, "utf8")).toBe(sample);
   });
 
-  it("changes nothing as it is, and nothing when all of it is taken into use", () => {
+  it("yields the default config, both as it is and with every option uncommented", () => {
     for (const content of [sample, whole]) {
       expect(configOf("--config-file c.yaml", file(content))).toEqual(defaultConfig());
       expect(warningsOf("--config-file c.yaml", file(content))).toEqual([]);
     }
   });
 
-  it("has every flag that has an effect and can be in a file", () => {
+  it("lists every flag that has an effect and is allowed in a config file", () => {
     const effective = Object.values(flags).filter(({ effect }) => effect === "now");
     expect(whole.match(/^ *[a-z-]+: \S.*# /gm)).toHaveLength(
       effective.length - ["config-file", "dev", "dev-port"].length,

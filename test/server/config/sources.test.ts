@@ -1,47 +1,47 @@
-/** Environment and config file, and which of them counts. */
+/** Settings from environment variables and the config file, and their precedence. */
 import { describe, expect, it } from "vitest";
 import { configOf, errorOf, file, parse, warningsOf } from "./parse.js";
 
 describe("the environment", () => {
-  it("sets every flag under ETCD_ and its name", () => {
+  it("can set any flag as ETCD_ plus the flag's name", () => {
     const env = { ETCD_NAME: "a", ETCD_MAX_TXN_OPS: "5", ETCD_PRE_VOTE: "false" };
     expect(configOf("", { env })).toMatchObject({ name: "a", maxTxnOps: 5, preVote: false });
   });
 
-  it("may not say what a flag says, not even nothing", () => {
+  it("must not set a flag that is also on the command line, even to an empty value", () => {
     const complaint = "1 ETCD_NAME and --name are both set; the flag shadows the variable, so unset one";
     expect(errorOf("--name b", { env: { ETCD_NAME: "a" } })).toBe(complaint);
     expect(errorOf("--name b", { env: { ETCD_NAME: "" } })).toBe(complaint);
   });
 
-  it("is ignored where it is empty", () => {
+  it("is ignored for empty variables", () => {
     expect(configOf("", { env: { ETCD_NAME: "" } }).name).toBe("default");
   });
 
-  it("warns of a variable that no flag has", () => {
+  it("causes a warning for a variable that matches no flag", () => {
     expect(warningsOf("", { env: { ETCD_FOO: "a", ETCDCTL_API: "3", HOME: "/" } })).toEqual([
       "unrecognized environment variable: ETCD_FOO",
     ]);
   });
 
-  it("asks whether a misspelt one was meant to be another", () => {
+  it("suggests the closest name for a misspelled variable", () => {
     expect(warningsOf("", { env: { ETCD_DATA_DIRR: "a" } })).toEqual([
       "unrecognized environment variable: ETCD_DATA_DIRR ETCD_DATA_DIR",
     ]);
   });
 
-  it("ends the start with code 1 on a bad value", () => {
+  it("causes exit code 1 for an invalid value", () => {
     expect(errorOf("", { env: { ETCD_MAX_TXN_OPS: "abc" } })).toBe(
-      "1 ETCD_MAX_TXN_OPS=abc: must be a whole number not less than 0",
+      "1 ETCD_MAX_TXN_OPS=abc: must be an integer of at least 0",
     );
     expect(errorOf("", { env: { ETCD_ELECTION_TIMEOUT: "2s" } })).toBe(
-      "1 ETCD_ELECTION_TIMEOUT=2s: must be a whole number of milliseconds without a unit: 2s is 2000",
+      "1 ETCD_ELECTION_TIMEOUT=2s: must be an integer number of milliseconds, without a unit suffix: 2s is 2000",
     );
   });
 
-  it("counts as setting explicitly", () => {
+  it("counts as setting a flag explicitly", () => {
     expect(errorOf("", { env: { ETCD_LISTEN_CLIENT_URLS: "http://127.0.0.1:1" } })).toBe(
-      "1 --advertise-client-urls must be set when --listen-client-urls is",
+      "1 --advertise-client-urls is required when --listen-client-urls is set",
     );
   });
 });
@@ -59,16 +59,17 @@ describe("a config file", () => {
     });
   });
 
-  it("makes all other flags and variables count for nothing, and says so", () => {
+  it("causes all other flags and variables to be ignored, with a warning", () => {
     const sources = { ...file("max-txn-ops: 5"), env: { ETCD_MAX_REQUEST_BYTES: "7", ETCD_NAME: "env" } };
     const config = configOf("--name line --max-txn-ops=9 --config-file c.yaml", sources);
     expect(config).toMatchObject({ name: "default", maxTxnOps: 5, maxRequestBytes: 1_572_864 });
     expect(warningsOf("--name line --config-file c.yaml", sources)).toEqual([
-      "the config file is used alone: other flags and variables are ignored: c.yaml --name, ETCD_MAX_REQUEST_BYTES, ETCD_NAME",
+      "using a config file: other flags and environment variables are ignored: " +
+        "c.yaml --name, ETCD_MAX_REQUEST_BYTES, ETCD_NAME",
     ]);
   });
 
-  it("is silent of other flags and variables where there are none", () => {
+  it("causes no warning unless a flag or variable is really ignored", () => {
     expect(warningsOf("--config-file c.yaml", { ...file("name: a"), env: { ETCD_NAME: "", ETCD_PORT: "1" } })).toEqual(
       [],
     );
@@ -77,21 +78,21 @@ describe("a config file", () => {
     expect(warningsOf("--config-file c.yaml", other)).toEqual([expect.stringMatching(/: c\.yaml ETCD_CONFIG_FILE$/)]);
   });
 
-  it("can be named by the environment, where the command line wins", () => {
+  it("can be selected by ETCD_CONFIG_FILE, but the flag takes precedence", () => {
     expect(configOf("", { ...file("name: a"), env: { ETCD_CONFIG_FILE: "c.yaml" } }).name).toBe("a");
     const two = { files: { "c.yaml": "name: a", "d.yaml": "name: d" }, env: { ETCD_CONFIG_FILE: "d.yaml" } };
     expect(configOf("--config-file=c.yaml", two).name).toBe("a");
   });
 
-  it("does not excuse a command line that cannot be read", () => {
-    expect(errorOf("--config-file c.yaml --bogus", file(""))).toMatch(/^2 there is no flag --bogus/);
+  it("does not suppress command-line errors", () => {
+    expect(errorOf("--config-file c.yaml --bogus", file(""))).toMatch(/^2 unknown flag --bogus/);
   });
 
-  it("passes over keys it does not know, and empty ones", () => {
+  it("ignores unknown keys and empty values", () => {
     expect(configOf("--config-file c.yaml", file("nonsense: 1\nname:\nwal-dir: ''")).name).toBe("default");
   });
 
-  it("takes durations in nanoseconds, but the ticks in milliseconds", () => {
+  it("takes durations in nanoseconds, but the heartbeat interval and election timeout in milliseconds", () => {
     const content = "grpc-keepalive-min-time: 7000000000\nheartbeat-interval: 50\nelection-timeout: 500";
     expect(configOf("--config-file c.yaml", file(content))).toMatchObject({
       grpcKeepaliveMinTimeMs: 7000,
@@ -99,11 +100,12 @@ describe("a config file", () => {
       electionTimeoutMs: 500,
     });
     expect(errorOf("--config-file c.yaml", file("grpc-keepalive-min-time: 5s"))).toBe(
-      '1 grpc-keepalive-min-time: "5s" in the config file must be a whole number of nanoseconds in a config file: 5s is 5000000000',
+      '1 grpc-keepalive-min-time: "5s" in the config file ' +
+        "must be an integer number of nanoseconds in a config file: 5s is 5000000000",
     );
   });
 
-  it("takes URLs as one text with commas, and lists where etcd has lists", () => {
+  it("takes URLs as one comma-separated string, and lists where etcd uses lists", () => {
     const content = [
       "listen-client-urls: http://127.0.0.1:1, http://127.0.0.1:2",
       "advertise-client-urls: http://127.0.0.1:1",
@@ -114,7 +116,7 @@ describe("a config file", () => {
     expect(config.log.outputs).toEqual([{ kind: "stdout" }, { kind: "file", path: "/var/log/x" }]);
   });
 
-  it("takes the nested sections about TLS and discovery", () => {
+  it("supports the nested TLS and discovery sections", () => {
     const content = `
 client-transport-security:
   cert-file: c.crt
@@ -167,7 +169,7 @@ discovery-config:
     expect(socketReusePort).toBe(true);
   });
 
-  it("is read by the rules of YAML 1.1 that etcd's parser keeps, whatever the case of its keys", () => {
+  it("follows the same YAML 1.1 rules as etcd's parser, with case-insensitive keys", () => {
     const content = "PRE-VOTE: no\nname: 12:30\ninitial-cluster-token: 2001-01-01\nlog-outputs: [stdout]";
     expect(configOf("--config-file c.yaml", file(content))).toMatchObject({
       preVote: false,
@@ -176,21 +178,21 @@ discovery-config:
     });
   });
 
-  it("may repeat a key or hold an unknown one, which is said; no password is", () => {
+  it("causes warnings for duplicate and unknown keys, and never has its password printed", () => {
     const content = "name: a\nnonsense: 1\nname: b\npeer-transport-security: {nothing: 1}";
     expect(configOf("--config-file c.yaml", file(content)).name).toBe("b");
     expect(warningsOf("--config-file c.yaml", file(content))).toEqual([
-      "a key stands twice in the config file: Map keys must be unique at line 3, column 1:",
+      "duplicate key in the config file: Map keys must be unique at line 3, column 1:",
       "unrecognized key in the config file: nonsense",
       "unrecognized key in the config file: peer-transport-security.nothing",
     ]);
     const secret = "discovery-config: {client: {auth: {password: [s3cret]}}}";
     expect(errorOf("--config-file c.yaml", file(secret))).toBe(
-      "1 discovery-config.client.auth.password: ... in the config file must be text",
+      "1 discovery-config.client.auth.password: ... in the config file must be a string",
     );
   });
 
-  it("may say where to listen and nothing else, as in etcd", () => {
+  it("may set listen-client-urls without advertise-client-urls, as in etcd", () => {
     const config = configOf("--config-file c.yaml", file("listen-client-urls: http://127.0.0.1:1"));
     expect(config.advertiseClientUrls).toEqual(["http://localhost:2379"]);
   });
@@ -198,30 +200,31 @@ discovery-config:
   it.each([
     [
       "quota-backend-bytes: 8 GiB",
-      'quota-backend-bytes: "8 GiB" in the config file must be a whole number of bytes without a unit: 8 GB is 8000000000, 8 GiB is 8589934592',
+      'quota-backend-bytes: "8 GiB" in the config file must be an integer number of bytes, without a unit suffix: ' +
+        "8 GB is 8000000000, 8 GiB is 8589934592",
     ],
-    ["max-txn-ops: abc", 'max-txn-ops: "abc" in the config file must be a whole number not less than 0'],
+    ["max-txn-ops: abc", 'max-txn-ops: "abc" in the config file must be an integer of at least 0'],
     ["pre-vote: 'yes'", 'pre-vote: "yes" in the config file must be true or false'],
-    ["name: [a]", 'name: ["a"] in the config file must be text'],
+    ["name: [a]", 'name: ["a"] in the config file must be a string'],
     ["- a\n- b", "the config file must be a mapping of keys to values"],
     ["client-transport-security: 5", "client-transport-security must be a mapping of keys to values"],
-    ["feature-gates: {}", 'feature-gates: {} in the config file must be text such as "Gate=true"'],
+    ["feature-gates: {}", 'feature-gates: {} in the config file must be a string such as "Gate=true"'],
     ["election-timeout: 200", "--election-timeout (200 ms) must be at least 5 times --heartbeat-interval (100 ms)"],
-  ])("ends the start with code 1 on %j", (content, complaint) => {
+  ])("causes exit code 1 for %j", (content, complaint) => {
     expect(errorOf("--config-file c.yaml", file(content))).toBe(`1 ${complaint}`);
   });
 
-  it("ends the start with code 1 when it is no YAML or not there", () => {
-    expect(errorOf("--config-file c.yaml", file("a: [1"))).toMatch(/^1 the config file cannot be read: /);
+  it("causes exit code 1 if it is invalid YAML or missing", () => {
+    expect(errorOf("--config-file c.yaml", file("a: [1"))).toMatch(/^1 failed to read the config file: /);
     expect(errorOf("--config-file c.yaml", file("name: !secret x"))).toMatch(
-      /^1 the config file cannot be read: Unresolved tag/,
+      /^1 failed to read the config file: Unresolved tag/,
     );
     expect(errorOf("--config-file nowhere")).toBe(
-      "1 the config file cannot be read: open nowhere: no such file or directory",
+      "1 failed to read the config file: open nowhere: no such file or directory",
     );
   });
 
-  it("is not needed: without one nothing is read", () => {
+  it("is optional, and no file is read by default", () => {
     expect(parse("").kind).toBe("config");
   });
 });

@@ -1,4 +1,4 @@
-/** The flags about TLS: the config they make, contradictions, and warnings about likely mistakes. */
+/** TLS flags: the resulting config, conflicting flags, and warnings about likely mistakes. */
 import { describe, expect, it } from "vitest";
 import { defaultConfig } from "../../../src/server/config/parse.js";
 import { configOf, errorOf, warningsOf } from "./parse.js";
@@ -9,7 +9,7 @@ const https = "--listen-client-urls https://127.0.0.1:1 --advertise-client-urls 
 const peerHttps = "--listen-peer-urls https://127.0.0.1:2";
 
 describe("TLS", () => {
-  it("is off by default, and then asks nobody for anything", () => {
+  it("is off by default and requires no client certificates", () => {
     const { clientTls, peerTls, clientCertAuth } = defaultConfig();
     for (const tls of [clientTls, peerTls]) {
       expect(tls).toMatchObject({ identity: undefined, requireCertificate: false, nameRule: { kind: "any" } });
@@ -23,12 +23,12 @@ describe("TLS", () => {
     ["--trusted-ca-file ca", true, false],
     ["--client-cert-auth", true, true],
     ["--client-cert-auth --trusted-ca-file ca", true, true],
-  ])("with %j demands certificates: %s, and knows clients by them: %s", (line, demands, knows) => {
+  ])("with %j requires certificates: %s, and authenticates clients by them: %s", (line, demands, knows) => {
     const { clientTls, clientCertAuth } = configOf(`${files} ${https} ${line}`);
     expect([clientTls.requireCertificate, clientCertAuth]).toEqual([demands, knows]);
   });
 
-  it("takes its own files before one that it would make", () => {
+  it("prefers certificate files to --auto-tls", () => {
     expect(configOf(`${files} ${https} --auto-tls`).clientTls.identity).toMatchObject({ kind: "files" });
     const made = configOf(`${https} --auto-tls --self-signed-cert-validity 3`).clientTls.identity;
     expect(made).toEqual({ kind: "selfSigned", validityYears: 3 });
@@ -38,11 +38,11 @@ describe("TLS", () => {
     ["--tls-max-version TLS1.2", "TLSv1.2", "TLSv1.2"],
     ["--tls-min-version TLS1.3", "TLSv1.3", "TLSv1.3"],
     ["--tls-min-version TLS1.3 --tls-max-version TLS1.3", "TLSv1.3", "TLSv1.3"],
-  ])("with %s speaks %s to %s", (line, minVersion, maxVersion) => {
+  ])("with %s allows %s to %s", (line, minVersion, maxVersion) => {
     expect(configOf(line).peerTls.protocol).toMatchObject({ minVersion, maxVersion });
   });
 
-  it("takes cipher suites by Go's names, old ones too", () => {
+  it("accepts cipher suites by their Go names, including legacy names", () => {
     const suites = [
       "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
       "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305",
@@ -59,65 +59,74 @@ describe("TLS", () => {
   });
 
   it.each([
-    ["--cert-file c.crt", "--cert-file and --key-file go together"],
-    ["--peer-key-file c.key", "--peer-cert-file and --peer-key-file go together"],
-    ["--client-cert-file c.crt", "--client-cert-file and --client-key-file go together"],
-    ["--peer-client-key-file c.crt", "--peer-client-cert-file and --peer-client-key-file go together"],
-    [https, "--listen-client-urls holds https://127.0.0.1:1, which needs --cert-file and --key-file, or --auto-tls"],
+    ["--cert-file c.crt", "--cert-file and --key-file must be set together"],
+    ["--peer-key-file c.key", "--peer-cert-file and --peer-key-file must be set together"],
+    ["--client-cert-file c.crt", "--client-cert-file and --client-key-file must be set together"],
+    ["--peer-client-key-file c.crt", "--peer-client-cert-file and --peer-client-key-file must be set together"],
+    [
+      https,
+      "--listen-client-urls contains https://127.0.0.1:1, which requires --cert-file and --key-file, or --auto-tls",
+    ],
     [
       peerHttps,
-      "--listen-peer-urls holds https://127.0.0.1:2, which needs --peer-cert-file and --peer-key-file, or --peer-auto-tls",
+      "--listen-peer-urls contains https://127.0.0.1:2, " +
+        "which requires --peer-cert-file and --peer-key-file, or --peer-auto-tls",
     ],
     [
       "--listen-metrics-urls unixs:///m",
-      "--listen-metrics-urls holds unixs:///m, which needs --cert-file and --key-file, or --auto-tls",
+      "--listen-metrics-urls contains unixs:///m, which requires --cert-file and --key-file, or --auto-tls",
     ],
     [`${https} --auto-tls --self-signed-cert-validity 0`, "--self-signed-cert-validity must be at least 1 year"],
     [
       "--client-cert-allowed-cn a --client-cert-allowed-hostname b",
-      "--client-cert-allowed-cn and --client-cert-allowed-hostname exclude each other",
+      "--client-cert-allowed-cn and --client-cert-allowed-hostname cannot be used together",
     ],
-    ["--cipher-suites AES128-SHA", '--cipher-suites holds "AES128-SHA", which is no cipher suite by Go\'s name'],
-    ["--cipher-suites __proto__", '--cipher-suites holds "__proto__", which is no cipher suite by Go\'s name'],
+    ["--cipher-suites AES128-SHA", '--cipher-suites contains "AES128-SHA", which is not a Go cipher suite name'],
+    ["--cipher-suites __proto__", '--cipher-suites contains "__proto__", which is not a Go cipher suite name'],
     [
       "--cipher-suites TLS_RSA_WITH_RC4_128_SHA",
-      "--cipher-suites holds TLS_RSA_WITH_RC4_128_SHA, which is broken, and which the OpenSSL of this server does not have",
+      "--cipher-suites contains TLS_RSA_WITH_RC4_128_SHA, which is insecure and not supported by this server's OpenSSL",
     ],
     [
       "--cipher-suites TLS_AES_128_GCM_SHA256 --tls-max-version TLS1.2",
-      "--cipher-suites holds suites of TLS 1.3 only, and --tls-max-version is TLS1.2",
+      "--cipher-suites contains only TLS 1.3 suites, but --tls-max-version is TLS1.2",
     ],
     ["--tls-min-version TLS1.1", '--tls-min-version=TLS1.1: must be one of "TLS1.2", "TLS1.3"'],
-  ])("refuses %s", (line, complaint) => {
+  ])("rejects %s", (line, complaint) => {
     expect(errorOf(line)).toBe(`1 ${complaint}`);
   });
 
   const mixed =
     "--listen-client-urls https://127.0.0.1:1,http://127.0.0.1:3 --advertise-client-urls https://127.0.0.1:1";
   it.each([
-    [files, "TLS is set up, but no URL that is listened on has https: it is not used: client"],
+    [files, "TLS is configured but unused: no listen URL uses https: client"],
     [
       `${files} ${mixed} --client-cert-auth --trusted-ca-file ca`,
-      "certificates are demanded, but not from those who come to a URL without https: client",
+      "client certificates are required, but cannot be enforced on listen URLs without https: client",
     ],
     [
       `${files} ${https} --client-crl-file crl`,
-      "names or a revocation list are given, but no certificate is demanded: everybody is let in: client",
+      "allowed names or a revocation list are set, but client certificates are not required: " +
+        "every connection is accepted: client",
     ],
     [
       `${peerFiles} ${peerHttps} --peer-client-cert-auth`,
-      "certificates are demanded, and those of every public authority are good: no CA file is given: peer",
+      "client certificates are required, but no CA file is set: certificates from any public CA are accepted: peer",
     ],
-    [`${peerHttps} --peer-auto-tls`, "members encrypt what they say, and cannot know to whom: --peer-auto-tls: peer"],
+    [
+      `${peerHttps} --peer-auto-tls`,
+      "with --peer-auto-tls, peer traffic is encrypted but peers are not authenticated: peer",
+    ],
     [
       `${files} ${https} ${peerFiles} ${peerHttps} --trusted-ca-file ca --peer-trusted-ca-file ca`,
-      "certificates of clients are good among members too: both trust one CA, and no --peer-cert-allowed-cn is given: peer",
+      "client certificates are also valid as peer certificates: " +
+        "both use the same CA, and --peer-cert-allowed-cn is not set: peer",
     ],
-  ])("warns of %s", (line, warning) => {
+  ])("warns about %s", (line, warning) => {
     expect(warningsOf(line)).toEqual([warning]);
   });
 
-  it("does not warn of what is in order", () => {
+  it("does not warn about a correct setup", () => {
     const clients = `${files} ${https} --client-cert-auth --trusted-ca-file ca --client-crl-file crl`;
     const peers = `${peerFiles} ${peerHttps} --peer-trusted-ca-file ca --peer-cert-allowed-cn member`;
     expect(warningsOf(`${clients} ${peers}`)).toEqual([]);

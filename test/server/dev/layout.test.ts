@@ -21,7 +21,7 @@ function config(more: Partial<DevConfig> = {}): DevConfig {
 
 const free = async (): Promise<boolean> => false;
 
-it("gives every member ports of its own and a directory in a temporary one", async () => {
+it("gives each member its own ports and a data directory under a temporary directory", async () => {
   const layout = await createLayout(config({ dataDir: undefined }));
   try {
     const { members } = layout;
@@ -36,7 +36,7 @@ it("gives every member ports of its own and a directory in a temporary one", asy
   }
 });
 
-it("counts ports up from the one that is given", async () => {
+it("assigns consecutive ports starting at --dev-port", async () => {
   const { members } = await createLayout(config({ memberCount: 2, portBase: 4000 }), free);
   expect(members.map(({ clientUrl, peerUrl }) => [clientUrl, peerUrl])).toEqual([
     ["http://127.0.0.1:4000", "http://127.0.0.1:4001"],
@@ -44,18 +44,18 @@ it("counts ports up from the one that is given", async () => {
   ]);
 });
 
-it("takes the same ports again where the data was kept", async () => {
+it("reuses the saved ports of a persistent data directory", async () => {
   const first = await createLayout(config());
   expect(await createLayout(config())).toEqual(first);
 });
 
-it("refuses ports that another program has, says which flag helps, and leaves nothing", async () => {
+it("rejects ports that are in use, suggests the right flag, and leaves no files", async () => {
   const other = createServer();
   await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
   const { port } = other.address() as AddressInfo;
   try {
     await expect(createLayout(config({ memberCount: 1, portBase: port }))).rejects.toThrow(
-      `listens at port ${port}: end it, or choose other ports with --dev-port`,
+      `port ${port} is in use, possibly by this same cluster: stop that program, or choose other ports with --dev-port`,
     );
     expect(readdirSync(join(directory, "kept"))).toEqual([]);
     await createLayout(config({ memberCount: 1, portBase: port }), free);
@@ -65,22 +65,24 @@ it("refuses ports that another program has, says which flag helps, and leaves no
   }
 });
 
-it("refuses a directory with another cluster, or with what it cannot read", async () => {
+it("rejects a directory that holds a different cluster or an invalid dev.json", async () => {
   await createLayout(config({ portBase: 4000 }), free);
-  await expect(createLayout(config({ memberCount: 5 }))).rejects.toThrow(/holds a cluster of 3, not of 5/);
-  await expect(createLayout(config({ portBase: 5000 }))).rejects.toThrow(/ports begin with 4000, not with 5000/);
+  await expect(createLayout(config({ memberCount: 5 }))).rejects.toThrow(/holds a 3-member cluster, but --dev is 5/);
+  await expect(createLayout(config({ portBase: 5000 }))).rejects.toThrow(/first port is 4000, but --dev-port is 5000/);
   writeFileSync(join(directory, "kept", "dev.json"), "{}");
-  await expect(createLayout(config())).rejects.toThrow(/cannot be read/);
+  await expect(createLayout(config())).rejects.toThrow(/does not contain a valid list of ports/);
 });
 
-it("refuses a file, and the data directory of a member, where it leaves nothing", async () => {
+it("rejects a file, and rejects a single member's data directory without changing it", async () => {
   writeFileSync(join(directory, "file"), "");
   for (const path of ["file", "file/x"]) {
-    await expect(createLayout(config({ dataDir: join(directory, path) }))).rejects.toThrow(/a file is in the way$/);
+    await expect(createLayout(config({ dataDir: join(directory, path) }))).rejects.toThrow(
+      /part of the path is a file$/,
+    );
   }
   mkdirSync(join(directory, "one", "member"), { recursive: true });
   await expect(createLayout(config({ dataDir: join(directory, "one") }))).rejects.toThrow(
-    /the data directory of one member/,
+    /the data directory of a single member/,
   );
   expect(readdirSync(join(directory, "one"))).toEqual(["member"]);
 });

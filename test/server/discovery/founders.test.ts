@@ -1,4 +1,4 @@
-/** Founders found by SRV records, with the messages that etcd 3.5.30 has for the same records. */
+/** Discovery of the initial members through SRV records. The error messages are those of etcd 3.5.30 for the same records. */
 import { describe, expect, it } from "vitest";
 import { type HostPort, LookupFailed, type NameService, systemNames } from "../../../src/base/name-service.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";
@@ -38,8 +38,8 @@ function founding(line: string, service: NameService): Promise<ServerConfig> {
 
 const three = names({ "_etcd-server._tcp.x.test": places("m1.test:1", "m2.test:2", "m3.test:3") });
 
-describe("founders by DNS", () => {
-  it("are all that the records lead to, and the one at the own address is oneself", async () => {
+describe("DNS discovery", () => {
+  it("lists every SRV target as an initial member, and identifies this member by its address", async () => {
     for (const own of ["http://m1.test:1", "http://10.0.0.1:1"]) {
       const config = await founding(`--name a --discovery-srv x.test --initial-advertise-peer-urls ${own}`, three);
       expect(config.initialCluster).toEqual([
@@ -47,12 +47,12 @@ describe("founders by DNS", () => {
         { name: "0", peerUrls: ["http://m2.test:2"] },
         { name: "1", peerUrls: ["http://m3.test:3"] },
       ]);
-      // What all founders know this member by.
+      // All initial members must use the same URL for this member.
       expect(config.initialAdvertisePeerUrls).toEqual(["http://m1.test:1"]);
     }
   });
 
-  it("are reached with TLS where the records of etcd-server-ssl name them, under a service name if one is given", async () => {
+  it("uses https for etcd-server-ssl records, and honors --discovery-srv-name", async () => {
     const service = names({ "_etcd-server-ssl-blue._tcp.x.test": places("m1.test:1", "m2.test:2") });
     const own = "--initial-advertise-peer-urls https://m2.test:2";
     const config = await founding(`--name b --discovery-srv x.test --discovery-srv-name blue ${own}`, service);
@@ -62,7 +62,7 @@ describe("founders by DNS", () => {
     ]);
   });
 
-  it("are missed with etcd's words, both lookups told", async () => {
+  it("reports both failed lookups with etcd's error message", async () => {
     const [secure, plain] = ["etcd-server-ssl", "etcd-server"].map(
       (service) =>
         `error querying DNS SRV records for _${service} lookup _${service}._tcp.no.test on 10.0.0.9:53: no such host`,
@@ -74,12 +74,12 @@ describe("founders by DNS", () => {
     });
   });
 
-  it("do not include a member whose address no record leads to", async () => {
+  it("fails if no record resolves to this member's address", async () => {
     const stranger = founding("--name a --discovery-srv x.test --initial-advertise-peer-urls http://m1.test:9", three);
     await expect(stranger).rejects.toThrow(/^cannot find local etcd member "a" in SRV records: .*http:\/\/m1.test:9/);
   });
 
-  it("are refused when the record promises TLS and the member speaks in clear", async () => {
+  it("fails if the record requires TLS but the member advertises a plaintext URL", async () => {
     const service = names({ "_etcd-server-ssl._tcp.x.test": places("m1.test:1") });
     const own = "--initial-advertise-peer-urls http://10.0.0.1:1";
     await expect(founding(`--name a --discovery-srv x.test ${own}`, service)).rejects.toThrow(
@@ -87,7 +87,7 @@ describe("founders by DNS", () => {
     );
   });
 
-  it("are found by the machine's own name servers", async () => {
+  it("uses the system's name servers", async () => {
     const record = "_etcd-server._tcp.x.test";
     const zone = new Map([
       [
@@ -107,15 +107,15 @@ describe("founders by DNS", () => {
   });
 });
 
-describe("a member of a cluster that is named", () => {
+describe("a member that --initial-cluster lists by host name", () => {
   const cluster = "--name a --initial-cluster a=http://m1.test:1,b=http://m2.test:2";
 
-  it("may advertise the address of the name that the cluster knows it by", async () => {
+  it("may advertise the address that its host name resolves to", async () => {
     const config = await founding(`${cluster} --initial-advertise-peer-urls http://10.0.0.1:1`, three);
     expect(config.initialAdvertisePeerUrls).toEqual(["http://m1.test:1"]);
   });
 
-  it("is not taken for one at another port or address", async () => {
+  it("is not matched to an entry with a different port or address", async () => {
     for (const own of ["http://10.0.0.1:2", "http://m2.test:1", "http://nowhere.test:1"]) {
       const config = await founding(`${cluster} --initial-advertise-peer-urls ${own}`, three);
       expect(config.initialAdvertisePeerUrls).toEqual([own]);

@@ -1,4 +1,4 @@
-/** Founders that find each other in another etcd, by the keys of etcd's v3 discovery. */
+/** Initial members that find each other through another cluster, using etcd's v3 discovery protocol. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
@@ -21,7 +21,7 @@ interface Founder {
   readonly flags?: string;
 }
 
-/** Looks up the founders for a member with these flags, and collects its log. */
+/** Starts discovery for a member with these flags, and collects its log. */
 function found({ name, url, flags = "" }: Founder, service: string, signal = new AbortController().signal) {
   const own = `--name ${name} --initial-advertise-peer-urls ${url}`;
   const log: string[] = [];
@@ -38,7 +38,7 @@ const summary = ({ initialCluster }: ServerConfig): string[] =>
 describe.each([
   ["litecd", () => startTestServer()],
   ["a real etcd", () => startRealEtcd()],
-] as const)("a discovery service that is %s", (_name, start: () => Promise<Service>) => {
+] as const)("discovery through %s", (_name, start: () => Promise<Service>) => {
   let service: Service;
   let client: EtcdClient;
 
@@ -57,11 +57,11 @@ describe.each([
     return at(service.endpoint, token);
   }
 
-  it("lets founders wait for each other, and tells all of them the same", async () => {
+  it("makes initial members wait for each other, and gives all of them the same cluster", async () => {
     const flags = await cluster("three", "3");
     const waiting = ["a", "b"].map((name, index) => found({ name, url: `http://h:${index + 1}` }, flags));
     await expect.poll(() => waiting.every(({ log }) => log.join("").includes("waiting for peers"))).toBe(true);
-    // As etcd's own members write it.
+    // Register the third member in the format that etcd writes.
     const urls = ["http://h:3", "http://h:4"];
     const member = urls.map((url) => `c=${url}`).join(",");
     await client.put(`/_etcd/registry/three/members/${memberIdOf(urls, "three").toString(16)}`, member);
@@ -74,7 +74,7 @@ describe.each([
     expect(own?.value).toBe("a=http://h:1");
   });
 
-  it("turns away who comes when the cluster is full, and knows who was there", async () => {
+  it("rejects a new member when the cluster is full, but accepts one that is already registered", async () => {
     const flags = await cluster("one", "1");
     expect(summary(await found({ name: "a", url: "http://h:1" }, flags).config)).toEqual(["a=http://h:1"]);
     await expect(found({ name: "b", url: "http://h:2" }, flags).config).rejects.toThrow(/^discovery: cluster is full/);
@@ -82,7 +82,7 @@ describe.each([
     expect(await client.count({ prefix: "/_etcd/registry/one/members/" })).toBe(1);
   });
 
-  it("needs to know how many are wanted", async () => {
+  it("requires a valid size key", async () => {
     const founder = { name: "a", url: "http://h:1" };
     await expect(found(founder, await cluster("none", undefined)).config).rejects.toThrow(
       /^discovery: size key not found: .*\/_etcd\/registry\/none\/_config\/size/,
@@ -92,7 +92,7 @@ describe.each([
     }
   });
 
-  it("does not take two members of one name for one", async () => {
+  it("rejects a second member with the same name", async () => {
     const flags = await cluster("twins", "2");
     const calledOff = new AbortController();
     const first = found({ name: "same", url: "http://h:1" }, flags, calledOff.signal);
@@ -100,23 +100,23 @@ describe.each([
     await expect(found({ name: "same", url: "http://h:2" }, flags).config).rejects.toThrow(
       /^discovery: same=http:\/\/h:1 has registered with the same name/,
     );
-    calledOff.abort(new Error("told to end"));
-    await expect(first.config).rejects.toThrow("told to end");
+    calledOff.abort(new Error("shutting down"));
+    await expect(first.config).rejects.toThrow("shutting down");
   });
 });
 
 describe("a discovery service", () => {
-  it("may be away: the founder asks again until it is told to end", async () => {
+  it("is retried while it is unreachable, until the member is stopped", async () => {
     const calledOff = new AbortController();
     const flags = "--discovery-dial-timeout 50ms --discovery-request-timeout 50ms";
     const endpoint = `http://127.0.0.1:${await freePort()}`;
     const founder = found({ name: "a", url: "http://h:1", flags }, at(endpoint, "t"), calledOff.signal);
     await expect.poll(() => founder.log.join("")).toContain("retry connecting to discovery service");
-    calledOff.abort(new Error("told to end"));
-    await expect(founder.config).rejects.toThrow("told to end");
+    calledOff.abort(new Error("shutting down"));
+    await expect(founder.config).rejects.toThrow("shutting down");
   });
 
-  it("that wants to know who asks is told, and a wrong password ends the start", async () => {
+  it("with authentication accepts --discovery-user, and a wrong password fails startup", async () => {
     await using service = await startTestServer({ auth: true });
     await using client = service.client();
     await client.put("/_etcd/registry/t/_config/size", "1");
@@ -129,7 +129,7 @@ describe("a discovery service", () => {
     expect(stranger.log.join("")).not.toContain("guess");
   });
 
-  it("is not for members that join", async () => {
+  it("cannot be used to join an existing cluster", async () => {
     const joiner = found({ name: "a", url: "http://h:1", flags: "--initial-cluster-state existing" }, at("h:1", "t"));
     await expect(joiner.config).rejects.toThrow("discovery should not be set when joining existing initial cluster");
   });
