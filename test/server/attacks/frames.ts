@@ -1,4 +1,4 @@
-/** HTTP/2 byte by byte, for clients that do what no library would. */
+/** Raw HTTP/2 frames and connections, for tests that send what no client library would. */
 import { connect, type Socket } from "node:net";
 
 /** Frame types of RFC 9113. */
@@ -24,7 +24,7 @@ export interface Frame {
   readonly flags?: number;
   readonly stream?: number;
   readonly payload?: Buffer;
-  /** The payload's length by the header, which need not be true. */
+  /** Payload length to declare in the frame header. It may differ from the real length. */
   readonly length?: number;
 }
 
@@ -49,12 +49,12 @@ export function u32(value: number): Buffer {
   return bytes;
 }
 
-/** A header block without compression: each field is a literal that goes into no table. */
+/** Encodes a header block without compression: every field is a literal without indexing. */
 export function block(fields: readonly (readonly [name: string, value: string])[]): Buffer {
   return Buffer.concat(fields.flatMap(([name, value]) => [Buffer.of(0), text(name), text(value)]));
 }
 
-/** A literal of HPACK: its length (7 bits, then 7 a byte), then its bytes as they are. */
+/** Encodes an HPACK string literal: its length as an integer with a 7-bit prefix, then the raw bytes. */
 function text(value: string): Buffer {
   const bytes = Buffer.from(value, "latin1");
   if (bytes.length < 127) return Buffer.concat([Buffer.of(bytes.length), bytes]);
@@ -64,7 +64,7 @@ function text(value: string): Buffer {
   return Buffer.concat([Buffer.from([...head, rest]), bytes]);
 }
 
-/** The headers of a gRPC call. */
+/** Returns the header fields of a gRPC call. */
 export function grpcFields(path: string): (readonly [string, string])[] {
   return [
     [":method", "POST"],
@@ -82,7 +82,7 @@ export function headers(stream: number, fields: readonly (readonly [string, stri
 
 export type WholeFrame = Required<Omit<Frame, "length">>;
 
-/** The complete frames. */
+/** Parses the complete frames in `bytes`. */
 export function framesIn(bytes: Buffer): readonly WholeFrame[] {
   const found: WholeFrame[] = [];
   for (let at = 0; at + 9 <= bytes.length; ) {
@@ -99,10 +99,10 @@ export function framesIn(bytes: Buffer): readonly WholeFrame[] {
   return found;
 }
 
-/** A connection in clear, or over `socket`, and what came back on it. */
+/** A plaintext connection that records the frames it receives. */
 export class RawConnection implements Disposable {
   readonly socket: Socket;
-  /** Resolves when the connection has ended in any way. */
+  /** Resolves when the connection closes, for any reason. */
   readonly closed: Promise<void>;
   private readonly chunks: Buffer[] = [];
 
@@ -125,17 +125,17 @@ export class RawConnection implements Disposable {
     return this;
   }
 
-  /** Sends batch after batch, no faster than they are read, until the other side ends the connection or there are no more. */
+  /** Sends up to `count` batches, respecting backpressure. Stops early if the server closes the connection or sends GOAWAY. */
   async flood(count: number, batch: (at: number) => readonly Uint8Array[]): Promise<void> {
     for (let at = 0; at < count && !this.socket.destroyed && this.goaway === undefined; at += 1) {
       this.send(...batch(at));
-      // The server runs in this process, too, and needs a turn.
+      // Yield to the event loop, because the server runs in this process.
       await new Promise((resolve) => void setImmediate(resolve));
       if (this.socket.writableNeedDrain) await this.change();
     }
   }
 
-  /** Something came, there is room to send, or the connection is gone. */
+  /** Resolves when data arrives, the write buffer drains or the connection closes. */
   private change(): Promise<void> {
     return new Promise((resolve) => {
       const events = ["drain", "data", "close"];
@@ -147,19 +147,19 @@ export class RawConnection implements Disposable {
     });
   }
 
-  /** The whole frames that came so far. */
+  /** The complete frames received so far. */
   get frames(): readonly WholeFrame[] {
     const received = Buffer.concat(this.chunks.splice(0));
     this.chunks.push(received);
     return framesIn(received);
   }
 
-  /** The error code of the GOAWAY that came last, or undefined. */
+  /** The error code of the last GOAWAY, if any. */
   get goaway(): number | undefined {
     return this.frames.findLast((each) => each.type === type.goaway)?.payload.readUInt32BE(4);
   }
 
-  /** The error code that a stream was reset with, or undefined. */
+  /** Returns the error code of the stream's RST_STREAM, if any. */
   resetOf(stream: number): number | undefined {
     const found = this.frames.find((each) => each.type === type.reset && each.stream === stream);
     return found?.payload.readUInt32BE(0);

@@ -1,6 +1,6 @@
 /**
- * Bad input to the JSON gateway: everything is refused or limited, and a client on another connection is served
- * meanwhile. Ways around rights are in test/server/gateway.
+ * Bad input to the JSON gateway is rejected or limited, while clients on other connections are still served. Attempts to bypass permissions
+ * are tested in test/server/gateway.
  */
 import { once } from "node:events";
 import { type IncomingMessage, request as send } from "node:http";
@@ -13,9 +13,9 @@ import type { CallContext } from "../../../src/server/api/types.js";
 import { type GatewayHarness, startGateway } from "../gateway/harness.js";
 import { b64, post } from "../gateway/requests.js";
 
-/** What may be sent in one message, as small as it may be here. */
+/** Maximum request size, set low for these tests. */
 const requestBytesMax = 64 * 1024;
-/** gRPC adds half a mebibyte, and JSON may be twice as long. */
+/** gRPC allows an extra 512 KiB, and the JSON text may be twice that total. */
 const jsonBytesMax = 2 * (requestBytesMax + 512 * 1024);
 
 const limits = {
@@ -23,7 +23,7 @@ const limits = {
   concurrentStreamsMax: 100,
   keepalive: { clientMinTimeMs: 5000, intervalMs: 7_200_000, timeoutMs: 20_000 },
 };
-/** How long a connection may be idle without a request. */
+/** Maximum time that a connection may stay idle without a request, in ms. */
 const headerMsMax = 1000;
 
 let gateway: GatewayHarness;
@@ -48,7 +48,7 @@ beforeAll(async () => {
         },
       },
       watch: {
-        // Tells as fast as it is read.
+        // Produces events as fast as they are consumed.
         watch: async function* (requests) {
           await requests[Symbol.asyncIterator]().next();
           for (; ; watched += 1)
@@ -73,7 +73,7 @@ async function served(): Promise<void> {
   expect((await post(gateway.url, "/v3/kv/put", { key: b64("a") })).status).toBe(200);
 }
 
-/** A raw connection. */
+/** Opens a raw connection, writes `texts` and records the received bytes. */
 function call(...texts: readonly string[]): Socket & { heard: string } {
   const socket = Object.assign(connect({ port: gateway.port, host: "127.0.0.1" }), { heard: "" });
   socket.on("error", () => undefined);
@@ -85,32 +85,36 @@ function call(...texts: readonly string[]): Socket & { heard: string } {
 const host = "Host: 127.0.0.1\r\n";
 const chunked = `${host}Transfer-Encoding: chunked\r\n\r\n`;
 
-describe("JSON", () => {
+describe("a JSON body", () => {
   it.each([
-    ["longer than may be", `{"key":"${"A".repeat(jsonBytesMax)}"}`, 429],
-    ["longer than gRPC takes, though its text may be as long", `{"value":"${"A".repeat(jsonBytesMax - 20)}"}`, 429],
-    ["nested without end", '{"a":'.repeat(100_000), 400],
-    ["lists in lists", `{"a":${"[".repeat(100_000)}`, 400],
-    ["of braces alone", "{".repeat(100_000), 400],
+    ["over the size limit", `{"key":"${"A".repeat(jsonBytesMax)}"}`, 429],
+    ["within the JSON size limit but over the gRPC limit", `{"value":"${"A".repeat(jsonBytesMax - 20)}"}`, 429],
+    ["with deeply nested objects", '{"a":'.repeat(100_000), 400],
+    ["with deeply nested arrays", `{"a":${"[".repeat(100_000)}`, 400],
+    ["of opening braces only", "{".repeat(100_000), 400],
     [
-      "with names of JavaScript's own",
+      "with __proto__ and constructor keys",
       '{"__proto__":{"key":"eA=="},"constructor":{"prototype":{"x":1}},"key":"YQ=="}',
       200,
     ],
-    ["with a field that comes twice", '{"key":"YQ==","key":"Yg=="}', 400],
-    ["with bytes that are no text", Buffer.from('{"key":"\xff\xfe"}', "latin1").toString("latin1"), 400],
+    ["with a duplicate field", '{"key":"YQ==","key":"Yg=="}', 400],
     [
-      "with a hundred thousand names that nobody knows",
+      "with non-ASCII characters in a base64 field",
+      Buffer.from('{"key":"\xff\xfe"}', "latin1").toString("latin1"),
+      400,
+    ],
+    [
+      "with 100 000 unknown fields",
       JSON.stringify(Object.fromEntries(Array.from({ length: 1e5 }, (_, at) => [at, 0]))),
       200,
     ],
-  ])("%s costs nobody anything", async (_what, body, status) => {
+  ])("%s gets the expected status and does not affect other clients", async (_what, body, status) => {
     expect((await post(gateway.url, "/v3/kv/put", body)).status).toBe(status);
     expect(Object.prototype).not.toHaveProperty("x");
     await served();
   });
 
-  it("that never ends is refused when it is too long, and when it takes too long", async () => {
+  it("that never ends is rejected when it exceeds the size limit or the timeout", async () => {
     const flood = call(`POST /v3/kv/put HTTP/1.1\r\n${chunked}`);
     const drip = call(`POST /v3/kv/put HTTP/1.1\r\n${chunked}1\r\n{\r\n`);
     const half = `ffff\r\n${" ".repeat(0xffff)}\r\n`;
@@ -127,7 +131,7 @@ describe("JSON", () => {
 });
 
 describe("headers", () => {
-  it("bring metadata, and none of what the protocol says itself", async () => {
+  it("become metadata, except for those reserved by gRPC", async () => {
     puts.length = 0;
     const headers = {
       "Grpc-Metadata-Token": "t.1",
@@ -147,8 +151,8 @@ describe("headers", () => {
   });
 });
 
-describe("calls that take their time", () => {
-  it("may be silent for longer than a request may take to come", async () => {
+describe("slow calls", () => {
+  it("may stay silent for longer than the header timeout", async () => {
     const quiet = call(`POST /v3/lock/lock HTTP/1.1\r\n${host}Content-Length: 2\r\n\r\n{}`);
     const started = performance.now();
     await expect.poll(() => quiet.heard).toContain("HTTP/1.1 200");
@@ -157,8 +161,8 @@ describe("calls that take their time", () => {
   });
 });
 
-describe("what a connection makes the server keep", () => {
-  it("is bounded for all its calls together", async () => {
+describe("the bytes buffered for a connection", () => {
+  it("are limited across all its calls", async () => {
     const load = { unfinishedBytesMax: 1000, unsentBytesMax: 1000 };
     await using small = await startGateway(
       { kv: { put: async () => PutResponse.fromPartial({}) } },
@@ -174,8 +178,8 @@ describe("what a connection makes the server keep", () => {
   });
 });
 
-describe("answers that nobody reads", () => {
-  it("hold back who makes them", async () => {
+describe("unread responses", () => {
+  it("apply backpressure to the handler", async () => {
     const body = '{"create_request":{}}';
     const watch = call(`POST /v3/watch HTTP/1.1\r\n${host}Content-Length: ${body.length}\r\n\r\n${body}`);
     await expect.poll(() => watch.heard).toContain("result");
@@ -195,14 +199,14 @@ describe("answers that nobody reads", () => {
     watch.destroy();
   });
 
-  it("wait for their turns when a connection asks for many at once, and too many end it", async () => {
+  it("are queued if requests are pipelined, and too many pipelined requests close the connection", async () => {
     const ask = `POST /v3/kv/range HTTP/1.1\r\n${host}Content-Length: 2\r\n\r\n{}`;
     const some = call(ask.repeat(20));
     await expect.poll(() => some.heard.split("HTTP/1.1 200").length - 1, { timeout: 15_000 }).toBe(20);
     some.destroy();
     const many = call(ask.repeat(5000));
     many.pause();
-    // Closing with unread requests may reset the connection, which `once` would take for a failure.
+    // Closing with unread requests may reset the connection, which `once` would treat as a failure.
     const closed = new Promise((resolve) => many.once("close", resolve));
     many.resume();
     await closed;
@@ -217,7 +221,7 @@ const open = (path: string, headers: Readonly<Record<string, string>> = {}): Web
   return socket;
 };
 
-/** How a request for a WebSocket ends. */
+/** Attempts a WebSocket upgrade, and returns "open" or the HTTP status of the rejection. */
 const verdict = async (headers: Readonly<Record<string, string>>): Promise<number | "open"> => {
   const socket = open("/v3/watch", headers);
   return new Promise((resolve) => {
@@ -233,15 +237,15 @@ const verdict = async (headers: Readonly<Record<string, string>>): Promise<numbe
 };
 
 describe("WebSockets", () => {
-  it("are for pages that may call, and for hosts that are served", async () => {
+  it("are accepted only for allowed origins and hosts", async () => {
     expect(await verdict({ Origin: "https://friend.example" })).toBe("open");
-    expect(await verdict({})).toBe("open"); // no browser
+    expect(await verdict({})).toBe("open"); // not a browser
     expect(await verdict({ Origin: "https://evil.example" })).toBe(403);
     expect(await verdict({ Origin: "null" })).toBe(403);
     expect(await verdict({ Host: "rebound.example" })).toBe(421);
   });
 
-  it("end when a message is too long, be it in one frame or in many", async () => {
+  it("close when a message is too long, in one frame or in many", async () => {
     const whole = open("/v3/kv/put");
     await once(whole, "open");
     whole.send("a".repeat(jsonBytesMax + 1));
@@ -251,14 +255,14 @@ describe("WebSockets", () => {
     const part = "a".repeat(1 << 18);
     for (let sent = 0; sent <= jsonBytesMax; sent += part.length) parts.send(part, { fin: false });
     expect((await once(parts, "close"))[0]).toBe(1009);
-    const crumbs = open("/v3/watch"); // which may take its time
+    const crumbs = open("/v3/watch"); // a streaming call, which has no request timeout
     await once(crumbs, "open");
     for (let sent = 0; sent < 20_000; sent += 1) crumbs.send("a", { fin: false });
     expect((await once(crumbs, "close"))[0]).toBe(1008);
     await served();
   });
 
-  it("answer pings, and not more than are read", async () => {
+  it("reply to pings, but do not buffer pongs that the client does not read", async () => {
     const polite = open("/v3/kv/put");
     await once(polite, "open");
     polite.ping("there?");

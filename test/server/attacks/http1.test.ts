@@ -1,6 +1,5 @@
 /**
- * Bad input to the client port over HTTP/1, and idle connections: everything is refused or limited, and a client on another
- * connection is served meanwhile.
+ * Bad HTTP/1 input and idle connections on the client port are rejected or limited, while clients on other connections are still served.
  */
 import { once } from "node:events";
 import { request } from "node:http";
@@ -42,7 +41,7 @@ afterAll(async () => {
   await listeners.close(0);
 });
 
-/** What one connection received until it was closed. */
+/** A raw connection. `closed` resolves to everything that it received. */
 class Visit {
   readonly socket: Socket;
   readonly closed: Promise<string>;
@@ -53,7 +52,7 @@ class Visit {
     this.socket.on("error", () => undefined);
     this.socket.on("data", (chunk: Buffer) => (this.text += chunk.toString("latin1")));
     this.closed = new Promise((resolve) => void this.socket.once("close", () => resolve(this.text)));
-    // The client never ends the connection first, so that the server has to cut it.
+    // The client never closes first, so the server must close the connection.
     this.socket.once("end", () => this.socket.end());
     for (const part of bytes) this.socket.write(part, "latin1");
   }
@@ -68,8 +67,8 @@ async function served(): Promise<void> {
 
 const host = "Host: a.example\r\n";
 
-describe("slow callers", () => {
-  it("are cut, be it before the first byte, in a line, between headers or in a body, and others are served", async () => {
+describe("slow clients", () => {
+  it("are disconnected before the first byte, in the request line, in the headers or in the body, while others are served", async () => {
     const drops = [
       "",
       "P",
@@ -88,7 +87,7 @@ describe("slow callers", () => {
     await served();
   });
 
-  it("that are many and say nothing go by themselves, and others are served", async () => {
+  it("that open many idle connections are disconnected, while others are served", async () => {
     const idle = Array.from({ length: 300 }, () => new Visit());
     await Promise.all(idle.map(({ socket }) => once(socket, "connect")));
     await served();
@@ -96,24 +95,28 @@ describe("slow callers", () => {
   });
 });
 
-describe("headers", () => {
+describe("a malformed request", () => {
   it.each<[string, string, RegExp]>([
-    ["too long together", `GET / HTTP/1.1\r\n${host}X: ${"y".repeat(20_000)}\r\n\r\n`, /^HTTP\/1\.1 431 /],
-    ["too many", `GET / HTTP/1.1\r\n${host}${"X: y\r\n".repeat(20_000)}\r\n`, /^HTTP\/1\.1 431 /],
-    ["a path that is too long", `GET /${"y".repeat(20_000)} HTTP/1.1\r\n${host}\r\n`, /^HTTP\/1\.1 431 /],
-    ["no host", "GET /version HTTP/1.1\r\n\r\n", /^HTTP\/1\.1 4(00|21) /],
-    ["two lengths", `POST / HTTP/1.1\r\n${host}Content-Length: 1\r\nContent-Length: 2\r\n\r\n`, /^HTTP\/1\.1 400 /],
+    ["oversized headers", `GET / HTTP/1.1\r\n${host}X: ${"y".repeat(20_000)}\r\n\r\n`, /^HTTP\/1\.1 431 /],
+    ["too many headers", `GET / HTTP/1.1\r\n${host}${"X: y\r\n".repeat(20_000)}\r\n`, /^HTTP\/1\.1 431 /],
+    ["an oversized path", `GET /${"y".repeat(20_000)} HTTP/1.1\r\n${host}\r\n`, /^HTTP\/1\.1 431 /],
+    ["no Host header", "GET /version HTTP/1.1\r\n\r\n", /^HTTP\/1\.1 4(00|21) /],
     [
-      "a length and chunks, as smugglers send them",
+      "two Content-Length headers",
+      `POST / HTTP/1.1\r\n${host}Content-Length: 1\r\nContent-Length: 2\r\n\r\n`,
+      /^HTTP\/1\.1 400 /,
+    ],
+    [
+      "both Content-Length and Transfer-Encoding (request smuggling)",
       `POST / HTTP/1.1\r\n${host}Content-Length: 6\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\nG`,
       /^HTTP\/1\.1 400 /,
     ],
-    ["a length that is none", `POST / HTTP/1.1\r\n${host}Content-Length: -1\r\n\r\n`, /^HTTP\/1\.1 400 /],
+    ["a negative Content-Length", `POST / HTTP/1.1\r\n${host}Content-Length: -1\r\n\r\n`, /^HTTP\/1\.1 400 /],
     ["a NUL", `GET / HTTP/1.1\r\n${host}X: a\0b\r\n\r\n`, /^HTTP\/1\.1 400 /],
-    ["a name with a space", `GET / HTTP/1.1\r\n${host}X Y: z\r\n\r\n`, /^HTTP\/1\.1 400 /],
-    ["a lonely LF in a name", `GET / HTTP/1.1\r\n${host}X\n: z\r\n\r\n`, /^HTTP\/1\.1 400 /],
-    ["no method of HTTP", `HACK / HTTP/1.1\r\n${host}\r\n`, /^HTTP\/1\.1 400 /],
-  ])("%s are refused, and the connection ends", async (_what, bytes, answer) => {
+    ["a space in a header name", `GET / HTTP/1.1\r\n${host}X Y: z\r\n\r\n`, /^HTTP\/1\.1 400 /],
+    ["a bare LF in a header name", `GET / HTTP/1.1\r\n${host}X\n: z\r\n\r\n`, /^HTTP\/1\.1 400 /],
+    ["an unknown method", `HACK / HTTP/1.1\r\n${host}\r\n`, /^HTTP\/1\.1 400 /],
+  ])("with %s is rejected and its connection is closed", async (_what, bytes, answer) => {
     expect(await new Visit(bytes).closed).toMatch(answer);
     await served();
   });
@@ -133,7 +136,7 @@ describe("paths", () => {
     "/__proto__",
     "*",
     "/..%2f..%2fetc/passwd",
-  ])("lead nowhere but to what they are: %s", async (path) => {
+  ])("must match exactly, without normalization: %s", async (path) => {
     expect(await new Visit(`GET ${path} HTTP/1.1\r\n${host}Connection: close\r\n\r\n`).closed).toMatch(
       /^HTTP\/1\.1 404 [^]*404 page not found\n$/,
     );
@@ -141,7 +144,7 @@ describe("paths", () => {
   });
 
   it.each(["CONNECT a.example:443", "TRACE /version", "PRI /version", "PUT /health", "DELETE /readyz"])(
-    "take no other methods: %s",
+    "reject unsupported methods: %s",
     async (line) => {
       const heard = await new Visit(`${line} HTTP/1.1\r\n${host}Connection: close\r\n\r\n`).closed;
       expect(heard).not.toMatch(/^HTTP\/1\.1 200 /);
@@ -149,7 +152,7 @@ describe("paths", () => {
     },
   );
 
-  it("and upgrades stay with HTTP/1", async () => {
+  it("do not upgrade to h2c", async () => {
     const upgrade = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n";
     const visit = new Visit(`GET /version HTTP/1.1\r\n${host}${upgrade}\r\n`);
     expect(await visit.closed).not.toContain("101 Switching");
@@ -168,14 +171,14 @@ describe("host names", () => {
     "A.EXAMPLE.",
     "[a.example",
     "",
-  ])("that are not listed are not served, whatever they look like: %j", async (name) => {
+  ])("that are not on the whitelist are rejected, even if they resemble an allowed name: %j", async (name) => {
     const heard = await new Visit(`GET /version HTTP/1.1\r\nHost: ${name}\r\nConnection: close\r\n\r\n`).closed;
     expect(heard).toMatch(/^HTTP\/1\.1 (421|400) /);
     expect(heard).not.toContain("etcdserver");
     await served();
   });
 
-  it("that come twice, or in another header, or in the line of the request, do not help", async () => {
+  it("cannot be overridden by a second Host header, X-Forwarded-Host or an absolute URL", async () => {
     const ways = [
       "GET /version HTTP/1.1\r\nHost: evil.example\r\nHost: a.example\r\n",
       "GET /version HTTP/1.1\r\nHost: evil.example\r\nX-Forwarded-Host: a.example\r\n",
@@ -196,7 +199,7 @@ describe("origins", () => {
     "http://a.example",
     "HTTPS://A.EXAMPLE",
     "null",
-  ])("that are not listed are not let in: %s", async (origin) => {
+  ])("that are not allowed get no CORS headers: %s", async (origin) => {
     for (const method of ["GET", "OPTIONS"]) {
       const heard = await new Visit(
         `${method} /version HTTP/1.1\r\n${host}Origin: ${origin}\r\nConnection: close\r\n\r\n`,

@@ -1,7 +1,4 @@
-/**
- * Bad input to the client port over HTTP/2: everything is refused or limited, and a client on another connection is served
- * meanwhile.
- */
+/** Bad HTTP/2 input on the client port is rejected or limited, while clients on other connections are still served. */
 import { connect, constants } from "node:http2";
 import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -14,13 +11,13 @@ import { block, flag, frame, grpcFields, headers, RawConnection, settings, type,
 const polling = { timeout: 15_000, interval: 5 };
 const { endHeaders, endStream } = flag;
 const rangePath = "/etcdserverpb.KV/Range";
-/** A message of no bytes, whole. */
+/** A complete gRPC frame with an empty message. */
 const empty = Buffer.alloc(5);
 const load = { unfinishedBytesMax: 4 << 20, unsentBytesMax: 4 << 20 };
 const keepalive = { clientMinTimeMs: 5000, intervalMs: 7_200_000, timeoutMs: 20_000 };
 const limits = { requestBytesMax: 1_572_864, concurrentStreamsMax: 4_294_967_295, keepalive, load };
 
-/** A clock for timers that only moves when a test says so. */
+/** A fake clock whose timers fire only when the test advances it. */
 class Clock {
   private nowMs = 0;
   private readonly timers = new Set<{ readonly atMs: number; readonly callback: () => void }>();
@@ -59,7 +56,7 @@ beforeAll(async () => {
           seen.push(metadata);
           return DeleteRangeResponse.fromPartial({});
         },
-        // Never ends by itself.
+        // Never completes unless it is cancelled.
         compact: (_request, { signal }) =>
           new Promise((_resolve, reject) => {
             begun += 1;
@@ -78,7 +75,7 @@ afterAll(async () => {
 });
 
 const seenPath = "/etcdserverpb.KV/DeleteRange";
-/** The metadata of calls that got through. */
+/** Metadata of the calls that reached the handler. */
 const seen: ReadonlyMap<string, readonly string[]>[] = [];
 const slowPath = "/etcdserverpb.KV/Compact";
 
@@ -88,7 +85,7 @@ async function served(): Promise<void> {
   expect(server.fatal).toEqual([]);
 }
 
-/** Lets the server check every connection twice, with a turn in between for clients to answer. */
+/** Advances the clock through two of the server's connection checks, giving clients time to respond in between. */
 async function timePasses(): Promise<void> {
   for (let looks = 0; looks < 2; looks += 1) {
     clock.advance(31_000);
@@ -105,7 +102,7 @@ function attacker(values?: Parameters<RawConnection["greet"]>[0], reading?: "nev
   return new RawConnection(server.port, reading).greet(values);
 }
 
-/** A whole call with an empty message. */
+/** Returns the frames of a complete call with an empty message. */
 function call(stream: number, path: string): Buffer {
   return Buffer.concat([
     headers(stream, grpcFields(path), endHeaders),
@@ -121,50 +118,50 @@ function bytesHeld(): number {
 const { NGHTTP2_ENHANCE_YOUR_CALM, NGHTTP2_PROTOCOL_ERROR, NGHTTP2_FRAME_SIZE_ERROR } = constants;
 const { NGHTTP2_COMPRESSION_ERROR, NGHTTP2_FLOW_CONTROL_ERROR } = constants;
 
-describe("frames that cannot be", () => {
+describe("invalid frames", () => {
   it.each<[string, Buffer, number]>([
     [
-      "longer than agreed",
+      "DATA over the maximum frame size",
       frame({ type: type.data, stream: 1, payload: Buffer.alloc(20_000) }),
       NGHTTP2_FRAME_SIZE_ERROR,
     ],
     [
-      "16 MiB of headers announced",
+      "HEADERS with a declared length of 16 MiB",
       frame({ type: type.headers, stream: 1, length: 0xffffff }),
       NGHTTP2_FRAME_SIZE_ERROR,
     ],
     [
-      "settings of a length that is none",
+      "SETTINGS with an invalid length",
       frame({ type: type.settings, payload: Buffer.alloc(5) }),
       NGHTTP2_FRAME_SIZE_ERROR,
     ],
-    ["a ping of seven bytes", frame({ type: type.ping, payload: Buffer.alloc(7) }), NGHTTP2_FRAME_SIZE_ERROR],
-    ["data of no stream", frame({ type: type.data, payload: Buffer.alloc(10) }), NGHTTP2_PROTOCOL_ERROR],
+    ["PING with seven bytes", frame({ type: type.ping, payload: Buffer.alloc(7) }), NGHTTP2_FRAME_SIZE_ERROR],
+    ["DATA with stream id 0", frame({ type: type.data, payload: Buffer.alloc(10) }), NGHTTP2_PROTOCOL_ERROR],
+    ["DATA on an idle stream", frame({ type: type.data, stream: 5, payload: empty }), NGHTTP2_PROTOCOL_ERROR],
     [
-      "data of a stream that is not open",
-      frame({ type: type.data, stream: 5, payload: empty }),
-      NGHTTP2_PROTOCOL_ERROR,
-    ],
-    [
-      "a continuation of nothing",
+      "CONTINUATION without HEADERS",
       frame({ type: type.continuation, flags: endHeaders, stream: 1 }),
       NGHTTP2_PROTOCOL_ERROR,
     ],
     [
-      "headers that do not unpack",
+      "a header block that cannot be decoded",
       frame({ type: type.headers, flags: endHeaders, stream: 1, payload: Buffer.alloc(6, 0xff) }),
       NGHTTP2_COMPRESSION_ERROR,
     ],
-    ["a stream with the server's number", headers(2, grpcFields(putPath), endHeaders), NGHTTP2_PROTOCOL_ERROR],
-    ["a pushed stream", frame({ type: type.push, stream: 1, payload: Buffer.alloc(8) }), NGHTTP2_PROTOCOL_ERROR],
-    ["no more room", frame({ type: type.window, payload: u32(0) }), NGHTTP2_PROTOCOL_ERROR],
-    ["more room than there can be", frame({ type: type.window, payload: u32(0x7fffffff) }), NGHTTP2_FLOW_CONTROL_ERROR],
+    ["an even stream id", headers(2, grpcFields(putPath), endHeaders), NGHTTP2_PROTOCOL_ERROR],
+    ["PUSH_PROMISE", frame({ type: type.push, stream: 1, payload: Buffer.alloc(8) }), NGHTTP2_PROTOCOL_ERROR],
+    ["WINDOW_UPDATE with increment 0", frame({ type: type.window, payload: u32(0) }), NGHTTP2_PROTOCOL_ERROR],
     [
-      "too many settings at a time",
+      "WINDOW_UPDATE that overflows the window",
+      frame({ type: type.window, payload: u32(0x7fffffff) }),
+      NGHTTP2_FLOW_CONTROL_ERROR,
+    ],
+    [
+      "too many settings in one frame",
       settings(Array.from({ length: 100 }, () => [4, 65_535])),
       NGHTTP2_ENHANCE_YOUR_CALM,
     ],
-  ])("end the connection: %s", async (_what, bytes, code) => {
+  ])("close the connection: %s", async (_what, bytes, code) => {
     using raw = attacker();
     raw.send(bytes, call(1, rangePath));
     await expect.poll(() => raw.goaway, polling).toBe(code);
@@ -174,7 +171,7 @@ describe("frames that cannot be", () => {
     expect(begun).toBe(0);
   });
 
-  it("of unknown types are overlooked", async () => {
+  it("of unknown types are ignored", async () => {
     using raw = attacker();
     raw.send(frame({ type: 99, payload: Buffer.alloc(10) }), call(1, rangePath));
     await expect.poll(() => begun, polling).toBe(1);
@@ -182,8 +179,8 @@ describe("frames that cannot be", () => {
   });
 });
 
-describe("a connection that broke the protocol in the middle of a call", () => {
-  it("takes its calls along, although its socket stays open", async () => {
+describe("a connection with a protocol error during a call", () => {
+  it("has its calls aborted, even if the client keeps the socket open", async () => {
     using raw = attacker();
     raw.send(call(1, slowPath));
     await expect.poll(() => begun, polling).toBe(1);
@@ -196,10 +193,10 @@ describe("a connection that broke the protocol in the middle of a call", () => {
   });
 });
 
-describe("floods of headers", () => {
-  it("that are too many end the call", async () => {
+describe("header floods", () => {
+  it("with too many fields reset the stream", async () => {
     using raw = attacker();
-    // Each is a byte on the wire, and counts 46.
+    // Each field is one byte on the wire and counts as 46 bytes of header list size.
     const payload = Buffer.concat([block(grpcFields(rangePath)), Buffer.alloc(2000, 0x80 | 15)]);
     raw.send(frame({ type: type.headers, flags: endHeaders | endStream, stream: 1, payload }));
     await expect.poll(() => raw.resetOf(1), polling).toBe(NGHTTP2_ENHANCE_YOUR_CALM);
@@ -208,13 +205,13 @@ describe("floods of headers", () => {
   });
 
   it.each([
-    ["as was agreed", frame({ type: type.settings, flags: flag.ack })],
-    ["by a caller who agrees to nothing", Buffer.alloc(0)],
-  ])("that are too long end the call, though they are a few bytes on the wire, %s", async (_what, agreed) => {
+    ["after a SETTINGS ack", frame({ type: type.settings, flags: flag.ack })],
+    ["without a SETTINGS ack", Buffer.alloc(0)],
+  ])("that are small on the wire but expand past the limit reset the stream, %s", async (_what, agreed) => {
     using raw = attacker();
     await expect.poll(() => raw.frames.length, polling).toBeGreaterThan(1);
     raw.send(agreed);
-    // One header of 3 900 bytes goes into the table, and a byte each brings it up again: 400 KB in 4 KB.
+    // One header of 3 900 bytes enters the dynamic table and each further byte repeats it: 4 KB expands to 400 KB.
     const remembered = Buffer.concat([Buffer.of(0x40), block([["x-long", "y".repeat(3900)]]).subarray(1)]);
     const payload = Buffer.concat([block(grpcFields(rangePath)), remembered, Buffer.alloc(100, 0x80 | 62)]);
     raw.send(frame({ type: type.headers, flags: endHeaders, stream: 1, payload }));
@@ -225,9 +222,9 @@ describe("floods of headers", () => {
   });
 
   it.each([
-    ["with headers", block([["x-a", "y".repeat(100)]])],
-    ["with nothing", Buffer.alloc(0)],
-  ])("that never end, by continuations %s, end the connection", async (_what, payload) => {
+    ["with header fields", block([["x-a", "y".repeat(100)]])],
+    ["without a payload", Buffer.alloc(0)],
+  ])("of endless CONTINUATION frames %s close the connection", async (_what, payload) => {
     using raw = attacker();
     const before = bytesHeld();
     raw.send(headers(1, grpcFields(rangePath), 0));
@@ -239,11 +236,11 @@ describe("floods of headers", () => {
   });
 });
 
-describe("floods of streams", () => {
+describe("stream floods", () => {
   it.each<[string, (stream: number) => Buffer]>([
-    ["they reset at once", (stream) => frame({ type: type.reset, stream, payload: u32(8) })],
+    ["the client resets immediately", (stream) => frame({ type: type.reset, stream, payload: u32(8) })],
     ["the server has to reset", (stream) => frame({ type: type.window, stream, payload: u32(0) })],
-  ])("that %s cost no more than what is under way, and leave no call behind", async (_what, endOf) => {
+  ])("that %s start a limited number of handlers and leave no call running", async (_what, endOf) => {
     using raw = attacker();
     await raw.flood(200, (batch) =>
       Array.from({ length: 50 }, (_, at) => {
@@ -252,16 +249,16 @@ describe("floods of streams", () => {
       }),
     );
     await served();
-    // Cancelling many calls has not cancelled the others.
+    // The connection still serves new calls after many cancellations.
     raw.send(call(20_001, rangePath));
     await expect.poll(() => raw.frames.some(({ stream }) => stream === 20_001), polling).toBe(true);
     expect(begun).toBeLessThan(3_000);
-    // The last one has its answer.
+    // Only the last call completed instead of being aborted.
     await expect.poll(() => aborted, polling).toBe(begun - 1);
     expect(raw.goaway).toBeUndefined();
   });
 
-  it("that stay open are bounded, though the flag says there is no bound", async () => {
+  it("that stay open are limited, even if --max-concurrent-streams is unlimited", async () => {
     using raw = attacker();
     await raw.flood(101, (batch) =>
       Array.from({ length: 100 }, (_, at) => headers(1 + 2 * (100 * batch + at), grpcFields(slowPath), endHeaders)),
@@ -272,13 +269,13 @@ describe("floods of streams", () => {
   });
 });
 
-describe("floods of frames that want an answer, or none", () => {
+describe("floods of control frames and empty frames", () => {
   it.each<[string, Buffer]>([
     ["pings", frame({ type: type.ping, payload: Buffer.alloc(8) })],
-    ["answers to pings that nobody sent", frame({ type: type.ping, flags: flag.ack, payload: Buffer.alloc(8) })],
-    ["answers to settings that nobody sent", frame({ type: type.settings, flags: flag.ack })],
-    ["data without data", frame({ type: type.data, stream: 1 })],
-  ])("end the connection: %s", async (_what, one) => {
+    ["unsolicited PING acks", frame({ type: type.ping, flags: flag.ack, payload: Buffer.alloc(8) })],
+    ["unsolicited SETTINGS acks", frame({ type: type.settings, flags: flag.ack })],
+    ["empty DATA frames", frame({ type: type.data, stream: 1 })],
+  ])("close the connection: %s", async (_what, one) => {
     using raw = attacker();
     raw.send(headers(1, grpcFields(slowPath), endHeaders));
     await raw.flood(1_000, () => Array.from({ length: 50 }, () => one));
@@ -288,11 +285,11 @@ describe("floods of frames that want an answer, or none", () => {
 
   it.each<[string, Buffer, ("never reads" | undefined)?]>([
     ["settings", settings()],
-    ["settings whose answers nobody reads", settings(), "never reads"],
+    ["settings whose acks the client never reads", settings(), "never reads"],
     ["priorities", frame({ type: type.priority, stream: 3, payload: Buffer.alloc(5, 1) })],
     ["unknown types", frame({ type: 99, payload: Buffer.alloc(5) })],
-    ["a little more room", frame({ type: type.window, payload: u32(1) })],
-  ])("cost processor time alone: %s", async (_what, one, reading) => {
+    ["tiny window updates", frame({ type: type.window, payload: u32(1) })],
+  ])("cost only CPU time: %s", async (_what, one, reading) => {
     using raw = attacker([], reading);
     const before = bytesHeld();
     const flood = raw.flood(200, () => Array.from({ length: 100 }, () => one));
@@ -302,13 +299,13 @@ describe("floods of frames that want an answer, or none", () => {
   });
 });
 
-describe("callers that send and do not read, or begin and do not end", () => {
-  it("let no more than a bound of answers wait for them, and get them all when they read", async () => {
-    using raw = attacker([[4, 0]]); // no room for data on any stream
+describe("clients that do not read responses or do not finish requests", () => {
+  it("have a limited number of responses buffered, and get all responses once they read", async () => {
+    using raw = attacker([[4, 0]]); // an initial window of 0 for every stream
     const calls = 40;
     for (let at = 0; at < calls; at += 1) {
       raw.send(call(1 + 2 * at, rangePath));
-      // One after the other, as far as it lets them.
+      // Start the calls one at a time, up to the limit.
       if (at < 4) await expect.poll(() => begun, polling).toBe(at + 1);
     }
     await served();
@@ -321,7 +318,7 @@ describe("callers that send and do not read, or begin and do not end", () => {
     await served();
   });
 
-  it("are let go of when nothing moves any more", async () => {
+  it("are disconnected when the connection stalls", async () => {
     using raw = attacker([[4, 64 << 20]], "never reads");
     raw.send(frame({ type: type.window, payload: u32(1 << 30) }), call(1, slowPath));
     for (let at = 1; at < 12; at += 1) raw.send(call(1 + 2 * at, rangePath));
@@ -331,7 +328,7 @@ describe("callers that send and do not read, or begin and do not end", () => {
     await served();
   });
 
-  it("fail when the beginnings of their messages are too much together, and leave nothing behind", async () => {
+  it("have calls rejected when their partial messages together exceed the limit, but keep the connection", async () => {
     using raw = attacker();
     const half = Buffer.alloc(16_384);
     half.writeUInt32BE(2_000_000, 1);
@@ -343,7 +340,7 @@ describe("callers that send and do not read, or begin and do not end", () => {
       raw.send(...Array.from({ length: 47 }, () => frame({ type: type.data, stream, payload: more })));
     }
     const failed = () => raw.frames.filter(({ type: kind }) => kind === type.reset).length;
-    // 10 x 768 KiB, and 4 MiB are allowed: what failed made room for others.
+    // 10 x 768 KiB are sent and 4 MiB are allowed. Each failed call frees buffer space for the others.
     await expect.poll(failed, polling).toBeGreaterThan(0);
     const [status] = raw.frames.filter(({ type: kind }) => kind === type.headers);
     expect(status).toBeDefined();
@@ -353,7 +350,7 @@ describe("callers that send and do not read, or begin and do not end", () => {
 });
 
 describe("decompression bombs", () => {
-  it("are inflated no further than a message may be, each on its own", async () => {
+  it("are each inflated only up to the message size limit", async () => {
     const bomb = gzipSync(Buffer.alloc(100 << 20));
     const before = bytesHeld();
     const session = connect(server.url);
@@ -368,17 +365,17 @@ describe("decompression bombs", () => {
   });
 
   it.each<[string, Buffer]>([
-    ["cut off", gzipSync(Buffer.alloc(1000)).subarray(0, -6)],
-    ["with a wrong checksum", broken(gzipSync(Buffer.alloc(1000)))],
-    ["that is empty", Buffer.alloc(0)],
-  ])("and gzip %s fail the call alone", async (_what, bytes) => {
+    ["truncated gzip", gzipSync(Buffer.alloc(1000)).subarray(0, -6)],
+    ["gzip with a wrong checksum", broken(gzipSync(Buffer.alloc(1000)))],
+    ["empty gzip", Buffer.alloc(0)],
+  ])("and %s fail only their own call", async (_what, bytes) => {
     const request = { headers: { "grpc-encoding": "gzip" }, body: [grpcFrame(bytes, 1)] };
     expect(statusOf(await askOn(neighbour, request))).toMatch(/^13 grpc: failed to decompress the message: /);
     await served();
   });
 });
 
-/** Its checksum is another one. */
+/** Returns a copy with a wrong checksum. */
 function broken(gzip: Buffer): Buffer {
   const bytes = Buffer.from(gzip);
   bytes.writeUInt32LE(bytes.readUInt32LE(bytes.length - 8) ^ 1, bytes.length - 8);
@@ -401,17 +398,17 @@ describe("paths", () => {
     "http://localhost/etcdserverpb.KV/Put",
     "/__proto__/constructor",
     "*",
-  ])("lead nowhere but to what they are: %s", async (path) => {
+  ])("must match exactly, without normalization: %s", async (path) => {
     using raw = attacker();
     raw.send(call(1, path));
     await expect.poll(() => raw.frames.some((each) => each.stream === 1), polling).toBe(true);
-    // Refused with a status, or with a reset: never answered.
+    // The call is rejected with a status or a reset, and never gets a response message.
     expect(raw.frames.some(({ type: kind, stream }) => kind === type.data && stream === 1)).toBe(false);
     await served();
   });
 
   it.each(["/etcdserverpb.KV/Put\0", "/etcdserverpb.KV/Put\r\nx: y", "/etcdserverpb.KV/ Put", ""])(
-    "that no header may hold get no answer: %j",
+    "that are invalid header values get no response message: %j",
     async (path) => {
       using raw = attacker();
       raw.send(call(1, path));
@@ -434,7 +431,7 @@ describe("metadata", () => {
     [":token", "root"],
     ["connection", "upgrade"],
     ["transfer-encoding", "chunked"],
-  ])("that is no header is never seen by a handler: %j: %j", async (name, value) => {
+  ])("that is an invalid header never reaches a handler: %j: %j", async (name, value) => {
     using raw = attacker();
     raw.send(headers(1, [...grpcFields(seenPath), [name, value]], endHeaders));
     raw.send(frame({ type: type.data, flags: endStream, stream: 1, payload: empty }));
@@ -446,7 +443,7 @@ describe("metadata", () => {
     await served();
   });
 
-  it("that comes twice is read in order, and gRPC's own is none", async () => {
+  it("keeps repeated values in order, and excludes gRPC's reserved headers", async () => {
     using raw = attacker();
     const fields: [string, string][] = [
       ["authorization", "first"],

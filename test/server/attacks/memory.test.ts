@@ -1,4 +1,4 @@
-/** How much memory one connection can take that reaches all limits at once, and that all of it is freed afterwards. */
+/** Measures the memory of one connection that hits all limits at once, and checks that it is freed afterwards. */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, it } from "vitest";
@@ -7,7 +7,7 @@ import type { CallContext } from "../../../src/server/api/types.js";
 import { putPath, type SomeServices, startRpc } from "../grpc/harness.js";
 import { flag, frame, grpcFields, headers, RawConnection, type } from "./frames.js";
 
-/** Measured are 690 MB: the limits of src/server/grpc/connection-load.ts, and those of HTTP/2 itself. */
+/** Measured: 690 MB, which comes from the limits in src/server/grpc/connection-load.ts and those of the HTTP/2 layer. */
 const connectionBytesMax = 900e6;
 const mebibyte = 1 << 20;
 const polling = { timeout: 60_000, interval: 50 };
@@ -22,7 +22,7 @@ function usedBytes(): number {
   return heapUsed + external;
 }
 
-/** Resolves when the caller is gone. */
+/** Stays pending until the call is cancelled, then rejects. */
 function forever({ signal }: CallContext): Promise<never> {
   return new Promise((_resolve, reject) => {
     signal.addEventListener("abort", () => reject(signal.reason as Error));
@@ -36,7 +36,7 @@ const services: SomeServices = {
     range: async () => ((answers += 1), RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(mebibyte) }] })),
     compact: (_request, context) => forever(context),
   },
-  // Takes a first request, and never asks for another.
+  // Reads the first request and no more.
   watch: {
     async *watch(requests, context) {
       await requests[Symbol.asyncIterator]().next();
@@ -51,14 +51,14 @@ const data = (at: number, payload: Buffer, flags = 0): Buffer =>
   frame({ type: type.data, flags, stream: stream(at), payload });
 const open = (at: number, path: string): Buffer => headers(stream(at), grpcFields(path), flag.endHeaders);
 
-/** A message of 2 MB but for its last bytes. */
+/** Returns the frames of a 2 MB message without its last bytes. */
 function halfMessage(at: number): readonly Buffer[] {
   const begin = Buffer.alloc(16_384);
   begin.writeUInt32BE(2_097_152, 1);
   return [open(at, putPath), data(at, begin), ...Array.from({ length: 126 }, () => data(at, piece))];
 }
 
-/** Requests of nothing, thousands in a frame, of which nobody takes any. */
+/** Returns the frames of a watch stream with thousands of empty requests per frame, which the handler never reads. */
 function unreadRequests(at: number): readonly Buffer[] {
   return [open(at, "/etcdserverpb.Watch/Watch"), ...Array.from({ length: 62 }, () => data(at, piece))];
 }
@@ -67,16 +67,16 @@ function longAnswer(at: number): readonly Buffer[] {
   return [open(at, "/etcdserverpb.KV/Range"), data(at, Buffer.alloc(5), flag.endStream)];
 }
 
-/** Many short fields, which cost more than one long one. */
+/** Returns a HEADERS frame with many short fields, which take more memory than one long field. */
 function manyFields(at: number): Buffer {
   const more = Array.from({ length: 50 }, (_, field) => [`x-${field}`, String(at)] as const);
   return headers(stream(at), [...grpcFields("/etcdserverpb.KV/Compact"), ...more], flag.endHeaders);
 }
 
-it("is bounded, and free again when the connection is gone", async () => {
+it("limits the memory of one connection and frees it when the connection closes", async () => {
   await using server = await startRpc(services);
   const before = usedBytes();
-  // No room for answers on any stream.
+  // An initial window of 0 blocks the responses on every stream.
   using raw = new RawConnection(server.port, "never reads").greet([[4, 0]]);
   let next = 0;
   const flood = (count: number, batch: (at: number) => readonly Buffer[]): Promise<void> =>

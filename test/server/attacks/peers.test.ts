@@ -1,4 +1,4 @@
-/** Bad input to the peer port without TLS: what a caller may send is limited, and members still hear each other. */
+/** Bad input on a plaintext peer port is limited, while members still exchange Raft messages. */
 import { constants } from "node:http2";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { methods } from "../../../src/server/peer/connection.js";
@@ -22,7 +22,7 @@ afterAll(async () => {
   await Promise.all([a.room.close(), b.room.close()]);
 });
 
-/** Checks that the other member is still heard. */
+/** Checks that a heartbeat from the other member is still delivered. */
 async function heard(): Promise<void> {
   round += 1;
   a.room.send([heartbeat(1n, 2n, round)]);
@@ -33,8 +33,8 @@ function attacker(): RawConnection {
   return new RawConnection(Number(new URL(b.url).port)).greet();
 }
 
-describe("a stranger at the peer port", () => {
-  it("may ask no long question, as its length alone says", async () => {
+describe("an unauthenticated client on the peer port", () => {
+  it("has an oversized request rejected by its length prefix alone", async () => {
     using raw = attacker();
     const half = Buffer.alloc(16);
     half.writeUInt32BE(300_000, 1);
@@ -47,7 +47,7 @@ describe("a stranger at the peer port", () => {
     await heard();
   });
 
-  it("may send no headers that are a few bytes on the wire and many in memory", async () => {
+  it("cannot send headers that are small on the wire but large in memory", async () => {
     using raw = attacker();
     const remembered = Buffer.concat([Buffer.of(0x40), block([["x-long", "y".repeat(3900)]]).subarray(1)]);
     const payload = Buffer.concat([block(grpcFields(methods.ask.path)), remembered, Buffer.alloc(100, 0x80 | 62)]);
@@ -56,7 +56,7 @@ describe("a stranger at the peer port", () => {
     await heard();
   });
 
-  it("may keep no more calls open than a member needs", async () => {
+  it("cannot keep more calls open than a member needs", async () => {
     using raw = attacker();
     await raw.flood(30, (batch) =>
       Array.from({ length: 10 }, (_, at) =>
@@ -68,7 +68,7 @@ describe("a stranger at the peer port", () => {
     await heard();
   });
 
-  it("gets nowhere with continuations or streams that it resets at once", async () => {
+  it("cannot disrupt members with CONTINUATION floods or rapid resets", async () => {
     using endless = attacker();
     endless.send(headers(1, grpcFields(methods.ask.path), 0));
     await endless.flood(1_000, () => Array.from({ length: 50 }, () => frame({ type: type.continuation, stream: 1 })));

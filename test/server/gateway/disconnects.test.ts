@@ -1,4 +1,4 @@
-/** A stream whose client goes away must end, even if its handler always has a next response. */
+/** A stream must end when its client disconnects, even if its handler always has another response ready. */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { expect, it } from "vitest";
@@ -8,7 +8,7 @@ import { startGateway } from "./harness.js";
 
 const request = '{"create_request":{}}';
 const response = WatchResponse.fromPartial({ events: [{ kv: { value: Buffer.alloc(64 * 1024) } }] });
-/** Far more than fit into a socket's buffers. */
+/** Far more responses than fit into a socket's buffers. */
 const responsesPerTurnMax = 1000;
 
 async function resetHttp(port: number) {

@@ -1,4 +1,4 @@
-/** The JSON gateway of a whole server, as HTTP clients see it: each way in, each kind of call, and each kind of failure. */
+/** The JSON gateway of a complete server, as HTTP clients see it: every transport, call type and kind of failure. */
 import { once } from "node:events";
 import { type IncomingMessage, request } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
@@ -19,7 +19,7 @@ beforeAll(async () => {
 
 afterAll(() => server.close());
 
-/** A stream of answers, line by line. */
+/** Reads a streaming response as JSON lines. */
 class Lines implements AsyncDisposable {
   private readonly response: IncomingMessage;
   private readonly lines: AsyncIterator<string>;
@@ -64,8 +64,8 @@ async function metric(line: string): Promise<number> {
   );
 }
 
-describe("a call with one answer", () => {
-  it("answers in the words of the .proto files, with strings for long numbers and without zeros", async () => {
+describe("a unary call", () => {
+  it("responds with the .proto field names, 64-bit numbers as strings, and no zero values", async () => {
     const put = await post(url, "/v3/kv/put", { key: b64("one"), value: b64("1") });
     expect(put).toMatchObject({ status: 200, headers: { "content-type": "application/json" } });
     expect(put.headers["grpc-metadata-content-type"]).toBe("application/grpc");
@@ -79,7 +79,7 @@ describe("a call with one answer", () => {
     expect((await post(url, "/v3/kv/range", { key: b64("none") })).json).toEqual({ header: expect.anything() });
   });
 
-  it("brings long ranges whole, which are read and written in pieces", async () => {
+  it("returns a complete long range, which is read and written in chunks", async () => {
     const keys = Array.from({ length: 1000 }, (_, at) => b64(`long/${String(at).padStart(4, "0")}`));
     const puts = keys.map((key) => ({ request_put: { key, value: b64("x".repeat(500)) } }));
     for (let at = 0; at < puts.length; at += 100) await post(url, "/v3/kv/txn", { success: puts.slice(at, at + 100) });
@@ -90,7 +90,7 @@ describe("a call with one answer", () => {
     expect(found.kvs.map(({ key }) => key)).toEqual(keys);
     expect([found.count, Object.keys(found.header)]).toEqual(["1000", expect.arrayContaining(["revision"])]);
     expect(await hear("/v3/kv/range", [all], 1)).toEqual([json, expect.any(Number)]);
-    // What has to be sorted is read at once.
+    // A sorted range is read in one pass.
     const sorted = await post(url, "/v3/kv/range", { ...all, sort_target: "VALUE" });
     expect(sorted.json).toEqual(json);
     expect(sorted.headers["transfer-encoding"]).toBe("chunked");
@@ -110,12 +110,12 @@ describe("a call with one answer", () => {
     expect(deleted.json).toMatchObject({ deleted: "1200", prev_kvs: kvs });
   });
 
-  it("takes no body for an empty message, and looks at nothing behind the first", async () => {
+  it("treats an empty body as an empty message, and ignores data after the first message", async () => {
     expect((await post(url, "/v3/maintenance/status", "")).json).toMatchObject({ version: "3.7.0" });
     expect((await post(url, "/v3/maintenance/status", "{} and more")).status).toBe(200);
   });
 
-  it("fails with a status of HTTP and a body for clients of both generations", async () => {
+  it("fails with an HTTP status and an error body that both old and new clients can parse", async () => {
     const text = "etcdserver: key is not provided";
     expect(await post(url, "/v3/kv/range", {})).toMatchObject({
       status: 400,
@@ -130,7 +130,7 @@ describe("a call with one answer", () => {
     ]);
   });
 
-  it("is found at former paths and by POST alone", async () => {
+  it("is also served at the legacy /v3beta paths, and only for POST", async () => {
     expect((await post(url, "/v3beta/kv/range?x=1", { key: b64("one") })).status).toBe(200);
     const wrongMethod = await post(url, "/v3/kv/range", "", { method: "GET" });
     expect([wrongMethod.status, wrongMethod.json["code"], wrongMethod.json["error"]]).toEqual([
@@ -143,7 +143,7 @@ describe("a call with one answer", () => {
     expect((await post(url, "/v3alpha/kv/range", {})).text).toBe("404 page not found\n");
   });
 
-  it("ends with its deadline, and one that is none is an error", async () => {
+  it("fails at its deadline, and rejects an invalid Grpc-Timeout", async () => {
     const locked = await post(url, "/v3/lock/lock", { name: b64("lock") });
     const waiting = { headers: { "Grpc-Timeout": "50m" } };
     expect(locked.status).toBe(200);
@@ -155,7 +155,7 @@ describe("a call with one answer", () => {
     expect([odd.status, odd.json["message"]]).toEqual([400, "invalid grpc-timeout: soon"]);
   });
 
-  it("counts as a call of gRPC", async () => {
+  it("is counted in the gRPC metrics", async () => {
     const handled =
       'grpc_server_handled_total{grpc_code="OK",grpc_method="HashKV",grpc_service="etcdserverpb.Maintenance",grpc_type="unary"} ';
     const before = await metric(handled);
@@ -165,7 +165,7 @@ describe("a call with one answer", () => {
 });
 
 describe("a stream", () => {
-  it("sends each message as a line at once, for as long as the client stays", async () => {
+  it("sends each message immediately as a line, until the client disconnects", async () => {
     const watchers = "etcd_debugging_mvcc_watcher_total ";
     {
       await using watch = await Lines.open("/v3/watch", { create_request: { key: b64("seen") } });
@@ -179,7 +179,7 @@ describe("a stream", () => {
     await expect.poll(() => metric(watchers)).toBe(0);
   });
 
-  it("takes several messages in one body, and ends with them if it can", async () => {
+  it("accepts several messages in one body, and ends with the body if the method allows it", async () => {
     const { text } = await post(url, "/v3/lease/keepalive", '{"ID":1}{"ID":"2"}\n{"ID":3}');
     const lines = text.trimEnd().split("\n");
     expect(lines.map((line) => (JSON.parse(line) as { result: { ID: string } }).result.ID)).toEqual(["1", "2", "3"]);
@@ -193,7 +193,7 @@ describe("a stream", () => {
     ]);
   });
 
-  it("fails in a line that clients of both generations can read", async () => {
+  it("reports an error in a line that both old and new clients can parse", async () => {
     const { status, json } = await post(url, "/v3/watch", '{"create_request":{"key":"*"}}');
     expect([status, json["error"]]).toEqual([
       400,
@@ -205,7 +205,7 @@ describe("a stream", () => {
         http_status: "Bad Request",
       },
     ]);
-    // After the first answer the HTTP status cannot change any more.
+    // The HTTP status cannot change after the first response.
     const asking = request(`${url}/v3/lease/keepalive`, { method: "POST", agent: false });
     asking.write('{"ID":1}');
     const [response] = (await once(asking, "response")) as [IncomingMessage];
@@ -216,7 +216,7 @@ describe("a stream", () => {
     expect((await lines.next()).done).toBe(true);
   });
 
-  it("brings a snapshot whole", async () => {
+  it("delivers a complete snapshot", async () => {
     const { text } = await post(url, "/v3/maintenance/snapshot", "");
     const parts = text
       .trimEnd()
@@ -227,7 +227,7 @@ describe("a stream", () => {
   });
 });
 
-/** What a WebSocket receives after these messages, until it closes or has so many. */
+/** Sends messages over a WebSocket. Returns up to `count` responses, followed by the close code. */
 async function hear(path: string, messages: readonly object[], count: number): Promise<readonly unknown[]> {
   const socket = new WebSocket(`${url.replace("http", "ws")}${path}`);
   const heard: unknown[] = [];
@@ -240,7 +240,7 @@ async function hear(path: string, messages: readonly object[], count: number): P
 }
 
 describe("a WebSocket", () => {
-  it("carries a message in each frame, in both directions", async () => {
+  it("carries one message per frame, in both directions", async () => {
     expect(await hear("/v3/lease/keepalive", [{ ID: 1 }, { ID: 2 }], 2)).toMatchObject([
       { result: { ID: "1" } },
       { result: { ID: "2" } },
@@ -252,7 +252,7 @@ describe("a WebSocket", () => {
   });
 });
 
-it("answers requests for protocols that nobody speaks as if they had not asked", async () => {
+it("ignores an Upgrade header for an unsupported protocol", async () => {
   for (const path of ["/version", "/v3/kv/range"]) {
     const headers = { Connection: "Upgrade, HTTP2-Settings", Upgrade: "h2c", "HTTP2-Settings": "AAMAAABk" };
     const method = path === "/version" ? "GET" : "POST";
@@ -264,7 +264,7 @@ it("answers requests for protocols that nobody speaks as if they had not asked",
   }
 });
 
-it("is not there with --enable-grpc-gateway=false", async () => {
+it("is disabled by --enable-grpc-gateway=false", async () => {
   await using without = await startTestServer({ config: { jsonGateway: false } });
   const [at = ""] = without.endpoints;
   expect(await post(at, "/v3/kv/range", {})).toMatchObject({ status: 404, text: "404 page not found\n" });
@@ -272,7 +272,7 @@ it("is not there with --enable-grpc-gateway=false", async () => {
   expect(((await once(socket, "error")) as [Error])[0].message).toContain("404");
 });
 
-it("is at the URLs for HTTP if there are any, and never at those for metrics", async () => {
+it("is served only on the client HTTP URLs if there are any, and never on the metrics URLs", async () => {
   const [http, metrics] = [`http://127.0.0.1:${await freePort()}`, `http://127.0.0.1:${await freePort()}`];
   await using split = await startTestServer({ config: { listenClientHttpUrls: [http], listenMetricsUrls: [metrics] } });
   expect((await post(http, "/v3/maintenance/status", {})).json).toMatchObject({ version: "3.7.0" });
@@ -280,7 +280,7 @@ it("is at the URLs for HTTP if there are any, and never at those for metrics", a
   await expect(post(split.endpoints[0] ?? "", "/v3/maintenance/status", {})).rejects.toThrow();
 });
 
-it("tells streams that the server stops, and lets other calls finish", async () => {
+it("ends a stream with the server-stopped error on shutdown", async () => {
   const stopping = await startTestServer();
   const asking = request(`${stopping.endpoints[0]}/v3/watch`, { method: "POST", agent: false });
   asking.end(JSON.stringify({ create_request: { key: b64("a") } }));
@@ -294,7 +294,7 @@ it("tells streams that the server stops, and lets other calls finish", async () 
 });
 
 describe("over TLS", () => {
-  it("speaks HTTP/1 and HTTP/2, and no name in a certificate counts", async () => {
+  it("serves HTTP/1 and HTTP/2, and does not authenticate by a certificate's common name", async () => {
     await using secured = await startTestServer({ tls: "mutual" });
     const { ca, cert, key } = secured.tls ?? {};
     const at = secured.endpoints[0] ?? "";

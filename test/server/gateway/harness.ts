@@ -1,4 +1,4 @@
-/** The gateway over handlers that a test writes, on a port of its own, with limits that a test can reach. */
+/** Starts the gateway on its own port, with handlers that the test supplies and limits that the test can lower. */
 import { createServer, type Socket } from "node:net";
 import { LazyGateway } from "../../../src/server/gateway/lazy-gateway.js";
 import type { RpcServerOptions } from "../../../src/server/grpc/server.js";

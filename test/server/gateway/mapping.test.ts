@@ -1,4 +1,4 @@
-/** JSON to messages and back: the gateway gets the same results as protobuf's own library. */
+/** Conversion between JSON and protobuf messages: the gateway must get the same results as the protobuf library. */
 import { execFileSync } from "node:child_process";
 import { createFileRegistry, equals, fromBinary, fromJsonString, toBinary, toJsonString } from "@bufbuild/protobuf";
 import { FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
@@ -24,14 +24,14 @@ const registry = createFileRegistry(
 
 function schema(type: string) {
   const found = registry.getMessage(type);
-  if (found === undefined) throw new Error(`there is no ${type}`);
+  if (found === undefined) throw new Error(`unknown message type ${type}`);
   return found;
 }
 
 const bytes = fc.uint8Array({ maxLength: 9 }).map((value) => Buffer.from(value));
 const int64 = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 
-/** JSON of one field as a client may write it. */
+/** Generates a field's JSON value in any form that a client may use. */
 function fieldValue(field: JsonField, depth: number): fc.Arbitrary<unknown> {
   switch (field.kind) {
     case "message":
@@ -82,8 +82,8 @@ function listed({ repeated }: JsonField, value: fc.Arbitrary<unknown>): fc.Arbit
 const encode = (type: string, text: string) => () => encodeJson(`etcdserverpb.${type}`, parseJson(text));
 const nested = (depth: number): string => `${'{"a":'.repeat(depth)}0${"}".repeat(depth)}`;
 
-describe("the mapping of JSON", () => {
-  it("is protobuf's, for every message of etcd and in both directions", () => {
+describe("the JSON mapping", () => {
+  it("matches protobuf's for every etcd message, in both directions", () => {
     for (const type of Object.keys(messages)) {
       const descriptor = schema(type);
       fc.assert(
@@ -102,64 +102,68 @@ describe("the mapping of JSON", () => {
 
   it.each([
     ["every digit of a number", '{"lease":7587862094606489093}', '{"lease":"7587862094606489093"}'],
-    ["a whole number with an exponent", '{"lease":12e2}', '{"lease":"1200"}'],
-    ["every digit of one with an exponent", '{"lease":"9.007199254740993e15"}', '{"lease":"9007199254740993"}'],
+    ["an integer with an exponent", '{"lease":12e2}', '{"lease":"1200"}'],
+    ["every digit of an integer with an exponent", '{"lease":"9.007199254740993e15"}', '{"lease":"9007199254740993"}'],
     ["names with escapes", '{"\\u006bey":"Zg=="}', '{"key":"Zg=="}'],
-    ["names of JavaScript's own as unknown ones", '{"__proto__":{"key":"Zg=="},"constructor":1,"toString":[]}', "{}"],
-    ["the bytes of base64 in lines, padded as a whole", '{"key":"Zm9v\\r\\nZg==\\n"}', '{"key":"Zm9vZg=="}'],
+    [
+      "ignoring __proto__ and similar names as unknown fields",
+      '{"__proto__":{"key":"Zg=="},"constructor":1,"toString":[]}',
+      "{}",
+    ],
+    ["base64 that is split into lines and padded once", '{"key":"Zm9v\\r\\nZg==\\n"}', '{"key":"Zm9vZg=="}'],
     ["backslashes before quotes", String.raw`{"x":"a\\\\","y":"\"","key":"Zg=="}`, '{"key":"Zg=="}'],
-  ])("keeps %s", (_what, text, expected) => {
+  ])("handles %s", (_what, text, expected) => {
     expect(decodeToJson("etcdserverpb.PutRequest", encodeJson("etcdserverpb.PutRequest", parseJson(text)))).toBe(
       expected,
     );
   });
 
   it.each([
-    ["a field that comes twice", '{"key":"Zg==","key":"Zg=="}'],
-    ["a field that comes twice, once with an escape", '{"key":"Zg==","\\u006bey":"Zg=="}'],
-    ["a field that comes under both of its names", '{"prev_kv":true,"prevKv":true}'],
-    ["what is no base64", '{"key":"Z*=="}'],
-    ["base64 with half its padding", '{"key":"Zg="}'],
-    ["base64 with a blank", '{"key":"Zm 9v"}'],
-    ["base64 in two alphabets", '{"key":"-_+/"}'],
+    ["a duplicate field", '{"key":"Zg==","key":"Zg=="}'],
+    ["a duplicate field, once with an escape", '{"key":"Zg==","\\u006bey":"Zg=="}'],
+    ["a field given under both of its names", '{"prev_kv":true,"prevKv":true}'],
+    ["invalid base64", '{"key":"Z*=="}'],
+    ["base64 with incomplete padding", '{"key":"Zg="}'],
+    ["base64 with a space", '{"key":"Zm 9v"}'],
+    ["base64 that mixes both alphabets", '{"key":"-_+/"}'],
     ["a number for bytes", '{"key":12345678901234567890}'],
-    ["a word for a truth", '{"prev_kv":"false"}'],
-    ["a fraction for a whole number", '{"lease":1.5}'],
-    ["what is a whole number but for its twentieth place", '{"lease":1.00000000000000000001}'],
+    ["a string for a boolean", '{"prev_kv":"false"}'],
+    ["a fraction for an integer", '{"lease":1.5}'],
+    ["a fraction in the twentieth decimal place", '{"lease":1.00000000000000000001}'],
     ["a number in hex", '{"lease":"0x10"}'],
-    ["a number that is too long", '{"lease":"9223372036854775808"}'],
+    ["a number that overflows int64", '{"lease":"9223372036854775808"}'],
     ["a thousand digits", `{"lease":${"9".repeat(1000)}}`],
-    ["a list for a field with one value", '{"key":["Zg=="]}'],
-    ["something else than an object", "[]"],
+    ["a list for a non-repeated field", '{"key":["Zg=="]}'],
+    ["a top-level value that is not an object", "[]"],
     ["control characters", '{"key":"Z\u0001"}'],
-    ["a comma too many", '{"key":"Zg==",}'],
+    ["a trailing comma", '{"key":"Zg==",}'],
     ["single quotes", "{'key':'Zg=='}"],
-    ["half an object", '{"key":'],
-    ["a number that begins with zero", '{"lease":01}'],
-  ])("refuses %s", (_what, text) => {
+    ["a truncated object", '{"key":'],
+    ["a number with a leading zero", '{"lease":01}'],
+  ])("rejects %s", (_what, text) => {
     expect(() => encodeJson("etcdserverpb.PutRequest", parseJson(text))).toThrow(
       expect.objectContaining({ name: "JsonProblem" }),
     );
   });
 
-  it("refuses half a character in a name, and two operations in one", () => {
+  it("rejects a lone surrogate in a string, and two fields of one oneof", () => {
     expect(encode("AuthUserAddRequest", '{"name":"root\\ud800"}')).toThrow("invalid value for string field name");
     expect(encode("RequestOp", '{"request_put":{},"request_range":{}}')).toThrow("already set");
   });
 
-  it("reads objects in each other up to a depth, and no further", () => {
+  it("limits the nesting depth", () => {
     expect(() => parseJson(nested(jsonDepthMax))).not.toThrow();
     expect(() => parseJson(nested(jsonDepthMax + 1))).toThrow("nested deeper");
     expect(() => parseJson("[".repeat(1 << 20))).toThrow("nested deeper");
   });
 
-  it("quotes little of what it refuses, and nothing that a terminal would obey", () => {
+  it("truncates quoted input in errors and escapes terminal control characters", () => {
     const name = `"\u009b${"a".repeat(1000)}"`;
     expect(() => parseJson(`{${name}:1,${name}:2}`)).toThrow(/^duplicate field "\\u009ba{39}"$/);
     expect(() => parseJson("\u2028")).toThrow(/found "\\u2028"$/);
   });
 
-  it("tells no value when it complains: it may be a password", () => {
+  it("never includes a value in an error, since it may be a password", () => {
     const wrong = '{"name":"a","password":{"s3cret":"s3cret"}}';
     expect(() => encodeJson("etcdserverpb.AuthUserAddRequest", parseJson(wrong))).toThrow(
       "invalid value for string field password: an object",
@@ -168,8 +172,8 @@ describe("the mapping of JSON", () => {
   });
 });
 
-describe("objects one after the other", () => {
-  it("are cut where they end, wherever the network cuts them", () => {
+describe("consecutive JSON objects", () => {
+  it("are split at their boundaries, however the network chunks them", () => {
     const blanks = fc.constantFrom("", " ", "\r\n\t");
     const objects = fc.array(
       fc.tuple(blanks, fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 2 }), { maxKeys: 3 })),
@@ -192,22 +196,22 @@ describe("objects one after the other", () => {
     ["backslashes", String.raw`\\`],
     ["quotes", String.raw`\"`],
     ["short strings", '","'],
-  ])("are cut at once when they hold a million %s, as one piece", (_what, sign) => {
+  ])("are split quickly when one chunk holds a million %s", (_what, sign) => {
     const text = `{"a":["${sign.repeat(1 << 20)}"]}`;
     expect([...new JsonSplitter(1 << 22).push(Buffer.from(text))]).toEqual([text]);
   });
 
-  it("are refused when one is too long, is no UTF-8, or is none", () => {
+  it("are rejected if one is too long, is invalid UTF-8, or is not an object", () => {
     const limit = '{"a":12}'.length;
     expect([...new JsonSplitter(limit).push(Buffer.from('{"a":12}{"b":3}'))]).toHaveLength(2);
-    expect(() => [...new JsonSplitter(limit).push(Buffer.from('{"a":123}'))]).toThrow("longer than 8 bytes");
-    expect(() => [...new JsonSplitter(limit).push(Buffer.from('{"a":"bbbb'))]).toThrow("longer than 8 bytes");
-    expect(() => [...new JsonSplitter(9).push(Buffer.from('{"\xff":1}', "latin1"))]).toThrow("not UTF-8");
+    expect(() => [...new JsonSplitter(limit).push(Buffer.from('{"a":123}'))]).toThrow("larger than 8 bytes");
+    expect(() => [...new JsonSplitter(limit).push(Buffer.from('{"a":"bbbb'))]).toThrow("larger than 8 bytes");
+    expect(() => [...new JsonSplitter(9).push(Buffer.from('{"\xff":1}', "latin1"))]).toThrow("not valid UTF-8");
     expect(() => [...new JsonSplitter(9).push(Buffer.from(" null"))]).toThrow("expected an object");
   });
 });
 
-it("translates a long list inside a nested transaction in short pieces", () => {
+it("converts a long list inside a nested transaction in small chunks", () => {
   const kvs = Array.from({ length: 3000 }, (_, at) => ({ key: btoa(`k${at}`), value: btoa("x".repeat(300)) }));
   const inner = { succeeded: true, responses: [{ response_range: { kvs, count: "3000" } }, { response_put: {} }] };
   const response = { header: { revision: "7" }, responses: [{ response_put: {} }, { response_txn: inner }] };

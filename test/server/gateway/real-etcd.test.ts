@@ -1,4 +1,4 @@
-/** The same requests to the gateway of a real etcd: the parsed answers are equal. */
+/** Sends the same requests to the gateways of litecd and a real etcd, and compares the parsed responses. */
 
 import { describe, expect, it } from "vitest";
 import { startTestServer } from "../../../src/server/testing/index.js";
@@ -8,7 +8,7 @@ import { b64, post } from "./requests.js";
 const [a, b, door] = ["a", "b", "door"].map(b64);
 const range = { key: a, range_end: b64("c") };
 
-/** Path below /v3/ and body; a text is sent as it stands. */
+/** Path under /v3/, and body. A string body is sent verbatim. */
 const requests: readonly (readonly [string, unknown])[] = [
   ["kv/put", { key: a, value: b64("1") }],
   ["kv/put", { key: a, value: b64("2"), prev_kv: true }],
@@ -28,7 +28,7 @@ const requests: readonly (readonly [string, unknown])[] = [
   ["kv/range", '{"key":"YQ"}'],
   ["kv/range", '{"key":"_-8"}'],
   ["kv/range", '{"key":"Y*"}'],
-  // Each becomes the key of a put, which tells what was understood.
+  // Each string is used as the key of a put, which shows how it was decoded.
   ...[
     ["eHh4", "eHg=", "eHg", "eA==", "eA", "eA=", "e", "=", "====", "eHh4====", "eA==eA==", "eB==", "eHh"],
     ["eH\nh4", "\neHh4", "eHh4\r\n", "eH\r\nh4", "eA\n", "eHh4eA\n", "eHh4\neA", "eHh4\n\n\n\neA==", "eHh4\ne"],
@@ -102,7 +102,7 @@ const requests: readonly (readonly [string, unknown])[] = [
   ["kv/range/", {}],
 ];
 
-/** What differs between any two servers. */
+/** Fields that differ between any two servers. */
 const own = /^(?:cluster_id|member_id|raft_term|key)$/;
 
 async function ask(url: string, [path, message]: readonly [string, unknown]): Promise<unknown> {
@@ -119,17 +119,18 @@ async function ask(url: string, [path, message]: readonly [string, unknown]): Pr
     );
   const told = answers.map((answer) => {
     if (!("code" in answer)) return answer;
-    // Texts about malformed JSON are those of a parser.
-    const parsing = /^(?:proto|invalid|unexpected|duplicate|expected|JSON|a string|one of)/.test(
-      String(answer["message"]),
-    );
+    // The wording of errors about malformed JSON depends on the parser, so it is not compared.
+    const parsing =
+      /^(?:proto|invalid|unexpected|duplicate|expected|JSON|unterminated|control character|cannot set)/.test(
+        String(answer["message"]),
+      );
     return { code: answer["code"], message: parsing ? "malformed" : answer["message"] };
   });
   return { path, message, status, type: headers["content-type"], called: headers["grpc-metadata-content-type"], told };
 }
 
-describe("beside a real etcd", () => {
-  it("gives the same answers", async () => {
+describe("compared with a real etcd", () => {
+  it("gives the same responses", async () => {
     await using etcd = await startEtcd();
     await using server = await startTestServer();
     for (const request of requests) {

@@ -1,20 +1,20 @@
-/** Requests to the gateway, as HTTP clients send them. */
+/** Sends HTTP requests to the gateway in tests. */
 import { type RequestOptions, request } from "node:http";
 
 export interface Answer {
   readonly status: number | undefined;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly text: string;
-  /** The answer, if it is one object. */
+  /** The parsed body, or an empty object if the body is not a single JSON value. */
   readonly json: Record<string, unknown>;
 }
 
-/** Text in base64, as keys and values travel. */
+/** Encodes text in base64, as the gateway expects for keys and values. */
 export function b64(text: string): string {
   return Buffer.from(text).toString("base64");
 }
 
-/** Posts a message, or a text that need not be one, and resolves with the whole answer. */
+/** Posts a message as JSON, or a string verbatim, and resolves with the complete response. */
 export function post(url: string, path: string, body: unknown, options: RequestOptions = {}): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const asking = request(`${url}${path}`, { method: "POST", agent: false, ...options }, (response) => {

@@ -1,6 +1,6 @@
 /**
- * Rights are the same over HTTP and over gRPC: two servers with the same data get the same requests, one in each way,
- * from every user and at every path, and must give the same answers.
+ * Permissions are the same over HTTP and gRPC. Two servers with the same data receive the same requests from every user at every path, one
+ * over gRPC and one over JSON, and must respond identically.
  */
 import { type ClientHttp2Session, connect } from "node:http2";
 import { afterAll, beforeAll, expect, it } from "vitest";
@@ -12,7 +12,7 @@ import { startTestServer, type TestServer } from "../../../src/server/testing/in
 import { askOn, frame } from "../grpc/harness.js";
 import { b64, post } from "./requests.js";
 
-/** The request for each path. `who` keeps the requests of different users apart. */
+/** The request for each path. `who` keeps the requests of different users from colliding. */
 const asked: Readonly<Record<string, (who: string) => object>> = {
   "/v3/kv/put": () => ({ key: b64("a/1"), value: b64("1") }),
   "/v3/kv/range": () => ({ key: b64("a/1") }),
@@ -54,25 +54,25 @@ const asked: Readonly<Record<string, (who: string) => object>> = {
   "/v3/election/resign": () => ({ leader: { name: b64("a/x"), key: b64("a/x/1"), rev: 1 } }),
 };
 
-/** These would end what the others need. */
+/** Paths that run last, because they would break the others. */
 const last = ["/v3/auth/disable"];
 
 interface Side {
   readonly server: TestServer;
-  /** Asks in one of the two ways; `token` is undefined without a login. */
+  /** Sends a request over this side's protocol. `token` is undefined for an anonymous request. */
   ask(path: string, message: object, token: string | undefined): Promise<Outcome>;
 }
 
 interface Outcome {
   readonly code: number;
   readonly message: string;
-  /** Names of the fields of each answer. */
+  /** The field names and types of each response. */
   readonly answers: readonly unknown[];
 }
 
 /**
- * These end when they are told to, so everybody asks at once; the others take turns, since they change what the next
- * finds.
+ * Streams that end only at their deadline, so all users call them concurrently. Other paths are called by one user at a time, because each
+ * call changes the state for the next.
  */
 const endless = ["/v3/watch", "/v3/election/observe"];
 
@@ -137,7 +137,7 @@ async function askJson(url: string, { path, message, token }: Question): Promise
   return { code: outcome.code, message: outcome.message, answers };
 }
 
-/** An answer without what no two servers have in common: values, and the order of members, which goes by their ids. */
+/** Reduces a response to its structure. Values and the order of members (sorted by ID) differ between any two servers. */
 function fieldsOf(value: unknown): unknown {
   if (Array.isArray(value)) {
     const items = value.map(fieldsOf);
@@ -147,7 +147,7 @@ function fieldsOf(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, fieldsOf(member)]));
 }
 
-const everybody = ["nobody", "stranger", "bob", "alice", "root"];
+const everybody = ["anonymous", "bad-token", "bob", "alice", "root"];
 
 async function tokensOf({ server }: Side): Promise<readonly (string | undefined)[]> {
   const login = async (name: string): Promise<string> => {
@@ -159,14 +159,14 @@ async function tokensOf({ server }: Side): Promise<readonly (string | undefined)
 
 const isAuth = (path: string): boolean => path.startsWith("/v3/auth/");
 
-it("answers everybody at every path as gRPC does", async () => {
+it("responds to every user at every path exactly as gRPC does", async () => {
   const paths = [...gatewayPaths.keys()]
     .filter((one) => !last.includes(one))
     .toSorted((a, b) => Number(isAuth(a)) - Number(isAuth(b)));
   const seen = new Map<string, number>();
   let tokens: (readonly (string | undefined)[])[] = [];
   for (const path of [...paths, ...last]) {
-    // A change of users or rights makes tokens old.
+    // A change to users or permissions invalidates earlier tokens.
     if (isAuth(path) || tokens.length === 0) tokens = await Promise.all(sides.map(tokensOf));
     const askBoth = async (who: string, at: number): Promise<void> => {
       const message = asked[path]?.(who) ?? {};
@@ -177,9 +177,9 @@ it("answers everybody at every path as gRPC does", async () => {
     if (endless.includes(path)) await Promise.all(everybody.map(askBoth));
     else for (const [at, who] of everybody.entries()) await askBoth(who, at);
   }
-  // The world is one in which rights matter.
+  // Check that the requests really exercise the permission checks.
   expect(seen.get("bob 7")).toBeGreaterThan(20);
-  expect(seen.get("stranger 16")).toBeGreaterThan(30);
+  expect(seen.get("bad-token 16")).toBeGreaterThan(30);
   expect(seen.get("root 0")).toBeGreaterThan(30);
   expect(seen.get("alice 0")).toBeGreaterThan(seen.get("bob 0") ?? 0);
 });

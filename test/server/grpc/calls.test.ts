@@ -1,4 +1,4 @@
-/** What handlers and their callers see of each other: context, cancellation, deadlines, streams. */
+/** The interaction of gRPC handlers and their callers: context, cancellation, deadlines and streams. */
 import { once } from "node:events";
 import { type ClientHttp2Session, connect } from "node:http2";
 import { Client, credentials, Metadata, type ServiceError } from "@grpc/grpc-js";
@@ -28,7 +28,7 @@ async function start(services: SomeServices, options: Parameters<typeof startRpc
   return server;
 }
 
-/** A client of grpc-js, which most clients on Node use. */
+/** Returns a client built on grpc-js, which most Node clients use. */
 function clientOf(server: Harness): Client {
   const client = new Client(`127.0.0.1:${server.port}`, credentials.createInsecure());
   open.push({ [Symbol.asyncDispose]: async () => client.close() });
@@ -62,7 +62,7 @@ function keepAlive(client: Client) {
 
 const blob = new Uint8Array(65_536);
 
-/** Headers of a raw stream both ways. */
+/** Headers of a raw bidirectional stream. */
 const toKeepAlive = {
   ":method": "POST",
   ":path": "/etcdserverpb.Lease/LeaseKeepAlive",
@@ -103,7 +103,7 @@ describe("a handler", () => {
     expect([...(seen?.keys() ?? [])].filter((key) => /^:|^grpc-|^content-type$|^te$/.test(key))).toEqual([]);
   });
 
-  it("sees values of metadata with the blanks at their ends", async () => {
+  it("sees metadata values with their leading and trailing spaces", async () => {
     let seen: CallContext["metadata"] | undefined;
     const server = await start({
       kv: { put: async (_request, { metadata }) => ((seen = metadata), PutResponse.fromPartial({})) },
@@ -114,7 +114,7 @@ describe("a handler", () => {
     expect(seen?.get("x")).toEqual([" 1 "]);
   });
 
-  it("sees where its caller is, and no certificate", async () => {
+  it("sees the caller's address, and no certificate name on a plaintext connection", async () => {
     let seen: CallContext | undefined;
     const server = await start({
       kv: { put: async (_request, context) => ((seen = context), PutResponse.fromPartial({})) },
@@ -124,7 +124,7 @@ describe("a handler", () => {
     expect(seen?.certificateName).toBeUndefined();
   });
 
-  it("sees the name of a certificate that its connection came with, and no other connection's", async () => {
+  it("sees the certificate name of its own connection only", async () => {
     const names = ["alice", undefined, "bob"];
     const seen: (string | undefined)[] = [];
     const remember = async (_request: PutRequest, { certificateName }: CallContext): Promise<PutResponse> => {
@@ -144,7 +144,7 @@ describe("a handler", () => {
     expect(seen).toEqual([...names, ...names]);
   });
 
-  it("learns that its caller went away, also when it asks only afterwards", async () => {
+  it("has its signal aborted when the caller disconnects", async () => {
     let reasons: unknown[] = [];
     let context: CallContext | undefined;
     const server = await start({
@@ -169,7 +169,7 @@ describe("a handler", () => {
     });
   });
 
-  it("finds the signal aborted when it asks for it too late", async () => {
+  it("gets an already aborted signal if it first reads the signal after the deadline", async () => {
     let context: CallContext | undefined;
     const answer = promiseWithResolvers<PutResponse>();
     const server = await start({
@@ -184,16 +184,16 @@ describe("a handler", () => {
     expect(statusOf(got)).toBe("4 context deadline exceeded");
     expect(context?.signal.aborted).toBe(true);
     expect(context?.signal.reason).toMatchObject({ code: Code.DEADLINE_EXCEEDED });
-    answer.resolve(PutResponse.fromPartial({})); // an answer that comes too late is dropped
+    answer.resolve(PutResponse.fromPartial({})); // a late response is dropped
   });
 
-  it("is told of the deadline, and the caller too", async () => {
+  it("is aborted at the deadline, and the caller gets DEADLINE_EXCEEDED", async () => {
     const server = await start({ kv: { put: async (_request, context) => untilAborted(context) } });
     const error = await put(clientOf(server), new Metadata(), 30);
     expect(error).toMatchObject({ code: Code.DEADLINE_EXCEEDED });
   });
 
-  it("ends at a deadline only when its caller has surely given up, whose timer and clock may be slower", async () => {
+  it("is aborted only after a grace period past the deadline, since the caller's timer and clock may be slower", async () => {
     const server = await start({ kv: { put: async (_request, context) => untilAborted(context) } });
     const times = await Promise.all(
       [1, 20.9, 33.3].map(async (ms) => {
@@ -206,7 +206,7 @@ describe("a handler", () => {
     expect(Math.min(...times)).toBeGreaterThanOrEqual(50);
   });
 
-  it("is not hurried by a deadline further away than timers count", async () => {
+  it("is not aborted early by a deadline beyond the range of timers", async () => {
     const server = await start({ kv: { put: async () => PutResponse.fromPartial({}) } });
     for (const timeout of ["99999999H", "2147484S", "30S"]) {
       expect(statusOf(await ask(server.url, { headers: { "grpc-timeout": timeout } }))).toBe("0");
@@ -214,7 +214,7 @@ describe("a handler", () => {
   });
 });
 
-describe("a stream both ways", () => {
+describe("a bidirectional stream", () => {
   it("carries messages in order and ends when both sides are done", async () => {
     const server = await start({
       lease: {
@@ -233,7 +233,7 @@ describe("a stream both ways", () => {
     expect(got).toEqual(Array.from({ length: 200 }, (_, at) => BigInt(at + 1) * 2n));
   });
 
-  it("holds the caller back while the handler is slow, and lets it go on after", async () => {
+  it("applies backpressure to the caller while the handler is slow, and resumes afterwards", async () => {
     let taken = 0;
     const gate = promiseWithResolvers<void>();
     const server = await start({
@@ -247,7 +247,7 @@ describe("a stream both ways", () => {
         },
       },
     });
-    // The client may hold more than node allows it by default.
+    // The client needs to buffer more than Node allows by default.
     const session = connect(server.url, { maxSessionMemory: 1000 });
     session.on("error", () => undefined);
     const stream = session.request(toKeepAlive);
@@ -255,7 +255,7 @@ describe("a stream both ways", () => {
     const count = 300;
     for (let sent = 0; sent < count; sent += 1) stream.write(frame(padded));
     stream.end();
-    // 18 MB do not fit in what the windows and the inbox hold, so most of it stays with the caller.
+    // 18 MB do not fit in the flow-control windows and the inbox, so most of the data stays buffered in the caller.
     await expect.poll(() => stream.writableLength).toBeGreaterThan(10_000_000);
     await new Promise((resolve) => setImmediate(resolve));
     expect(stream.writableLength).toBeGreaterThan(5_000_000);
@@ -268,13 +268,13 @@ describe("a stream both ways", () => {
     session.destroy();
   });
 
-  it("gives the handler all of the requests that came in one frame, one after the other", async () => {
+  it("delivers all requests that arrived in one frame, in order", async () => {
     const seen: bigint[] = [];
     const server = await start({
       lease: {
         leaseKeepAlive: async function* (requests) {
           for await (const { ID } of requests) {
-            // Nothing else arrives: what the reader has not taken yet must come by itself.
+            // No more data arrives, so the buffered requests must be delivered without a new data event.
             await new Promise((resolve) => void setImmediate(resolve));
             seen.push(ID);
           }
@@ -289,7 +289,7 @@ describe("a stream both ways", () => {
     expect(seen).toEqual(ids);
   });
 
-  it("ends the handler's wait for requests when the caller goes away", async () => {
+  it("fails the handler's request iterator when the caller disconnects", async () => {
     let outcome: unknown;
     const server = await start({
       lease: {
@@ -313,7 +313,7 @@ describe("a stream both ways", () => {
     await expect.poll(() => outcome).toMatchObject({ code: Code.CANCELLED });
   });
 
-  it("ends with the status that the handler throws, after what it yielded", async () => {
+  it("ends with the status that the handler throws, after the messages that it yielded", async () => {
     const server = await start({
       lease: {
         leaseKeepAlive: async function* () {
@@ -330,7 +330,7 @@ describe("a stream both ways", () => {
     expect(got).toEqual([1n]);
   });
 
-  it("ends although the caller keeps its side open", async () => {
+  it("ends even if the caller keeps its side open", async () => {
     const server = await start({
       lease: {
         leaseKeepAlive: async function* () {
@@ -344,7 +344,7 @@ describe("a stream both ways", () => {
   });
 });
 
-describe("a stream of answers", () => {
+describe("a server stream", () => {
   it("is produced no faster than the caller reads", async () => {
     let produced = 0;
     const server = await start({
@@ -358,7 +358,7 @@ describe("a stream of answers", () => {
     const stream = session.request({ ...toKeepAlive, ":path": "/etcdserverpb.Maintenance/Snapshot" }).pause();
     stream.end(frame(new Uint8Array()));
     await once(stream, "response");
-    // An answer on the same connection shows that the server had its turns.
+    // Round trips on the same connection show that the server has had time to run.
     for (let turns = 0; turns < 20; turns += 1) await askOn(session, { path: "/x/y" });
     expect(produced).toBeLessThan(30);
     let got = 0;
@@ -369,7 +369,7 @@ describe("a stream of answers", () => {
     session.destroy();
   });
 
-  it("stops producing, and cleans up, when the caller leaves", async () => {
+  it("stops producing and cleans up when the caller cancels", async () => {
     let cleaned = false;
     const server = await start({
       maintenance: {
@@ -390,8 +390,8 @@ describe("a stream of answers", () => {
   });
 });
 
-describe("many calls", () => {
-  it("share a connection without mixing their answers", async () => {
+describe("concurrent calls", () => {
+  it("share a connection without mixing up their responses", async () => {
     const server = await start({
       kv: {
         range: async ({ limit }) => ({ header: undefined, kvs: [], more: false, count: limit }),
@@ -411,11 +411,11 @@ describe("many calls", () => {
         });
       }),
     );
-    // The count is the last varint of the answer, of one or two bytes.
+    // The count is the last varint of the response, and takes one or two bytes.
     expect(counts).toEqual(Array.from({ length: 500 }, (_, at) => (at === 0 ? 0 : at < 128 ? at : at >> 7)));
   });
 
-  it("wait on the client's side beyond the number that the server allows", async () => {
+  it("queue in the client beyond the server's concurrent stream limit", async () => {
     let running = 0;
     let most = 0;
     const server = await start(
@@ -447,14 +447,14 @@ describe("many calls", () => {
   });
 });
 
-/** A field that no message knows, to make one long. */
+/** Returns an unknown protobuf field, to pad a message. */
 function paddingField(length: number): Buffer {
   const head = Buffer.from([0xfa, 0x7f]); // field 2047, length-delimited
   const size = Buffer.from([(length & 0x7f) | 0x80, ((length >> 7) & 0x7f) | 0x80, length >> 14]);
   return Buffer.concat([head, size, Buffer.alloc(length)]);
 }
 
-/** What Node 20 lacks. */
+/** A replacement for `Promise.withResolvers`, which Node 20 lacks. */
 function promiseWithResolvers<T>(): { readonly promise: Promise<T>; resolve(value: T): void } {
   let settle: ((value: T) => void) | undefined;
   const promise = new Promise<T>((resolve) => (settle = resolve));

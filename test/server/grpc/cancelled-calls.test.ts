@@ -1,6 +1,6 @@
 /**
- * A connection that many callers share, while one of them cancels thousands of calls in the ways of all clients: nobody
- * else may notice.
+ * One caller on a shared connection cancels thousands of calls, with the frame sequences of each client library. The other callers must be
+ * unaffected.
  */
 import { afterEach, describe, expect, it } from "vitest";
 import { PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -9,7 +9,7 @@ import { type Harness, startRpc } from "./harness.js";
 
 const polling = { timeout: 30_000, interval: 10 };
 const { endHeaders, endStream } = flag;
-/** A message of no bytes, whole. */
+/** A complete gRPC frame with an empty message. */
 const empty = Buffer.alloc(5);
 
 const begin = (stream: number, path = "/etcdserverpb.KV/Put"): Buffer => headers(stream, grpcFields(path), endHeaders);
@@ -17,17 +17,17 @@ const message = (stream: number): Buffer => frame({ type: type.data, flags: endS
 const cancel = (stream: number): Buffer => frame({ type: type.reset, stream, payload: u32(8) });
 const ask = (stream: number): Buffer => Buffer.concat([begin(stream, "/etcdserverpb.KV/Range"), message(stream)]);
 
-/** What clients send for a call that is cancelled right after its beginning. */
+/** The frames that each client sends for a call that is cancelled right after it starts. */
 const ways: readonly [client: string, frames: (stream: number) => readonly Buffer[]][] = [
   ["Go", (stream) => [begin(stream), message(stream), cancel(stream)]],
-  ["Java, whose message comes last", (stream) => [begin(stream), cancel(stream), message(stream)]],
-  ["Python, which never began", (stream) => [cancel(stream)]],
+  ["Java, which sends the message after the reset", (stream) => [begin(stream), cancel(stream), message(stream)]],
+  ["Python, which resets a stream that it never opened", (stream) => [cancel(stream)]],
 ];
 
 let server: Harness | undefined;
 afterEach(() => server?.[Symbol.asyncDispose]());
 
-/** A server whose puts take until they are let go, whoever has cancelled them meanwhile. */
+/** Starts a server whose puts stay pending until the test releases them, even if they are cancelled. */
 async function start() {
   const puts: (() => void)[] = [];
   server = await startRpc({
@@ -39,7 +39,7 @@ async function start() {
   return { puts, client: new RawConnection(server.port).greet() };
 }
 
-/** The streams that ended with the end of an answer. */
+/** Returns the IDs of the streams whose responses are complete. */
 function answered({ frames }: RawConnection): ReadonlySet<number> {
   const ends = frames.filter((each) => each.type === type.headers && (each.flags & endStream) !== 0);
   return new Set(ends.map(({ stream }) => stream));
@@ -48,8 +48,8 @@ function answered({ frames }: RawConnection): ReadonlySet<number> {
 const callers = 50;
 const cancelledCalls = 10_000;
 
-describe("10 000 calls that are cancelled cost 50 other callers of the connection nothing", () => {
-  it.each(ways)("in the way of %s", async (_client, frames) => {
+describe("10 000 cancelled calls do not affect 50 other callers on the connection", () => {
+  it.each(ways)("when cancelled by a client in %s", async (_client, frames) => {
     const { puts, client } = await start();
     using connection = client;
     const asked: number[] = [];
@@ -67,7 +67,7 @@ describe("10 000 calls that are cancelled cost 50 other callers of the connectio
     expect(connection.goaway).toBeUndefined();
   });
 
-  it("while their work goes on: the others wait for it, and are served", async () => {
+  it("when their handlers keep running: the other calls wait and are then served", async () => {
     const { puts, client } = await start();
     using connection = client;
     const streams = Array.from({ length: cancelledCalls }, (_, at) => 1 + 2 * at);

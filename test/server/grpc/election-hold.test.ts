@@ -12,7 +12,7 @@ const body = [frame(new Uint8Array())];
 const keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 const paths = [putPath, keepAlivePath, "/etcdserverpb.Maintenance/Snapshot"];
 
-/** A server during an election. */
+/** Starts a server whose member is in an election. */
 async function electing() {
   const member = { hasLeader: false, isElecting: true, checks: 0, served: 0 };
   const served = <Response>(response: Response): Response => {
@@ -77,7 +77,7 @@ describe("a call that requires a leader during an election", () => {
   it.each([
     ["after an election timeout", {}, 1000],
     ["after half of its own timeout", { "grpc-timeout": "400m" }, 200],
-  ])("is refused %s", async (_, timeout, waitMs) => {
+  ])("is rejected %s", async (_, timeout, waitMs) => {
     await using server = await electing();
     const response = ask(server.url, { headers: { ...headers, ...timeout } });
     await server.held();
@@ -85,7 +85,7 @@ describe("a call that requires a leader during an election", () => {
     expect([statusOf(await response), server.member.served]).toEqual([noLeader, 0]);
   });
 
-  it("is refused when the member gives up on the election, and at once from then on", async () => {
+  it("is rejected when the member stops waiting for the election, and immediately from then on", async () => {
     await using server = await electing();
     const response = ask(server.url, { headers });
     await server.held();

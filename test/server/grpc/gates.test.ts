@@ -1,4 +1,4 @@
-/** What all calls and connections share: checks of leader and version, pings, counts, and the end of the server. */
+/** Behavior shared by all calls and connections: learner, leader and API version checks, pings, metrics and shutdown. */
 import { once } from "node:events";
 import { connect, constants } from "node:http2";
 import { afterEach, describe, expect, it } from "vitest";
@@ -83,17 +83,17 @@ describe("a learner", () => {
     ["serves a serializable range", "/etcdserverpb.KV/Range", rangeBytes(true), "0"],
     ["serves its status", "/etcdserverpb.Maintenance/Status", empty, "0"],
     ["serves a snapshot", "/etcdserverpb.Maintenance/Snapshot", empty, "0"],
-    ["refuses a linearizable range", "/etcdserverpb.KV/Range", rangeBytes(false), refused],
-    ["refuses a put", "/etcdserverpb.KV/Put", empty, refused],
-    ["refuses a hash", "/etcdserverpb.Maintenance/HashKV", empty, refused],
-    ["refuses a health check", "/grpc.health.v1.Health/Check", empty, refused],
-    ["refuses a stream", keepAlivePath, keepAliveRequest, refused],
+    ["rejects a linearizable range", "/etcdserverpb.KV/Range", rangeBytes(false), refused],
+    ["rejects a put", "/etcdserverpb.KV/Put", empty, refused],
+    ["rejects HashKV", "/etcdserverpb.Maintenance/HashKV", empty, refused],
+    ["rejects a health check", "/grpc.health.v1.Health/Check", empty, refused],
+    ["rejects a stream", keepAlivePath, keepAliveRequest, refused],
   ])("%s", async (_what, path, request, answer) => {
     const server = await start(all, { isLearner: () => true });
     expect(statusOf(await ask(server.url, { path, body: [request] }))).toBe(answer);
   });
 
-  it("serves everything once it is none any more", async () => {
+  it("serves all calls once it is promoted", async () => {
     let learner = true;
     const server = await start(all, { isLearner: () => learner });
     expect(statusOf(await ask(server.url))).toBe(refused);
@@ -101,7 +101,7 @@ describe("a learner", () => {
     expect(statusOf(await ask(server.url))).toBe("0");
   });
 
-  it("is asked for no leader before it is known to refuse", async () => {
+  it("returns the learner error before checking for a leader", async () => {
     const server = await start(all, { isLearner: () => true, hasLeader: () => false });
     expect(statusOf(await ask(server.url, { headers: { hasleader: "true" } }))).toBe(refused);
   });
@@ -113,8 +113,8 @@ const limits = {
   keepalive: { clientMinTimeMs: 5000, intervalMs: 0, timeoutMs: 0 },
 };
 
-describe("a call that asks for a leader", () => {
-  it("is refused while there is none, for `true` alone", async () => {
+describe("a call that requires a leader", () => {
+  it("is rejected without a leader, only if hasleader is exactly `true`", async () => {
     const server = await start(echo, { hasLeader: () => false });
     expect(statusOf(await ask(server.url, { headers: { hasleader: "true" } }))).toBe("14 etcdserver: no leader");
     for (const value of ["1", "TRUE", "false", ""]) {
@@ -123,7 +123,7 @@ describe("a call that asks for a leader", () => {
     expect(statusOf(await ask(server.url))).toBe("0");
   });
 
-  it("goes by the first of several values", async () => {
+  it("is recognized by the first of several hasleader values", async () => {
     const server = await start(echo, { hasLeader: () => false });
     expect(statusOf(await ask(server.url, { headers: { hasleader: ["true", "false"] } }))).toBe(
       "14 etcdserver: no leader",
@@ -131,13 +131,13 @@ describe("a call that asks for a leader", () => {
     expect(statusOf(await ask(server.url, { headers: { hasleader: ["false", "true"] } }))).toBe("0");
   });
 
-  it("is refused at once as a stream", async () => {
+  it("is rejected immediately if it is a stream", async () => {
     const server = await start(echo, { hasLeader: () => false });
     const request = { path: keepAlivePath, headers: { hasleader: "true" }, body: [], end: false };
     expect(statusOf(await ask(server.url, request))).toBe("14 etcdserver: no leader");
   });
 
-  it("ends as a stream at the third look in a row without a leader, others stay", async () => {
+  it("ends as a stream after three consecutive checks without a leader, while other streams stay open", async () => {
     const clock = new ManualClock();
     let leader = true;
     const server = await start(echo, { clock, electionTimeoutMs: 1000, hasLeader: () => leader, limits });
@@ -152,7 +152,7 @@ describe("a call that asks for a leader", () => {
     leader = false;
     clock.advance(1000);
     clock.advance(1000);
-    leader = true; // a look with a leader starts the count again
+    leader = true; // a check that finds a leader resets the count
     clock.advance(1000);
     leader = false;
     clock.advance(1000);
@@ -167,7 +167,7 @@ describe("a call that asks for a leader", () => {
     silent.write(keepAliveRequest);
     await once(silent, "data");
     session.destroy();
-    // Without such a stream the leader is not looked for.
+    // The periodic leader check stops when no stream requires a leader.
     await expect.poll(() => clock.waiting).toBe(0);
   });
 });
@@ -176,8 +176,8 @@ function requestCount(type: string, version: string): string {
   return `etcd_server_client_requests_total{type="${type}",client_api_version="${version}"}`;
 }
 
-describe("the API version of a client", () => {
-  it("is counted, with the kind of call", async () => {
+describe("the client API version", () => {
+  it("is counted by call type", async () => {
     const server = await start(echo);
     await ask(server.url, { headers: { "client-api-version": "3.7" } });
     await ask(server.url, { headers: { "client-api-version": "3.7" } });
@@ -189,14 +189,14 @@ describe("the API version of a client", () => {
     expect(text).toContain(`${requestCount("stream", "unknown")} 1\n`);
   });
 
-  it("must be text", async () => {
+  it("must be valid UTF-8", async () => {
     const server = await start(echo);
     expect(statusOf(await ask(server.url, { headers: { "client-api-version": "\u00ff" } }))).toBe(
       "3 etcdserver: invalid client api version",
     );
   });
 
-  it("cannot fill the memory with names that clients make up", async () => {
+  it("has a limited number of label values, so clients cannot exhaust memory", async () => {
     const server = await start(echo);
     const session = connect(server.url);
     for (let made = 0; made < 150; made += 1) await askOn(session, { headers: { "client-api-version": `v${made}` } });
@@ -208,10 +208,10 @@ describe("the API version of a client", () => {
   });
 });
 
-describe("counts of calls", () => {
+describe("call metrics", () => {
   const put = 'grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"';
 
-  it("are there from the start for every method and status, at zero", async () => {
+  it("start at zero for every method and status", async () => {
     const server = await start(echo);
     const text = await renderMetrics(server.metrics.all());
     expect(text).toContain(`grpc_server_started_total{${put}} 0\n`);
@@ -227,7 +227,7 @@ describe("counts of calls", () => {
     expect(text).not.toContain("grpc_server_handling_seconds");
   });
 
-  it("move with calls, messages and bytes", async () => {
+  it("count calls, messages and bytes", async () => {
     const server = await start({
       ...echo,
       kv: {
@@ -248,12 +248,12 @@ describe("counts of calls", () => {
     expect(text).toMatch(/grpc_code="OutOfRange",grpc_method="Range"[^}]*} 1\n/);
     expect(text).toContain(`grpc_server_msg_received_total{${stream}} 3\n`);
     expect(text).toContain(`grpc_server_msg_sent_total{${stream}} 3\n`);
-    // 6 bytes of put, 3 x 2 of keep-alive; the answers: a header with a revision, and 3 x {header, ID}.
+    // Received: 6 bytes for the put and 3 x 2 for the keep-alives. Sent: a header with a revision, and 3 x {header, ID}.
     expect(text).toContain("\netcd_network_client_grpc_received_bytes_total 12\n");
     expect(text).toMatch(/\netcd_network_client_grpc_sent_bytes_total [1-9]\d*\n/);
   });
 
-  it("say Canceled for a caller that goes away, and count broken streams", async () => {
+  it("record Canceled when the caller disconnects, and count stream failures", async () => {
     const server = await start({ ...echo, kv: { put: () => new Promise(() => undefined) } });
     const session = connect(server.url);
     const stream = session.request({
@@ -280,8 +280,8 @@ describe("counts of calls", () => {
   });
 });
 
-describe("pings of a client", () => {
-  it("send it away when they come too often, with etcd's reason", async () => {
+describe("client pings", () => {
+  it("cause a GOAWAY with too_many_pings if they are too frequent, as in etcd", async () => {
     const server = await start(echo);
     const session = connect(server.url);
     session.on("error", () => undefined);
@@ -294,7 +294,7 @@ describe("pings of a client", () => {
     expect(reason).toEqual([constants.NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings"]);
   });
 
-  it("are welcome while a long answer goes out, as Go's clients send them", async () => {
+  it("are allowed while a long response is being sent, as Go clients send them", async () => {
     const value = Buffer.alloc(8 << 20);
     const server = await start({ kv: { range: async () => RangeResponse.fromPartial({ kvs: [{ value }] }) } });
     const session = connect(server.url);
@@ -306,7 +306,7 @@ describe("pings of a client", () => {
     stream.end(rangeBytes(true));
     let received = 0;
     let answered = 0;
-    // One at a time, as long as data comes.
+    // Keep one ping in flight for as long as data arrives.
     let asking = false;
     for await (const chunk of stream) {
       received += (chunk as Buffer).length;
@@ -322,7 +322,7 @@ describe("pings of a client", () => {
     session.destroy();
   });
 
-  it("are answered when they are allowed", async () => {
+  it("are acknowledged if they are within the allowed rate", async () => {
     const server = await start(echo, { limits: { ...limits, keepalive: { ...limits.keepalive, clientMinTimeMs: 0 } } });
     const session = connect(server.url);
     const stream = session.request({ ":method": "POST", ":path": keepAlivePath, "content-type": "application/grpc" });
@@ -339,10 +339,10 @@ describe("pings of a client", () => {
   });
 });
 
-describe("pings of the server", () => {
+describe("server pings", () => {
   const keepalive = { clientMinTimeMs: 5000, intervalMs: 1000, timeoutMs: 200 };
 
-  it("go to a silent client, and close the connection of one that does not answer", async () => {
+  it("are sent to an idle client, which is disconnected if it does not acknowledge them", async () => {
     const clock = new ManualClock();
     const server = await start(echo, { clock, limits: { ...limits, keepalive } });
     const session = connect(server.url);
@@ -351,17 +351,17 @@ describe("pings of the server", () => {
     const pinged = once(session, "ping");
     clock.advance(1000);
     await pinged;
-    // The answer to the ping is on its way before this request, so the connection stays.
+    // The ping ack is sent before this request, so the connection stays open.
     expect(statusOf(await askOn(session, {}))).toBe("0");
     clock.advance(200);
     expect(statusOf(await askOn(session, {}))).toBe("0");
     const closed = new Promise<void>((resolve) => session.on("close", resolve));
     clock.advance(1000);
-    clock.advance(200); // before the client had a turn to answer
+    clock.advance(200); // before the client can acknowledge the ping
     await closed;
   });
 
-  it("stay away while the client calls", async () => {
+  it("are not sent while the client is making calls", async () => {
     const clock = new ManualClock();
     const server = await start(echo, { clock, limits: { ...limits, keepalive } });
     const session = connect(server.url);
@@ -387,7 +387,7 @@ function begin(server: Harness, path: string): { answer: Promise<RawAnswer>; ses
 }
 
 describe("closing", () => {
-  it("lets calls finish, ends streams with a reason, and resolves when all connections are gone", async () => {
+  it("lets unary calls finish, ends streams with an error, and resolves once all connections have closed", async () => {
     let answer: (() => void) | undefined;
     let running = 0;
     const server = await start({
@@ -413,7 +413,7 @@ describe("closing", () => {
     await closed;
   });
 
-  it("serves calls that came before their client could know, and refuses streams", async () => {
+  it("serves unary calls that crossed the GOAWAY, and rejects streams", async () => {
     const server = await start(echo);
     using raw = new RawConnection(server.port).greet();
     await expect.poll(() => raw.frames.length).toBeGreaterThan(0);
@@ -426,11 +426,11 @@ describe("closing", () => {
     const kinds = (stream: number) => raw.frames.filter((each) => each.stream === stream).map((each) => each.type);
     await expect.poll(() => kinds(1)).toEqual([frameType.headers, frameType.data, frameType.headers]);
     await expect.poll(() => kinds(3)).toEqual([frameType.headers]);
-    // It has been told, and had its time.
+    // The client has received the GOAWAY and its time is up, so the server closes the connection.
     await closed;
   });
 
-  it("cuts calls that take longer than the grace", async () => {
+  it("aborts calls that outlast the grace period", async () => {
     let running = false;
     const server = await start({ kv: { put: () => ((running = true), new Promise(() => undefined)) } });
     const call = begin(server, "/etcdserverpb.KV/Put");
@@ -439,7 +439,7 @@ describe("closing", () => {
     expect((await call.answer).grpcStatus).toBeUndefined();
   });
 
-  it("resolves at once without connections, and takes no more of them", async () => {
+  it("resolves immediately if there are no connections, and accepts no new ones", async () => {
     const server = await start(echo);
     await server.rpc.close(600_000);
     expect((await ask(server.url)).grpcStatus).toBeUndefined();

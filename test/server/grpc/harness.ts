@@ -1,4 +1,4 @@
-/** A gRPC server over handlers that a test writes, on a port of its own, and a client that shows every header. */
+/** A gRPC server on its own port with handlers that the test supplies, and a raw client that exposes the response headers. */
 
 import { once } from "node:events";
 import {
@@ -17,7 +17,7 @@ import { createRpcServer, type RpcServer, type RpcServerOptions } from "../../..
 import { createMetrics, type Metrics } from "../../../src/server/metrics/definitions.js";
 import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
-/** Handlers by service; those that a test leaves out do not exist. */
+/** Handlers by service. A test supplies only those that it calls. */
 export type SomeServices = { readonly [Service in keyof Services]?: Partial<Services[Service]> };
 
 export interface Harness extends AsyncDisposable {
@@ -29,7 +29,7 @@ export interface Harness extends AsyncDisposable {
   readonly fatal: unknown[];
 }
 
-/** `names` are those of the certificates of its first connections, in their order. */
+/** Starts the server. `names` are the certificate names to assign to its first connections, in order. */
 export async function startRpc(
   services: SomeServices,
   options: Partial<RpcServerOptions> = {},
@@ -73,11 +73,11 @@ export async function startRpc(
 const serviceNames = ["kv", "watch", "lease", "cluster", "maintenance", "auth", "lock", "election", "health", "times"];
 
 function withHoles(services: SomeServices): Services {
-  // A test calls only what it brings.
+  // The cast is safe because a test calls only the handlers that it supplies.
   return { ...Object.fromEntries(serviceNames.map((name) => [name, {}])), ...services } as unknown as Services;
 }
 
-/** A gRPC frame around a message. */
+/** Wraps a message in a gRPC frame. */
 export function frame(message: Uint8Array, flag = 0): Buffer {
   const header = Buffer.alloc(5);
   header.writeUInt8(flag, 0);
@@ -94,13 +94,13 @@ export const putPath = "/etcdserverpb.KV/Put";
 export interface RawRequest {
   readonly path?: string;
   readonly headers?: OutgoingHttpHeaders;
-  /** Written one after the other; one good put by default. */
+  /** Chunks to write in order. Defaults to one valid put. */
   readonly body?: readonly Uint8Array[];
   /** Whether the request side is closed after the body. */
   readonly end?: boolean;
 }
 
-/** The answer, whether it came in the response's headers or in its trailers. */
+/** A response. The status fields may come from its headers or its trailers. */
 export interface RawAnswer {
   readonly httpStatus: number | undefined;
   readonly contentType: string | undefined;
@@ -110,10 +110,10 @@ export interface RawAnswer {
   readonly rstCode: number;
 }
 
-/** Sends one request on a connection of its own. Resolves when the stream has closed. */
+/** Sends one request on a new connection. Resolves when the stream has closed. */
 export async function ask(url: string, request: RawRequest = {}): Promise<RawAnswer> {
   const session = connect(url);
-  session.on("error", () => undefined); // the stream tells
+  session.on("error", () => undefined); // the stream reports the error
   try {
     return await askOn(session, request);
   } finally {
@@ -147,7 +147,7 @@ export async function askOn(session: ClientHttp2Session, request: RawRequest): P
   };
 }
 
-/** An answer in one line: code and message. */
+/** Formats a response's status code and message as one line. */
 export function statusOf(answer: RawAnswer): string {
   return `${answer.grpcStatus} ${answer.grpcMessage}`.trim();
 }
@@ -156,7 +156,7 @@ export function putResponseOf(answer: RawAnswer): PutResponse {
   return PutResponse.decode(new BinaryReader(answer.body.subarray(5)));
 }
 
-/** A clock that only moves when the test says so. */
+/** A fake clock that moves only when the test advances it. */
 export class ManualClock implements Clock {
   private nowMs = 0;
   private readonly timers = new Set<{ readonly atMs: number; readonly callback: () => void }>();

@@ -1,7 +1,6 @@
 /**
- * A call that fails or is cancelled has no effect on other calls of its connection. Newer clients on Node count resets
- * of closed streams, and drop the connection after 1 000 of them; and a server must not take many cancelled calls for
- * an attack.
+ * A failed or cancelled call must not affect other calls on its connection. Newer Node clients count resets of closed streams and drop the
+ * connection after 1 000 of them, and the server must not mistake many cancelled calls for an attack.
  */
 import { connect } from "node:http2";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -21,7 +20,7 @@ const rangePath = "/etcdserverpb.KV/Range";
 
 let server: TestServer;
 let client: RawClient;
-/** The metadata of root, and of a user without rights. */
+/** The metadata of root, and of a user without permissions. */
 let root: { readonly token: string };
 let guest: { readonly token: string };
 /** The lease that holds a lock for the whole test, and one that waits for it. */
@@ -58,7 +57,7 @@ const lockOf = (): Buffer =>
 const loginOf = (password: string): Buffer =>
   frame(rpc.AuthenticateRequest.encode({ name: "guest", password }).finish());
 
-/** Ways to fail, each with its status. Requests that say nothing of who asks come from root. */
+/** Failing requests, each with its expected status. */
 const failures: readonly [what: string, request: () => RawRequest, answer: string][] = [
   [
     "an unknown method",
@@ -66,14 +65,14 @@ const failures: readonly [what: string, request: () => RawRequest, answer: strin
     "12 unknown method Nope for service etcdserverpb.KV",
   ],
   ["an unknown service", () => ({ path: "/a.B/C" }), "12 unknown service a.B"],
-  ["a path that is none", () => ({ path: "/x" }), '12 malformed method name: "/x"'],
+  ["a malformed path", () => ({ path: "/x" }), '12 malformed method name: "/x"'],
   [
-    "another content type",
+    "a wrong content type",
     () => ({ headers: { "content-type": "application/json" } }),
     '3 invalid gRPC request content-type "application/json"',
   ],
   [
-    "another method of HTTP",
+    "a wrong HTTP method",
     () => ({ headers: { ":method": "PUT" } }),
     '13 Received a HEADERS frame with :method "PUT" which should be POST',
   ],
@@ -83,25 +82,25 @@ const failures: readonly [what: string, request: () => RawRequest, answer: strin
     '12 grpc: Decompressor is not installed for grpc-encoding "foo"',
   ],
   [
-    "a deadline that is none",
+    "a malformed deadline",
     () => ({ headers: { "grpc-timeout": "abc" } }),
     '13 malformed grpc-timeout: transport: timeout unit is not recognized: "abc"',
   ],
-  ["a deadline that is over", () => ({ headers: { "grpc-timeout": "0n" } }), "4 context deadline exceeded"],
+  ["an expired deadline", () => ({ headers: { "grpc-timeout": "0n" } }), "4 context deadline exceeded"],
   [
-    "a deadline that comes while it waits",
+    "a deadline that expires during the call",
     () => ({ path: "/v3lockpb.Lock/Lock", headers: { ...root, "grpc-timeout": "50m" }, body: [lockOf()] }),
     "4 context deadline exceeded",
   ],
   ["no message", () => ({ body: [] }), "2 EOF"],
-  ["half a message", () => ({ body: [frame(putBytes()).subarray(0, 8)] }), "2 unexpected EOF"],
+  ["a truncated message", () => ({ body: [frame(putBytes()).subarray(0, 8)] }), "2 unexpected EOF"],
   [
-    "bytes that are no message",
+    "a malformed message",
     () => ({ body: [frame(Buffer.of(0x0a, 5))] }),
     "13 grpc: error unmarshalling request: unexpected EOF",
   ],
   [
-    "bytes that are no message, on a stream",
+    "a malformed message on a stream",
     () => ({ path: "/etcdserverpb.Watch/Watch", headers: root, body: [frame(Buffer.of(0x0a, 5))] }),
     "13 grpc: failed to unmarshal the received message: unexpected EOF",
   ],
@@ -111,36 +110,36 @@ const failures: readonly [what: string, request: () => RawRequest, answer: strin
     "8 grpc: received message larger than max (2097153 vs. 2097152)",
   ],
   [
-    "a request that is too large for the log",
+    "a request that is too large for the Raft log",
     () => ({ headers: root, body: [frame(putBytes(Buffer.alloc(1_600_000)))] }),
     "3 etcdserver: request is too large",
   ],
   [
-    "a request without its key",
+    "a request without a key",
     () => ({ path: rangePath, headers: root, body: [rangeOf({})] }),
     "3 etcdserver: key is not provided",
   ],
   [
-    "a revision that is compacted",
+    "a compacted revision",
     () => ({ path: rangePath, headers: root, body: [rangeOf({ key: bytes("k"), revision: 2n })] }),
     "11 etcdserver: mvcc: required revision has been compacted",
   ],
   [
-    "a revision that is to come",
+    "a future revision",
     () => ({ path: rangePath, headers: root, body: [rangeOf({ key: bytes("k"), revision: 999_999n })] }),
     "11 etcdserver: mvcc: required revision is a future revision",
   ],
-  ["a caller without a login", () => ({}), "3 etcdserver: user name is empty"],
-  ["a caller with a false token", () => ({ headers: { token: "x" } }), "16 etcdserver: invalid auth token"],
-  ["a caller without the right", () => ({ headers: guest }), "7 etcdserver: permission denied"],
+  ["an anonymous caller", () => ({}), "3 etcdserver: user name is empty"],
+  ["an invalid token", () => ({ headers: { token: "x" } }), "16 etcdserver: invalid auth token"],
+  ["a caller without permission", () => ({ headers: guest }), "7 etcdserver: permission denied"],
   [
-    "a false password",
+    "a wrong password",
     () => ({ path: "/etcdserverpb.Auth/Authenticate", body: [loginOf("x")] }),
     "3 etcdserver: authentication failed, invalid user ID or password",
   ],
 ];
 
-/** The server's frames that end a stream or the connection before its time. */
+/** Returns the RST_STREAM and GOAWAY frames that the server sent. */
 function earlyEnds({ frames }: FrameTap): FrameTap["frames"] {
   return frames.filter((each) => each.type === type.reset || each.type === type.goaway);
 }
@@ -151,7 +150,7 @@ describe("a call that fails", () => {
     const session = connect(`http://${tap.endpoint}`);
     const answers: [string, string][] = [];
     for (const [what, request] of failures) answers.push([what, statusOf(await askOn(session, request()))]);
-    // Everything that the server has sent for the other calls came before this answer.
+    // All frames of the earlier calls arrive before this response.
     expect(statusOf(await askOn(session, { path: putPath, headers: root }))).toBe("0");
     session.destroy();
     expect(answers).toEqual(failures.map(([what, , answer]) => [what, answer]));
@@ -162,7 +161,7 @@ describe("a call that fails", () => {
   });
 });
 
-/** A client of its own, with a watch on its only connection, which is there before and after what the client does. */
+/** Runs `work` on a new client that has a watch on its only connection, and checks that the watch survives. */
 async function besideAWatch(work: (client: RawClient) => Promise<void>): Promise<void> {
   await using tap = await FrameTap.open(server.endpoint);
   const own = rawClient(tap.endpoint);
@@ -189,7 +188,7 @@ const inBatches = async (count: number, batch: (size: number) => Promise<void>):
 };
 
 describe("a connection with a watch", () => {
-  it("outlives 1 500 calls that fail, each with its status", async () => {
+  it("survives 1 500 failing calls, each of which gets its status", async () => {
     const asRoot = { metadata: root };
     const ways: readonly [(own: RawClient) => Promise<unknown>, code: number, details: string][] = [
       [
@@ -219,18 +218,18 @@ describe("a connection with a watch", () => {
     );
   });
 
-  it("outlives 2 000 calls that are given up, before they have asked or while they wait", async () => {
+  it("survives 2 000 calls that are cancelled before sending a request or while waiting", async () => {
     const asRoot = { metadata: root };
     const lock = { name: bytes("door"), lease: waiterLease };
     const ways: readonly ((own: RawClient) => StreamReader<unknown>)[] = [
       (own) => own.leaseKeepAlive(asRoot),
-      // On the wire a call with one answer looks no different.
+      // On the wire, a unary call looks the same as a server stream.
       (own) => own.channel.read(methodsOf(LockDefinition).lock, lock, asRoot),
     ];
     await besideAWatch((own) =>
       inBatches(2_000, async (size) => {
         const calls = Array.from({ length: size }, (_, at) => (ways[at % ways.length] ?? never())(own));
-        // The server knows of them once it has answered what came after them.
+        // Once a later call completes, the server has received these calls.
         await own.authStatus({}, asRoot);
         for (const call of calls) call.cancel();
         const codes = await Promise.all(calls.map(async (call) => (await call.ended()).code));
@@ -241,5 +240,5 @@ describe("a connection with a watch", () => {
 });
 
 function never(): never {
-  throw new Error("there is one for each remainder");
+  throw new Error("unreachable: the index is within the list");
 }

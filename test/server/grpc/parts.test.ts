@@ -1,4 +1,4 @@
-/** The parts of the gRPC server that are functions or small classes. */
+/** Unit tests for the gRPC server's functions and small classes: framing, headers, the method table, the ping guard and the inbox. */
 import { describe, expect, it } from "vitest";
 import { PutRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { percentEncode } from "../../../proto/percent-encoding.js";
@@ -19,13 +19,13 @@ import { methodTable } from "../../../src/server/grpc/methods.js";
 import { splitPath } from "../../../src/server/grpc/types.js";
 import { frame } from "./harness.js";
 
-describe("an answer that was encoded in pieces", () => {
-  it("travels in one frame", () => {
+describe("a response that was encoded in chunks", () => {
+  it("is sent in one gRPC frame", () => {
     const pieces = ["one", "", "three"].map((text) => Buffer.from(text));
     expect(Buffer.concat(frameOfPieces(pieces))).toEqual(frame(Buffer.from("onethree")));
   });
 
-  it("is refused when it is longer than a message can be", () => {
+  it("is rejected if it exceeds the maximum message size", () => {
     const piece = new Uint8Array(2 ** 20);
     const refused = { code: 8, message: "grpc: trying to send message larger than max (2147483648 vs. 2147483647)" };
     expect(() => frameOfPieces(Array.from({ length: 2048 }, () => piece))).toThrow(expect.objectContaining(refused));
@@ -41,25 +41,25 @@ describe("headers", () => {
     ["5u", 0.005],
     ["6n", 0.000006],
     ["99999999S", 99_999_999_000],
-  ])("read the timeout %s as %d ms", (header, ms) => {
+  ])("parse the timeout %s as %d ms", (header, ms) => {
     expect(timeoutMsOf(header)).toBeCloseTo(ms, 9);
   });
 
-  it.each(["", "1", "H", "1s", "-1S", "123456789S", "1 S", "1.5S"])("read no timeout from %j", (header) => {
+  it.each(["", "1", "H", "1s", "-1S", "123456789S", "1 S", "1.5S"])("reject the malformed timeout %j", (header) => {
     expect(timeoutMsOf(header)).toBeUndefined();
   });
 
-  it("encode what a header cannot hold", () => {
+  it("percent-encode characters that a header cannot hold", () => {
     expect(percentEncode("etcdserver: ~plain!")).toBe("etcdserver: ~plain!");
     expect(percentEncode("50% \u00e9\n")).toBe("50%25 %C3%A9%0A");
   });
 
-  it("become metadata in order, without what belongs to the protocol", () => {
+  it("become metadata in order, without the protocol's own headers", () => {
     const raw = [":path", "/", "Token", "a", "content-type", "x", "te", "trailers", "token", "b", "grpc-timeout", "1S"];
     expect([...metadataOf(raw)]).toEqual([["token", ["a", "b"]]]);
   });
 
-  it("hold text or not", () => {
+  it("are checked for valid UTF-8", () => {
     expect(isText("3.7")).toBe(true);
     expect(isText(Buffer.from("\u00e9").toString("latin1"))).toBe(true);
     expect(isText("\u00ff")).toBe(false);
@@ -107,7 +107,7 @@ function reader(): MessageReader {
 }
 
 describe("the message reader", () => {
-  it("finds the same messages however the bytes are cut", () => {
+  it("reads the same messages however the bytes are chunked", () => {
     const messages = ["", "a", "x".repeat(100), "bc"].map((text) => Buffer.from(text));
     const whole = Buffer.concat(messages.map((message) => frame(message)));
     for (let size = 1; size <= whole.length; size += 1) {
@@ -122,7 +122,7 @@ describe("the message reader", () => {
     }
   });
 
-  it("refuses a message over the limit before its bytes arrive, and takes one at the limit", () => {
+  it("rejects a message over the limit from its header alone, and accepts one at the limit", () => {
     const tooLong = reader();
     tooLong.push(frame(Buffer.alloc(101)).subarray(0, 5));
     const message = "grpc: received message larger than max (101 vs. 100)";
@@ -132,22 +132,22 @@ describe("the message reader", () => {
     expect(longest.next()?.length).toBe(100);
   });
 
-  it("refuses a compressed message if no encoding was announced", () => {
+  it("rejects a compressed message if no encoding was declared", () => {
     const compressed = reader();
     compressed.push(Buffer.of(1, 0, 0, 0, 2, 97, 98));
     expect(() => compressed.next()).toThrow(expect.objectContaining({ name: "WireError", code: 13 }));
   });
 });
 
-describe("a frame that was made with room for its header", () => {
-  it("gets one byte of flag and four of length", () => {
+describe("a frame allocated with space for its header", () => {
+  it("gets a one-byte flag and a four-byte length", () => {
     const frameOfSevens = writeFrameHeader(Buffer.alloc(frameHeaderBytes + 258, 7));
     expect([...frameOfSevens.subarray(0, frameHeaderBytes + 1)]).toEqual([0, 0, 0, 1, 2, 7]);
   });
 });
 
 describe("the codec", () => {
-  it("writes flag, length and message, also after an error and after a long message", () => {
+  it("writes flag, length and message, even after an error or a long message", () => {
     const long = encodeFrame(PutRequest, PutRequest.fromPartial({ value: Buffer.alloc(2_000_000, 7) }));
     expect(Buffer.from(long).readUInt32BE(1)).toBe(long.length - 5);
     const bad = RangeResponse.fromPartial({ count: 1n << 70n });
@@ -156,7 +156,7 @@ describe("the codec", () => {
     expect(Buffer.from(frameOfA).toString("hex")).toBe("00000000030a0161");
   });
 
-  it("reads a message as views of its bytes", () => {
+  it("decodes bytes fields as views of the input, without copying", () => {
     const bytes = new Uint8Array(Buffer.from("0a0161", "hex"));
     const { key } = decodeMessage(PutRequest, bytes);
     expect(Buffer.from(key).toString()).toBe("a");
@@ -165,19 +165,19 @@ describe("the codec", () => {
 });
 
 describe("the ping guard", () => {
-  it("forgives two pings above the rate and no third", () => {
+  it("tolerates two pings above the allowed rate, but not a third", () => {
     const guard = new PingGuard(5000);
     const verdicts = [0, 100, 200, 300].map((atMs) => guard.ping({ nowMs: atMs, activeCalls: 1, sentFrames: 0 }));
     expect(verdicts).toEqual(["fine", "fine", "fine", "too many"]);
   });
 
-  it("allows a ping each minimum time while there is a call", () => {
+  it("allows one ping per minimum interval while a call is active", () => {
     const guard = new PingGuard(5000);
     for (let ping = 0; ping < 50; ping += 1)
       expect(guard.ping({ nowMs: ping * 5000, activeCalls: 1, sentFrames: 0 })).toBe("fine");
   });
 
-  it("allows next to none without a call", () => {
+  it("allows only one ping per two hours without an active call", () => {
     const guard = new PingGuard(5000);
     const verdicts = [0, 5000, 10_000, 15_000].map((atMs) =>
       guard.ping({ nowMs: atMs, activeCalls: 0, sentFrames: 0 }),
@@ -188,7 +188,7 @@ describe("the ping guard", () => {
       expect(slow.ping({ nowMs: ping * 7_200_000, activeCalls: 0, sentFrames: 0 })).toBe("fine");
   });
 
-  it("forgets everything when the server has sent a part of an answer", () => {
+  it("resets its count when the server has sent response frames", () => {
     const guard = new PingGuard(5000);
     for (let ping = 0; ping < 50; ping += 1) {
       expect(guard.ping({ nowMs: ping, activeCalls: 1, sentFrames: Math.floor(ping / 3) })).toBe("fine");
@@ -203,7 +203,7 @@ function inbox() {
 }
 
 describe("the inbox", () => {
-  it("gives what came before and after the question", async () => {
+  it("delivers requests that were pushed before and after next() was called", async () => {
     const { box } = inbox();
     box.push(1);
     const [first, second] = [box.next(), box.next()];
@@ -214,7 +214,7 @@ describe("the inbox", () => {
     ]);
   });
 
-  it("ends after what was held", async () => {
+  it("ends after delivering its buffered requests", async () => {
     const { box } = inbox();
     box.push(1);
     box.end();
@@ -223,7 +223,7 @@ describe("the inbox", () => {
     expect(got).toEqual([1]);
   });
 
-  it("fails at once when the call is aborted, and drops what was held", async () => {
+  it("fails immediately when the call is aborted, and drops buffered requests", async () => {
     const { box } = inbox();
     box.push(1);
     box.fail(new Error("gone"));
@@ -237,7 +237,7 @@ describe("the inbox", () => {
     for (let request = 0; request < 63; request += 1) box.push(request);
     expect(calls).toEqual([]);
     box.push(63);
-    box.push(64); // what was already on its way
+    box.push(64); // already in flight when the stream paused
     expect(calls).toEqual(["pause"]);
     for (let request = 0; request < 64; request += 1) expect((await box.next()).value).toBe(request);
     expect(calls).toEqual(["pause"]);
@@ -245,7 +245,7 @@ describe("the inbox", () => {
     expect(calls).toEqual(["pause", "resume"]);
   });
 
-  it("lets the rest flow away when the reader leaves", async () => {
+  it("discards the remaining requests when the reader stops", async () => {
     const { box, calls } = inbox();
     for (let request = 0; request < 64; request += 1) box.push(request);
     for await (const request of box) if (request === 0) break;

@@ -1,4 +1,4 @@
-/** gRPC on the wire as etcd's clients know it: framing, statuses, texts, limits. */
+/** The gRPC wire protocol as etcd's clients expect it: framing, statuses, error messages and limits. */
 import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { PutResponse, SnapshotResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -67,20 +67,20 @@ const badTimeout = (timeout: string, why: string): Refusal => [
   `13 malformed grpc-timeout: ${why}`,
 ];
 
-/** What each bad request is answered with, here and by a real etcd: HTTP status, gRPC status and text. */
+/** Bad requests, with the HTTP status, gRPC status and message that both litecd and a real etcd return. */
 const refusals: readonly Refusal[] = [
   ["an unknown method", { path: "/etcdserverpb.KV/Nope" }, 200, "12 unknown method Nope for service etcdserverpb.KV"],
   ["an unknown service", { path: "/a.B/C" }, 200, "12 unknown service a.B"],
-  ["a path that is none", { path: "/x" }, 200, '12 malformed method name: "/x"'],
+  ["a malformed path", { path: "/x" }, 200, '12 malformed method name: "/x"'],
   ["no content type", { headers: { "content-type": undefined } }, 415, '3 invalid gRPC request content-type ""'],
   [
-    "another content type",
+    "a wrong content type",
     { headers: { "content-type": "application/grpc-web" } },
     415,
     '3 invalid gRPC request content-type "application/grpc-web"',
   ],
   [
-    "another method of HTTP",
+    "a wrong HTTP method",
     { headers: { ":method": "PUT" } },
     405,
     '13 Received a HEADERS frame with :method "PUT" which should be POST',
@@ -104,7 +104,7 @@ const refusals: readonly Refusal[] = [
     200,
     "8 grpc: received message after decompression larger than max 2097152",
   ],
-  ["half a message", { body: [frame(putBytes()).subarray(0, 8)] }, 200, "2 unexpected EOF"],
+  ["a truncated message", { body: [frame(putBytes()).subarray(0, 8)] }, 200, "2 unexpected EOF"],
   ["no message", { body: [] }, 200, "2 EOF"],
   [
     "a message one byte over the limit",
@@ -113,18 +113,18 @@ const refusals: readonly Refusal[] = [
     "8 grpc: received message larger than max (2097153 vs. 2097152)",
   ],
   [
-    "the mere header of a huge message",
+    "only the header of a huge message",
     { body: [Buffer.from("00ffffffff", "hex")], end: false },
     200,
     "8 grpc: received message larger than max (4294967295 vs. 2097152)",
   ],
   [
-    "a field that ends too early",
+    "a truncated field",
     { body: [frame(Buffer.from("0a05", "hex"))] },
     200,
     "13 grpc: error unmarshalling request: unexpected EOF",
   ],
-  ["a deadline that is over", { headers: { "grpc-timeout": "0n" } }, 200, "4 context deadline exceeded"],
+  ["an expired deadline", { headers: { "grpc-timeout": "0n" } }, 200, "4 context deadline exceeded"],
   badTimeout("", 'transport: timeout string is too short: ""'),
   badTimeout("S", 'transport: timeout string is too short: "S"'),
   badTimeout("123456789S", 'transport: timeout string is too long: "123456789S"'),
@@ -133,7 +133,7 @@ const refusals: readonly Refusal[] = [
   badTimeout("-1S", 'strconv.ParseUint: parsing "-1": invalid syntax'),
   badTimeout("1.5S", 'strconv.ParseUint: parsing "1.5": invalid syntax'),
   [
-    "a deadline that is none, on a call that is not posted",
+    "a malformed deadline together with a wrong HTTP method",
     { headers: { "grpc-timeout": "5", ":method": "PUT" } },
     400,
     '13 malformed grpc-timeout: transport: timeout string is too short: "5"',
@@ -145,13 +145,13 @@ const refusals: readonly Refusal[] = [
     "13 grpc: failed to unmarshal the received message: unexpected EOF",
   ],
   [
-    "half a message on a stream",
+    "a truncated message on a stream",
     { path: watchPath, body: [frame(putBytes()).subarray(0, 7)] },
     200,
     "13 unexpected EOF",
   ],
   [
-    "a stream of answers without a request",
+    "a server-streaming call without a request",
     { path: "/etcdserverpb.Maintenance/Snapshot", body: [] },
     200,
     "13 cardinality violation: received no request message from non-client-streaming RPC",
@@ -166,22 +166,17 @@ describe("bad requests", () => {
     expect(got.rstCode).toBe(0);
   });
 
-  // Beginnings of texts whose rest differs from etcd's.
+  // Only the start of these messages is compared, because the rest differs from etcd's.
   it.each([
+    ["an invalid tag", { body: [frame(Buffer.from("0000", "hex"))] }, 200, "13 grpc: error unmarshalling request: "],
     [
-      "a tag that is none",
-      { body: [frame(Buffer.from("0000", "hex"))] },
-      200,
-      "13 grpc: error unmarshalling request: ",
-    ],
-    [
-      "a wire type that is none",
+      "an invalid wire type",
       { body: [frame(Buffer.from("07", "hex"))] },
       200,
       "13 grpc: error unmarshalling request: ",
     ],
     [
-      "bytes that are no gzip",
+      "invalid gzip",
       { headers: { "grpc-encoding": "gzip" }, body: [frame(putBytes(), 1)] },
       200,
       "13 grpc: failed to decompress the message: ",
@@ -192,13 +187,13 @@ describe("bad requests", () => {
     expect(statusOf(got).slice(0, answer.length)).toBe(answer);
   });
 
-  it("leave the server as it was", async () => {
+  it("leave the server working", async () => {
     expect(statusOf(await ask(server.url))).toBe("0");
   });
 });
 
 describe("a real etcd", () => {
-  it("answers bad requests with the same statuses and texts", async () => {
+  it("responds to bad requests with the same statuses and messages", async () => {
     await using etcd = await startEtcd();
     for (const [what, request, httpStatus, answer] of refusals) {
       const got = await ask(`http://${etcd.endpoint}`, request);
@@ -219,20 +214,20 @@ describe("a unary call", () => {
     expect(putResponseOf(answer).header).toEqual(header);
   });
 
-  it("is answered although the caller never closes its side", async () => {
+  it("gets a response even if the caller never half-closes", async () => {
     const answer = await ask(server.url, { end: false });
     expect(statusOf(answer)).toBe("0");
     expect(putResponseOf(answer).header?.revision).toBe(3n);
   });
 
-  it("takes the first of several messages", async () => {
+  it("uses the first of several messages", async () => {
     received = [];
     const body = [frame(putBytes(Buffer.from("1"))), frame(putBytes(Buffer.from("2")))];
     expect(statusOf(await ask(server.url, { body }))).toBe("0");
     expect(received.map((value) => Buffer.from(value).toString())).toEqual(["1"]);
   });
 
-  it("arrives whole in whatever pieces it was sent", async () => {
+  it("is reassembled however it was chunked", async () => {
     received = [];
     const value = Buffer.alloc(300_000, "abc");
     const whole = frame(putBytes(value));
@@ -259,13 +254,13 @@ describe("a unary call", () => {
   });
 
   it.each(["application/grpc+proto", "application/grpc;charset=utf-8", "Application/GRPC"])(
-    "may come as %s",
+    "may have the content type %s",
     async (contentType) => {
       expect(statusOf(await ask(server.url, { headers: { "content-type": contentType } }))).toBe("0");
     },
   );
 
-  it("may say in capitals that it takes trailers", async () => {
+  it("may capitalize the value of the te header", async () => {
     using raw = new RawConnection(server.port).greet();
     const fields = grpcFields(putPath).map(([name, value]) => [name, name === "te" ? "Trailers" : value] as const);
     raw.send(
@@ -282,19 +277,19 @@ describe("a unary call", () => {
     expect(answer.body.length).toBe(0);
   });
 
-  it("fails with UNKNOWN and the text of any other error, encoded for a header", async () => {
+  it("fails with UNKNOWN and the percent-encoded message of any other error", async () => {
     const answer = await ask(server.url, { path: "/etcdserverpb.KV/DeleteRange", body: [frame(new Uint8Array())] });
     expect(statusOf(answer)).toBe("2 %C3%BCnexpected: 100%25 wrong");
     expect(server.fatal).toEqual([]);
   });
 
-  it("reports a broken invariant to whoever ends the process", async () => {
+  it("reports a violated invariant to onFatal", async () => {
     const answer = await ask(server.url, { path: "/etcdserverpb.KV/Compact", body: [frame(new Uint8Array())] });
     expect(answer.grpcStatus).toBe("2");
     expect(server.fatal).toEqual([expect.any(InvariantError)]);
   });
 
-  it("keeps fields it does not know out of the way", async () => {
+  it("ignores unknown fields", async () => {
     const unknown = Buffer.concat([putBytes(), Buffer.from("a206021234", "hex")]);
     expect(statusOf(await ask(server.url, { path: putPath, body: [frame(unknown)] }))).toBe("0");
   });

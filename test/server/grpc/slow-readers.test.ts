@@ -1,4 +1,4 @@
-/** Clients that read slowly: whoever takes a little now and then gets the whole answer, however long that is. */
+/** A client that reads slowly but steadily gets the complete response, however large it is. */
 import { connect, type Socket } from "node:net";
 import { expect, it } from "vitest";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -9,7 +9,7 @@ const polling = { timeout: 15_000, interval: 1 };
 const { endHeaders, endStream } = flag;
 const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 const answerBytes = 1 << 20;
-/** More than the system holds for a connection. */
+/** Enough responses to exceed the kernel's socket buffers. */
 const calls = 12;
 
 const call = (stream: number): Buffer =>
@@ -18,7 +18,7 @@ const call = (stream: number): Buffer =>
     frame({ type: type.data, flags: endStream, stream, payload: Buffer.alloc(5) }),
   ]);
 
-/** Reads so many bytes, or fewer if the connection ends. */
+/** Reads at least `bytes` bytes, or fewer if the connection closes. */
 async function take(socket: Socket, bytes: number): Promise<Buffer> {
   const chunks: Buffer[] = [];
   for (let left = bytes; left > 0 && !socket.destroyed; ) {
@@ -30,7 +30,7 @@ async function take(socket: Socket, bytes: number): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-it("a client that takes some kilobytes at each look gets all, though no write is done in between", async () => {
+it("a client that reads some data between stall checks gets everything, even if no write completes between checks", async () => {
   const clock = new ManualClock();
   const answer = RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(answerBytes) }] });
   await using server = await startRpc({ kv: { range: async () => answer } }, { clock });
@@ -39,9 +39,9 @@ it("a client that takes some kilobytes at each look gets all, though no write is
   const widest = frame({ type: type.window, payload: u32(1 << 30) });
   socket.write(Buffer.concat([preface, settings([[4, 1 << 30]]), widest]));
   for (let at = 0; at < calls; at += 1) socket.write(call(1 + 2 * at));
-  // Slow from the beginning: for who has read fast, the system sets so much aside that it is long before it asks for more.
+  // Read slowly from the start. After fast reads the kernel grows the receive buffer so much that the window takes long to reopen.
   const received: Buffer[] = [];
-  // The system asks for more only when a share of what it has set aside is free, which is large where it may set aside 32 MB.
+  // The window reopens only when a fraction of the receive buffer is free, which is a lot if the buffer can grow to 32 MB.
   for (let looks = 0; looks < 12; looks += 1) {
     clock.advance(15_000);
     received.push(await take(socket, 600_000));

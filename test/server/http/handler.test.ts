@@ -1,4 +1,4 @@
-/** The plain HTTP endpoints over a real socket, and compared with a real etcd. */
+/** The plain HTTP endpoints, tested over a real socket and compared with a real etcd. */
 import { once } from "node:events";
 import { Agent, request as send } from "node:http";
 import { connect, createServer, type Socket } from "node:net";
@@ -85,7 +85,7 @@ function ask(port: number, path: string, { method = "GET", headers = {}, agent }
 const stopped = (): Promise<never> => Promise.reject(new Error("etcdserver: request timed out"));
 
 describe("/version", () => {
-  it("names plain versions and our own", async () => {
+  it("reports the etcd versions and the litecd version", async () => {
     const { port } = await start();
     const { status, headers, body } = await ask(port, "/version");
     expect(status).toBe(200);
@@ -98,7 +98,7 @@ describe("/version", () => {
     });
   });
 
-  it("says when the cluster has not decided yet", async () => {
+  it("reports not_decided while there is no cluster version", async () => {
     const { port } = await start(
       {},
       { versions: { server: "3.7.0", storage: () => "3.7.0", cluster: () => undefined } },
@@ -108,7 +108,7 @@ describe("/version", () => {
 });
 
 describe("/health", () => {
-  it("is true, as text without a newline", async () => {
+  it("is true, in a body without a trailing newline", async () => {
     const { port, options } = await start();
     expect(await ask(port, "/health")).toMatchObject({ status: 200, body: '{"health":"true","reason":""}' });
     expect(options.metrics.serverHealthSuccess.samples({})[0]?.value).toBe(1);
@@ -117,18 +117,23 @@ describe("/health", () => {
   it.each<[string, Partial<HttpHealth>, string, string]>([
     ["an alarm", { alarms: () => ["NOSPACE"] }, "", "ALARM NOSPACE"],
     ["the first of two alarms", { alarms: () => ["CORRUPT", "NOSPACE"] }, "", "ALARM CORRUPT"],
-    ["an alarm before the leader", { alarms: () => ["NOSPACE"], hasLeader: () => false }, "", "ALARM NOSPACE"],
-    ["an alarm of another kind", { alarms: () => ["FLOOD"] }, "", "ALARM UNKNOWN"],
     [
-      "an alarm, of which only one is excluded",
+      "an alarm, which takes precedence over a missing leader",
+      { alarms: () => ["NOSPACE"], hasLeader: () => false },
+      "",
+      "ALARM NOSPACE",
+    ],
+    ["an unknown alarm", { alarms: () => ["FLOOD"] }, "", "ALARM UNKNOWN"],
+    [
+      "two alarms of which only one is excluded",
       { alarms: () => ["NOSPACE", "CORRUPT"] },
       "?exclude=NOSPACE",
       "ALARM CORRUPT",
     ],
     ["no leader", { hasLeader: () => false }, "", "RAFT NO LEADER"],
-    ["a read that fails", { linearizableRead: stopped }, "", "RANGE ERROR:etcdserver: request timed out"],
+    ["a failed linearizable read", { linearizableRead: stopped }, "", "RANGE ERROR:etcdserver: request timed out"],
     [
-      "a local read that fails",
+      "a failed serializable read",
       { serializableRead: stopped },
       "?serializable=true",
       "RANGE ERROR:etcdserver: request timed out",
@@ -141,17 +146,17 @@ describe("/health", () => {
     expect(options.metrics.serverHealthFailures.samples({})[0]?.value).toBe(1);
   });
 
-  it("overlooks excluded alarms", async () => {
+  it("ignores excluded alarms", async () => {
     const { port } = await start({ alarms: () => ["NOSPACE", "CORRUPT"] });
     expect((await ask(port, "/health?exclude=NOSPACE&exclude=CORRUPT")).status).toBe(200);
   });
 
-  it("needs no leader for a local read", async () => {
+  it("needs no leader for a serializable check", async () => {
     const { port } = await start({ hasLeader: () => false, linearizableRead: stopped });
     expect((await ask(port, "/health?serializable=true")).status).toBe(200);
   });
 
-  it("gives up its read when the client goes away", async () => {
+  it("cancels its read when the client disconnects", async () => {
     let signal: AbortSignal | undefined;
     const { port } = await start({ linearizableRead: (given) => ((signal = given), new Promise(() => undefined)) });
     const socket = connect({ port });
@@ -164,7 +169,7 @@ describe("/health", () => {
 });
 
 describe("/livez and /readyz", () => {
-  it("are ok, with a list when asked for it", async () => {
+  it("return ok, and list the checks with ?verbose", async () => {
     const { port } = await start();
     for (const path of ["/livez", "/readyz", "/livez/serializable_read", "/readyz/non_learner"]) {
       expect(await ask(port, path)).toMatchObject({ status: 200, body: "ok\n" });
@@ -195,15 +200,15 @@ describe("/livez and /readyz", () => {
 
   it.each<[string, Partial<HttpHealth>, number]>([
     ["a corrupt member", { alarms: () => ["CORRUPT"] }, 503],
-    ["a full member", { alarms: () => ["NOSPACE"] }, 200],
+    ["a member with a NOSPACE alarm", { alarms: () => ["NOSPACE"] }, 200],
     ["a learner", { isLearner: () => true }, 503],
-    ["a member that cannot read itself", { serializableRead: stopped }, 503],
+    ["a member whose serializable read fails", { serializableRead: stopped }, 503],
   ])("/readyz of %s", async (_what, health, status) => {
     const { port } = await start(health);
     expect((await ask(port, "/readyz")).status).toBe(status);
   });
 
-  it("leave out what is excluded and overlook names they do not know", async () => {
+  it("skip excluded checks and ignore unknown names in exclude", async () => {
     const { port } = await start({ linearizableRead: stopped });
     expect((await ask(port, "/readyz?exclude=linearizable_read&exclude=nonsense&verbose")).body).not.toContain(
       "linear",
@@ -213,7 +218,7 @@ describe("/livez and /readyz", () => {
     expect((await ask(port, "/livez/linearizable_read")).status).toBe(404);
   });
 
-  it("are counted", async () => {
+  it("are counted in the metrics", async () => {
     const { port } = await start({ isLearner: () => true });
     await ask(port, "/readyz");
     const text = (await ask(port, "/metrics")).body;
@@ -228,7 +233,7 @@ function broken(): never {
 }
 
 describe("other paths and methods", () => {
-  it.each(["POST", "PUT", "DELETE", "HEAD"])("refuse %s where only GET is meant", async (method) => {
+  it.each(["POST", "PUT", "DELETE", "HEAD"])("reject %s on GET-only paths", async (method) => {
     const { port } = await start();
     for (const path of ["/version", "/health", "/livez", "/readyz"]) {
       const { status, headers, body } = await ask(port, path, { method });
@@ -245,21 +250,21 @@ describe("other paths and methods", () => {
     expect(body).toContain("# TYPE etcd_server_has_leader gauge\n");
   });
 
-  it("are not found", async () => {
+  it("return 404 for unknown paths", async () => {
     const { port } = await start();
     for (const path of ["/", "/nope", "/v3alpha/kv/range", "/version/"]) {
       expect(await ask(port, path)).toMatchObject({ status: 404, body: "404 page not found\n" });
     }
   });
 
-  it("under /debug/pprof/ are there only if asked for", async () => {
+  it("under /debug/pprof/ are disabled by default", async () => {
     const { port } = await start();
     for (const path of ["/debug/pprof/", "/debug/pprof/profile", "/debug/pprof/heap"]) {
       expect([path, (await ask(port, path)).status]).toEqual([path, 404]);
     }
   });
 
-  it("show variables as JSON, without passwords", async () => {
+  it("show /debug/vars as JSON, with secrets redacted", async () => {
     const { port } = await start();
     expect(JSON.parse((await ask(port, "/debug/vars")).body)).toMatchObject({ cmdline: process.argv });
     expect(withoutSecrets(["--auth-token", "jwt", "--initial-cluster-token=t"])).toEqual(
@@ -273,7 +278,7 @@ describe("other paths and methods", () => {
     expect(withoutSecrets(words)).toEqual(shown);
   });
 
-  it("give profiles that Chrome's developer tools read, one at a time", async () => {
+  it("return profiles for Chrome's developer tools, one at a time", async () => {
     const { port } = await start({}, { debug: true });
     const first = ask(port, "/debug/pprof/profile?seconds=0.3");
     await expect.poll(async () => (await ask(port, "/debug/pprof/heap?seconds=0.01")).status).toBe(503);
@@ -287,7 +292,7 @@ describe("other paths and methods", () => {
     expect((await ask(port, "/debug/pprof/profile", { method: "POST" })).status).toBe(405);
   });
 
-  it("answer a bug with 500 and go on", async () => {
+  it("return 500 for an unexpected error and keep serving", async () => {
     const { port } = await start({ alarms: broken });
     expect(await ask(port, "/health")).toMatchObject({ status: 500, body: "Internal Server Error\n" });
     expect((await ask(port, "/version")).status).toBe(200);
@@ -295,7 +300,7 @@ describe("other paths and methods", () => {
 });
 
 describe("metrics URLs", () => {
-  it("serve metrics and health alone, without access rules", async () => {
+  it("serve only metrics and health checks, without access rules", async () => {
     const access = { corsOrigins: ["*"], hostWhitelist: ["only.example"] };
     const { port } = await start({}, { paths: "metrics", access });
     for (const path of ["/metrics", "/health", "/livez", "/readyz"]) expect((await ask(port, path)).status).toBe(200);
@@ -324,7 +329,7 @@ describe("access", () => {
     });
   });
 
-  it("is open to named origins alone", async () => {
+  it("is open only to the listed origins", async () => {
     const { port } = await start({}, { access: { corsOrigins: ["http://a.example"], hostWhitelist: ["*"] } });
     const allowed = await ask(port, "/version", { headers: { Origin: "http://a.example" } });
     expect(allowed.headers).toMatchObject({ ...cors, "access-control-allow-origin": "http://a.example" });
@@ -341,17 +346,17 @@ describe("access", () => {
     ["[::1]:2379", 200],
     ["b.example", 421],
     ["a.example.evil", 421],
-  ])("under the host name %s: %d", async (host, expected) => {
+  ])("with the host name %s returns %d", async (host, expected) => {
     const access = { corsOrigins: ["*"], hostWhitelist: ["a.example", "::1"] };
     const { port } = await start({}, { access });
     expect((await ask(port, "/version", { headers: { Host: host } })).status).toBe(expected);
   });
 });
 
-describe("a client that wastes time", () => {
+describe("a slow client", () => {
   const shortLimit = { headerMsMax: 300 };
 
-  it("is cut when the header of its request takes too long, however busily it drips", async () => {
+  it("is disconnected if its request headers take too long, even if it keeps sending bytes", async () => {
     const { port } = await start({}, {}, shortLimit);
     const silent = connect(port, "127.0.0.1");
     const dripping = connect(port, "127.0.0.1");
@@ -373,7 +378,7 @@ describe("a client that wastes time", () => {
     expect(answers).toBe("");
   });
 
-  it("is none while its answer takes long", async () => {
+  it("timeout does not apply while the server is preparing the response", async () => {
     let finish: (() => void) | undefined;
     const linearizableRead = (): Promise<void> => new Promise((resolve) => (finish = resolve));
     const { port } = await start({ linearizableRead }, {}, shortLimit);
@@ -387,7 +392,7 @@ describe("a client that wastes time", () => {
 });
 
 describe("closing", () => {
-  it("ends idle connections at once and busy ones with their answer", async () => {
+  it("closes idle connections immediately, and busy connections after their response", async () => {
     let finish: (() => void) | undefined;
     const linearizableRead = (): Promise<void> => new Promise((resolve) => (finish = resolve));
     const { port, http } = await start({ linearizableRead });
@@ -396,7 +401,7 @@ describe("closing", () => {
     const [idle] = Object.values(agent.freeSockets).flatMap((sockets) => sockets ?? []);
     const busy = ask(port, "/health");
     await expect.poll(() => finish).toBeDefined();
-    if (idle === undefined) throw new Error("the agent keeps its connection");
+    if (idle === undefined) throw new Error("expected the agent to keep an idle connection");
     const gone = once(idle, "close");
     http.close();
     await gone;
@@ -406,7 +411,7 @@ describe("closing", () => {
     agent.destroy();
   });
 
-  it("takes no more connections", async () => {
+  it("accepts no new connections", async () => {
     const { port, http } = await start();
     http.close();
     await expect(ask(port, "/version")).rejects.toThrow();
@@ -417,7 +422,7 @@ async function versionKeys(port: number): Promise<string[]> {
   return Object.keys(JSON.parse((await ask(port, "/version")).body) as object);
 }
 
-describe("next to a real etcd", () => {
+describe("compared with a real etcd", () => {
   it("gives the same statuses, bodies and headers", async () => {
     await using etcd = await startEtcd();
     const theirPort = Number(etcd.endpoint.split(":").at(-1));
@@ -448,11 +453,11 @@ describe("next to a real etcd", () => {
     }
   });
 
-  it("shows the keys of /version that it has, and one more", async () => {
+  it("has etcd's keys in /version, plus storage and litecd", async () => {
     await using etcd = await startEtcd();
     const { port } = await start();
     const theirs = await versionKeys(Number(etcd.endpoint.split(":").at(-1)));
     expect(theirs).toEqual(["etcdserver", "etcdcluster"]);
-    expect(await versionKeys(port)).toEqual([...theirs, "storage", "litecd"]); // storage is etcd's from 3.6 on
+    expect(await versionKeys(port)).toEqual([...theirs, "storage", "litecd"]); // etcd has storage since 3.6
   });
 });

@@ -10,18 +10,18 @@ function lines(text: string, start: string): string[] {
 }
 
 describe("a scrape", () => {
-  it("shows a counter from its first moment, at zero", async () => {
+  it("shows a counter at zero before its first increment", async () => {
     expect(lines(await renderMetrics(createMetrics().all()), "etcd_mvcc_put_total")).toEqual(["etcd_mvcc_put_total 0"]);
   });
 
-  it("shows what was counted", async () => {
+  it("shows a counter's current value", async () => {
     const metrics = createMetrics();
     metrics.mvccPutTotal.inc();
     metrics.mvccPutTotal.inc(4);
     expect(lines(await renderMetrics(metrics.all()), "etcd_mvcc_put_total")).toEqual(["etcd_mvcc_put_total 5"]);
   });
 
-  it("asks the owner of a gauge at each scrape", async () => {
+  it("reads a gauge from its callback on every scrape", async () => {
     const metrics = createMetrics();
     let pending = 3;
     metrics.serverProposalsPending.readFrom(() => pending);
@@ -30,13 +30,13 @@ describe("a scrape", () => {
     expect(await renderMetrics(metrics.all())).toContain("\netcd_server_proposals_pending 8\n");
   });
 
-  it("asks the owner of a counter that counts elsewhere", async () => {
+  it("reads a counter from its callback if it has one", async () => {
     const metrics = createMetrics();
     metrics.serverLeaderChangesSeen.readFrom(() => 7);
     expect(await renderMetrics(metrics.all())).toContain("\netcd_server_leader_changes_seen_total 7\n");
   });
 
-  it("keeps etcd's odd types: a gauge may be called total", async () => {
+  it("keeps etcd's metric types, including gauges named _total", async () => {
     const text = await renderMetrics(createMetrics().all());
     expect(text).toContain("# TYPE etcd_server_proposals_committed_total gauge\n");
     expect(text).toContain("# TYPE etcd_disk_wal_write_bytes_total gauge\n");
@@ -49,7 +49,7 @@ describe("a scrape", () => {
     expect(await renderMetrics(metrics.all())).toContain('\netcd_server_id{server_id="474f8fd6da73ef6f"} 1\n');
   });
 
-  it("counts observations cumulatively by bound", async () => {
+  it("counts histogram observations in cumulative buckets", async () => {
     const metrics = createMetrics();
     for (const seconds of [0.0005, 0.001, 0.003, 100]) metrics.diskWalFsyncDurationSeconds.observe(seconds);
     const text = await renderMetrics(metrics.all());
@@ -69,15 +69,15 @@ describe("a scrape", () => {
     expect(await renderMetrics(two.all())).toContain("\netcd_mvcc_put_total 0\n");
   });
 
-  it("shows metrics that another room brings, and escapes label values", async () => {
+  it("includes metrics that another module registers, and escapes label values", async () => {
     const metrics = createMetrics();
     const instrument = new Family<"api", Counter>(() => new Counter());
     instrument.labels({ api: 'a"b\nc' }).inc();
-    metrics.add({ name: "room_total", type: "counter", help: "A room's own.", instrument });
+    metrics.add({ name: "room_total", type: "counter", help: "Registered by another module.", instrument });
     expect(await renderMetrics(metrics.all())).toContain('\nroom_total{api="a\\"b\\nc"} 1\n');
   });
 
-  it("tells about the process", async () => {
+  it("includes process metrics", async () => {
     const text = await renderMetrics(createMetrics().all());
     expect(text).toMatch(/\nprocess_resident_memory_bytes \d+\n/);
     expect(text).toMatch(/\nprocess_cpu_seconds_total \d/);
@@ -102,15 +102,15 @@ describe("a scrape", () => {
   });
 });
 
-describe("bounds", () => {
-  it("are written as etcd writes them, without the dust of floating point", () => {
+describe("histogram bounds", () => {
+  it("are formatted as in etcd, without floating-point noise", () => {
     expect(exponentialBounds(0.0001, 2, 20).map(String)).toContain("0.4096");
     expect(exponentialBounds(0.1, 2, 13)).toEqual([
       0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8, 25.6, 51.2, 102.4, 204.8, 409.6,
     ]);
   });
 
-  it("put a value equal to a bound under it", () => {
+  it("are inclusive", () => {
     const histogram = new Histogram([1, 2]);
     histogram.observe(2);
     expect(histogram.samples({}).map((sample) => sample.value)).toEqual([0, 1, 1, 2, 1]);

@@ -1,4 +1,4 @@
-/** One port for two protocols: which server gets a connection, on TCP and on sockets in the file system. */
+/** HTTP/1 and HTTP/2 on one port: which server gets a connection, over TCP and Unix sockets. */
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createHttp1, get } from "node:http";
@@ -86,7 +86,7 @@ describe("a port", () => {
     expect(await ask1({ port: portOf(listeners, 1) })).toBe("one");
   });
 
-  it("serves both protocols on a socket in the file system", async () => {
+  it("serves both protocols on a Unix socket", async () => {
     const path = join(directory, "a.sock");
     const listeners = await open([{ url: `unix://${path}`, http1, http2 }]);
     expect(listeners.urls).toEqual([`unix://${path}`]);
@@ -94,7 +94,7 @@ describe("a port", () => {
     expect(await ask2({ path })).toBe("two");
   });
 
-  it("removes the socket file of a process that was killed first, and its own at the end", async () => {
+  it("removes a stale socket file at startup, and its own socket file on close", async () => {
     const path = join(directory, "b.sock");
     const killed = createServer();
     await new Promise<void>((resolve) => void killed.listen(`${path}.new`, resolve));
@@ -107,17 +107,17 @@ describe("a port", () => {
     expect(existsSync(path)).toBe(false);
   });
 
-  it("takes a socket file neither from somebody who listens nor from somebody's data", async () => {
+  it("does not replace a socket that is in use, or a non-empty file", async () => {
     const path = join(directory, "c.sock");
     await open([{ url: `unix://${path}`, http1 }]);
     await expect(open([{ url: `unix://${path}`, http1: http2 }])).rejects.toMatchObject({
       code: "EADDRINUSE",
-      message: `listen ${path}: address already in use: another process listens there`,
+      message: `listen ${path}: address already in use: another process is listening on it`,
     });
     expect(await ask1({ socketPath: path })).toBe("one");
     const file = join(directory, "data");
     writeFileSync(file, "precious");
-    await expect(open([{ url: `unix://${file}`, http1 }])).rejects.toThrow(/it is a file, and not empty/);
+    await expect(open([{ url: `unix://${file}`, http1 }])).rejects.toThrow(/the path is a non-empty file/);
     expect(readFileSync(file, "utf8")).toBe("precious");
   });
 
@@ -130,7 +130,7 @@ describe("a port", () => {
     opened.push(await openListeners([{ url, http1 }], { reusePort: true }));
   });
 
-  it("understands a preface that arrives byte by byte", async () => {
+  it("recognizes an HTTP/2 preface that arrives byte by byte", async () => {
     let taken = 0;
     const counting = (socket: Socket): void => {
       taken += 1;
@@ -157,13 +157,13 @@ describe("a port", () => {
     await expect(ask2({ port: portOf(listeners, 1) })).rejects.toThrow();
   });
 
-  it("cuts a connection that stays silent too long", async () => {
+  it("closes a connection that stays silent too long", async () => {
     const port = portOf(await open([{ url: "http://127.0.0.1:0", http1 }], 30));
     const socket = connect({ port }).resume();
     await once(socket, "close");
   });
 
-  it("lets go of a connection that ends before it says anything", async () => {
+  it("releases a connection that ends before its protocol is known", async () => {
     const listeners = await open([{ url: "http://127.0.0.1:0", http1 }]);
     const socket = connect({ port: portOf(listeners) }).resume();
     await once(socket, "connect");
@@ -174,7 +174,7 @@ describe("a port", () => {
 });
 
 describe("opening", () => {
-  it("opens all or none", async () => {
+  it("opens all listeners or none", async () => {
     const taken = createServer();
     await new Promise<void>((resolve) => void taken.listen(0, "127.0.0.1", resolve));
     const { port } = taken.address() as { port: number };
@@ -189,15 +189,15 @@ describe("opening", () => {
   });
 
   it.each([
-    ["https://127.0.0.1:0", "no certificate and key are given"],
-    ["unixs:///a", "no certificate and key are given"],
-    ["ftp://127.0.0.1:0", "its scheme is none of"],
-    ["http://127.0.0.1", "it is not scheme://host:port"],
-  ])("refuses %s", async (url, complaint) => {
+    ["https://127.0.0.1:0", "no certificate and key are configured"],
+    ["unixs:///a", "no certificate and key are configured"],
+    ["ftp://127.0.0.1:0", "the scheme must be http, https, unix or unixs"],
+    ["http://127.0.0.1", "expected scheme://host:port"],
+  ])("rejects %s", async (url, complaint) => {
     await expect(openListeners([{ url, http1 }])).rejects.toThrow(complaint);
   });
 
-  it("reads hosts and ports", () => {
+  it("parses hosts and ports", () => {
     expect(listenOptionsOf("http://[::1]:5")).toEqual({ host: "::1", port: 5 });
     expect(listenOptionsOf("http://localhost:5")).toEqual({ host: "127.0.0.1", port: 5 });
     expect(listenOptionsOf("unix:///run/x")).toEqual({ path: "/run/x" });
@@ -205,7 +205,7 @@ describe("opening", () => {
 });
 
 describe("closing", () => {
-  it("accepts no more, cuts undecided connections at once and others after the bound", async () => {
+  it("stops accepting, closes connections of unknown protocol immediately, and closes others after the grace period", async () => {
     let served: Socket | undefined;
     const listeners = await open([{ url: "http://127.0.0.1:0", http1: (socket) => void (served = socket.resume()) }]);
     const port = portOf(listeners);
@@ -218,7 +218,7 @@ describe("closing", () => {
     await expect(ask1({ port })).rejects.toThrow("ECONNREFUSED");
   });
 
-  it("does not wait for the bound when the connections go by themselves", async () => {
+  it("does not wait for the grace period if all connections close first", async () => {
     let served: Socket | undefined;
     const listeners = await open([{ url: "http://127.0.0.1:0", http1: (socket) => void (served = socket.resume()) }]);
     const client = connect({ port: portOf(listeners) }).resume();
@@ -242,12 +242,12 @@ describe("the first bytes", () => {
     ["PRI * HTTP/1.1\r\n", "http1"],
     ["\u0016", "tls"],
     ["\u0016\u0003\u0001", "tls"],
-  ])("%j decide for %s", (text, protocol) => {
+  ])("%j are detected as %s", (text, protocol) => {
     expect(protocolOf(Buffer.from(text, "latin1"))).toBe(protocol);
   });
 });
 
-describe("the plan of a client-facing server", () => {
+describe("the client listener plan", () => {
   const plan = { clientUrls: ["c"], clientHttpUrls: [], metricsUrls: ["m"], grpc: http2, http: http1, metrics: http1 };
 
   it("shares the client URLs between gRPC and HTTP", () => {
@@ -257,7 +257,7 @@ describe("the plan of a client-facing server", () => {
     ]);
   });
 
-  it("takes HTTP off the client URLs once it has its own", () => {
+  it("removes HTTP from the client URLs if there are separate HTTP URLs", () => {
     expect(clientRequests({ ...plan, clientHttpUrls: ["h"] })).toEqual([
       { url: "c", http2 },
       { url: "h", http1 },
@@ -266,8 +266,8 @@ describe("the plan of a client-facing server", () => {
   });
 });
 
-describe("connections that are held", () => {
-  it("wait until they are served, and speak whatever they began with", async () => {
+describe("held connections", () => {
+  it("wait until serving starts, and then continue in their protocol", async () => {
     const listeners = await openListeners([{ url: "http://127.0.0.1:0", http1, http2, hold: true }]);
     opened.push(listeners);
     const port = portOf(listeners);
@@ -275,7 +275,7 @@ describe("connections that are held", () => {
     const early = [ask1({ port }), ask2({ port })].map(async (answer) => answers.push(await answer));
     const sockets = [connect(port, "127.0.0.1"), connect(port, "127.0.0.1")];
     await Promise.all(sockets.map((socket) => once(socket, "connect")));
-    sockets[0]?.resetAndDestroy(); // goes away while it waits
+    sockets[0]?.resetAndDestroy(); // disconnects while it is held
     expect(answers).toEqual([]);
     listeners.serve();
     await Promise.all(early);
@@ -284,7 +284,7 @@ describe("connections that are held", () => {
     sockets[1]?.destroy();
   });
 
-  it("are those of ports that hold; others serve at once", async () => {
+  it("occur only on ports with the hold option, while other ports serve immediately", async () => {
     const listeners = await open([
       { url: "http://127.0.0.1:0", http1, hold: true },
       { url: "http://127.0.0.1:0", http1 },
@@ -295,7 +295,7 @@ describe("connections that are held", () => {
     expect(await ask1({ port: portOf(listeners, 1) })).toBe("one");
   });
 
-  it("are cut by closing", async () => {
+  it("are closed when the listeners close", async () => {
     const listeners = await openListeners([{ url: "http://127.0.0.1:0", http1, hold: true }]);
     const socket = connect(portOf(listeners), "127.0.0.1");
     socket.on("error", () => undefined);

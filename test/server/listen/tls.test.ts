@@ -1,4 +1,4 @@
-/** Ports with TLS: ALPN, clear and encrypted connections side by side, and clients that speak the wrong one. */
+/** TLS ports: ALPN, plaintext and TLS on the same port, and clients that use the wrong one. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer as createHttp1, get as getClear } from "node:http";
@@ -30,7 +30,7 @@ beforeAll(async () => {
   directory = mkdtempSync(join(tmpdir(), "litecd-listen-tls-"));
   client = { ...(await ours.issue({ commonName: "alice" })), ca: ours.ca };
   const { admission } = await opened(await mutualTls({ signedBy: ours }));
-  if (admission === undefined) throw new Error("there is a certificate");
+  if (admission === undefined) throw new Error("expected a server certificate");
   const complaints = new RefusalLog(logTo(lines));
   secure = (protocols, onSecured) => {
     const acceptor = new TlsAcceptor({ admission, protocols, endpoint: "client", complaints, onSecured });
@@ -99,13 +99,13 @@ function secured(port: number, ALPNProtocols: readonly string[] = ["h2"]): Socke
   return connect({ host: "127.0.0.1", port, ...client, ALPNProtocols: [...ALPNProtocols] });
 }
 
-/** Resolves when the connection has ended in any way. */
+/** Resolves when the connection closes, for any reason. */
 function closed(socket: Socket): Promise<void> {
   return new Promise((resolve) => void socket.resume().once("close", () => resolve()));
 }
 
 describe("a port with TLS", () => {
-  it("serves gRPC to those who ask for h2, and HTTP/1 to all others, and says who they are", async () => {
+  it("serves gRPC to clients that negotiate h2 and HTTP/1 to all others, and passes on the certificate name", async () => {
     const port = portOf(await open([{ url, http1, http2 }]));
     expect(await ask2(() => secured(port))).toBe("two");
     expect(await ask2(() => secured(port, ["http/1.1", "h2"]))).toBe("two");
@@ -115,7 +115,7 @@ describe("a port with TLS", () => {
     expect(callers).toEqual(Array.from({ length: 5 }, () => ({ certificateName: "alice" })));
   });
 
-  it("serves a socket in the file system", async () => {
+  it("serves a Unix socket", async () => {
     const path = join(directory, "s.sock");
     await open([{ url: `unixs://${path}`, http1, http2 }]);
     const over = (ALPNProtocols: string[]) =>
@@ -124,7 +124,7 @@ describe("a port with TLS", () => {
     expect(callers).toEqual([{ certificateName: "alice" }]);
   });
 
-  it("serves what it has: a caller that wants something else is told so", async () => {
+  it("rejects a client that wants a protocol which the port does not serve", async () => {
     const listeners = await open([
       { url, http1 },
       { url, http2 },
@@ -138,7 +138,7 @@ describe("a port with TLS", () => {
     await expect(ask1(portOf(listeners, 1))).rejects.toThrow();
   });
 
-  it("cuts those who agreed on h2 and speak something else, or nothing", async () => {
+  it("disconnects clients that negotiate h2 and then send something else, or nothing", async () => {
     const port = portOf(await open([{ url, http1, http2 }], 400));
     const liar = secured(port);
     liar.on("error", () => undefined);
@@ -150,8 +150,8 @@ describe("a port with TLS", () => {
   });
 });
 
-describe("clear and encrypted on one place", () => {
-  it("are told apart by their first byte", async () => {
+describe("plaintext and TLS on one port", () => {
+  it("are distinguished by the first byte", async () => {
     const port = await freePort();
     const listeners = await open([
       { url: `http://127.0.0.1:${port}`, http1, http2 },
@@ -172,8 +172,8 @@ describe("clear and encrypted on one place", () => {
   });
 });
 
-describe("a connection for which there is no room to stay", () => {
-  it("is served over HTTP/1 alone, with TLS and in clear", async () => {
+describe("a connection beyond the open file limit", () => {
+  it("is served only over HTTP/1, with TLS and in plaintext", async () => {
     const port = await freePort();
     const requests = ["http", "https"].map((scheme) => ({ url: `${scheme}://127.0.0.1:${port}`, http1, http2 }));
     listening.push(await openListeners(requests, { secure, admit: () => "visits" }));
@@ -184,23 +184,23 @@ describe("a connection for which there is no room to stay", () => {
   });
 });
 
-describe("who speaks the wrong one", () => {
-  it("is told in HTTP that TLS is spoken, or is cut", async () => {
+describe("a client with the wrong TLS mode", () => {
+  it("on a TLS port gets an HTTP 400 that asks for https, or is disconnected", async () => {
     const port = portOf(await open([{ url, http1, http2 }]));
     const socket = connectTcp(port, "127.0.0.1");
     let answer = "";
     socket.on("data", (chunk: Buffer) => (answer += chunk.toString()));
     socket.write("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
     await closed(socket);
-    expect(answer).toMatch(/^HTTP\/1\.0 400 Bad Request\r\n[^]*\r\n\r\nThis port speaks TLS: use https\.\n$/);
+    expect(answer).toMatch(/^HTTP\/1\.0 400 Bad Request\r\n[^]*\r\n\r\nThis port requires TLS: use https\.\n$/);
     await expect(ask2(() => connectTcp(port, "127.0.0.1"))).rejects.toThrow(/ECONNRESET|closed|canceled|hang up/);
     expect(mismatches.map((line) => line.replace(/:\d+/, ""))).toEqual([
-      "127.0.0.1 it speaks in clear, and this port speaks TLS",
-      "127.0.0.1 it speaks in clear, and this port speaks TLS",
+      "127.0.0.1 the client uses plaintext, but this port requires TLS",
+      "127.0.0.1 the client uses plaintext, but this port requires TLS",
     ]);
   });
 
-  it("cannot keep the connection by sending on", async () => {
+  it("cannot keep the connection open by continuing to send", async () => {
     const port = portOf(await open([{ url, http1, http2 }], 300));
     const socket = connectTcp({ port, host: "127.0.0.1", allowHalfOpen: true });
     socket.on("error", () => undefined).resume();
@@ -210,7 +210,7 @@ describe("who speaks the wrong one", () => {
     clearInterval(sending);
   });
 
-  it("is told in clear that no TLS is spoken", async () => {
+  it("on a plaintext port gets a plaintext reply, or is disconnected", async () => {
     const listeners = await open([
       { url: "http://127.0.0.1:0", http1, http2 },
       { url: "http://127.0.0.1:0", http2 },
@@ -218,12 +218,12 @@ describe("who speaks the wrong one", () => {
     await expect(ask1(portOf(listeners))).rejects.toThrow(/wrong version number/);
     await expect(ask1(portOf(listeners, 1))).rejects.toThrow(/disconnected|ECONNRESET|hang up/);
     expect(mismatches).toHaveLength(2);
-    expect(mismatches[0]).toContain("it speaks TLS, and this port does not");
+    expect(mismatches[0]).toContain("the client uses TLS, but this port is plaintext");
   });
 });
 
 describe("closing", () => {
-  it("waits for no handshake, and cuts what was let in after the bound", async () => {
+  it("does not wait for handshakes, and closes established connections after the grace period", async () => {
     const listeners = await open([{ url, http1: (socket) => void socket.resume(), http2 }]);
     const port = portOf(listeners);
     const silent = connectTcp(port, "127.0.0.1").resume();
@@ -240,14 +240,16 @@ describe("closing", () => {
     await Promise.all(ends);
   });
 
-  it("opens nothing when a URL needs a certificate and there is none", async () => {
+  it("opens nothing if a URL needs a certificate and none is configured", async () => {
     const request = { url, http1 };
-    await expect(openListeners([request])).rejects.toThrow(`cannot listen on ${url}: no certificate and key are given`);
+    await expect(openListeners([request])).rejects.toThrow(
+      `cannot listen on ${url}: no certificate and key are configured`,
+    );
   });
 });
 
-describe("connections that are held", () => {
-  it("shake hands when they are served", async () => {
+describe("held connections", () => {
+  it("complete their handshake only once serving starts", async () => {
     const listeners = await open([{ url, http1, http2, hold: true }]);
     const port = portOf(listeners);
     const answer = ask1(port);
