@@ -1,6 +1,6 @@
 /**
- * What a client without rights could learn or do: by the cost of a login, by a change of rights between a call and its command,
- * and by what a server stores, logs and shows. The rights of each call are tested in the conformance suite.
+ * Ways in which a client without permissions might learn or change something: login timing, permission changes between a call and its
+ * command, and secrets in what the server stores, logs and shows. The conformance suite tests the permissions of each call.
  */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -39,7 +39,7 @@ describe("with users", () => {
     return world.context(undefined, token);
   }
 
-  /** Applies something else just before the next proposal. */
+  /** Runs `change` just before the next proposal. */
   function overtake(change: () => Promise<unknown>): void {
     const { replica } = world;
     const propose = replica.propose.bind(replica);
@@ -50,24 +50,24 @@ describe("with users", () => {
     };
   }
 
-  it("a login is the same work for a name that nobody has as for a password that is wrong, at whatever cost", async () => {
+  it("a login does the same bcrypt work for an unknown user as for a wrong password, at any bcrypt cost", async () => {
     await enable();
     expect(await workOfLogins()).toEqual(Array.from({ length: 3 }, () => [{ ...wrongPassword, rounds: 4 }]));
-    // As if they had got their passwords under another --bcrypt-cost.
+    // Simulate passwords that were set with a different --bcrypt-cost.
     const root = await as("root");
     const hashedPassword = Buffer.from(bcrypt.hashSync("other", 5)).toString("base64");
     for (const name of ["alice", "bob", "root"]) {
       await world.services.auth.userChangePassword({ name, password: "", hashedPassword }, root);
     }
     expect(await workOfLogins()).toEqual(Array.from({ length: 3 }, () => [{ ...wrongPassword, rounds: 5 }]));
-    // An unknown name does not log in with the password of the user whose hash it is checked against.
+    // An unknown user must not log in with the password of the user whose hash it is checked against.
     const login = world.services.auth.authenticate({ name: "mallory", password: "other" }, world.context());
     await expect(login).rejects.toMatchObject(like(status.AuthFailed));
   });
 
   const wrongPassword = { kind: "matches", password: "wrong" };
 
-  /** The work of bcrypt for a user and for two unknown names. */
+  /** Returns the bcrypt jobs caused by failed logins of one existing user and two unknown users. */
   async function workOfLogins(): Promise<object[][]> {
     using posted = vi.spyOn(Worker.prototype, "postMessage");
     const work = [];
@@ -80,17 +80,17 @@ describe("with users", () => {
     return work;
   }
 
-  it("a put of anybody's that authentication overtakes is a put of nobody's", async () => {
+  it("an anonymous put is rejected if authentication is enabled before it is applied", async () => {
     overtake(enable);
     await expect(world.services.kv.put(put("a"), world.context())).rejects.toMatchObject(like(status.UserEmpty));
     expect((await world.services.kv.range(range("a"), await as("alice"))).count).toBe(0n);
   });
 
   it.each<[string, (root: Awaited<ReturnType<typeof as>>) => Promise<unknown>]>([
-    ["the role is taken away", (root) => world.services.auth.userRevokeRole({ name: "alice", role: "a" }, root)],
-    ["somebody else gets a role", (root) => world.services.auth.userGrantRole({ user: "bob", role: "a" }, root)],
+    ["the user's role is revoked", (root) => world.services.auth.userRevokeRole({ name: "alice", role: "a" }, root)],
+    ["another user is granted a role", (root) => world.services.auth.userGrantRole({ user: "bob", role: "a" }, root)],
     ["the user is deleted", (root) => world.services.auth.userDelete({ name: "alice" }, root)],
-  ])("a put is refused when %s before it is applied", async (_what, change) => {
+  ])("a put is rejected if %s before it is applied", async (_what, change) => {
     await enable();
     const [alice, root] = [await as("alice"), await as("root")];
     overtake(() => change(root));
@@ -98,7 +98,7 @@ describe("with users", () => {
     expect((await world.services.kv.range(range("a"), root)).count).toBe(0n);
   });
 
-  it("a stream of a range wants what the range wants, and tells nothing before it knows", async () => {
+  it("RangeStream requires the same permissions as Range, and sends nothing before checking them", async () => {
     await world.services.kv.put(put("a"), world.context());
     await enable();
     const [alice, bob] = [await as("alice"), await as("bob")];
@@ -117,7 +117,7 @@ describe("with users", () => {
     expect((await stream(alice, "b")).map(({ rangeResponse }) => rangeResponse?.kvs.length)).toEqual([1]);
   });
 
-  it("a stream of a range ends when the right to it does, in the middle", async () => {
+  it("RangeStream fails mid-stream when the permission is revoked", async () => {
     for (let at = 0; at < 20; at += 1) await world.services.kv.put(put(`a${at}`), world.context());
     await enable();
     const [alice, root] = [await as("alice"), await as("root")];
@@ -128,18 +128,18 @@ describe("with users", () => {
   });
 });
 
-/** The rounds that a message to a thread costs; the hash in it must be valid. */
+/** Summarizes a job for a password thread, including its bcrypt rounds. Asserts that the job's hash is valid. */
 function workOf(message: { readonly kind: string; readonly password: string; readonly hash: string }): object {
   const { kind, password, hash } = message;
   expect(bcrypt.hashSync(password, hash.slice(0, 29))).toHaveLength(60);
   return { kind, password, rounds: bcrypt.getRounds(hash) };
 }
 
-/** A part of every secret of the server below. */
+/** A substring of every password and fake token that is sent to the server below. */
 const mark = "hunter2";
 
-describe("a server that was told secrets", () => {
-  it("keeps them: its files, its log at any level, its metrics, its errors and its process show none", async () => {
+describe("a server that has received secrets", () => {
+  it("reveals none in its files, debug log, metrics, errors or process information", async () => {
     await using member = await Member.create(litecd, ["--log-level=debug", "--bcrypt-cost=4", "--unsafe-no-fsync"]);
     await member.start();
     const client = rawClient(member.endpoint);
@@ -178,7 +178,7 @@ describe("a server that was told secrets", () => {
     client.close();
     await member.end("SIGTERM");
     const everything = { running, shown, log: member.log, said: said.join("\n"), left: await filesOf(member.dataDir) };
-    // There is something to find in each.
+    // Check that each source was really captured.
     expect(everything.running).toContain("$2b$04$");
     expect(everything.left).toContain("alice");
     expect(everything.shown).toContain("--log-level=debug");
@@ -199,7 +199,7 @@ describe("a server that was told secrets", () => {
   });
 });
 
-/** The bytes of files, of all below the directory unless they are named, as latin1. Those that are gone by then do not count. */
+/** Reads the named files, or all files under the directory, as one latin1 string. Skips files that have disappeared. */
 async function filesOf(directory: string, names?: readonly string[]): Promise<string> {
   const wanted = names ?? (await readdir(directory, { recursive: true }));
   const contents = await Promise.all(wanted.map((name) => readFile(join(directory, name), "latin1").catch(() => "")));

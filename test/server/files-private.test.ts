@@ -1,6 +1,6 @@
 /**
- * Only their owner can read the files that litecd, litectl and the SDK create, whatever the umask. These tests run in this
- * process, with an open umask.
+ * Files that litecd, litectl and the SDK create are readable only by their owner, whatever the umask. These tests run in-process with a
+ * umask of 0.
  */
 import { chmodSync, lstatSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -20,7 +20,7 @@ import { freePorts } from "../support/free-ports.js";
 const directory = mkdtempSync(join(tmpdir(), "litecd-files-"));
 const umaskBefore = process.umask(0);
 
-/** Members by their names, and what they warned of. */
+/** The started members, and the warnings that they logged. */
 const members: RunningServer[] = [];
 const warnings: Readonly<Record<string, unknown>>[] = [];
 const logger: Logger = {
@@ -47,7 +47,7 @@ const flagsOf = (name: string, clientPort: number, peerPort: number): string[] =
 
 async function start(flags: readonly string[]): Promise<RunningServer> {
   const parsed = parseConfig({ argv: flags, env: {}, readFile: () => "" });
-  if (parsed.kind !== "config") throw new Error(`these flags make no member: ${JSON.stringify(parsed)}`);
+  if (parsed.kind !== "config") throw new Error(`invalid member flags: ${JSON.stringify(parsed)}`);
   const onFatal = (error: unknown): void => logger.error("fatal", { error });
   const server = await startServerWith({ config: parsed.config, logger, onFatal }, "inline");
   members.push(server);
@@ -59,7 +59,7 @@ interface Found {
   readonly mode: string;
 }
 
-/** All that lies below a directory, with its permissions, itself included, but for what goes away meanwhile. */
+/** Lists a directory and everything under it with permissions, skipping entries that disappear meanwhile. */
 function walk(root: string): Found[] {
   const inside = readdirSync(root, { recursive: true, encoding: "utf8" }).toSorted();
   return ["", ...inside].flatMap((path) => {
@@ -97,7 +97,7 @@ afterAll(async () => {
 });
 
 describe("a member", () => {
-  it("keeps its databases, their companions, its keys and a snapshot that goes out to itself", async () => {
+  it("creates its databases, their WAL and shm files, its TLS keys and an outgoing snapshot as owner-only", async () => {
     const parts = client.maintenance.snapshot()[Symbol.asyncIterator]();
     await parts.next();
     const found = walk(join(directory, "m1"));
@@ -115,14 +115,14 @@ describe("a member", () => {
     expect(paths(found).filter((path) => !known.test(path))).toHaveLength(1);
   });
 
-  it("keeps the file of a defragmentation to itself", async () => {
+  it("creates the defragmented file as owner-only", async () => {
     await client.maintenance.defragment();
     const found = walk(join(directory, "m1"));
     expectPrivate(found);
     expect(paths(found)).toContain("member/state-2.db");
   });
 
-  it("keeps what another one sends it to itself", async () => {
+  it("creates the state received from another member as owner-only", async () => {
     await client.cluster.addLearner([peerUrls.m2]);
     await start([
       ...flagsOf("m2", ports[2] ?? 0, ports[3] ?? 0),
@@ -134,7 +134,7 @@ describe("a member", () => {
     expect(paths(found)).toContain("member/state-2.db");
   });
 
-  it("keeps a snapshot that still arrives to itself", async () => {
+  it("creates a partially received snapshot as owner-only", async () => {
     const arriving = join(directory, "arriving");
     mkdirSync(arriving, { mode: 0o700 });
     const file = await snapshotFilesIn(arriving, logger).create("part");
@@ -143,7 +143,7 @@ describe("a member", () => {
     await file.finish();
   });
 
-  it("warns of a directory that others may enter, in etcd's words, and leaves it as it is", async () => {
+  it("logs etcd's warning for a data directory that others can access, and leaves its mode unchanged", async () => {
     const loose = join(directory, "loose");
     mkdirSync(loose, { mode: 0o755 });
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
@@ -167,7 +167,7 @@ async function run(...argv: string[]): Promise<void> {
 }
 
 describe("litectl", () => {
-  it("keeps snapshots, and directories that it restores and defragments, to their owner", async () => {
+  it("creates snapshots and restored or defragmented directories as owner-only", async () => {
     const cli = join(directory, "cli");
     mkdirSync(cli, { mode: 0o700 });
     const snapshot = join(cli, "snapshot.db");
@@ -184,7 +184,7 @@ describe("litectl", () => {
 });
 
 describe("the SDK", () => {
-  it("keeps a snapshot to its owner, over a file that others could read", async () => {
+  it("saves a snapshot as owner-only, even over a world-readable file", async () => {
     const sdk = join(directory, "sdk");
     mkdirSync(sdk, { mode: 0o700 });
     await client.maintenance.snapshot().save(join(sdk, "snapshot.db"));
@@ -194,8 +194,8 @@ describe("the SDK", () => {
   });
 });
 
-describe("development", () => {
-  it("keeps a cluster's directory and the ports that it remembers to itself", async () => {
+describe("development tooling", () => {
+  it("creates a development cluster's directory and its saved ports as owner-only", async () => {
     const dataDir = join(directory, "deep", "dev");
     await createLayout({ memberCount: 1, portBase: 0, dataDir, memberFlags: [] });
     const found = walk(join(directory, "deep"));
@@ -203,7 +203,7 @@ describe("development", () => {
     expect(paths(found)).toContain("dev/dev.json");
   });
 
-  it("keeps the certificates of a test server to itself", async () => {
+  it("creates the certificates of a test server as owner-only", async () => {
     const certificates = join(directory, "certificates");
     mkdirSync(certificates, { mode: 0o700 });
     await makeCertificates(certificates);
@@ -222,15 +222,15 @@ const { keepCompiledCode } = createRequire(import.meta.url)("../../bin/compile-c
 
 const getuid = (): number => process.getuid?.() ?? 0;
 
-describe("compiled code", () => {
-  it("lies where nobody else can put any, though Node itself goes by the umask", () => {
+describe("the compile cache", () => {
+  it("is in an owner-only directory, although Node itself follows the umask", () => {
     const enable = vi.fn<(directory: string) => void>();
     keepCompiledCode({ env: { HOME: directory }, getuid }, enable);
     expect(enable).toHaveBeenCalledExactlyOnceWith(join(directory, ".cache/litecd"));
     expectPrivate(walk(join(directory, ".cache")));
   });
 
-  it("is not kept in a directory that others may write to, or where the environment says otherwise", () => {
+  it("is not enabled in a directory that others can write to, or if Node's own variables configure it", () => {
     const enable = vi.fn<(directory: string) => void>();
     const home = join(directory, "shared");
     mkdirSync(join(home, ".cache/litecd"), { recursive: true, mode: 0o777 });

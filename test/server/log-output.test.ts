@@ -1,4 +1,4 @@
-/** The log of a server: rotation of its files, a change of its level, slow requests, and no secrets. */
+/** The server's log: file rotation, changing the level, slow requests, and keeping secrets out. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ afterEach(() => rmSync(directory, { recursive: true, force: true }));
 const rules: LogRotation = { bytesMax: 100, ageDaysMax: 0, backupsMax: 0, localTime: false, compress: false };
 const names = (): readonly string[] => readdirSync(directory).toSorted();
 
-/** Writes lines of 40 bytes, one a second. */
+/** Writes `lines` lines of 40 bytes, one per simulated second. Returns the write failures. */
 async function fill(rotation: LogRotation, lines: number): Promise<unknown[]> {
   let nowMs = Date.UTC(2026, 11, 18, 21, 0, 0, 5);
   const failures: unknown[] = [];
@@ -37,7 +37,7 @@ async function fill(rotation: LogRotation, lines: number): Promise<unknown[]> {
 }
 
 describe("a log file", () => {
-  it("is set aside before it grows beyond its size, and no line is lost", async () => {
+  it("is rotated before it exceeds its maximum size, without losing a line", async () => {
     expect(await fill(rules, 5)).toEqual([]);
     expect(names()).toEqual(["a-2026-12-18T21-00-02.005.log", "a-2026-12-18T21-00-04.005.log", "a.log"]);
     const text = names().map((name) => readFileSync(join(directory, name), "utf8"));
@@ -45,13 +45,13 @@ describe("a log file", () => {
     expect(statSync(join(directory, "a.log")).mode & 0o777).toBe(0o600);
   });
 
-  it("is not set aside if it is a device", async () => {
+  it("is not rotated if it is a device", async () => {
     symlinkSync("/dev/null", join(directory, "a.log"));
     expect([await fill(rules, 5), names()]).toEqual([[], ["a.log"]]);
     expect(statSync(join(directory, "a.log")).isCharacterDevice()).toBe(true);
   });
 
-  it("stays where it is, wherever the process goes", () => {
+  it("keeps its location when the working directory changes", () => {
     const failures: unknown[] = [];
     const home = process.cwd();
     try {
@@ -67,7 +67,7 @@ describe("a log file", () => {
     expect(names()).toEqual(["a-1970-01-01T00-00-00.000.log", "a.log"]);
   });
 
-  it("keeps so many older ones, compressed if asked for, and touches no other file", async () => {
+  it("keeps the configured number of backups, compresses them on request, and leaves other files alone", async () => {
     writeFileSync(join(directory, "a-notes.log"), "mine");
     expect(await fill({ ...rules, backupsMax: 1, compress: true }, 7)).toEqual([]);
     expect(names()).toEqual(["a-2026-12-18T21-00-06.005.log.gz", "a-notes.log", "a.log"]);
@@ -75,14 +75,14 @@ describe("a log file", () => {
     expect(older.match(/\d+$/gm)).toEqual(["4", "5"]);
   });
 
-  it("deletes those that are too old", async () => {
+  it("deletes backups that are too old", async () => {
     writeFileSync(join(directory, "a-2026-12-10T21-00-00.000.log"), "old");
     writeFileSync(join(directory, "a-2026-12-17T21-00-00.000.log"), "newer");
     await fill({ ...rules, ageDaysMax: 7 }, 3);
     expect(names()).toEqual(["a-2026-12-17T21-00-00.000.log", "a-2026-12-18T21-00-02.005.log", "a.log"]);
   });
 
-  it("that cannot be written costs lines, and not the process", async () => {
+  it("that cannot be written loses lines but does not crash the process", async () => {
     const failures: unknown[] = [];
     const options = { rotation: undefined, now: () => new Date(), onFailure: (error: unknown) => failures.push(error) };
     new LogFile({ ...options, path: "/dev/full" }).write("a line\n");
@@ -91,7 +91,7 @@ describe("a log file", () => {
 });
 
 describe("rotation flags", () => {
-  it("take lumberjack's fields, in any case, with its defaults", () => {
+  it("accept lumberjack's fields case-insensitively, with its defaults", () => {
     const json = '{"MaxSize":5,"maxage":3,"maxbackups":2,"localtime":true,"compress":true}';
     const line = `--enable-log-rotation --log-outputs=stderr,a.log --log-rotation-config-json=${json}`;
     expect(configOf(line).log.rotation).toEqual({
@@ -106,18 +106,21 @@ describe("rotation flags", () => {
   });
 
   it.each([
-    ["--enable-log-rotation", "needs exactly one file among --log-outputs"],
-    ["--enable-log-rotation --log-outputs=a,b", "needs exactly one file among --log-outputs"],
-    ["--enable-log-rotation --log-outputs=a --log-rotation-config-json={", "it is no JSON"],
-    ['--enable-log-rotation --log-outputs=a --log-rotation-config-json={"maxsize":"1"}', "maxsize must be a whole"],
+    ["--enable-log-rotation", "requires exactly one file in --log-outputs"],
+    ["--enable-log-rotation --log-outputs=a,b", "requires exactly one file in --log-outputs"],
+    ["--enable-log-rotation --log-outputs=a --log-rotation-config-json={", "invalid JSON"],
+    [
+      '--enable-log-rotation --log-outputs=a --log-rotation-config-json={"maxsize":"1"}',
+      "maxsize must be a non-negative integer",
+    ],
     ['--enable-log-rotation --log-outputs=a --log-rotation-config-json={"compress":1}', "compress must be true"],
-  ])("refuse %s", (line, message) => {
+  ])("reject %s", (line, message) => {
     expect(() => configOf(line)).toThrow(message);
   });
 });
 
 describe("the log of a member", () => {
-  it("changes its level at a signal, tells of slow requests, and never a value, a password or a token", async () => {
+  it("changes its level on SIGUSR2, reports slow requests, and never contains a value, password or token", async () => {
     const path = join(directory, "member.log");
     const slow = ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1h"];
     const member = await Member.create(litecd, ["--unsafe-no-fsync", `--log-outputs=stderr,${path}`, ...slow]);
@@ -133,7 +136,7 @@ describe("the log of a member", () => {
       await client.put({ key: Buffer.from("before"), value: Buffer.from("s3cret") });
       expect(lines("request stats")).toEqual([]);
       member.signal("SIGUSR2");
-      await expect.poll(() => lines("the log level has changed")).toMatchObject([{ "log-level": "debug" }]);
+      await expect.poll(() => lines("changed the log level")).toMatchObject([{ "log-level": "debug" }]);
       await client.put({ key: Buffer.from("after"), value: Buffer.from("s3cret") });
       const put = { requestPut: { key: Buffer.from("a"), value: Buffer.from("s3cret") } };
       await client.txn({

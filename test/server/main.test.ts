@@ -1,4 +1,4 @@
-/** The program: texts, one line of error, exit codes, signals. In this process, and as a process of its own. */
+/** The litecd program: help and version output, error lines, exit codes and signals, both in-process and as a child process. */
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,7 +21,7 @@ beforeEach(() => {
 
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-/** A stand-in for the process. */
+/** A fake `process` object. */
 class FakeWorld implements World {
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
@@ -50,7 +50,7 @@ class FakeWorld implements World {
     this.listeners.get(event)?.(reason);
   }
 
-  /** Lines of the log by message. */
+  /** The parsed log lines on stderr. */
   get log(): readonly Readonly<Record<string, unknown>>[] {
     return this.err
       .split("\n")
@@ -68,7 +68,7 @@ type StartOptions = Parameters<Program["startServer"]>[0];
 type Started = Awaited<ReturnType<Program["startServer"]>>;
 const never = new Promise<void>(() => undefined);
 
-/** A server that does what the test says. */
+/** Returns a program loader whose server is the given stub. */
 function program(
   startServer: (options: StartOptions) => Promise<Pick<Started, "close"> & Partial<Started>>,
 ): () => Promise<Program> {
@@ -79,7 +79,7 @@ const neverStarted = program(async () => {
   throw new Error("nothing should have been started");
 });
 
-describe("texts", () => {
+describe("informational output", () => {
   it("prints the version or the help on stdout and starts nothing", async () => {
     for (const [line, start] of [
       ["--version", "etcd Version: 3.7.0\n"],
@@ -94,14 +94,14 @@ describe("texts", () => {
 });
 
 describe("errors", () => {
-  it("answer an unknown flag with one plain line and code 2", async () => {
+  it("report an unknown flag in one plain line, with exit code 2", async () => {
     const world = new FakeWorld("--bogus");
     await main(world, neverStarted);
-    expect(world.err).toBe("litecd: there is no flag --bogus (litecd --help lists them all)\n");
+    expect(world.err).toBe("litecd: unknown flag --bogus (see litecd --help)\n");
     expect([world.exitCode, world.out]).toEqual([2, ""]);
   });
 
-  it("answer a bad combination with one line of log and code 1", async () => {
+  it("report conflicting flags in one log line, with exit code 1", async () => {
     const world = new FakeWorld("--election-timeout=200");
     await main(world, neverStarted);
     expect(world.log).toHaveLength(1);
@@ -113,48 +113,52 @@ describe("errors", () => {
     expect(world.exitCode).toBe(1);
   });
 
-  it("say what to do if the member is not in the list that it is given", async () => {
+  it("include a hint if the member is missing from --initial-cluster", async () => {
     const world = new FakeWorld("--name m1 --initial-cluster m2=http://127.0.0.1:2380");
     const error = `couldn't find local name "m1" in the initial cluster configuration`;
     const refusing = program(() => Promise.reject(Object.assign(new Error(error), { reason: "refused" })));
     await main(world, refusing);
-    const hint = expect.stringContaining("--initial-cluster has to have this member");
-    expect(world.line("the member ends with an error")).toMatchObject({ error, hint });
+    const hint = expect.stringContaining("add this member to --initial-cluster");
+    expect(world.line("member stopped with an error")).toMatchObject({ error, hint });
   });
 
-  it("say before the last line what an earlier litecd made of a number that should be text", async () => {
+  it("are preceded by a warning that shows how an earlier litecd read an unquoted number", async () => {
     const path = join(directory, "litecd.yaml");
     writeFileSync(path, "name: 1e3\n");
     const world = new FakeWorld(`--config-file ${path}`);
     await main(world, neverStarted);
     expect(world.log).toMatchObject([
       { level: "warn", written: "name: 1e3", keeps: 'name: "1000"' },
-      { level: "error", msg: "failed to verify flags", error: expect.stringMatching(/quotes: name: "1e3"$/) as string },
+      {
+        level: "error",
+        msg: "failed to verify flags",
+        error: expect.stringMatching(/quoted string: name: "1e3"$/) as string,
+      },
     ]);
     expect(world.exitCode).toBe(1);
   });
 
-  it("answer a log file that cannot be written with code 1", async () => {
+  it("report a log file that cannot be opened, with exit code 1", async () => {
     const world = new FakeWorld(`--log-outputs ${join(directory, "none", "log")}`);
     await main(world, neverStarted);
     expect(world.line("failed to open a log output")?.["error"]).toContain("ENOENT");
     expect(world.exitCode).toBe(1);
   });
 
-  it("answer a start that fails with its reason and code 1", async () => {
+  it("report the reason for a failed start, with exit code 1", async () => {
     const world = new FakeWorld("");
     await main(
       world,
       program(() => Promise.reject(Object.assign(new Error("listen EADDRINUSE"), { code: "EADDRINUSE" }))),
     );
-    expect(world.line("the member ends with an error")?.["error"]).toBe("listen EADDRINUSE");
+    expect(world.line("member stopped with an error")?.["error"]).toBe("listen EADDRINUSE");
     expect(world.exits).toEqual([1]);
   });
 
   it.each([
     ["a storage failure", Object.assign(new Error("disk"), { name: "StorageFailure", exitCode: 70 })],
-    ["a broken invariant", new InvariantError("cannot be", {})],
-  ])("answer %s with code 70", async (_what, error) => {
+    ["a violated invariant", new InvariantError("cannot be", {})],
+  ])("report %s with exit code 70", async (_what, error) => {
     const world = new FakeWorld("");
     await main(
       world,
@@ -166,14 +170,14 @@ describe("errors", () => {
 
 const serving = program(async () => ({ close: async () => undefined }));
 
-/** A server that cannot start. */
+/** Returns a program loader whose server fails to start. */
 function failing(error: object): () => Promise<Program> {
   return program(async () => {
     throw Object.assign(new Error("listen"), error);
   });
 }
 
-/** What a person sees who starts litecd with this line. */
+/** Runs litecd with this command line on a TTY and returns its stderr. */
 async function typed(line: string, load: () => Promise<Program>): Promise<string> {
   const world = new FakeWorld(line);
   const stderr = { isTTY: true, write: world.stderr.write };
@@ -184,12 +188,12 @@ async function typed(line: string, load: () => Promise<Program>): Promise<string
   return world.err;
 }
 
-describe("at a terminal", () => {
-  it("litecd logs for people, and says where it serves and what to type next", async () => {
+describe("on a terminal", () => {
+  it("logs in the console format, and prints the client URLs and the commands to try", async () => {
     const text = await typed("", serving);
     expect(text).toMatch(/^\S+Z\tinfo\tmain\tstarting litecd\t\{/);
     expect(text).toContain(
-      "litecd serves clients at http://localhost:2379. Stop it with Ctrl-C. In another terminal:\n  litectl put",
+      "litecd is serving clients at http://localhost:2379. Stop it with Ctrl-C. In another terminal:\n  litectl put",
     );
     const elsewhere = "--listen-client-urls=http://10.0.0.7:1 --advertise-client-urls=http://a:1";
     const other = await typed(elsewhere, serving);
@@ -200,12 +204,12 @@ describe("at a terminal", () => {
     );
     const files = "--cert-file=/c --key-file=/k --trusted-ca-file=/ca --client-cert-auth";
     expect(await typed(`${https} ${files}`, serving)).toContain(
-      "\n  export ETCDCTL_CACERT=/ca\n  export ETCDCTL_CERT=YOUR-CERTIFICATE ETCDCTL_KEY=ITS-KEY\n",
+      "\n  export ETCDCTL_CACERT=/ca\n  export ETCDCTL_CERT=YOUR-CERTIFICATE ETCDCTL_KEY=YOUR-KEY\n",
     );
   });
 
   it.each([
-    { when: "serves", flags: "", load: serving, last: /member has ended/ },
+    { when: "serves", flags: "", load: serving, last: /"member stopped"/ },
     { when: "cannot start", flags: "", load: failing({ reason: "inUse" }), last: /"hint":"Another litecd/ },
     { when: "has invalid flags", flags: "--election-timeout=1", load: serving, last: /failed to verify flags/ },
     { when: "cannot open its log", flags: "--log-outputs=/dev/null/log", load: serving, last: /failed to open/ },
@@ -225,9 +229,12 @@ describe("at a terminal", () => {
       { code: "EADDRINUSE", port: 2380 },
       "choose another port with --listen-peer-urls, --initial-advertise-peer-urls and",
     ],
-    [{ reason: "inUse" }, "Another litecd uses default.etcd: stop it, or choose another directory with --data-dir."],
-    [{ reason: "unusable", flag: "--wal-dir" }, "Fix that, or choose another directory with --wal-dir."],
-  ])("what it cannot have, %j, comes with the flag that helps", async (error, advice) => {
+    [
+      { reason: "inUse" },
+      "Another litecd is using default.etcd: stop it, or choose another directory with --data-dir.",
+    ],
+    [{ reason: "unusable", flag: "--wal-dir" }, "Fix the directory, or choose another one with --wal-dir."],
+  ])("names the flag to change after the startup error %j", async (error, advice) => {
     expect(await typed("", failing(error))).toContain(advice);
     const piped = new FakeWorld("");
     await main(piped, failing(error));
@@ -236,7 +243,7 @@ describe("at a terminal", () => {
 });
 
 describe("a member", () => {
-  it("gets its config, from the file if one is named", async () => {
+  it("gets its config from the file given in --config-file", async () => {
     const path = join(directory, "litecd.yaml");
     writeFileSync(path, "name: from-file\nmax-wals: 7\n");
     const world = new FakeWorld(`--config-file ${path}`);
@@ -248,7 +255,7 @@ describe("a member", () => {
     world.emit("SIGTERM");
     await running;
     expect(configs.map(({ name }) => name)).toEqual(["from-file"]);
-    expect(world.line("this flag has no meaning here and is ignored")).toMatchObject({
+    expect(world.line("this flag does not apply to litecd and is ignored")).toMatchObject({
       level: "warn",
       flag: "--max-wals",
     });
@@ -272,7 +279,7 @@ describe("a member", () => {
     expect([names, member.log]).toEqual([["größe"], []]);
   });
 
-  it.each(["SIGTERM", "SIGINT"])("closes on %s and ends with code 0", async (signal) => {
+  it.each(["SIGTERM", "SIGINT"])("closes on %s and exits with code 0", async (signal) => {
     const world = new FakeWorld("");
     let closed = 0;
     const running = main(
@@ -287,7 +294,7 @@ describe("a member", () => {
     expect(world.line("received a signal")).toMatchObject({ signal });
   });
 
-  it("starts before it closes when the signal comes early", async () => {
+  it("finishes starting before it closes if the signal arrives early", async () => {
     const world = new FakeWorld("");
     const events: string[] = [];
     const running = main(
@@ -302,7 +309,7 @@ describe("a member", () => {
     expect(events).toEqual(["started", "closed"]);
   });
 
-  it("calls off a start that waits, and ends with code 0", async () => {
+  it("cancels a pending start on a signal, and exits with code 0", async () => {
     const world = new FakeWorld("");
     const running = main(
       world,
@@ -319,7 +326,7 @@ describe("a member", () => {
     expect(world.log.filter(({ level }) => level === "error")).toEqual([]);
   });
 
-  it("says that it serves, and ends, when it has a channel to who started it", async () => {
+  it("reports readiness over an IPC channel, and exits when the channel disconnects", async () => {
     const said: string[] = [];
     const world = Object.assign(new FakeWorld(""), { send: (message: string) => said.push(message) });
     let closed = 0;
@@ -333,7 +340,7 @@ describe("a member", () => {
     expect([closed, world.exits]).toEqual([1, [0]]);
   });
 
-  it.each(["while it runs", "before"])("ends with code 0 and etcd's words when it was removed %s", async (when) => {
+  it.each(["while running", "before"])("exits with code 0 and etcd's messages if it was removed %s", async (when) => {
     const world = new FakeWorld("--data-dir d");
     let closed = 0;
     await main(
@@ -352,7 +359,7 @@ describe("a member", () => {
     expect(world.line("data-dir used by this member must be removed")).toMatchObject({ "data-dir": "d" });
   });
 
-  it("ends at once on the second signal", async () => {
+  it("exits immediately on a second signal", async () => {
     const world = new FakeWorld("");
     const closing = main(
       world,
@@ -363,10 +370,10 @@ describe("a member", () => {
     expect(world.exits).toEqual([]);
     world.emit("SIGTERM");
     expect(world.exits).toEqual([143]);
-    expect(closing).toBeInstanceOf(Promise); // never settles, since the process would be gone by then
+    expect(closing).toBeInstanceOf(Promise); // never settles, since a real process would have exited
   });
 
-  it.each(["uncaughtException", "unhandledRejection"])("ends with code 70 on %s", async (event) => {
+  it.each(["uncaughtException", "unhandledRejection"])("exits with code 70 on %s", async (event) => {
     const world = new FakeWorld("");
     const running = main(
       world,
@@ -379,7 +386,7 @@ describe("a member", () => {
     await running;
   });
 
-  it("ends with code 70 when the server says that it cannot go on", async () => {
+  it("exits with code 70 when the server reports a fatal error", async () => {
     const world = new FakeWorld("");
     const running = main(
       world,
@@ -390,7 +397,7 @@ describe("a member", () => {
     await running;
   });
 
-  it("logs where it is told to, at the level it is told", async () => {
+  it("logs to the configured outputs at the configured level", async () => {
     const path = join(directory, "log");
     const world = new FakeWorld(`--log-outputs stdout,${path} --log-level warn --max-wals 1`);
     const running = main(
@@ -405,7 +412,7 @@ describe("a member", () => {
     expect(world.out).toContain("a warning");
   });
 
-  it("logs for people when told to", async () => {
+  it("logs in the console format with --log-format console", async () => {
     const world = new FakeWorld("--log-format console");
     const running = main(
       world,
@@ -447,7 +454,7 @@ describe.skipIf(!existsSync(fileURLToPath(new URL("../../dist/server/main.js", i
       expect(await run("--bogus")).toMatchObject({ code: 2, out: "" });
       expect(await run("--max-txn-ops=abc")).toMatchObject({
         code: 2,
-        err: "litecd: --max-txn-ops=abc: must be a whole number not less than 0\n",
+        err: "litecd: --max-txn-ops=abc: must be an integer of at least 0\n",
       });
       expect(await run("--name", "n1", "--initial-cluster", "n2=http://localhost:2380")).toMatchObject({
         code: 1,
@@ -456,7 +463,7 @@ describe.skipIf(!existsSync(fileURLToPath(new URL("../../dist/server/main.js", i
       expect(existsSync(join(directory, "n1.etcd", "member"))).toBe(false);
     });
 
-    it("serves, and ends with code 0 on SIGTERM", async () => {
+    it("serves, and exits with code 0 on SIGTERM", async () => {
       await using member = await Member.create(litecd);
       await member.start();
       const version = (await (await fetch(`http://${member.endpoint}/version`)).json()) as object;
@@ -464,7 +471,7 @@ describe.skipIf(!existsSync(fileURLToPath(new URL("../../dist/server/main.js", i
       expect(await member.end("SIGTERM")).toBe(0);
     });
 
-    it("goes on when the folder is gone in which it was started, as after an update", async () => {
+    it("keeps working after its working directory is deleted, as during an upgrade", async () => {
       const folder = join(directory, "release");
       mkdirSync(folder);
       const args = ["-c", `cd '${folder}' && exec "$0" "$@"`, litecd.command, ...litecd.args];
@@ -475,13 +482,13 @@ describe.skipIf(!existsSync(fileURLToPath(new URL("../../dist/server/main.js", i
       await member.start();
       rmdirSync(folder);
       await using client = createClient({ endpoints: member.endpoint });
-      // Each of these needs a thread that was not there yet.
+      // Each of these calls starts a new worker thread.
       await client.auth.users.add("alice", { password: "secret" });
       await client.maintenance.defragment();
       expect(existsSync(join(directory, "data", "member", "state-2.db"))).toBe(true);
     });
 
-    it("ends in order when nobody reads its log any more, and not as if the disk was broken", async () => {
+    it("shuts down gracefully when its log pipe is closed, instead of reporting a storage failure", async () => {
       const script = `{ "$0" "$@" 2>&1; echo "code $?" >&2; } | head -n 1`;
       const [clients, peers] = await freePorts(2);
       const flags = [
@@ -499,7 +506,7 @@ describe.skipIf(!existsSync(fileURLToPath(new URL("../../dist/server/main.js", i
       expect(texts.err).toMatch(/^code (?:0|141)\n$/);
     });
 
-    it.runIf(existsSync("/dev/full"))("serves on when its log goes to a disk that is full", async () => {
+    it.runIf(existsSync("/dev/full"))("keeps serving when its log goes to a full disk", async () => {
       const args = ["-c", 'exec "$0" "$@" >&2 2>/dev/full', ...command];
       await using member = await Member.create({ name: "litecd", command: "sh", args }, [
         "--log-outputs=stderr,stdout",
@@ -510,7 +517,7 @@ describe.skipIf(!existsSync(fileURLToPath(new URL("../../dist/server/main.js", i
       expect(await member.end("SIGTERM")).toBe(0);
     });
 
-    it("says which port is taken and ends with code 1", async () => {
+    it("reports which port is in use and exits with code 1", async () => {
       await using member = await Member.create(litecd);
       await member.start();
       const flags = [

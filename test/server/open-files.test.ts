@@ -1,4 +1,4 @@
-/** More clients than a member may open files: it keeps what it needs itself, and goes on. */
+/** With more clients than the open file limit allows, a member reserves the descriptors that it needs and keeps working. */
 import { EventEmitter } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -10,17 +10,17 @@ import { type RawClient, rawClient } from "../support/raw-client.js";
 const filesMax = 200;
 const crowdSize = 300;
 
-/** The server with fewer files than usual. */
+/** The server with a low open file limit. */
 const limited: Program = {
   name: "litecd",
   command: "sh",
   args: ["-c", `ulimit -n ${filesMax}; exec "$0" "$@"`, litecd.command, ...litecd.args],
 };
 
-/** What every HTTP/2 client sends first: its preface and empty settings. */
+/** The first bytes of every HTTP/2 client: the preface and an empty SETTINGS frame. */
 const hello = Buffer.from("505249202a20485454502f322e300d0a0d0a534d0d0a0d0a000000040000000000", "hex");
 
-describe.skipIf(process.platform !== "linux")("a member with more clients than it may open files", () => {
+describe.skipIf(process.platform !== "linux")("a member with more clients than its open file limit allows", () => {
   let member: Member;
   let client: RawClient;
   let crowd: Socket[] = [];
@@ -39,17 +39,17 @@ describe.skipIf(process.platform !== "linux")("a member with more clients than i
     await member.dispose();
   });
 
-  it("serves those it has, starts its helper, and says once that it refuses more", async () => {
+  it("serves existing clients, can still start a worker thread, and logs the refusals once", async () => {
     await client.put({ key: Buffer.from("k") });
-    // The first copy of the state starts a thread, which takes files of its own.
+    // The first snapshot starts a worker thread, which needs its own file descriptors.
     const { messages, end } = await client.snapshot().drain();
     expect([messages.at(-1)?.remainingBytes, end]).toMatchObject([0n, { code: Code.OK }]);
     expect(await textAt(member, "/health")).toContain('"health":"true"');
     expect(await textAt(member, "/metrics")).toMatch(/^litecd_excess_connections_total [1-9]\d{2}$/m);
-    expect(member.log.match(/too many connections for the limit of open files/g)).toHaveLength(1);
+    expect(member.log.match(/too many connections for the open file limit/g)).toHaveLength(1);
   });
 
-  it("takes new clients again when they are gone", async () => {
+  it("accepts new clients again once the others have disconnected", async () => {
     const late = rawClient(member.endpoint);
     try {
       await expect(late.put({ key: Buffer.from("k") })).rejects.toThrow(/UNAVAILABLE/);
@@ -65,7 +65,7 @@ async function textAt({ endpoint }: Member, path: string): Promise<string> {
   return (await fetch(`http://${endpoint}${path}`)).text();
 }
 
-/** Clients that connect and say hello. Resolves when each has been answered, or refused. */
+/** Opens many connections and sends the preface on each. Resolves when each has received a response or been closed. */
 async function crowdAt(endpoint: string): Promise<Socket[]> {
   const [host = "", port] = endpoint.split(":");
   const sockets = Array.from({ length: crowdSize }, () => connect(Number(port), host));
@@ -86,8 +86,8 @@ function reserve(openFilesMax: number | undefined, others: Partial<FileReserveOp
   return new FileReserve({ openFilesMax, onExcess: () => undefined, onFull: () => undefined, ...others });
 }
 
-describe("the reserve of files", () => {
-  it("is open to other members when clients may only visit, and to nobody at its end", () => {
+describe("the file descriptor reserve", () => {
+  it("restricts clients to short HTTP/1 requests, then refuses clients, and refuses peers last", () => {
     const files = reserve(1024);
     const entries = [873, 874, 948, 949, 973, 974].map((fd) => [files.client(numbered(fd)), files.peer(numbered(fd))]);
     expect(entries).toEqual([
@@ -100,7 +100,7 @@ describe("the reserve of files", () => {
     ]);
   });
 
-  it("admits 30 visits at a time, however many files the member itself has open", () => {
+  it("admits 30 short-lived connections at a time, however many files the member has open", () => {
     const files = reserve(1024);
     const visitors = Array.from({ length: 31 }, (_, at) => numbered(900 + at));
     expect(visitors.map((socket) => files.client(socket))).toEqual([...Array(30).fill("visits"), "refused"]);
@@ -108,13 +108,13 @@ describe("the reserve of files", () => {
     expect([900, 930].map((fd) => files.client(numbered(fd)))).toEqual(["visits", "refused"]);
   });
 
-  it("leaves most of a small limit to clients, and refuses nobody without a limit", () => {
+  it("leaves most of a small limit to clients, and refuses no connection if there is no limit", () => {
     expect(reserve(90).client(numbered(59))).toBe("stays");
     expect(reserve(Infinity).client(numbered(1_000_000))).toBe("stays");
     expect(reserve(undefined).client(numbered(1_000_000))).toBe("stays");
   });
 
-  it("is news once, until there was room for a minute", () => {
+  it("reports that it is full once, and again only after a minute without excess connections", () => {
     let nowMs = 0;
     const news: unknown[] = [];
     const files = reserve(1024, { nowMs: () => nowMs, onFull: (limits) => news.push(limits) });

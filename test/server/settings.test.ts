@@ -1,4 +1,4 @@
-/** Settings reach the part of a server that they are for. What they do there is tested with that part. */
+/** Checks that settings reach the components that they configure. Their effects are tested with each component. */
 import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
@@ -8,7 +8,7 @@ import { startTestServer, type TestServer } from "../../src/server/testing/index
 import { preface } from "../http2/wire.js";
 
 const lines: string[] = [];
-/** What the server has logged. */
+/** Returns the messages that the server has logged. */
 const said = (): readonly unknown[] => lines.map((line) => (JSON.parse(line) as { msg: unknown }).msg);
 
 let server: TestServer;
@@ -24,16 +24,16 @@ beforeAll(async () => {
 });
 afterAll(() => server.close());
 
-describe("a server with settings of its own", () => {
-  it("allows as many calls on a connection as --max-concurrent-streams says", async () => {
+describe("a server with custom settings", () => {
+  it("limits the calls per connection to --max-concurrent-streams", async () => {
     const session = connectHttp2(`http://${server.endpoint}`);
     const [settings] = (await once(session, "remoteSettings")) as [{ maxConcurrentStreams?: number }];
     session.destroy();
     expect(settings.maxConcurrentStreams).toBe(7);
   });
 
-  // By default that takes two hours and 20 seconds.
-  it("leaves a client that does not answer --grpc-keepalive-interval's ping within the timeout", async () => {
+  // With the defaults, this would take two hours and 20 seconds.
+  it("disconnects a client that does not acknowledge a keepalive ping within the timeout", async () => {
     const socket = connect({ host: "127.0.0.1", port: Number(server.endpoint.split(":").at(-1)) });
     const emptySettings = Buffer.of(0, 0, 0, 4, 0, 0, 0, 0, 0);
     socket.write(Buffer.concat([preface, emptySettings]));
@@ -42,7 +42,7 @@ describe("a server with settings of its own", () => {
     expect(socket.destroyed).toBe(true);
   });
 
-  it("warns of calls and of applied requests that take longer than the --warning flags say", async () => {
+  it("warns about calls and applied requests that exceed the --warning-* durations", async () => {
     await server.client().put("k", "v");
     await expect.poll(said).toEqual(expect.arrayContaining(["request stats", "apply request took too long"]));
   });

@@ -1,4 +1,4 @@
-/** A member without any port: clients, other members and monitoring connect by sockets in the file system. */
+/** A member without TCP ports: clients, peers and monitoring connect over Unix sockets. */
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { get } from "node:http";
 import { tmpdir } from "node:os";
@@ -21,7 +21,7 @@ function ask(socketPath: string, path: string): Promise<string> {
   });
 }
 
-it("serves gRPC, HTTP and metrics on unix sockets, and leaves none of them behind", async () => {
+it("serves gRPC, HTTP and metrics on Unix sockets, and removes the socket files on close", async () => {
   const directory = mkdtempSync(join(tmpdir(), "litecd-sockets-"));
   const at = (name: string): string => join(directory, name);
   const [clients, peers, metrics] = ["clients", "peers", "metrics"].map((name) => `unix://${at(name)}`);
@@ -46,26 +46,31 @@ it("serves gRPC, HTTP and metrics on unix sockets, and leaves none of them behin
   rmSync(directory, { recursive: true });
 });
 
-/** What Linux and macOS leave of 108 and 104 bytes for a path with its end. */
+/** Maximum socket path length: 108 bytes on Linux and 104 on macOS, minus the terminating NUL. */
 const pathBytesMax = process.platform === "linux" ? 107 : 103;
 
-describe("the path of a socket", () => {
+describe("a socket path", () => {
   const kinds = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls", "listen-peer-urls"];
 
-  it.each(kinds)("that is too long for --%s ends the start with the limit, and leaves nothing", async (flag) => {
-    const directory = mkdtempSync(join(tmpdir(), "litecd-sockets-"));
-    const path = pathOf(directory, pathBytesMax + 1);
-    const places = `--data-dir=${join(directory, "data")} --advertise-client-urls=http://127.0.0.1:2379`;
-    const config = configOf(`${places} --${flag}=unix://${path}`);
-    await expect(startServerWith({ config, logger: silentLogger, onFatal }, "inline")).rejects.toMatchObject({
-      code: "ENAMETOOLONG",
-      message: expect.stringMatching(`${path}: its path has ${pathBytesMax + 1} bytes, .* ${pathBytesMax} at most`),
-    });
-    expect(readdirSync(directory)).toEqual([]);
-    rmSync(directory, { recursive: true });
-  });
+  it.each(kinds)(
+    "that is too long for --%s fails startup with an error that states the limit, and leaves no files",
+    async (flag) => {
+      const directory = mkdtempSync(join(tmpdir(), "litecd-sockets-"));
+      const path = pathOf(directory, pathBytesMax + 1);
+      const places = `--data-dir=${join(directory, "data")} --advertise-client-urls=http://127.0.0.1:2379`;
+      const config = configOf(`${places} --${flag}=unix://${path}`);
+      await expect(startServerWith({ config, logger: silentLogger, onFatal }, "inline")).rejects.toMatchObject({
+        code: "ENAMETOOLONG",
+        message: expect.stringMatching(
+          `${path}: the socket path is ${pathBytesMax + 1} bytes long, but the limit on this system is ${pathBytesMax}`,
+        ),
+      });
+      expect(readdirSync(directory)).toEqual([]);
+      rmSync(directory, { recursive: true });
+    },
+  );
 
-  it("that is as long as can be is served, and found by the client; one more byte is refused there, too", async () => {
+  it("of the maximum length works for server and client, and the client rejects one more byte", async () => {
     const directory = mkdtempSync(join(tmpdir(), "litecd-sockets-"));
     const url = `unix://${pathOf(directory, pathBytesMax)}`;
     const flags = `--data-dir=${join(directory, "data")} --unsafe-no-fsync --listen-peer-urls=http://127.0.0.1:0`;
@@ -75,7 +80,7 @@ describe("the path of a socket", () => {
       await using client = createClient({ endpoints: url });
       await client.put("by", "socket");
       await using cut = createClient({ endpoints: `${url}x` });
-      await expect(cut.get("by")).rejects.toThrow(`its path has ${pathBytesMax + 1} bytes`);
+      await expect(cut.get("by")).rejects.toThrow(`the socket path is ${pathBytesMax + 1} bytes long`);
     } finally {
       await server.close();
     }

@@ -1,4 +1,4 @@
-/** Traces, as a collector receives them. */
+/** Distributed tracing, tested with a fake OpenTelemetry collector. */
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import {
@@ -10,7 +10,7 @@ import {
 import { litecd, Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 
-/** A collector that keeps all it gets. */
+/** A collector that stores every span that it receives. */
 class Collector {
   readonly spans: Span[] = [];
   readonly services = new Set<string>();
@@ -88,7 +88,7 @@ const invited = (n: number, flags = "01") => ({
 });
 
 describe("a traced call", () => {
-  it("is part of the caller's trace, with what took its time", async () => {
+  it("joins the caller's trace, with a child span for each phase", async () => {
     await client.put({ key, value: key }, invited(1));
     await client.range({ key }, invited(2));
     await expect(client.put({ key, lease: 5n }, invited(3))).rejects.toThrow("lease not found");
@@ -117,7 +117,7 @@ describe("a traced call", () => {
     expect([...collector.services].toSorted()).toEqual(["service.instance.id=m1", "service.name=store"]);
   });
 
-  it("leaves no trace if its caller leaves none, or if it is not chosen", async () => {
+  it("produces no spans if the caller's trace is unsampled, missing or malformed", async () => {
     const before = collector.spans.length;
     await client.put({ key, value: key }, invited(4, "00"));
     await client.put({ key, value: key });

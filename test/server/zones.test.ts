@@ -1,4 +1,4 @@
-/** URLs with an IPv6 address and its zone, as link-local addresses need them: served, advertised and called. */
+/** URLs with an IPv6 zone ID, as link-local addresses require: listening, advertising and connecting. */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -27,13 +27,13 @@ const urlFlags = [
   "listen-metrics-urls",
 ];
 
-/** An address of this machine with its zone, as it stands in a URL. */
+/** One of this machine's IPv6 addresses with its zone ID, in URL syntax. */
 const zoned = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
   addresses.filter(({ family }) => family === "IPv6").map(({ address }) => `[${address}%25${name}]`),
 )[0];
 
 describe("an address with a zone", () => {
-  it.skipIf(zoned === undefined).each(["http", "https"])("is taken by every flag with URLs, for %s", async (scheme) => {
+  it.skipIf(zoned === undefined).each(["http", "https"])("is accepted by every URL flag, for %s", async (scheme) => {
     const url = `${scheme}://${zoned}:0`;
     const flags = urlFlags.map((flag) => `--${flag}=${url}`);
     const selfSigned = scheme === "https" ? "--auto-tls --peer-auto-tls" : "";
@@ -56,7 +56,7 @@ describe("an address with a zone", () => {
     }
   });
 
-  it("is dialled with the zone, and its certificate is for the address alone", () => {
+  it("is dialed with the zone, but its certificate is verified against the bare address", () => {
     expect(parsePeerUrl("https://[fe80::1%25eth0]:2380")).toEqual({
       secure: true,
       place: { host: "fe80::1%eth0", port: 2380 },

@@ -1,4 +1,4 @@
-/** How a member without data begins, depending on the answers of the others. */
+/** How a member without data bootstraps or joins, depending on the responses of its peers. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -29,7 +29,7 @@ function view(...members: readonly Member[]): Answer {
 const never = new Promise<Answer>(() => undefined);
 const { signal } = new AbortController();
 
-/** A world in which these peer URLs answer; the others refuse connections. */
+/** Returns bootstrap options in which these peer URLs respond and all others refuse connections. */
 function asking(line: string, answers: Readonly<Record<string, Answer | Promise<Answer>>>) {
   const ask = async (url: string): Promise<Answer> => {
     const answer = answers[url];
@@ -39,7 +39,7 @@ function asking(line: string, answers: Readonly<Record<string, Answer | Promise<
   return { config: configOf(line), logger: silentLogger, clock: systemClock, ask, signal };
 }
 
-/** A clock whose timers go off when the test says so. */
+/** Returns a clock whose timers fire only when the test calls them. */
 function patience() {
   const timers: (() => void)[] = [];
   const after = (_delayMs: number, callback: () => void): (() => void) => {
@@ -52,8 +52,8 @@ function patience() {
 const known = view(member(1n, a), member(2n, b), { ...member(3n, c), clientUrls: [] });
 const notYet = view(member(1n, a), member(2n, b));
 
-describe("a founder", () => {
-  it("writes what every founder writes, whoever is up", async () => {
+describe("an initial member", () => {
+  it("derives the same initial state as every other initial member, even if no peer is running", async () => {
     const { bootstrap, firstPeers } = await bootstrapMember(asking(founders, {}));
     const { initialCluster } = configOf(founders);
     const ids = initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, "etcd-cluster"));
@@ -68,7 +68,7 @@ describe("a founder", () => {
     expect(firstPeers).toEqual([]);
   });
 
-  it("does not found what it is not named in, nor where it has been before", async () => {
+  it("refuses to bootstrap if it is not in --initial-cluster or has already been bootstrapped", async () => {
     await expect(bootstrapMember(asking(`${founders} --name d`, {}))).rejects.toThrow(/couldn't find local name "d"/);
     const self = memberIdOf([c], "etcd-cluster");
     const back = bootstrapMember(asking(founders, { [b]: view(member(1n, a), member(2n, b), member(self, c)) }));
@@ -76,8 +76,8 @@ describe("a founder", () => {
   });
 });
 
-describe("a joiner", () => {
-  it("takes its identity from any member that knows of it", async () => {
+describe("a joining member", () => {
+  it("takes its identity from any peer that lists it", async () => {
     const { bootstrap, firstPeers } = await bootstrapMember(asking(joiner, { [a]: notYet, [b]: known }));
     expect(bootstrap).toMatchObject({
       kind: "join",
@@ -87,20 +87,20 @@ describe("a joiner", () => {
     expect(firstPeers.map(({ id }) => id)).toEqual([1n, 2n]);
   });
 
-  it("needs an answer, and one that fits", async () => {
+  it("fails without a response that matches its flags", async () => {
     await expect(bootstrapMember(asking(joiner, {}))).rejects.toThrow(/could not retrieve cluster information/);
     const failure: Answer = { kind: { $case: "failure", value: { code: 14, message: "not now" } } };
     await expect(bootstrapMember(asking(joiner, { [a]: failure }))).rejects.toThrow(/could not retrieve/);
     await expect(bootstrapMember(asking(joiner, { [a]: notYet }))).rejects.toThrow(/member count is unequal/);
   });
 
-  it("hears the others out before it trusts the first one, which may lag", async () => {
+  it("waits for the other peers before trusting the first response, which may be stale", async () => {
     const lost = view(member(1n, a), member(2n, b), member(3n, c));
     const back = bootstrapMember(asking(joiner, { [a]: known, [b]: Promise.resolve().then(() => lost) }));
     await expect(back).rejects.toThrow(/member 3 has already been bootstrapped/);
   });
 
-  it("does not wait long for those who do not answer once it is let in", async () => {
+  it("waits only briefly for unresponsive peers once one has accepted it", async () => {
     const { timers, clock } = patience();
     const begun = bootstrapMember({ ...asking(joiner, { [a]: known, [b]: never }), clock });
     await expect.poll(() => timers.length).toBe(1);
@@ -108,7 +108,7 @@ describe("a joiner", () => {
     expect((await begun).bootstrap.identity.memberId).toBe(3n);
   });
 
-  it("that is called off while it asks ends at once, with the reason", async () => {
+  it("fails immediately with the abort reason if it is cancelled while querying peers", async () => {
     for (const line of [joiner, founders]) {
       const stopping = new AbortController();
       const begun = bootstrapMember({ ...asking(line, { [a]: never, [b]: never }), signal: stopping.signal });
@@ -117,14 +117,14 @@ describe("a joiner", () => {
     }
   });
 
-  it("that comes back knowing nobody asks who the others are", async () => {
+  it("that restarts without a stored member list gets it from its peers", async () => {
     expect((await firstPeersOf(asking(joiner, { [a]: notYet, [b]: known }), 3n)).map(({ id }) => id)).toEqual([1n, 2n]);
     expect(await firstPeersOf(asking(joiner, {}), 3n)).toEqual([]);
   });
 });
 
 describe("a data directory", () => {
-  it("holds a member from the sentinel on, not from the first file on", () => {
+  it("counts as initialized once the sentinel exists, not as soon as any file exists", () => {
     const dir = mkdtempSync(join(tmpdir(), "litecd-begun-"));
     try {
       expect(hasData(join(dir, "missing"))).toBe(false);
@@ -137,7 +137,7 @@ describe("a data directory", () => {
     }
   });
 
-  it("in which a start was cut off before it wrote who it is serves the next start", async () => {
+  it("is reusable after a start that was interrupted before it wrote the member's identity", async () => {
     const dataDir = mkdtempSync(join(tmpdir(), "litecd-begun-"));
     try {
       mkdirSync(join(dataDir, "member"));

@@ -1,4 +1,4 @@
-/** The cluster's version: how it follows from the members' versions, and which member may write it. */
+/** The cluster version: how it is derived from the members' versions, and which member may write it. */
 import { afterEach, expect, it } from "vitest";
 import type { Answer } from "../../../proto/gen/internal/peer.js";
 import {
@@ -14,7 +14,7 @@ let world = new ClusterWorld();
 
 afterEach(() => world.close());
 
-/** Reviews the version at a member whose questions to the others are answered when the test says so. */
+/** Starts the version monitor on a member. Its peer requests stay pending until the test calls the returned function. */
 function reviewAt({ replica }: Life) {
   const answering = new AbortController();
   const asked = new Promise((resolve) => answering.signal.addEventListener("abort", resolve));
@@ -32,19 +32,19 @@ function reviewAt({ replica }: Life) {
   return { versions, answer: () => answering.abort() };
 }
 
-it("is decided by the leader", async () => {
+it("lets the leader decide the cluster version", async () => {
   world = new ClusterWorld();
   world.found(3);
   const leader = await world.leader();
   const { versions, answer } = reviewAt(leader);
   answer();
-  // None of the others has told its version: they may be of the release before.
+  // No other member has reported its version, so they might run the previous release.
   const decided = (): boolean => world.running().every(({ replica }) => replica.state.clusterVersion() === "3.6.0");
-  await world.until(decided, "all members know the version");
+  await world.until(decided, "all members have the cluster version");
   versions.stop();
 });
 
-it("is not written through another leader by one that was deposed while it asked", async () => {
+it("does not let a leader that was deposed while querying peers write the version through its successor", async () => {
   world = new ClusterWorld();
   world.found(3);
   const leader = await world.leader();
@@ -61,7 +61,7 @@ it("is not written through another leader by one that was deposed while it asked
   versions.stop();
 });
 
-/** A member of a cluster whose members run these versions, or do not answer; downgrades are checked every 500 ms. */
+/** Starts the version monitor on a member whose peers report these versions or do not respond. Downgrades are checked every 500 ms. */
 function reviewing({ replica }: Life, all: { version: string; others?: string | undefined }) {
   const answer = (): Answer => ({
     kind: {
@@ -85,7 +85,7 @@ function reviewing({ replica }: Life, all: { version: string; others?: string | 
   return versions;
 }
 
-it("is that of all founders, for which it waits a moment", async () => {
+it("waits briefly for all initial members and then uses their version", async () => {
   world = new ClusterWorld();
   world.found(3);
   const leader = await world.leader();
@@ -95,12 +95,12 @@ it("is that of all founders, for which it waits a moment", async () => {
   await world.run(400);
   expect(state.clusterVersion()).toBeUndefined();
   all.others = "3.7.0";
-  await world.until(() => state.clusterVersion() !== undefined, "the version is known");
+  await world.until(() => state.clusterVersion() !== undefined, "the cluster version is set");
   expect(state.clusterVersion()).toBe("3.7.0");
   versions.stop();
 });
 
-it("lets a founder come late that is older, and rises soon after one that is not", async () => {
+it("allows for a late initial member with an older version, and raises the version soon after all are current", async () => {
   world = new ClusterWorld();
   world.found(3);
   const leader = await world.leader();
@@ -118,14 +118,14 @@ it("lets a founder come late that is older, and rises soon after one that is not
   versions.stop();
 });
 
-it("goes down at the second check of a downgrade, which ends when all members run the target", async () => {
+it("lowers the version at the second check of a downgrade, and ends the downgrade when all members run the target", async () => {
   world = new ClusterWorld();
   world.found(3);
   const { replica } = await world.leader();
   const { state } = replica;
   const all = { version: "3.7.2" };
   const versions = reviewing({ replica } as Life, all);
-  await world.until(() => state.clusterVersion() === "3.7.0", "the version is known");
+  await world.until(() => state.clusterVersion() === "3.7.0", "the cluster version is set");
   const ask = (action: 1 | 2) => {
     const body = { $case: "downgrade", value: { action, version: action === 1 ? "3.6.0" : "" } } as const;
     return world.settle(replica.propose(body, { ...patient(), caller: { kind: "server" } }));
@@ -135,36 +135,46 @@ it("goes down at the second check of a downgrade, which ends when all members ru
   await world.run(2000);
   expect(state.clusterVersion()).toBe("3.7.0");
   await ask(1);
-  await world.until(() => state.clusterVersion() === "3.6.0", "the version has fallen");
+  await world.until(() => state.clusterVersion() === "3.6.0", "the cluster version is lowered");
   await world.run(10_000);
   expect([state.clusterVersion(), state.downgradeTarget()]).toEqual(["3.6.0", "3.6.0"]);
   all.version = "3.6.9";
-  await world.until(() => state.downgradeTarget() === undefined, "the job has ended");
+  await world.until(() => state.downgradeTarget() === undefined, "the downgrade has ended");
   expect(state.clusterVersion()).toBe("3.6.0");
   all.version = "3.7.2";
-  await world.until(() => state.clusterVersion() === "3.7.0", "the version has risen again");
+  await world.until(() => state.clusterVersion() === "3.7.0", "the cluster version is raised again");
   versions.stop();
 });
 
 it.each<[string, string | undefined, readonly (string | undefined)[], string | undefined]>([
-  ["a new cluster takes the lowest version there is", undefined, ["3.7.0", "3.6.9", "3.7.1"], "3.6.0"],
-  ["a new cluster leaves room for an older founder", undefined, ["3.7.0", undefined, "3.7.2"], "3.6.0"],
-  ["there is room for one minor version", undefined, ["3.7.0", undefined, "3.6.0"], "3.6.0"],
-  ["nobody's version is no version", undefined, [undefined], undefined],
-  ["it rises when all have risen", "3.6.0", ["3.7.0", "3.7.2", "3.10.0"], "3.7.0"],
-  ["minor versions are numbers", "3.9.0", ["3.10.0", "3.10.1"], "3.10.0"],
-  ["it stays while one is behind", "3.6.0", ["3.7.0", "3.6.1"], undefined],
-  ["it stays while one does not answer", "3.6.0", ["3.7.0", undefined], undefined],
-  ["it stays as it is", "3.7.0", ["3.7.0", "3.7.5"], undefined],
-  ["it does not fall by itself", "3.7.0", ["3.6.0", "3.6.0"], undefined],
+  ["a new cluster takes the lowest member version", undefined, ["3.7.0", "3.6.9", "3.7.1"], "3.6.0"],
+  [
+    "a new cluster assumes that an unresponsive initial member is older",
+    undefined,
+    ["3.7.0", undefined, "3.7.2"],
+    "3.6.0",
+  ],
+  [
+    "a new cluster goes no lower for an unresponsive member if another member is already older",
+    undefined,
+    ["3.7.0", undefined, "3.6.0"],
+    "3.6.0",
+  ],
+  ["there is no cluster version if no member's version is known", undefined, [undefined], undefined],
+  ["the version rises when all members are upgraded", "3.6.0", ["3.7.0", "3.7.2", "3.10.0"], "3.7.0"],
+  ["minor versions are compared numerically", "3.9.0", ["3.10.0", "3.10.1"], "3.10.0"],
+  ["the version stays while a member is behind", "3.6.0", ["3.7.0", "3.6.1"], undefined],
+  ["the version stays while a member does not respond", "3.6.0", ["3.7.0", undefined], undefined],
+  ["the version stays if it is already current", "3.7.0", ["3.7.0", "3.7.5"], undefined],
+  ["the version never falls without a downgrade", "3.7.0", ["3.6.0", "3.6.0"], undefined],
 ])("%s", (_what, current, versions, next) => {
   expect(nextVersion(current, versions)).toBe(next);
 });
 
 it.each([
   ["all members run the target, in any patch version", ["3.6.4", "3.6.0"], true],
-  ["one is newer", ["3.6.4", "3.7.0"], false],
-  ["one does not answer", ["3.6.4", undefined], false],
+  ["one member is newer", ["3.6.4", "3.7.0"], false],
+  ["one member does not respond", ["3.6.4", undefined], false],
 ])("a downgrade: %s", (_what, versions, reached) => {
   expect(haveReached("3.6.0", versions)).toBe(reached);
 });
@@ -176,7 +186,7 @@ it.each([
   ["3.6.9", "3.7.0", /^invalid downgrade; server version is lower than determined cluster version: .*3\.7\.0.*3\.6\.9/],
   ["3.9.0", "3.7.0", /^invalid upgrade; .*one minor version at a time/],
   ["4.0.0", "3.7.0", /^invalid upgrade/],
-])("a server %s in a cluster %s", (ours, cluster, refusal) => {
+])("checks whether a server at version %s may run in a cluster at version %s", (ours, cluster, refusal) => {
   const message = versionRefusal(ours, cluster)?.message;
   if (refusal === undefined) expect(message).toBeUndefined();
   else expect(message).toMatch(refusal);

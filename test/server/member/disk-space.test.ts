@@ -1,4 +1,4 @@
-/** The quota alarm, the measurement of free space and the ballast, on a disk whose size the test makes up. */
+/** The quota alarm, free-space measurement and the ballast, on a fake disk whose size the test sets. */
 import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -87,7 +87,7 @@ function start(options: {
   return watch;
 }
 
-/** Lets the check of the quota happen, or that and the check of the disks, and waits for the end. */
+/** Fires the pending timers and waits until `checks` checks have rescheduled themselves: 1 for the quota, 2 for the quota and the disks. */
 async function look(checks = 1): Promise<void> {
   for (const timer of timers.splice(0)) timer();
   await expect.poll(() => timers).toHaveLength(checks);
@@ -98,7 +98,7 @@ function applied(kind: "put" | "delete"): readonly Applied[] {
 }
 
 describe("the quota", () => {
-  it("raises the alarm of a member that nobody writes to, as soon as what it applies is too much", async () => {
+  it("raises the alarm as soon as applied entries reach the quota, even on a member that no client writes to", async () => {
     const watched = start({ quotaBytes: 1000 });
     watched.applied(applied("put"));
     sizeBytes = 999;
@@ -110,7 +110,7 @@ describe("the quota", () => {
     expect(alarms).toEqual([{ memberId, type: "NOSPACE" }]);
   });
 
-  it("leaves an alarm down that was lowered, until there is another put", async () => {
+  it("does not raise a cleared alarm again until the next put", async () => {
     sizeBytes = 2000;
     const watched = start({ quotaBytes: 1000 });
     watched.applied(applied("put"));
@@ -125,7 +125,7 @@ describe("the quota", () => {
     expect(raised).toBe(2);
   });
 
-  it("counts for a state that came as a snapshot, waits for a leader, and is none below 0", async () => {
+  it("is checked after a snapshot restore, waits for a leader, and is disabled if negative", async () => {
     sizeBytes = 2000;
     leader = undefined;
     start({ quotaBytes: 1000 }).restored();
@@ -144,12 +144,12 @@ describe("the quota", () => {
 });
 
 describe("the disk", () => {
-  it("has to keep 1 GiB free, or 5 % if it is small", () => {
+  it("must keep 1 GiB free, or 5% if it is small", () => {
     expect(freeBytesMin({ totalBytes: 1000 * gibibyte })).toBe(gibibyte);
     expect(freeBytesMin({ totalBytes: 10 * gibibyte })).toBe(gibibyte / 2);
   });
 
-  it("is reported to the replica below that, until a quarter more is free, and raises no alarm", async () => {
+  it("is reported to the replica as low below that minimum until 25% more is free, without raising an alarm", async () => {
     space = { freeBytes: gibibyte, totalBytes: 100 * gibibyte };
     await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
     const lowAt = async (freeBytes: number) => {
@@ -184,7 +184,7 @@ describe("the disk", () => {
     expect([low, allowanceBytes]).toEqual([undefined, undefined]);
   });
 
-  it("is measured again after a failed system call, while any other error ends the member", async () => {
+  it("is measured again after a failed system call, while any other error is fatal", async () => {
     const bug = new TypeError("a bug");
     const errors = [Object.assign(new Error("ESTALE"), { errno: -116 }), bug];
     await start({ quotaBytes: -1, dirs: [dir], measure: () => Promise.reject(errors.shift()) }).watchDisks(replica);
@@ -204,7 +204,7 @@ describe("the disk", () => {
     expect(low?.reserveBytes).toBe(0);
   });
 
-  it("gets a ballast after ten seconds, once there is room, and again after it was dropped", async () => {
+  it("gets a ballast after ten seconds if there is enough space, and again after it was dropped", async () => {
     const wanted = 2 * mebibyte;
     space = { freeBytes: 5 * mebibyte, totalBytes: 20 * wanted };
     await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
@@ -224,8 +224,8 @@ describe("the disk", () => {
   });
 });
 
-describe("a start", () => {
-  it("defragments a state file with enough free pages, if that was asked for", () => {
+describe("startup", () => {
+  it("defragments the state file if its free pages reach the configured threshold", () => {
     sizeBytes = 1000;
     start({ quotaBytes: -1 });
     start({ quotaBytes: -1, defragBytesMin: 1001 });

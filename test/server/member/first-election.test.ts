@@ -1,9 +1,9 @@
-/** When a starting member campaigns before its election timeout. */
+/** The conditions under which a starting member campaigns before its election timeout. */
 import { describe, expect, it } from "vitest";
 import { hurryFirstElection } from "../../../src/server/member/assemble.js";
 import type { StateReader } from "../../../src/server/state/types.js";
 
-/** A member in a cluster whose links and leader the test sets; time passes when it says so. */
+/** A fake starting member. The test controls its peer connections, its leader and its clock. */
 class Starting {
   connected: readonly bigint[] = [];
   leader: bigint | undefined;
@@ -53,8 +53,8 @@ class Starting {
   }
 }
 
-describe("a founder", () => {
-  it("stands as soon as a quorum can be reached, the one with the lowest id first", () => {
+describe("an initial member", () => {
+  it("campaigns as soon as a quorum is reachable, lowest ID first", () => {
     const [first, second, third] = [new Starting(1n), new Starting(2n), new Starting(3n)];
     for (const member of [first, second, third]) member.pass(500);
     expect(first.campaigns).toBe(0);
@@ -69,7 +69,7 @@ describe("a founder", () => {
     expect([first.campaigns, second.campaigns, third.campaigns]).toEqual([1, 1, 1]);
   });
 
-  it("does not when somebody leads, when it is told to stop, or once its own timeout has come", () => {
+  it("does not campaign early if there is a leader, after it is stopped, or after its election timeout", () => {
     const led = new Starting(1n);
     led.leader = 2n;
     const stopped = new Starting(1n);
@@ -84,7 +84,7 @@ describe("a founder", () => {
   });
 });
 
-it("a member that comes back listens for a leader first, without a break in its quorum", () => {
+it("a restarted member first waits for a leader, and the wait restarts if it loses its quorum", () => {
   const member = new Starting(1n);
   member.term = 7;
   member.connected = [2n];
@@ -98,7 +98,7 @@ it("a member that comes back listens for a leader first, without a break in its 
   expect(member.campaigns).toBe(1);
 });
 
-it("a learner never stands, and learners are no quorum", () => {
+it("a learner never campaigns, and learners do not count toward a quorum", () => {
   const learner = new Starting(4n, { learners: [4n] });
   const voter = new Starting(1n, { learners: [4n, 5n] });
   for (const member of [learner, voter]) {

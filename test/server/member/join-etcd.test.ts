@@ -22,7 +22,7 @@ function onFatal(error: unknown): never {
   throw error;
 }
 
-/** The message of the error that ends the attempt to join the member at a peer URL. */
+/** Tries to join the member at a peer URL, and returns the error message. */
 async function joinFailure(peerUrl: string, ...more: readonly string[]): Promise<string> {
   const [client, peer] = await freePorts(2);
   const own = `${new URL(peerUrl).protocol}//127.0.0.1:${peer}`;
@@ -40,7 +40,7 @@ async function joinFailure(peerUrl: string, ...more: readonly string[]): Promise
 it.each([
   { scheme: "http", tls: [] },
   { scheme: "https", tls: ["--peer-auto-tls"] },
-])("reports that litecd and etcd do not mix, over $scheme", async ({ scheme, tls }) => {
+])("reports that litecd and etcd members cannot be mixed, over $scheme", async ({ scheme, tls }) => {
   const [port] = await freePorts(1);
   const url = `${scheme}://127.0.0.1:${port}`;
   const flags = [`--listen-peer-urls=${url}`, `--initial-advertise-peer-urls=${url}`, `--initial-cluster=m1=${url}`];

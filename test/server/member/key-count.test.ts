@@ -1,4 +1,4 @@
-/** The number of keys in the metrics, compared with a count of all keys after each of many random changes. */
+/** The key count in the metrics, which is maintained incrementally from applied entries. */
 import { afterEach, expect, it } from "vitest";
 import { KeyCount } from "../../../src/server/member/metrics.js";
 import type { Applied, StateReader } from "../../../src/server/state/types.js";
@@ -7,7 +7,7 @@ import { worlds } from "../api/world.js";
 
 const world = worlds(afterEach);
 
-it("counts once, and follows what is applied, also what it was told late", async () => {
+it("counts the keys once, tracks applied changes even if they are reported late, and recounts after a restore", async () => {
   const { services, context, replica } = world();
   let counted = 0;
   const reader: Pick<StateReader, "range"> = {

@@ -28,7 +28,9 @@ afterEach(() => {
   rmSync(dataDir, { recursive: true });
 });
 
-/** Writes the data of a founder that was removed from a cluster of two: its log ends with the removal, and its state has it. */
+/**
+ * Writes the data of an initial member that was removed from a two-member cluster. The removal is the last log entry and has been applied.
+ */
 function leaveRemoved(): void {
   const [self, other] = [1n, 2n];
   const founders = [self, other].map((id) => {
@@ -68,7 +70,7 @@ async function open(logger: Logger, metrics = createMetrics()): Promise<Member> 
   });
 }
 
-it("that knows of its removal starts all the same: the others may need its word", async () => {
+it("starts a member that has applied its own removal, since the others may still need it", async () => {
   leaveRemoved();
   const warnings: string[] = [];
   const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
@@ -83,7 +85,7 @@ it("that knows of its removal starts all the same: the others may need its word"
   }
 });
 
-it("shows how large the write-ahead log of its state is", async () => {
+it("reports the size of the state database's WAL", async () => {
   const metrics = createMetrics();
   const member = await open(silentLogger, metrics);
   try {
@@ -96,7 +98,7 @@ it("shows how large the write-ahead log of its state is", async () => {
   }
 });
 
-it("shows the cluster's version as clients know it, and that the one before is no more", async () => {
+it("reports the cluster version as clients see it, and sets the previous version's gauge to 0", async () => {
   const metrics = createMetrics();
   const member = await open(silentLogger, metrics);
   const shown = async () => (await renderMetrics(metrics.all())).match(/^etcd_cluster_version\{.*$/gm);
@@ -116,7 +118,7 @@ it("shows the cluster's version as clients know it, and that the one before is n
   }
 });
 
-it("whose cluster has gone on to a newer version is refused, and lets go of its data", async () => {
+it("refuses to start if the cluster version is newer, and releases the data directory", async () => {
   const first = await open(silentLogger);
   await first.close();
   const state = new StateStore({ dir: join(dataDir, "member"), file: "state-1.db", mode: "existing" });

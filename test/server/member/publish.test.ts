@@ -9,7 +9,10 @@ import type { CommandBody } from "../../../src/server/state/types.js";
 const name = "one";
 const clientUrls = ["http://h:1"];
 
-/** A replica whose state has this member under a name, or not yet, and whose first calls fail. It counts what it was asked. */
+/**
+ * Creates a fake replica that records its calls and fails the first `failures` of them. Its state has this member as `knownName`, or not at
+ * all if that is undefined.
+ */
 function world(knownName: string | undefined, failures = 0) {
   const asked: string[] = [];
   const attempt = async (what: string): Promise<never> => {
@@ -28,25 +31,25 @@ function world(knownName: string | undefined, failures = 0) {
   return { asked, stopping, publish: () => publish({ ...options, signal: stopping.signal }) };
 }
 
-it("tells its name through the log, again and again until it is heard", async () => {
+it("proposes its name, and retries until the proposal succeeds", async () => {
   const member = world("", 2);
   await member.publish();
   expect(member.asked).toEqual(Array.from({ length: 3 }, () => 'memberPublish "one"'));
 });
 
-it("is known already, and only makes sure that there is a quorum", async () => {
+it("only checks for a quorum if it has already been published", async () => {
   const member = world(name);
   await member.publish();
   expect(member.asked).toEqual(["read"]);
 });
 
-it("that joins waits for the state before it tells its name", async () => {
+it("waits for the state before publishing if it is joining", async () => {
   const member = world(undefined);
   await member.publish();
   expect(member.asked).toEqual(["read", 'memberPublish "one"']);
 });
 
-it("gives up when it is told to stop, with the reason", async () => {
+it("fails with the abort reason when it is stopped", async () => {
   const member = world("", Infinity);
   const published = member.publish();
   member.stopping.abort(new Error("enough"));

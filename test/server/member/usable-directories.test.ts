@@ -1,4 +1,4 @@
-/** Directories that a member cannot work in: one line names them, and what is wrong. */
+/** An unusable data or WAL directory is reported in one line that names the directory and the problem. */
 import { execFileSync } from "node:child_process";
 import { chownSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
@@ -22,7 +22,7 @@ function onFatal(error: unknown): void {
   throw error;
 }
 
-/** Starts a member with these flags and ends it. Returns what the start said, if it failed. */
+/** Starts and stops a member with these flags. Returns the error message if the start failed. */
 async function start(flags: string): Promise<string | undefined> {
   const urls = "--listen-client-urls=http://127.0.0.1:0 --advertise-client-urls=http://127.0.0.1:0";
   const config = configOf(`${urls} --listen-peer-urls=http://127.0.0.1:0 ${flags}`);
@@ -36,24 +36,24 @@ async function start(flags: string): Promise<string | undefined> {
   return undefined;
 }
 
-describe("a directory that a member cannot work in", () => {
-  it("may have a file where the member's own directory should be", async () => {
+describe("an unusable directory is reported", () => {
+  it("if a file is in place of the member directory", async () => {
     mkdirSync(at("data"));
     writeFileSync(at("data", "member"), "");
     const said = await start(`--data-dir=${at("data")}`);
     expect(said).toBe(`cannot access data directory ${at("data")}: not a directory: ${at("data", "member")}`);
   });
 
-  it("may be a link that leads nowhere", async () => {
+  it("if it is a dangling symlink", async () => {
     symlinkSync(at("nowhere", "else"), at("link"));
-    expect(await start(`--data-dir=${at("link")}`)).toMatch(/link is a link that leads nowhere$/);
+    expect(await start(`--data-dir=${at("link")}`)).toMatch(/link is a dangling symlink$/);
   });
 
-  it("may be where no directory can be made", async () => {
+  it("if it cannot be created", async () => {
     expect(await start("--data-dir=/proc/litecd")).toMatch(/directory \/proc\/litecd.*: .*\/proc/);
   });
 
-  it("may belong to somebody else", () => {
+  it("if it belongs to another user", () => {
     const root = process.getuid?.() === 0;
     const theirs = root ? at("theirs") : "/";
     if (root) {
@@ -63,11 +63,11 @@ describe("a directory that a member cannot work in", () => {
     const error = Object.assign(new Error(), { code: "EACCES", errno: -constants.errno.EACCES, path: theirs });
     const [owner, user] = [root ? 65_534 : 0, process.getuid?.()];
     expect(inWords(error)).toBe(
-      `permission denied: ${theirs} belongs to user ${owner}, and this process runs as user ${user}`,
+      `permission denied: ${theirs} is owned by user ${owner}, but this process runs as user ${user}`,
     );
   });
 
-  it.skipIf(noSmallDisk !== undefined)("may lie on a disk that is read-only, or became it", async () => {
+  it.skipIf(noSmallDisk !== undefined)("if its disk is read-only, whether or not it already holds data", async () => {
     const disk = new SmallDisk(at("disk"), 80);
     try {
       expect(await start(`--data-dir=${at("disk", "used")}`)).toBeUndefined();

@@ -1,9 +1,9 @@
-/** The memory that V8 gives to new objects. Node 20 bounds it by itself; newer ones need to be told. */
+/** The size of V8's new space. Node 20 limits it by default; newer versions must be configured to. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { boundNewSpace, newSpaceBytes } from "../../../src/server/runtime/new-space.js";
 
-it("stays small while many objects live for a while", async () => {
+it("keeps the new space small while many objects survive several collections", async () => {
   boundNewSpace();
   let living: unknown[] = [];
   for (let turn = 0; turn < 120; turn += 1) {

@@ -1,4 +1,4 @@
-/** The limit for the next full garbage collection while buffers outweigh the heap. */
+/** The heap limit that triggers the next full garbage collection when buffers use more memory than the heap. */
 import { setFlagsFromString } from "node:v8";
 import { expect, it, vi } from "vitest";
 import { growOldSpaceWithBuffers, growthPercent } from "../../../src/server/runtime/old-space.js";

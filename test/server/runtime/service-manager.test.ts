@@ -1,4 +1,4 @@
-/** What a member tells systemd, on the socket that systemd opens for that. */
+/** The notifications that a member sends to systemd's notify socket. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -16,8 +16,8 @@ beforeEach(() => {
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
 /**
- * Node has no datagram sockets in the file system, so Python listens. It closes received descriptors, which the sender waits
- * for.
+ * Node has no Unix datagram sockets, so a Python script listens. It closes the descriptors that it receives, because the sender waits for
+ * that.
  */
 const listener = `
 import array, os, socket, sys
@@ -31,7 +31,7 @@ while True:
 `;
 
 describe("systemd", () => {
-  it.skipIf(!isInstalled("systemd-notify"))("is told that a member serves, and that it ends", async () => {
+  it.skipIf(!isInstalled("systemd-notify"))("is notified when a member is ready and when it is stopping", async () => {
     const socket = join(directory, "notify");
     const python = spawn("/usr/bin/python3", ["-c", listener, socket], { stdio: ["ignore", "pipe", "inherit"] });
     try {
@@ -42,7 +42,7 @@ describe("systemd", () => {
       const told: string[] = [];
       const logger: Logger = { ...silentLogger, info: (message) => void told.push(message) };
       await tellServiceManager("ready", { env, logger });
-      // It may be deaf to all but the main process, and does not say so.
+      // systemd may silently ignore notifications that do not come from the main process.
       expect(told).toEqual([expect.stringContaining("NotifyAccess=all")]);
       await expect.poll(() => heard).toMatch(/READY=1\nSTATUS=serving clients/);
       await tellServiceManager("stopping", { env, logger: silentLogger });
@@ -52,12 +52,12 @@ describe("systemd", () => {
     }
   });
 
-  it("is left alone when it has not asked, and missed with a warning when its program is not there", async () => {
+  it("is not notified without NOTIFY_SOCKET, and a missing systemd-notify causes a warning", async () => {
     const warnings: string[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
     await tellServiceManager("ready", { env: { PATH: directory }, logger });
     expect(warnings).toEqual([]);
     await tellServiceManager("ready", { env: { PATH: directory, NOTIFY_SOCKET: "/nowhere" }, logger });
-    expect(warnings).toEqual(["systemd could not be told how far this member is"]);
+    expect(warnings).toEqual(["failed to notify systemd"]);
   });
 });

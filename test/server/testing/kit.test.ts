@@ -1,11 +1,11 @@
-/** The test kit: its servers serve, can be made to fail, can be reset, and leave nothing behind. */
+/** The test kit: its servers serve requests, support fault injection and reset, and clean up after themselves. */
 import { existsSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
 
-/** The code of the error that a call ends with. */
+/** Returns the code of the `EtcdError` that a call fails with. */
 async function codeOf(call: Promise<unknown>): Promise<string> {
   const error = await call.then(
     () => undefined,
@@ -23,7 +23,7 @@ async function roundTrip(client: EtcdClient): Promise<string | undefined> {
 }
 
 describe("one member", () => {
-  it("serves on a port of its own and takes its directory along when it closes", async () => {
+  it("serves on its own port and deletes its data directory on close", async () => {
     const server = await startTestServer();
     const health = await fetch(`http://${server.endpoint}/health`);
     expect(await health.text()).toContain('"health":"true"');
@@ -33,7 +33,7 @@ describe("one member", () => {
     expect(existsSync(member?.dataDir ?? "")).toBe(false);
   });
 
-  it("closes the clients it made", async () => {
+  it("closes the clients that it created", async () => {
     const server = await startTestServer();
     const client = server.client();
     expect(await roundTrip(client)).toBe("value");
@@ -41,7 +41,7 @@ describe("one member", () => {
     expect(await codeOf(client.get("key"))).toBe("ClientClosed");
   });
 
-  it("lives beside many others", async () => {
+  it("runs alongside many other test servers", async () => {
     const servers = await Promise.all(Array.from({ length: 6 }, () => startTestServer()));
     await Promise.all(servers.map((server, at) => server.client().put("who", `${at}`)));
     const said = await Promise.all(servers.map(async (server) => (await server.client().get("who"))?.value));
@@ -49,7 +49,7 @@ describe("one member", () => {
     expect(said).toEqual(["0", "1", "2", "3", "4", "5"]);
   });
 
-  it("keeps data and address over a stop and a start", async () => {
+  it("keeps its data and address across a stop and a start", async () => {
     await using server = await startTestServer();
     const [member] = server.members;
     const client = server.client({ timeoutMs: 10_000 });
@@ -64,7 +64,7 @@ describe("one member", () => {
 });
 
 describe("three members", () => {
-  it("serve with one of them down, and not with two", async () => {
+  it("serve with one member down, but not with two", async () => {
     await using server = await startTestServer({ members: 3 });
     const client = server.client();
     const [first, second] = server.members;
@@ -78,7 +78,7 @@ describe("three members", () => {
   });
 });
 
-/** Runs with a client that worked before, and must work again once all is healed. */
+/** Runs `work` with a client that worked before the fault, and checks that it works again after `heal`. */
 async function faulty(work: (server: TestServer, client: EtcdClient) => Promise<void>): Promise<void> {
   await using server = await startTestServer({ faults: true });
   const client = server.client(hasty);
@@ -96,19 +96,19 @@ describe("faults", () => {
       expect(await codeOf(client.get("key"))).toBe("ConnectFailed");
     }));
 
-  it("swallow everything", () =>
+  it("black-hole all traffic", () =>
     faulty(async ({ fault }, client) => {
       fault.blackHole(0);
       expect(await codeOf(client.get("key"))).toBe("TimedOut");
     }));
 
-  it("cut connections, which costs a client nothing", () =>
+  it("cut connections, from which the client recovers transparently", () =>
     faulty(async ({ fault }, client) => {
       fault.cut();
       expect((await client.get("key", { timeoutMs: 5_000 }))?.value).toBe("value");
     }));
 
-  it("lose replies: the write happens, and its outcome is unknown", () =>
+  it("lose replies, so that a write is applied but its outcome is unknown", () =>
     faulty(async ({ fault, members }, client) => {
       fault.loseReplies();
       await expect(client.put("key", "applied")).rejects.toMatchObject({ outcome: "unknown" });
@@ -117,7 +117,7 @@ describe("faults", () => {
       expect(members).toHaveLength(1);
     }));
 
-  it("delay every byte, and keep their order when the delay ends", () =>
+  it("delay all bytes, and keep their order when the delay is removed", () =>
     faulty(async ({ fault }, client) => {
       fault.delay(60);
       const began = performance.now();
@@ -130,16 +130,16 @@ describe("faults", () => {
       expect((await client.get("key", { timeoutMs: 10_000 }))?.value).toBe("late");
     }));
 
-  it("act on members that there are, and only if asked for", async () => {
+  it("require a valid member index and the faults option", async () => {
     await using server = await startTestServer({ faults: true });
-    expect(() => server.fault.cut(1)).toThrow(/no member 1: there are 1/);
+    expect(() => server.fault.cut(1)).toThrow(/invalid member index 1: the member count is 1/);
     await using plain = await startTestServer();
     expect(() => plain.fault.cut()).toThrow(/faults: true/);
   });
 });
 
 describe("TLS", () => {
-  it("is spoken with certificates of the kit's own", async () => {
+  it("uses certificates that the kit generates", async () => {
     await using server = await startTestServer({ tls: true, faults: true });
     expect(server.endpoints[0]).toMatch(/^https:/);
     expect(await roundTrip(server.client())).toBe("value");
@@ -147,7 +147,7 @@ describe("TLS", () => {
     expect(await codeOf(stranger.get("key"))).toBe("ConnectFailed");
   });
 
-  it("asks clients for a certificate when it is mutual", async () => {
+  it("requires a client certificate in mutual mode", async () => {
     await using server = await startTestServer({ tls: "mutual" });
     expect(await roundTrip(server.client())).toBe("value");
     await using stranger = createClient({ endpoints: server.endpoints, tls: { ca: server.tls?.ca ?? "" }, ...hasty });
@@ -156,7 +156,7 @@ describe("TLS", () => {
 });
 
 describe("authentication", () => {
-  it("is on, and the kit's clients are root", async () => {
+  it("is enabled, and the kit's clients log in as root", async () => {
     await using server = await startTestServer({ auth: true });
     expect(await roundTrip(server.client())).toBe("value");
     await using nobody = createClient({ endpoints: server.endpoints });
@@ -165,7 +165,7 @@ describe("authentication", () => {
 });
 
 describe("reset", () => {
-  it("leaves nothing of a test behind but the revision", async () => {
+  it("clears everything that a test left except the revision", async () => {
     await using server = await startTestServer({ auth: true, faults: true });
     const client = server.client();
     const lease = await client.leases.grant(60);
@@ -182,8 +182,8 @@ describe("reset", () => {
   });
 });
 
-describe("an etcd that runs already", () => {
-  it("is used under a prefix of its own, which goes away", async () => {
+describe("an external etcd", () => {
+  it("is used under a separate prefix, which is deleted afterwards", async () => {
     const etcd = await startRealEtcd();
     try {
       await using owner = createClient({ endpoints: etcd.endpoint });
@@ -204,7 +204,7 @@ describe("an etcd that runs already", () => {
     }
   });
 
-  it("that is gone when the test ends is an error, and leaves no proxy behind", async () => {
+  it("that has stopped by the end of the test makes close fail, but the proxy is still closed", async () => {
     const etcd = await startRealEtcd();
     const server = await startTestServer({ endpoint: etcd.endpoint, faults: true });
     const { endpoint } = server.fault.proxy(0);
@@ -213,7 +213,7 @@ describe("an etcd that runs already", () => {
     await expect(fetch(endpoint)).rejects.toMatchObject({ cause: { code: "ECONNREFUSED" } });
   });
 
-  it("that does not answer is an error that names it", async () => {
+  it("that does not respond causes an error that names its endpoint", async () => {
     await expect(startTestServer({ endpoint: "127.0.0.1:1" })).rejects.toThrow(/127\.0\.0\.1:1/);
   });
 });
