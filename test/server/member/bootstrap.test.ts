@@ -72,7 +72,10 @@ describe("an initial member", () => {
     await expect(bootstrapMember(asking(`${founders} --name d`, {}))).rejects.toThrow(/couldn't find local name "d"/);
     const self = memberIdOf([c], "etcd-cluster");
     const back = bootstrapMember(asking(founders, { [b]: view(member(1n, a), member(2n, b), member(self, c)) }));
-    await expect(back).rejects.toMatchObject({ name: "BootstrapRefused", message: /already been bootstrapped/ });
+    await expect(back).rejects.toMatchObject({
+      name: "BootstrapRefused",
+      message: expect.stringContaining("already been bootstrapped") as string,
+    });
   });
 });
 
