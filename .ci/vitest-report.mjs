@@ -43,6 +43,6 @@ function failure(name, errors) {
 
 /** Returns the message and the stack frames in project files. A timeout's stack lacks the message, and most frames are vitest's. */
 function errorLines({ message, stack = "", cause }) {
-  const places = stack.split("\n").filter((line) => /^\s+at /.test(line) && !/node_modules|<anonymous>/.test(line));
-  return [...String(message).split("\n"), ...places, ...(cause?.message ? [`caused by: ${cause.message}`] : [])];
+  const frames = stack.split("\n").filter((line) => /^\s+at /.test(line) && !/node_modules|<anonymous>/.test(line));
+  return [...String(message).split("\n"), ...frames, ...(cause?.message ? [`caused by: ${cause.message}`] : [])];
 }

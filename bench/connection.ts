@@ -24,13 +24,13 @@ export interface Call {
   /** The message with gRPC's length prefix. The buffer may be overwritten when the next call is generated. */
   readonly message: Uint8Array;
   /** Minimum DATA bytes in a correct response. */
-  readonly answerBytesMin: number;
+  readonly responseBytesMin: number;
   /** Whether the call creates a revision. */
   readonly writes: boolean;
 }
 
 /** A call that returned status 0 and enough bytes. */
-export interface Answer {
+export interface CompletedCall {
   /** Scheduled send time, from `performance.now()`. */
   readonly dueMs: number;
   readonly latencyMs: number;
@@ -40,12 +40,12 @@ export interface Answer {
 export interface ConnectionEvents {
   /** "host:port". */
   readonly endpoint: string;
-  readonly onAnswer: (answer: Answer, connection: Connection) => void;
+  readonly onResponse: (response: CompletedCall, connection: Connection) => void;
   /** Called on any failure, including a response that is too short. */
   readonly onFailure: (error: Error) => void;
 }
 
-interface Open {
+interface OpenStream {
   readonly call: Omit<Call, "message">;
   readonly dueMs: number;
   bytes: number;
@@ -68,7 +68,7 @@ export class Connection {
   private readonly decoder = new HeaderDecoder({ bytesMax: headerBytesMax });
   /** Request headers by path. The encoder has a fast path for a reused array. */
   private readonly heads = new Map<string, readonly string[]>();
-  private readonly open = new Map<number, Open>();
+  private readonly open = new Map<number, OpenStream>();
   private streamId = -1;
   private sendWindowBytes = windowBytesDefault;
   /** Bytes used of the connection's receive window. */
@@ -77,7 +77,7 @@ export class Connection {
   private readonly waiting: { readonly call: Call; readonly dueMs: number }[] = [];
   private isClosed = false;
 
-  /** Connects. The caller must call `greet` and `close`. */
+  /** Connects. The caller must call `handshake` and `close`. */
   constructor(events: ConnectionEvents) {
     this.events = events;
     const [host = "", port] = events.endpoint.split(":");
@@ -87,7 +87,7 @@ export class Connection {
   }
 
   /** Sends the HTTP/2 preface and settings. Resolves when calls can be sent. */
-  async greet(): Promise<void> {
+  async handshake(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       this.socket.once("connect", resolve);
       this.socket.once("error", reject);
@@ -107,8 +107,8 @@ export class Connection {
   }
 
   /** Sends a call. Latency is measured from the scheduled time `dueMs`. */
-  ask(call: Call, dueMs: number = performance.now()): void {
-    const { path, answerBytesMin, writes, message } = call;
+  send(call: Call, dueMs: number = performance.now()): void {
+    const { path, responseBytesMin, writes, message } = call;
     const { length } = message;
     if (length > windowBytesDefault)
       throw new Error(`a message of ${length} bytes exceeds the stream's flow-control window`);
@@ -119,12 +119,12 @@ export class Connection {
     this.sendWindowBytes -= length;
     this.streamId += 2;
     const { streamId } = this;
-    this.open.set(streamId, { call: { path, answerBytesMin, writes }, dueMs, bytes: 0, windowBytes: 0 });
-    this.writer.headers(streamId, this.encoder.encode(this.headOf(path)), 0);
-    const lasting = length > copiedBytesMax ? Uint8Array.from(message) : message;
+    this.open.set(streamId, { call: { path, responseBytesMin, writes }, dueMs, bytes: 0, windowBytes: 0 });
+    this.writer.headers(streamId, this.encoder.encode(this.requestHeaders(path)), 0);
+    const stable = length > copiedBytesMax ? Uint8Array.from(message) : message;
     for (let from = 0; from < length; from += framePayloadBytes) {
       const flags = from + framePayloadBytes < length ? 0 : flag.endStream;
-      this.writer.frame({ type: frameType.data, flags, streamId }, lasting.subarray(from, from + framePayloadBytes));
+      this.writer.frame({ type: frameType.data, flags, streamId }, stable.subarray(from, from + framePayloadBytes));
     }
   }
 
@@ -133,7 +133,7 @@ export class Connection {
     this.socket.destroy();
   }
 
-  private headOf(path: string): readonly string[] {
+  private requestHeaders(path: string): readonly string[] {
     let head = this.heads.get(path);
     if (head === undefined) {
       const names = [":method", "POST", ":scheme", "http", ":path", path, ":authority", this.events.endpoint];
@@ -146,13 +146,13 @@ export class Connection {
   private read(chunk: Buffer): void {
     try {
       this.reader.push(chunk);
-      for (let frame = this.reader.next(); frame !== undefined; frame = this.reader.next()) this.take(frame);
+      for (let frame = this.reader.next(); frame !== undefined; frame = this.reader.next()) this.handleFrame(frame);
     } catch (error) {
       this.events.onFailure(error as Error);
     }
   }
 
-  private take(frame: Frame): void {
+  private handleFrame(frame: Frame): void {
     const { type, flags, streamId, payload } = frame;
     switch (type) {
       case frameType.data:
@@ -167,7 +167,7 @@ export class Connection {
         if ((flags & flag.ack) === 0) this.acknowledge(frame);
         return;
       case frameType.windowUpdate:
-        if (streamId === 0) this.widen(readWindowUpdate(frame));
+        if (streamId === 0) this.growSendWindow(readWindowUpdate(frame));
         return;
       case frameType.goAway:
         throw new Error(readGoAway(frame).reason);
@@ -187,21 +187,21 @@ export class Connection {
     const open = this.open.get(streamId);
     if (open !== undefined) {
       open.bytes += bytes;
-      open.windowBytes = this.returned(streamId, open.windowBytes + bytes);
+      open.windowBytes = this.replenishWindow(streamId, open.windowBytes + bytes);
     }
-    this.windowBytes = this.returned(0, this.windowBytes + bytes);
+    this.windowBytes = this.replenishWindow(0, this.windowBytes + bytes);
   }
 
   /** Sends a WINDOW_UPDATE once half of the window is used. Returns the bytes still in use. */
-  private returned(streamId: number, usedBytes: number): number {
+  private replenishWindow(streamId: number, usedBytes: number): number {
     if (usedBytes < halfWindowBytes) return usedBytes;
     this.writer.number(frameType.windowUpdate, streamId, usedBytes);
     return 0;
   }
 
-  private widen(bytes: number): void {
+  private growSendWindow(bytes: number): void {
     this.sendWindowBytes += bytes;
-    for (const { call, dueMs } of this.waiting.splice(0)) this.ask(call, dueMs);
+    for (const { call, dueMs } of this.waiting.splice(0)) this.send(call, dueMs);
   }
 
   private finish(streamId: number, fields: readonly string[] | "too large"): void {
@@ -209,10 +209,10 @@ export class Connection {
     if (open === undefined || fields === "too large") throw new Error("received an unexpected response");
     const { call, dueMs, bytes } = open;
     const status = fields[fields.indexOf("grpc-status") + 1];
-    if (status !== "0" || bytes < call.answerBytesMin) {
+    if (status !== "0" || bytes < call.responseBytesMin) {
       throw new Error(`${call.path} returned ${bytes} bytes and ${fields.join(" ")}`);
     }
     this.open.delete(streamId);
-    this.events.onAnswer({ dueMs, latencyMs: performance.now() - dueMs, writes: call.writes }, this);
+    this.events.onResponse({ dueMs, latencyMs: performance.now() - dueMs, writes: call.writes }, this);
   }
 }

@@ -43,7 +43,7 @@ export async function consoleRows(
 }
 
 async function measure(browser: Browser, program: Program): Promise<Figures> {
-  const siblingMs = await amongSiblings(browser, program);
+  const siblingMs = await measureSiblingSelection(browser, program);
   await using member = await Member.create(program);
   await member.start();
   await fill(member.endpoint);
@@ -69,22 +69,22 @@ async function measure(browser: Browser, program: Program): Promise<Figures> {
 }
 
 const siblings = 200_000;
-const siblingOf = (at: number): string => `all/${String(at).padStart(6, "0")}`;
+const siblingKey = (at: number): string => `all/${String(at).padStart(6, "0")}`;
 
 /** Times selecting a key from the initial view, as a link would. The keys are spread over the level and include the last one. */
-async function amongSiblings(browser: Browser, program: Program): Promise<number[]> {
+async function measureSiblingSelection(browser: Browser, program: Program): Promise<number[]> {
   await using member = await Member.create(program);
   await member.start();
   await putAll(
     member.endpoint,
-    Array.from({ length: siblings }, (_, at) => siblingOf(at)),
+    Array.from({ length: siblings }, (_, at) => siblingKey(at)),
   );
   await using running = await startConsole(member.endpoint);
   const samples: number[] = [];
   for (let view = 1; view <= views; view++) {
     const page = await browser.newPage({ bypassCSP: true });
     await open(page, running.address);
-    const key = siblingOf((view * siblings) / views - 1);
+    const key = siblingKey((view * siblings) / views - 1);
     samples.push(
       await timed(async () => {
         await page.evaluate(`location.hash = "#/keys/${key}"`);

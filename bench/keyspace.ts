@@ -17,12 +17,12 @@ const prefixDigits = 5;
 const keyDigits = 9;
 
 /** Returns key number `n`. */
-export function keyOf(n: number): string {
-  return `${prefixOf(n % prefixes)}${String(n).padStart(keyDigits, "0")}`;
+export function nthKey(n: number): string {
+  return `${nthPrefix(n % prefixes)}${String(n).padStart(keyDigits, "0")}`;
 }
 
 /** Returns prefix number `n`. */
-export function prefixOf(n: number): string {
+export function nthPrefix(n: number): string {
   return `/registry/pods/ns-${String(n).padStart(prefixDigits, "0")}/pod-`;
 }
 
@@ -45,15 +45,15 @@ export interface CallsOptions {
 }
 
 /** gRPC's length prefix plus a response header with a revision. */
-const emptyAnswerBytesMin = 6;
+const emptyResponseBytesMin = 6;
 
 export function puts({ keys, random }: CallsOptions, valueBytes: number): () => Call {
   const value = Buffer.alloc(valueBytes, "v");
-  const message = framed(PutRequest.encode(PutRequest.fromPartial({ key: Buffer.from(keyOf(0)), value })).finish());
-  const key = new Place(message, keyOf(0));
-  const call = { path: "/etcdserverpb.KV/Put", message, answerBytesMin: emptyAnswerBytesMin, writes: true };
+  const message = framed(PutRequest.encode(PutRequest.fromPartial({ key: Buffer.from(nthKey(0)), value })).finish());
+  const key = new KeySlot(message, nthKey(0));
+  const call = { path: "/etcdserverpb.KV/Put", message, responseBytesMin: emptyResponseBytesMin, writes: true };
   return () => {
-    key.name(random(keys));
+    key.setKey(random(keys));
     return call;
   };
 }
@@ -62,12 +62,12 @@ export function gets(
   { keys, random }: CallsOptions,
   { serializable, valueBytes }: { readonly serializable: boolean; readonly valueBytes: number },
 ): () => Call {
-  const request = RangeRequest.fromPartial({ key: Buffer.from(keyOf(0)), serializable });
+  const request = RangeRequest.fromPartial({ key: Buffer.from(nthKey(0)), serializable });
   const message = framed(RangeRequest.encode(request).finish());
-  const key = new Place(message, keyOf(0));
-  const call = { path: "/etcdserverpb.KV/Range", message, answerBytesMin: valueBytes, writes: false };
+  const key = new KeySlot(message, nthKey(0));
+  const call = { path: "/etcdserverpb.KV/Range", message, responseBytesMin: valueBytes, writes: false };
   return () => {
-    key.name(random(keys));
+    key.setKey(random(keys));
     return call;
   };
 }
@@ -77,12 +77,12 @@ export function ranges(
   { keys, random }: CallsOptions,
   { count, valueBytes }: { readonly count: number; readonly valueBytes: number },
 ): () => Call {
-  const [from, to] = [prefixOf(0), prefixOf(1)];
+  const [from, to] = [nthPrefix(0), nthPrefix(1)];
   const request = RangeRequest.fromPartial({ key: Buffer.from(from), rangeEnd: Buffer.from(to) });
   const message = framed(RangeRequest.encode(request).finish());
-  const [first, end] = [new Place(message, from), new Place(message, to)];
+  const [first, end] = [new KeySlot(message, from), new KeySlot(message, to)];
   const pairs = Math.floor(keys / prefixes) * count;
-  const call = { path: "/etcdserverpb.KV/Range", message, answerBytesMin: pairs * valueBytes, writes: false };
+  const call = { path: "/etcdserverpb.KV/Range", message, responseBytesMin: pairs * valueBytes, writes: false };
   return () => {
     const start = random(prefixes - count + 1);
     first.prefix(start);
@@ -93,7 +93,7 @@ export function ranges(
 
 /** Compare-and-put transactions, as a Kubernetes API server sends them. The compare always succeeds. */
 export function comparingPuts({ keys, random }: CallsOptions, valueBytes: number): () => Call {
-  const key = Buffer.from(keyOf(0));
+  const key = Buffer.from(nthKey(0));
   const compare = {
     key,
     target: Compare_CompareTarget.VERSION,
@@ -105,13 +105,13 @@ export function comparingPuts({ keys, random }: CallsOptions, valueBytes: number
   const failure = { request: { $case: "requestRange" as const, value: { key } } };
   const request = TxnRequest.fromPartial({ compare: [compare], success: [success], failure: [failure] });
   const message = framed(TxnRequest.encode(request).finish());
-  const compared = new Place(message, keyOf(0));
-  const written = new Place(message, keyOf(0), compared.end);
-  const read = new Place(message, keyOf(0), written.end);
-  const call = { path: "/etcdserverpb.KV/Txn", message, answerBytesMin: emptyAnswerBytesMin, writes: true };
+  const compared = new KeySlot(message, nthKey(0));
+  const written = new KeySlot(message, nthKey(0), compared.end);
+  const read = new KeySlot(message, nthKey(0), written.end);
+  const call = { path: "/etcdserverpb.KV/Txn", message, responseBytesMin: emptyResponseBytesMin, writes: true };
   return () => {
     const n = random(keys);
-    for (const place of [compared, written, read]) place.name(n);
+    for (const slot of [compared, written, read]) slot.setKey(n);
     return call;
   };
 }
@@ -125,20 +125,20 @@ export function mixed(
 }
 
 /** Transactions of `perTransaction` puts that write every key once. Consecutive puts use different prefixes. */
-export function fillings(keys: number, perTransaction: number, valueBytes: number): () => Call | undefined {
+export function fillCalls(keys: number, perTransaction: number, valueBytes: number): () => Call | undefined {
   if (keys % perTransaction !== 0)
     throw new Error(`${keys} keys is not a multiple of the transaction size ${perTransaction}`);
   const value = Buffer.alloc(valueBytes, "v");
-  const put = { request: { $case: "requestPut" as const, value: { key: Buffer.from(keyOf(0)), value } } };
+  const put = { request: { $case: "requestPut" as const, value: { key: Buffer.from(nthKey(0)), value } } };
   const success = Array.from({ length: perTransaction }, () => put);
   const message = framed(TxnRequest.encode(TxnRequest.fromPartial({ success })).finish());
-  const places: Place[] = [];
-  for (let n = 0; n < perTransaction; n++) places.push(new Place(message, keyOf(0), places.at(-1)?.end));
-  const call = { path: "/etcdserverpb.KV/Txn", message, answerBytesMin: emptyAnswerBytesMin, writes: true };
+  const slots: KeySlot[] = [];
+  for (let n = 0; n < perTransaction; n++) slots.push(new KeySlot(message, nthKey(0), slots.at(-1)?.end));
+  const call = { path: "/etcdserverpb.KV/Txn", message, responseBytesMin: emptyResponseBytesMin, writes: true };
   let written = 0;
   return () => {
     if (written === keys) return undefined;
-    for (const place of places) place.name(written++);
+    for (const slot of slots) slot.setKey(written++);
     return call;
   };
 }
@@ -149,14 +149,14 @@ export function renewals(lease: bigint): () => Call {
   const call = {
     path: "/etcdserverpb.Lease/LeaseKeepAlive",
     message,
-    answerBytesMin: emptyAnswerBytesMin,
+    responseBytesMin: emptyResponseBytesMin,
     writes: false,
   };
   return () => call;
 }
 
 /** The position of a key or prefix in an encoded message, with methods to patch its digits. */
-class Place {
+class KeySlot {
   readonly end: number;
   private readonly at: number;
   private readonly message: Buffer;
@@ -168,7 +168,7 @@ class Place {
     this.end = this.at + text.length;
   }
 
-  name(n: number): void {
+  setKey(n: number): void {
     this.prefix(n % prefixes);
     this.digits(this.end - keyDigits, keyDigits, n);
   }
@@ -178,8 +178,8 @@ class Place {
   }
 
   private digits(at: number, width: number, value: number): void {
-    for (let place = at + width - 1, rest = value; place >= at; place--) {
-      this.message[place] = 48 + (rest % 10);
+    for (let slot = at + width - 1, rest = value; slot >= at; slot--) {
+      this.message[slot] = 48 + (rest % 10);
       rest = Math.floor(rest / 10);
     }
   }

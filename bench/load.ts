@@ -1,6 +1,6 @@
 /** gRPC load generators: at maximum throughput, for a fixed list of calls, or at a fixed rate. Every call has its own message. */
 import { setTimeout as delay } from "node:timers/promises";
-import { type Answer, type Call, Connection } from "./connection.js";
+import { type Call, type CompletedCall, Connection } from "./connection.js";
 import { percentile } from "./report.js";
 
 /** Concurrency of a load: the number of calls in flight is `connections` times `streams`. */
@@ -36,13 +36,17 @@ export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, .
   const latenciesMs: number[] = [];
   let isWarm = false;
   let writes = 0;
-  const group = await Group.open(endpoint, inFlight.connections, ({ latencyMs, writes: hasWritten }, connection) => {
-    if (hasWritten) writes += 1;
-    if (isWarm) latenciesMs.push(latencyMs);
-    connection.ask(next());
-  });
+  const group = await ConnectionGroup.open(
+    endpoint,
+    inFlight.connections,
+    ({ latencyMs, writes: hasWritten }, connection) => {
+      if (hasWritten) writes += 1;
+      if (isWarm) latenciesMs.push(latencyMs);
+      connection.send(next());
+    },
+  );
   try {
-    group.each(inFlight.streams, (connection) => connection.ask(next()));
+    group.each(inFlight.streams, (connection) => connection.send(next()));
     await group.while(delay(warmUpSeconds * 1000));
     on.onWarm?.();
     isWarm = true;
@@ -66,7 +70,7 @@ type All = Pick<Load, "endpoint" | "inFlight"> & {
 
 /** Sends all calls from `next`, and resolves to the elapsed time in ms. */
 export async function sendAll(all: All): Promise<number> {
-  const { group, tookMs } = await answerAll(all);
+  const { group, tookMs } = await completeAll(all);
   group.close();
   return tookMs;
 }
@@ -79,7 +83,7 @@ export async function openConnections(
   endpoint: string,
   { count, next }: { readonly count: number; readonly next: () => Call },
 ): Promise<{ close: () => void }> {
-  const groups: Group[] = [];
+  const groups: ConnectionGroup[] = [];
   const close = (): void => {
     for (const group of groups) group.close();
   };
@@ -88,7 +92,7 @@ export async function openConnections(
       const connections = Math.min(left, openedTogether);
       const calls = Array.from({ length: connections }, next);
       const inFlight = { connections, streams: 1 };
-      groups.push((await answerAll({ endpoint, inFlight, next: () => calls.pop() })).group);
+      groups.push((await completeAll({ endpoint, inFlight, next: () => calls.pop() })).group);
     }
     // Fail if the server has closed any of the connections in the meantime.
     await Promise.all(groups.map((group) => group.while(Promise.resolve())));
@@ -100,23 +104,23 @@ export async function openConnections(
 }
 
 /** Completes all calls and leaves the connections open. */
-async function answerAll({ endpoint, next, inFlight }: All): Promise<{ group: Group; tookMs: number }> {
-  const done = new Later();
-  let underWay = 0;
-  const askNext = (connection: Connection): void => {
+async function completeAll({ endpoint, next, inFlight }: All): Promise<{ group: ConnectionGroup; tookMs: number }> {
+  const done = new Deferred();
+  let pending = 0;
+  const sendNext = (connection: Connection): void => {
     const call = next();
     if (call !== undefined) {
-      underWay += 1;
-      connection.ask(call);
-    } else if (underWay === 0) done.resolve();
+      pending += 1;
+      connection.send(call);
+    } else if (pending === 0) done.resolve();
   };
-  const group = await Group.open(endpoint, inFlight.connections, (_, connection) => {
-    underWay -= 1;
-    askNext(connection);
+  const group = await ConnectionGroup.open(endpoint, inFlight.connections, (_, connection) => {
+    pending -= 1;
+    sendNext(connection);
   });
   try {
     const startedMs = performance.now();
-    group.each(inFlight.streams, askNext);
+    group.each(inFlight.streams, sendNext);
     await group.while(done.promise);
     return { group, tookMs: performance.now() - startedMs };
   } catch (error) {
@@ -138,43 +142,47 @@ const steadyConnections = 8;
  * omission: a one-second stall affects every call scheduled in that second.
  */
 export class SteadyLoad {
-  private readonly group: Group;
+  private readonly group: ConnectionGroup;
   /** Calls completed since the current measurement began. */
-  private readonly answers: Answer[];
+  private readonly responses: CompletedCall[];
   private readonly perSecond: number;
   private readonly startedMs = performance.now();
   private readonly timer: NodeJS.Timeout;
-  private asked = 0;
+  private sent = 0;
 
-  private constructor(group: Group, answers: Answer[], { next, perSecond }: Pick<Steady, "next" | "perSecond">) {
+  private constructor(
+    group: ConnectionGroup,
+    responses: CompletedCall[],
+    { next, perSecond }: Pick<Steady, "next" | "perSecond">,
+  ) {
     this.group = group;
-    this.answers = answers;
+    this.responses = responses;
     this.perSecond = perSecond;
     this.timer = setInterval(() => {
       const nowMs = performance.now();
       for (let dueMs = this.nextMs; dueMs <= nowMs; dueMs = this.nextMs) {
-        group.inTurn(this.asked).ask(next(), dueMs);
-        this.asked += 1;
+        group.roundRobin(this.sent).send(next(), dueMs);
+        this.sent += 1;
       }
     }, tickMs);
   }
 
   /** Starts immediately. The caller must call `stop`. */
   static async start({ endpoint, ...rest }: Steady): Promise<SteadyLoad> {
-    const answers: Answer[] = [];
-    const group = await Group.open(endpoint, steadyConnections, (answer) => answers.push(answer));
-    return new SteadyLoad(group, answers, rest);
+    const responses: CompletedCall[] = [];
+    const group = await ConnectionGroup.open(endpoint, steadyConnections, (response) => responses.push(response));
+    return new SteadyLoad(group, responses, rest);
   }
 
   /** Returns the latencies of the calls scheduled while `work` ran. Rejects on the first failed or incomplete response. */
   async latenciesDuring(work: Promise<unknown>): Promise<number[]> {
-    this.answers.length = 0;
-    const first = this.asked;
+    this.responses.length = 0;
+    const first = this.sent;
     const fromMs = this.nextMs;
     await this.group.while(work);
-    const calls = this.asked - first;
+    const calls = this.sent - first;
     const toMs = this.nextMs;
-    const found = (): Answer[] => this.answers.filter(({ dueMs }) => dueMs >= fromMs && dueMs < toMs);
+    const found = (): CompletedCall[] => this.responses.filter(({ dueMs }) => dueMs >= fromMs && dueMs < toMs);
     while (found().length < calls) await this.group.while(delay(10));
     return found().map(({ latencyMs }) => latencyMs);
   }
@@ -185,12 +193,12 @@ export class SteadyLoad {
   }
 
   private get nextMs(): number {
-    return this.startedMs + (this.asked / this.perSecond) * 1000;
+    return this.startedMs + (this.sent / this.perSecond) * 1000;
   }
 }
 
 /** A promise with exposed `resolve` and `reject` functions. */
-class Later {
+class Deferred {
   readonly promise: Promise<void>;
   resolve: () => void = () => undefined;
   reject: (error: Error) => void = () => undefined;
@@ -204,7 +212,7 @@ class Later {
 }
 
 /** A group of connections that fails as soon as one of them does. */
-class Group {
+class ConnectionGroup {
   private readonly connections: readonly Connection[];
   /** Never resolves. */
   private readonly failure: Promise<void>;
@@ -217,16 +225,16 @@ class Group {
   static async open(
     endpoint: string,
     count: number,
-    onAnswer: (answer: Answer, connection: Connection) => void,
-  ): Promise<Group> {
-    const failure = new Later();
+    onResponse: (response: CompletedCall, connection: Connection) => void,
+  ): Promise<ConnectionGroup> {
+    const failure = new Deferred();
     // Avoid an unhandled rejection: between two calls of `while`, nothing awaits this promise.
     failure.promise.catch(() => undefined);
     const onFailure = (error: Error): void => failure.reject(error);
-    const connections = Array.from({ length: count }, () => new Connection({ endpoint, onAnswer, onFailure }));
-    const group = new Group(connections, failure.promise);
+    const connections = Array.from({ length: count }, () => new Connection({ endpoint, onResponse, onFailure }));
+    const group = new ConnectionGroup(connections, failure.promise);
     try {
-      await Promise.all(connections.map((connection) => connection.greet()));
+      await Promise.all(connections.map((connection) => connection.handshake()));
       return group;
     } catch (error) {
       group.close();
@@ -244,7 +252,7 @@ class Group {
     for (let time = 0; time < times; time++) for (const connection of this.connections) begin(connection);
   }
 
-  inTurn(n: number): Connection {
+  roundRobin(n: number): Connection {
     const connection = this.connections[n % this.connections.length];
     if (connection === undefined) throw new Error("the load has no connections");
     return connection;

@@ -17,7 +17,7 @@ import { UsageError } from "./settings.js";
 
 try {
   // Imported here because the module reads the settings on load and throws if one is invalid.
-  const { bench } = await import("./chapters.js");
+  const { bench } = await import("./benchmarks.js");
   console.log(await bench(process.argv.slice(2)));
 } catch (error) {
   if (!(error instanceof UsageError)) throw error;

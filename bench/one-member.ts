@@ -3,12 +3,20 @@
  */
 import { rawClient } from "../test/support/raw-client.js";
 import type { Call } from "./connection.js";
-import { Contestant } from "./contestant.js";
 import { comparingPuts, gets, mixed, prefixes, puts, randomNumbers, ranges, renewals } from "./keyspace.js";
 import { figure, type Row } from "./report.js";
+import {
+  inFlight,
+  loadRows,
+  type Progress,
+  sampleAlternately,
+  seconds,
+  type Workload,
+  warmUpSecondsFor,
+} from "./rounds.js";
 import type { Contender } from "./runtimes.js";
+import { ServerUnderTest } from "./server-under-test.js";
 import { setting } from "./settings.js";
-import { byTurns, inFlight, loadRows, type NamedLoad, type Progress, seconds, warmUpOf } from "./turns.js";
 import { Watchers } from "./watchers.js";
 
 const valueBytes = 200;
@@ -23,13 +31,13 @@ const watching = {
   range: () => ({ key: Buffer.from("/registry/pods/"), rangeEnd: Buffer.from("/registry/pods0") }),
 };
 
-const put: NamedLoad["calls"] = (options) => puts(options, valueBytes);
-const get: NamedLoad["calls"] = (options) => gets(options, { serializable: false, valueBytes });
-const serializableGet: NamedLoad["calls"] = (options) => gets(options, { serializable: true, valueBytes });
+const put: Workload["calls"] = (options) => puts(options, valueBytes);
+const get: Workload["calls"] = (options) => gets(options, { serializable: false, valueBytes });
+const serializableGet: Workload["calls"] = (options) => gets(options, { serializable: true, valueBytes });
 
 /** Range reads come before the puts of larger values, which would enlarge their responses. */
-function loadsOf(keys: number): readonly NamedLoad[] {
-  const range = (count: number): NamedLoad => ({
+function workloads(keys: number): readonly Workload[] {
+  const range = (count: number): Workload => ({
     name: `range of ${figure((keys / prefixes) * count)} keys`,
     inFlight: inFlight.few,
     calls: (options) => ranges(options, { count, valueBytes }),
@@ -66,28 +74,28 @@ export async function memberRows(contenders: readonly Contender[], progress: Pro
   const keys = setting("LITECD_BENCH_KEYS", 1_000_000, { min: prefixes, multipleOf: prefixes });
   const starts = await startRow(contenders, progress);
   const small = await smallStoreRows(contenders, progress);
-  const contestants: Contestant[] = [];
+  const servers: ServerUnderTest[] = [];
   try {
-    for (const contender of contenders) contestants.push(await Contestant.start(contender));
-    const filled = await fillingRows(contestants, keys, progress);
-    const loads = await loadRows(contestants, loadsOf(keys), { keys, progress });
-    return [...filled, ...loads, await eventRow(contestants, keys, progress), starts, ...small];
+    for (const contender of contenders) servers.push(await ServerUnderTest.start(contender));
+    const filled = await fillRows(servers, keys, progress);
+    const loads = await loadRows(servers, workloads(keys), { keys, progress });
+    return [...filled, ...loads, await eventRow(servers, keys, progress), starts, ...small];
   } finally {
-    await Promise.all(contestants.map((contestant) => contestant.dispose()));
+    await Promise.all(servers.map((server) => server.dispose()));
   }
 }
 
 /** Fills and restarts the servers one at a time, so that each has the machine to itself. */
-async function fillingRows(contestants: readonly Contestant[], keys: number, progress: Progress): Promise<Row[]> {
+async function fillRows(servers: readonly ServerUnderTest[], keys: number, progress: Progress): Promise<Row[]> {
   const figures: { writtenMs: number; restartMs: number; mebibytes: number }[] = [];
-  for (const contestant of contestants) {
-    const writtenMs = await contestant.writeAll({ keys, valueBytes });
-    await contestant.leader.end("SIGTERM");
-    const restartMs = await contestant.startAgain();
-    const mebibytes = contestant.memory().residentMebibytes;
+  for (const server of servers) {
+    const writtenMs = await server.writeAll({ keys, valueBytes });
+    await server.leader.end("SIGTERM");
+    const restartMs = await server.restart();
+    const mebibytes = server.memory().residentMebibytes;
     figures.push({ writtenMs, restartMs, mebibytes });
-    await grantLease(contestant);
-    progress(`${keys} keys: ${contestant.name} ${JSON.stringify(figures.at(-1))}`);
+    await grantLease(server);
+    progress(`${keys} keys: ${server.name} ${JSON.stringify(figures.at(-1))}`);
   }
   const row = (name: string, unit: Row["unit"], key: keyof (typeof figures)[number]): Row => {
     return {
@@ -104,7 +112,7 @@ async function fillingRows(contestants: readonly Contestant[], keys: number, pro
 }
 
 /** Grants the lease for the renewal workload. */
-async function grantLease({ leader }: Contestant): Promise<void> {
+async function grantLease({ leader }: ServerUnderTest): Promise<void> {
   const client = rawClient(leader.endpoint);
   try {
     await client.leaseGrant({ ID: lease, TTL: 24n * 3600n });
@@ -114,19 +122,19 @@ async function grantLease({ leader }: Contestant): Promise<void> {
 }
 
 /** Measures events per second for 100 watchers of all keys, under puts. */
-async function eventRow(contestants: readonly Contestant[], keys: number, progress: Progress): Promise<Row> {
-  const samples = await byTurns(contestants, async (contestant, round) => {
-    const watchers = await Watchers.open(contestant.leader.endpoint, watching);
+async function eventRow(servers: readonly ServerUnderTest[], keys: number, progress: Progress): Promise<Row> {
+  const samples = await sampleAlternately(servers, async (server, round) => {
+    const watchers = await Watchers.open(server.leader.endpoint, watching);
     try {
       const next = put({ keys, random: randomNumbers(round) });
-      const warmUpSeconds = warmUpOf(inFlight.many, round);
+      const warmUpSeconds = warmUpSecondsFor(inFlight.many, round);
       let events = 0;
       const onWarm = (): void => void watchers.take();
       const onEnd = (): void => {
         events = watchers.take();
       };
-      await contestant.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds, onWarm, onEnd });
-      progress(`100 watchers: ${contestant.name} ${Math.round(events / seconds)} events/s`);
+      await server.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds, onWarm, onEnd });
+      progress(`100 watchers: ${server.name} ${Math.round(events / seconds)} events/s`);
       return events / seconds;
     } finally {
       watchers.close();
@@ -138,10 +146,10 @@ async function eventRow(contestants: readonly Contestant[], keys: number, progre
 async function startRow(contenders: readonly Contender[], progress: Progress): Promise<Row> {
   const samples = contenders.map((): number[] => []);
   for (let run = 0; run < coldStarts; run++) {
-    for (const [at, contender] of contenders.entries()) samples[at]?.push(await Contestant.coldStartMs(contender));
+    for (const [at, contender] of contenders.entries()) samples[at]?.push(await ServerUnderTest.coldStartMs(contender));
   }
-  const words = contenders.map(({ name }, at) => `${name} ${samples[at]?.map(Math.round).join(" ")} ms`);
-  progress(`cold starts: ${words.join(", ")}`);
+  const summaries = contenders.map(({ name }, at) => `${name} ${samples[at]?.map(Math.round).join(" ")} ms`);
+  progress(`cold starts: ${summaries.join(", ")}`);
   return { name: "cold start, until ready", unit: "ms", samples };
 }
 
@@ -149,16 +157,16 @@ async function startRow(contenders: readonly Contender[], progress: Progress): P
 async function smallStoreRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
   const [idle, loaded]: [number[][], number[][]] = [[], []];
   for (const contender of contenders) {
-    await using contestant = await Contestant.start(contender);
-    await contestant.writeAll({ keys: smallStoreKeys, valueBytes });
-    await contestant.leader.end("SIGTERM");
-    await contestant.startAgain();
-    idle.push([contestant.memory().residentMebibytes]);
+    await using server = await ServerUnderTest.start(contender);
+    await server.writeAll({ keys: smallStoreKeys, valueBytes });
+    await server.leader.end("SIGTERM");
+    await server.restart();
+    idle.push([server.memory().residentMebibytes]);
     const options = { keys: smallStoreKeys, random: randomNumbers(1) };
     const next: () => Call = mixed(options, { share: 5, first: get(options), second: put(options) });
-    const warmUpSeconds = warmUpOf(inFlight.many, 0);
-    await contestant.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds });
-    loaded.push([contestant.memory().residentMebibytes]);
+    const warmUpSeconds = warmUpSecondsFor(inFlight.many, 0);
+    await server.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds });
+    loaded.push([server.memory().residentMebibytes]);
     progress(`10 000 keys: ${contender.name} ${idle.at(-1)?.join()} MiB idle, ${loaded.at(-1)?.join()} MiB after load`);
   }
   return [

@@ -8,7 +8,7 @@ const tickUs = 10_000;
 const blockBytes = 512;
 
 /** Returns the total CPU time of the processes, over all their threads. */
-export function processorTimeUs(pids: readonly number[]): number {
+export function cpuTimeUs(pids: readonly number[]): number {
   return pids.reduce((sum, pid) => {
     const line = readFileSync(`/proc/${pid}/stat`, "utf8");
     // The second field is the process name in parentheses, which can contain any character.
@@ -26,7 +26,7 @@ export interface Memory {
   readonly anonymousMebibytes: number;
 }
 
-export function memoryOf(pid: number): Memory {
+export function memoryUsage(pid: number): Memory {
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
   const mebibytes = (field: string): number => {
     const kibibytes = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(status)?.[1];

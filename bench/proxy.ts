@@ -3,16 +3,16 @@
  * event latency and throughput, the proxy's resource use, and the load on the member.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { Front, metricAt } from "../test/support/front.js";
 import { Member, type Program } from "../test/support/member.js";
+import { metricAt, ProxyProcess } from "../test/support/proxy-process.js";
 import { rawClient } from "../test/support/raw-client.js";
-import { memoryOf, processorTimeUs } from "./processes.js";
+import { cpuTimeUs, memoryUsage } from "./processes.js";
 import { median, type Row } from "./report.js";
-import { type Progress, rounds } from "./turns.js";
+import { type Progress, rounds } from "./rounds.js";
 import { Watchers } from "./watchers.js";
 
-const crowd = { connections: 1_000, streams: 1, watches: 10 };
-const watcherCount = crowd.connections * crowd.streams * crowd.watches;
+const watcherLayout = { connections: 1_000, streams: 1, watches: 10 };
+const watcherCount = watcherLayout.connections * watcherLayout.streams * watcherLayout.watches;
 const key = Buffer.from("/config/flags");
 const value = Buffer.alloc(256, "v");
 const singleWrites = 20;
@@ -50,31 +50,33 @@ export async function proxyRows(programs: readonly [Program, Program], progress:
 async function measure(program: Program, etcd: Program): Promise<readonly number[]> {
   await using member = await Member.create(etcd);
   await member.start();
-  await using proxy = await Front.start("grpc-proxy", [`--endpoints=${member.endpoint}`], program);
+  await using proxy = await ProxyProcess.start("grpc-proxy", [`--endpoints=${member.endpoint}`], program);
   const writer = rawClient(member.endpoint);
   const put = (): Promise<unknown> => writer.put({ key, value });
-  const memberUs = processorTimeUs([member.pid ?? 0]);
+  const memberUs = cpuTimeUs([member.pid ?? 0]);
   const openedMs = performance.now();
-  const watchers = await Watchers.open(proxy.endpoint, { ...crowd, range: () => ({ key }) });
+  const watchers = await Watchers.open(proxy.endpoint, { ...watcherLayout, range: () => ({ key }) });
   const madeMs = performance.now() - openedMs;
   try {
     const delays: number[] = [];
-    for (let write = 0; write < singleWrites; write += 1) delays.push(await spread(watchers, 1, put));
-    const proxyUs = processorTimeUs([proxy.pid]);
-    const inTurnMs = await spread(watchers, burstWrites, async () => {
+    for (let write = 0; write < singleWrites; write += 1) delays.push(await timeFanOut(watchers, 1, put));
+    const proxyUs = cpuTimeUs([proxy.pid]);
+    const sequentialMs = await timeFanOut(watchers, burstWrites, async () => {
       for (let write = 0; write < burstWrites; write += 1) await put();
     });
-    const atOnceMs = await spread(watchers, burstWrites, () => Promise.all(Array.from({ length: burstWrites }, put)));
+    const concurrentMs = await timeFanOut(watchers, burstWrites, () =>
+      Promise.all(Array.from({ length: burstWrites }, put)),
+    );
     const events = burstWrites * watcherCount;
     return [
       madeMs,
       median(delays),
-      events / (inTurnMs / 1_000),
-      events / (atOnceMs / 1_000),
-      (processorTimeUs([proxy.pid]) - proxyUs) / (2 * events),
-      memoryOf(proxy.pid).residentMebibytes,
+      events / (sequentialMs / 1_000),
+      events / (concurrentMs / 1_000),
+      (cpuTimeUs([proxy.pid]) - proxyUs) / (2 * events),
+      memoryUsage(proxy.pid).residentMebibytes,
       await metricAt(`http://${member.endpoint}/metrics`, "etcd_debugging_mvcc_watcher_total"),
-      (processorTimeUs([member.pid ?? 0]) - memberUs) / 1_000,
+      (cpuTimeUs([member.pid ?? 0]) - memberUs) / 1_000,
     ];
   } finally {
     watchers.close();
@@ -83,7 +85,7 @@ async function measure(program: Program, etcd: Program): Promise<readonly number
 }
 
 /** Returns the time in ms from the first write until every watcher has all events. Rejects on missing or extra events. */
-async function spread(watchers: Watchers, writes: number, write: () => Promise<unknown>): Promise<number> {
+async function timeFanOut(watchers: Watchers, writes: number, write: () => Promise<unknown>): Promise<number> {
   const beganMs = performance.now();
   await write();
   let missing = writes * watcherCount - watchers.take();

@@ -8,7 +8,7 @@ export interface Row {
 }
 
 /** Date, machine and versions, for the line above the table. */
-export interface Circumstances {
+export interface RunInfo {
   readonly date: Date;
   readonly machine: string;
   readonly versions: string;
@@ -36,7 +36,7 @@ function line(cells: readonly string[]): string {
 }
 
 /** Formats the line above a table. */
-export function where({ date, machine, versions }: Circumstances): string {
+export function formatRunInfo({ date, machine, versions }: RunInfo): string {
   return `Measured on ${date.toISOString().slice(0, 10)}: ${machine}; ${versions}.`;
 }
 

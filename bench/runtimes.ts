@@ -29,14 +29,14 @@ const manifest = {
 
 /** Prepares litecd on each runtime. The `scratch` directory must exist for as long as the servers run. */
 export async function litecdOnRuntimes(scratch: string, progress: (line: string) => void): Promise<Contender[]> {
-  const told = process.env["LITECD_BENCH_RUNTIMES"]?.split(delimiter);
+  const configured = process.env["LITECD_BENCH_RUNTIMES"]?.split(delimiter);
   // Done before installing anything, so that a wrong path is reported immediately.
-  const known = await Promise.all((told ?? [process.execPath]).map(describe));
-  if (told !== undefined && known.every(({ runsPackage }) => runsPackage)) return known.map(inPackage);
+  const known = await Promise.all((configured ?? [process.execPath]).map(describe));
+  if (configured !== undefined && known.every(({ runsPackage }) => runsPackage)) return known.map(inPackage);
   progress("installing Node 24 and its SQLite module if necessary, and building the standalone binary");
   const modules = await install();
   const binary = await copyPackage(scratch, modules);
-  const others = told === undefined ? [await describe(join(modules, ".bin/node"))] : [];
+  const others = configured === undefined ? [await describe(join(modules, ".bin/node"))] : [];
   // Skip Node 24 if it is already the current Node.
   const all = [...known, ...others.filter(({ runsPackage }) => !runsPackage)];
   const contenders = all.map((runtime) =>
@@ -44,14 +44,14 @@ export async function litecdOnRuntimes(scratch: string, progress: (line: string)
       ? inPackage(runtime)
       : { name: runtime.name, program: { name: "litecd", command: runtime.path, args: [binary] } },
   );
-  return told === undefined
-    ? [...contenders, { name: "standalone binary", program: (await singleFile()).litecd }]
+  return configured === undefined
+    ? [...contenders, { name: "standalone binary", program: (await buildStandaloneBinary()).litecd }]
     : contenders;
 }
 
 /** Builds the standalone binary for this machine. It contains both litecd and litectl. */
-export async function singleFile(): Promise<{ readonly litecd: Program; readonly litectl: Program }> {
-  await run(process.execPath, [join(root, "scripts/single-file.mjs")], { cwd: root });
+export async function buildStandaloneBinary(): Promise<{ readonly litecd: Program; readonly litectl: Program }> {
+  await run(process.execPath, [join(root, "scripts/standalone.mjs")], { cwd: root });
   const folder = join(root, "dist/single", `${process.platform}-${process.arch}`);
   const named = (name: string): Program => ({ name, command: join(folder, name), args: [] });
   return { litecd: named("litecd"), litectl: named("litectl") };

@@ -11,9 +11,9 @@ interface Bounds {
 }
 
 /** Reads a number from the environment. Throws a UsageError if it is not a number or is out of bounds. */
-export function setting(name: string, otherwise: number, { min = 0, multipleOf }: Bounds = {}): number {
+export function setting(name: string, defaultValue: number, { min = 0, multipleOf }: Bounds = {}): number {
   const text = process.env[name];
-  if (text === undefined) return otherwise;
+  if (text === undefined) return defaultValue;
   const value = text.trim() === "" ? Number.NaN : Number(text);
   if (!Number.isFinite(value) || value < min || (multipleOf !== undefined && value % multipleOf !== 0)) {
     const wanted = multipleOf === undefined ? "a number" : `a multiple of ${multipleOf}`;

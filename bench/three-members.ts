@@ -1,9 +1,10 @@
 /** Benchmarks three-member clusters on this machine, with one cluster under load at a time. */
-import { Contestant } from "./contestant.js";
+
 import { comparingPuts, gets, puts, randomNumbers } from "./keyspace.js";
 import type { Row } from "./report.js";
+import { inFlight, loadRows, type Progress, seconds, type Workload } from "./rounds.js";
 import type { Contender } from "./runtimes.js";
-import { inFlight, loadRows, type NamedLoad, type Progress, seconds } from "./turns.js";
+import { ServerUnderTest } from "./server-under-test.js";
 
 const members = 3;
 const keys = 100_000;
@@ -11,10 +12,10 @@ const valueBytes = 200;
 /** Warm-up multiplier: JIT compilation takes longer when three members share the CPUs. */
 const clusterWarmUp = 5;
 
-const put: NamedLoad["calls"] = (options) => puts(options, valueBytes);
-const get: NamedLoad["calls"] = (options) => gets(options, { serializable: false, valueBytes });
+const put: Workload["calls"] = (options) => puts(options, valueBytes);
+const get: Workload["calls"] = (options) => gets(options, { serializable: false, valueBytes });
 
-const loads: readonly NamedLoad[] = [
+const loads: readonly Workload[] = [
   { name: "three members: put", inFlight: inFlight.many, calls: put },
   { name: "three members: put", inFlight: inFlight.one, calls: put },
   { name: "three members: linearizable get", inFlight: inFlight.many, calls: get },
@@ -23,23 +24,23 @@ const loads: readonly NamedLoad[] = [
     name: "three members: compare-and-put of 1 KB",
     inFlight: inFlight.some,
     calls: (options) => comparingPuts(options, 1_024),
-    showsProcessorTime: true,
+    showsCpuTime: true,
   },
 ];
 
 export async function clusterRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
-  const contestants: Contestant[] = [];
+  const servers: ServerUnderTest[] = [];
   try {
     for (const contender of contenders) {
-      const contestant = await Contestant.startCluster(contender, members);
-      contestants.push(contestant);
-      await contestant.writeAll({ keys, valueBytes });
+      const server = await ServerUnderTest.startCluster(contender, members);
+      servers.push(server);
+      await server.writeAll({ keys, valueBytes });
       const next = put({ keys, random: randomNumbers(0) });
-      await contestant.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds: clusterWarmUp * seconds });
-      progress(`three members: ${contestant.name} is warm`);
+      await server.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds: clusterWarmUp * seconds });
+      progress(`three members: ${server.name} is warm`);
     }
-    return await loadRows(contestants, loads, { keys, progress });
+    return await loadRows(servers, loads, { keys, progress });
   } finally {
-    await Promise.all(contestants.map((contestant) => contestant.dispose()));
+    await Promise.all(servers.map((server) => server.dispose()));
   }
 }

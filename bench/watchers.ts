@@ -3,7 +3,7 @@ import { type ClientHttp2Session, connect } from "node:http2";
 import { type WatchCreateRequest, WatchRequest, WatchResponse } from "../proto/gen/etcd/rpc.js";
 import { framed } from "./keyspace.js";
 
-export interface Watching {
+export interface WatchOptions {
   readonly connections: number;
   /** Streams per connection. */
   readonly streams: number;
@@ -27,7 +27,7 @@ export class Watchers {
   }
 
   /** Resolves when the server has confirmed all watches. The caller closes them. */
-  static async open(endpoint: string, { connections, streams, ...watching }: Watching): Promise<Watchers> {
+  static async open(endpoint: string, { connections, streams, ...watching }: WatchOptions): Promise<Watchers> {
     const sessions = Array.from({ length: connections }, () => connect(`http://${endpoint}`));
     const group = new Watchers(sessions);
     try {
@@ -53,10 +53,10 @@ export class Watchers {
   }
 
   /** Resolves when all watches of a new stream are created. */
-  #watch(session: ClientHttp2Session, { watches, range }: Pick<Watching, "watches" | "range">): Promise<void> {
+  #watch(session: ClientHttp2Session, { watches, range }: Pick<WatchOptions, "watches" | "range">): Promise<void> {
     const headers = { ":method": "POST", ":path": "/etcdserverpb.Watch/Watch", "content-type": "application/grpc" };
     const stream = session.request({ ...headers, te: "trailers" });
-    for (let n = 0; n < watches; n++) stream.write(creation(range(this.#watches++)));
+    for (let n = 0; n < watches; n++) stream.write(createRequestFrame(range(this.#watches++)));
     let created = 0;
     return new Promise((resolve, reject) => {
       session.on("error", reject);
@@ -69,7 +69,7 @@ export class Watchers {
           end = prefixBytes + rest.readUInt32BE(1);
           if (rest.length < end) return;
           const message = rest.subarray(prefixBytes, end);
-          if (created === watches) this.#events += eventsIn(message);
+          if (created === watches) this.#events += countEvents(message);
           else if (isCreated(message)) created += 1;
           else reject(new Error("a watch was not created"));
           if (created === watches) resolve();
@@ -79,7 +79,7 @@ export class Watchers {
   }
 }
 
-function creation(range: ReturnType<Watching["range"]>): Buffer {
+function createRequestFrame(range: ReturnType<WatchOptions["range"]>): Buffer {
   const requestUnion = { $case: "createRequest" as const, value: range };
   return framed(WatchRequest.encode(WatchRequest.fromPartial({ requestUnion })).finish());
 }
@@ -90,7 +90,7 @@ function isCreated(message: Buffer): boolean {
 }
 
 /** Counts events without decoding them, to leave the CPU to the server. */
-function eventsIn(message: Buffer): number {
+function countEvents(message: Buffer): number {
   let events = 0;
   for (let at = 0; at < message.length; ) {
     const tag = message[at++] ?? 0;

@@ -1,131 +1,131 @@
-# Everything that litecd can be told in a file, with its defaults. Take the "#" away from what you change, and from the
-# section that it stands in:
+# All options of the litecd config file, with their defaults. To change an option, remove the "#" from its line and from
+# the section that contains it. Then run:
 #
 #   litecd --config-file /etc/litecd/litecd.conf.yml
 #
-# The file is used alone: beside it flags and ETCD_ variables count for nothing. Durations are whole nanoseconds, as in
-# etcd: 5000000000 is 5 s. Text that YAML takes for a number or a boolean, such as 1e3, 0123 and yes, needs quotes.
-# This file is generated; "litecd --help" has the same options as flags.
+# With a config file, flags and ETCD_ variables are ignored. Durations are integers in nanoseconds, as in etcd:
+# 5000000000 is 5 s. Quote strings that YAML would read as a number or a boolean, such as 1e3, 0123 and yes.
+# This file is generated. "litecd --help" lists the same options as flags.
 
 # ---- Member ----
-#name: "default"  # Name of this member, as --initial-cluster uses it.
-#data-dir: "default.etcd"  # Directory of everything this member stores.
-#wal-dir: ""  # Separate directory for the log, perhaps on a disk of its own.
-#snapshot-count: 10000  # Applied entries between two checks of how much log may go.
-#snapshot-catchup-entries: 5000  # Log entries kept behind what is applied.
-#heartbeat-interval: 100  # Time between heartbeats, in milliseconds.
-#election-timeout: 1000  # Time without a leader before an election, in milliseconds.
-#initial-election-tick-advance: true  # Shorten the first election.
-#listen-peer-urls: "http://localhost:2380"  # Where to listen for other members.
-#listen-client-urls: "http://localhost:2379"  # Where to listen for clients (gRPC and HTTP).
-#listen-client-http-urls: ""  # Where to serve HTTP alone; --listen-client-urls then serve gRPC alone.
-#quota-backend-bytes: 0  # Size that the state may grow to; 0 is 2 GiB, below 0 is no limit.
-#max-txn-ops: 128  # Most operations in a transaction.
-#max-request-bytes: 1572864  # Largest request that is taken, in bytes; above 63 MiB the same on all members.
-#max-concurrent-streams: 4294967295  # Most calls at a time on one connection.
-#grpc-keepalive-min-time: 5000000000  # A client may not ping more often than this.
-#grpc-keepalive-interval: 7200000000000  # Ping a client that has been silent this long; 0 never.
-#grpc-keepalive-timeout: 20000000000  # Close a connection whose ping stays unanswered this long.
+#name: "default"  # Name of this member, as used in --initial-cluster.
+#data-dir: "default.etcd"  # Path of the data directory.
+#wal-dir: ""  # Separate directory for the Raft log, for example on a dedicated disk.
+#snapshot-count: 10000  # Applied entries, beyond --snapshot-catchup-entries, that trigger a Raft log compaction.
+#snapshot-catchup-entries: 5000  # Applied entries kept after a Raft log compaction, so that slow followers can catch up.
+#heartbeat-interval: 100  # Interval between heartbeats, in milliseconds.
+#election-timeout: 1000  # Time without contact from a leader before an election, in milliseconds.
+#initial-election-tick-advance: true  # Start the first election as soon as a quorum is reachable.
+#listen-peer-urls: "http://localhost:2380"  # URLs to listen on for peer traffic.
+#listen-client-urls: "http://localhost:2379"  # URLs to listen on for client traffic (gRPC and HTTP).
+#listen-client-http-urls: ""  # URLs to listen on for HTTP clients. If set, --listen-client-urls serve only gRPC.
+#quota-backend-bytes: 0  # Maximum database size in bytes; 0 means 2 GiB, negative means no limit.
+#max-txn-ops: 128  # Maximum number of operations in a transaction.
+#max-request-bytes: 1572864  # Maximum request size in bytes. A value above 63 MiB must be the same on all members.
+#max-concurrent-streams: 4294967295  # Maximum number of concurrent streams per client connection.
+#grpc-keepalive-min-time: 5000000000  # Minimum interval allowed between a client's pings.
+#grpc-keepalive-interval: 7200000000000  # Idle time after which the server pings a client; 0 disables pings.
+#grpc-keepalive-timeout: 20000000000  # Time to wait for a ping response before closing the connection.
 #enable-grpc-gateway: true  # Serve the JSON gateway.
-#feature-gates: ""  # Features to switch, as Gate=true,Gate=false.
+#feature-gates: ""  # Feature gates to enable or disable, as Gate=true,Gate=false.
 #socket-options:
-#  reuse-port: false  # Listen with SO_REUSEPORT; needs Node 22.12 or later.
+#  reuse-port: false  # Set SO_REUSEPORT on listeners. Requires Node 22.12 or later.
 
 # ---- Clustering ----
-#initial-advertise-peer-urls: "http://localhost:2380"  # Where other members reach this one.
-#initial-cluster: "default=http://localhost:2380"  # Founding members, as name=url,name=url.
-#initial-cluster-state: "new"  # Found a cluster, or join one.
-#initial-cluster-token: "etcd-cluster"  # Mixed into the ids, so that clusters stay apart.
-#advertise-client-urls: "http://localhost:2379"  # Where clients reach this member.
-#discovery-srv: ""  # DNS domain whose SRV records name the members.
-#discovery-srv-name: ""  # Suffix of the SRV names.
-#strict-reconfig-check: true  # Refuse membership changes that would lose the quorum.
-#pre-vote: true  # Ask before an election whether it could be won.
-#auto-compaction-retention: "0"  # What automatic compaction keeps: hours, a duration or revisions; 0 is off.
-#auto-compaction-mode: "periodic"  # Whether the retention is time or revisions.
+#initial-advertise-peer-urls: "http://localhost:2380"  # Peer URLs advertised to the other members.
+#initial-cluster: "default=http://localhost:2380"  # Initial members of the cluster, as name=url,name=url.
+#initial-cluster-state: "new"  # Bootstrap a new cluster ("new") or join one ("existing").
+#initial-cluster-token: "etcd-cluster"  # Token that gives a new cluster unique cluster and member ids.
+#advertise-client-urls: "http://localhost:2379"  # Client URLs advertised to clients.
+#discovery-srv: ""  # DNS domain whose SRV records list the initial members.
+#discovery-srv-name: ""  # Suffix of the SRV service names used by --discovery-srv.
+#strict-reconfig-check: true  # Reject membership changes that would cause quorum loss.
+#pre-vote: true  # Run a Raft pre-vote, so that a rejoining member does not disrupt the cluster.
+#auto-compaction-retention: "0"  # History to retain: a duration or a number of hours in periodic mode, a count in revision mode; 0 disables compaction.
+#auto-compaction-mode: "periodic"  # Retain history by age ("periodic") or by count ("revision").
 #discovery-config:
-#  token: ""  # Token of the cluster at the discovery service.
+#  token: ""  # Token that identifies the cluster in the discovery service.
 #  client:
-#    endpoints: []  # Discovery service to bootstrap from.
-#    dial-timeout: 2000000000  # Longest time to connect to the discovery service.
-#    request-timeout: 5000000000  # Longest time of a discovery request.
-#    keepalive-time: 2000000000  # Time between pings to the discovery service.
-#    keepalive-timeout: 6000000000  # Longest wait for the discovery service's answer to a ping.
+#    endpoints: []  # Endpoints of the discovery service used to bootstrap the cluster.
+#    dial-timeout: 2000000000  # Timeout for connecting to the discovery service.
+#    request-timeout: 5000000000  # Timeout of a request to the discovery service.
+#    keepalive-time: 2000000000  # Interval between pings to the discovery service.
+#    keepalive-timeout: 6000000000  # Timeout of a ping to the discovery service.
 #    secure:
-#      insecure-transport: true  # Reach the discovery service without TLS.
-#      insecure-skip-tls-verify: false  # Trust any certificate of the discovery service.
-#      cert: ""  # Certificate for the discovery service.
-#      key: ""  # Key for the discovery service.
-#      cacert: ""  # CA that the discovery service is verified with.
+#      insecure-transport: true  # Use plaintext for discovery endpoints without a scheme, unless another discovery TLS flag is set.
+#      insecure-skip-tls-verify: false  # Do not verify the certificate of the discovery service.
+#      cert: ""  # Client certificate file for the discovery service.
+#      key: ""  # Private key file for --discovery-cert.
+#      cacert: ""  # CA file used to verify the discovery service.
 #    auth:
-#      username: ""  # User at the discovery service, as name or name:password.
-#      password: ""  # Password at the discovery service.
+#      username: ""  # User for the discovery service, as name or name:password.
+#      password: ""  # Password for the discovery service.
 
 # ---- Security ----
-#client-crl-file: ""  # Revoked client certificates.
-#peer-crl-file: ""  # Revoked certificates of members.
-#self-signed-cert-validity: 1  # Years that certificates made here are valid.
-#cipher-suites: []  # TLS cipher suites by Go's names.
-#tls-min-version: "TLS1.2"  # Lowest TLS version.
-#tls-max-version: ""  # Highest TLS version.
-#cors: "*"  # Origins that browsers may call from; * is every one.
-#host-whitelist: "*"  # Host names that plain HTTP requests may use; * is every one.
+#client-crl-file: ""  # Certificate revocation list (CRL) file for client certificates.
+#peer-crl-file: ""  # Certificate revocation list (CRL) file for peer certificates.
+#self-signed-cert-validity: 1  # Validity of generated self-signed certificates, in years.
+#cipher-suites: []  # Allowed TLS cipher suites, using Go's names.
+#tls-min-version: "TLS1.2"  # Minimum TLS version: TLS1.2 or TLS1.3.
+#tls-max-version: ""  # Maximum TLS version: TLS1.2 or TLS1.3.
+#cors: "*"  # Origins allowed by CORS; * allows all.
+#host-whitelist: "*"  # Host names allowed in plaintext HTTP requests; * allows all.
 #client-transport-security:
-#  cert-file: ""  # Certificate for clients.
-#  key-file: ""  # Key of that certificate.
-#  client-cert-auth: false  # Demand certificates from clients, and know them by these.
-#  allowed-cn: []  # Common names allowed in client certificates (litecd's own).
+#  cert-file: ""  # TLS certificate file for the client URLs.
+#  key-file: ""  # Private key file for --cert-file.
+#  client-cert-auth: false  # Require client certificates, and use their common name (CN) as the user name.
+#  allowed-cn: []  # Common names allowed in client certificates (litecd extension).
 #  allowed-hostname: []  # Host names allowed in client certificates.
-#  trusted-ca-file: ""  # CA that client certificates are verified with.
-#  auto-tls: false  # Make a certificate for clients.
+#  trusted-ca-file: ""  # CA file used to verify client certificates. If set, clients must present one.
+#  auto-tls: false  # Generate a self-signed certificate for the client URLs.
 #peer-transport-security:
-#  cert-file: ""  # Certificate for members.
-#  key-file: ""  # Key of that certificate.
-#  client-cert-auth: false  # Demand certificates from members.
-#  client-cert-file: ""  # Certificate to use when calling members.
-#  client-key-file: ""  # Key of that certificate.
-#  trusted-ca-file: ""  # CA that members' certificates are verified with.
-#  auto-tls: false  # Make a certificate for members.
-#  allowed-cn: []  # Common names allowed in members' certificates.
-#  allowed-hostname: []  # Host names allowed in members' certificates.
-#  skip-client-san-verification: false  # Do not compare members' addresses with their certificates.
+#  cert-file: ""  # TLS certificate file for peer connections.
+#  key-file: ""  # Private key file for --peer-cert-file.
+#  client-cert-auth: false  # Require client certificates from peers.
+#  client-cert-file: ""  # Client certificate file for outgoing peer connections, instead of --peer-cert-file.
+#  client-key-file: ""  # Private key file for --peer-client-cert-file.
+#  trusted-ca-file: ""  # CA file used to verify peer certificates. If set, peers must present one.
+#  auto-tls: false  # Generate a self-signed certificate for peer connections.
+#  allowed-cn: []  # Common names allowed in peer certificates.
+#  allowed-hostname: []  # Host names allowed in peer certificates.
+#  skip-client-san-verification: false  # Do not check a connecting peer's address against the subject alternative names in its certificate.
 
 # ---- Auth ----
-#auth-token: "simple"  # Kind of token: simple, or jwt with its options.
-#bcrypt-cost: 10  # Cost of hashing a password.
-#auth-token-ttl: 300  # Seconds that a simple token lives.
+#auth-token: "simple"  # Auth token type: "simple", or "jwt" followed by options.
+#bcrypt-cost: 10  # bcrypt cost for password hashes, from 4 to 31.
+#auth-token-ttl: 300  # Seconds after which an unused simple token expires.
 
 # ---- Profiling and monitoring ----
 #enable-pprof: false  # Serve profiles of this process at /debug/pprof/.
-#metrics: "basic"  # extensive adds histograms of gRPC calls.
-#listen-metrics-urls: ""  # Where to serve metrics and health alone.
-#warning-unary-request-duration: 300000000  # Log calls that take longer.
-#warning-apply-duration: 100000000  # Log applied requests that take longer.
-#enable-distributed-tracing: false  # Send traces of calls.
-#distributed-tracing-address: "localhost:4317"  # Collector of traces: host:port, OTLP over gRPC in clear.
+#metrics: "basic"  # Level of detail: "basic", or "extensive" to add gRPC latency histograms.
+#listen-metrics-urls: ""  # Additional URLs that serve only metrics and health checks.
+#warning-unary-request-duration: 300000000  # Log a warning for unary RPCs that take longer than this.
+#warning-apply-duration: 100000000  # Log a warning for requests that take longer than this to apply.
+#enable-distributed-tracing: false  # Send OpenTelemetry traces of unary RPCs.
+#distributed-tracing-address: "localhost:4317"  # Address of the trace collector, as host:port. Uses OTLP over plaintext gRPC.
 #distributed-tracing-service-name: "etcd"  # Service name in traces.
-#distributed-tracing-instance-id: ""  # Name of this member in traces.
-#distributed-tracing-sampling-rate: 0  # Traces kept of a million; those that callers began are kept as they say.
+#distributed-tracing-instance-id: ""  # Instance id of this member in traces.
+#distributed-tracing-sampling-rate: 0  # Traces sampled per million calls. A call in a client's trace follows the client's sampling decision.
 
 # ---- Logging ----
-#logger: "zap"  # Logger; its line format is the only one.
-#log-outputs: ["default"]  # Where the log goes: default, stderr, stdout or files.
-#log-level: "info"  # Lowest level that is logged.
-#log-format: "json"  # Form of a log line. At a terminal it is console by default.
-#enable-log-rotation: false  # Set the log file aside when it is large, and begin a new one.
-#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # When to do so, in MiB, days and files (0: no limit); names in local time or UTC; gzip or not.
+#logger: "zap"  # Log implementation. Only "zap" is accepted.
+#log-outputs: ["default"]  # Log destinations: default (stderr), stderr, stdout or file paths.
+#log-level: "info"  # Minimum log level: debug, info, warn, error, panic or fatal.
+#log-format: "json"  # Log format: "json" or "console". Defaults to "console" on a terminal.
+#enable-log-rotation: false  # Rotate the log file. Requires exactly one file in --log-outputs.
+#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # Log rotation settings: maxsize in MiB, maxage in days and maxbackups in files (0 means no limit for these two), localtime for file names in local time, and compress for gzip.
 
-# ---- Upkeep ----
-#corrupt-check-time: 0  # Time between comparisons of all that the members have stored; 0 never.
-#compact-hash-check-time: 60000000000  # Time between looks for compactions to compare the members at, with the gate CompactHashCheck.
-#scrub-interval: 86400000000000  # Time between two checks of all that this member has stored; 0 never.
-#compaction-batch-limit: 1000  # Revisions looked at in one batch of a compaction.
-#compaction-sleep-interval: 10000000  # Pause between batches of a compaction.
-#watch-progress-notify-interval: 600000000000  # Time between progress reports to idle watchers.
-#bootstrap-defrag-threshold-megabytes: 0  # Defragment after a start when it frees this much.
-#max-learners: 1  # Most learners in the cluster.
-#downgrade-check-time: 5000000000  # Time between checks of a downgrade; 0 never.
+# ---- Maintenance ----
+#corrupt-check-time: 0  # Interval between corruption checks that compare the members' data; 0 disables them.
+#compact-hash-check-time: 60000000000  # Interval between comparisons of the members' compaction hashes. Requires the CompactHashCheck feature gate.
+#scrub-interval: 86400000000000  # Interval between integrity checks of this member's stored data; 0 disables them.
+#compaction-batch-limit: 1000  # Maximum number of revisions processed in one compaction batch.
+#compaction-sleep-interval: 10000000  # Pause between compaction batches.
+#watch-progress-notify-interval: 600000000000  # Interval between progress notifications to idle watchers.
+#bootstrap-defrag-threshold-megabytes: 0  # Defragment after startup if it would free at least this many MiB; 0 disables it.
+#max-learners: 1  # Maximum number of learners in the cluster.
+#downgrade-check-time: 5000000000  # Interval between checks of a downgrade's progress; 0 disables them.
 
 # ---- Unsafe, for recovery and experiments ----
-#force-new-cluster: false  # Keep the data and remove all other members. Applies once; refused while they have a quorum.
-#unsafe-no-fsync: false  # Do not wait for the disk. Loses data when the power fails.
+#force-new-cluster: false  # Keep the data and remove all other members. Applies once, and is refused while the other members have a quorum.
+#unsafe-no-fsync: false  # Disable fsync. A power failure can then lose acknowledged writes.

@@ -7,7 +7,7 @@ const writerBytesMax = 1 << 20;
 type Encoded = (write: (writer: BinaryWriter) => { finish(): Uint8Array<ArrayBuffer> }) => Uint8Array<ArrayBuffer>;
 
 /** Returns an encode function that reuses a writer created by `makeWriter`. */
-export function encoderWith(makeWriter: () => BinaryWriter): Encoded {
+export function createEncoder(makeWriter: () => BinaryWriter): Encoded {
   // Created lazily, because the application may configure protobuf's text encoding after this module loads.
   let writer: BinaryWriter | undefined;
   return (write) => {
@@ -24,4 +24,4 @@ export function encoderWith(makeWriter: () => BinaryWriter): Encoded {
 }
 
 /** Runs `write` and returns the encoded bytes in a new buffer. */
-export const encoded: Encoded = encoderWith(() => new BinaryWriter());
+export const encoded: Encoded = createEncoder(() => new BinaryWriter());

@@ -9,7 +9,7 @@ import { copyFile, mkdir, rm, writeFile } from "node:fs/promises";
 import { build } from "esbuild";
 import { bundleCommonJs } from "./bundle/common-js.mjs";
 import { withoutDocComments } from "./bundle/doc-comments.mjs";
-import { finishForOldNode, forOldNode } from "./bundle/old-node.mjs";
+import { versionCheckOptions, writeVersionCheck } from "./bundle/node-version-check.mjs";
 import { bundleQuickStart } from "./bundle/quick-start.mjs";
 
 const threadsDirectory = "src/server/workers";
@@ -32,7 +32,7 @@ const program = {
 // used, and resolving them takes longer than reading them.
 const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
 const library = {
-  ...forOldNode,
+  ...versionCheckOptions,
   inject: ["src/base/real-timers.ts"],
   // Keep names and line breaks for readable stack traces. Minifying only the syntax still reduces the download.
   minifySyntax: true,
@@ -45,7 +45,7 @@ const library = {
  * Keeps the grpc-js resolver in a separate file, so that an application's bundler can drop it when unused. That also drops grpc-js, which
  * cannot run in an ES module bundle without `require`.
  */
-const resolverApart = {
+const separateResolver = {
   name: "separate-resolver",
   setup({ onResolve }) {
     onResolve({ filter: /^\.\/resolver\.js$/ }, ({ importer }) =>
@@ -75,7 +75,7 @@ await Promise.all([
   bundle(
     "dist/lib",
     { ...exported, ...threads, "grpc-resolver": "src/client/discovery/resolver.ts" },
-    { ...library, plugins: [resolverApart], write: false },
+    { ...library, plugins: [separateResolver], write: false },
   ).then(finishLibrary),
   bundleCommonJs("dist/common", exported, library),
 ]);
@@ -83,7 +83,7 @@ await Promise.all([
 async function finishLibrary({ outputFiles }) {
   await mkdir("dist/lib", { recursive: true });
   await Promise.all(outputFiles.map(({ path, text }) => writeFile(path, withoutDocComments(text))));
-  await finishForOldNode("dist/lib", exported);
+  await writeVersionCheck("dist/lib", exported);
 }
 
 async function bundle(outdir, entryPoints, options) {

@@ -18,7 +18,7 @@ const waitMsMax = 15_000;
 
 const coloured = process.stdout.isTTY && process.env.NO_COLOR === undefined;
 const paint = (code, text) => (coloured ? `\x1b[${code}m${text}\x1b[0m` : text);
-const say = (text) => console.log(`\n${paint("1;36", `# ${text}`)}`);
+const heading = (text) => console.log(`\n${paint("1;36", `# ${text}`)}`);
 const show = (command) => console.log(paint("1", `$ ${command}`));
 const note = (text) => console.log(paint("2", `  ${text}`));
 const good = (text) => console.log(paint("1;32", `✔ ${text}`));
@@ -36,7 +36,7 @@ const members = names.map((name, at) => ({ name, client: ports[2 * at], peer: po
 const endpoints = members.map(({ client }) => `127.0.0.1:${client}`);
 
 try {
-  await story();
+  await runDemo();
   console.log(`\n${paint("1;32", "Demo completed")} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s.`);
 } catch (error) {
   console.error(`\n${paint("1;31", "Demo failed:")} ${error.message}`);
@@ -46,19 +46,19 @@ try {
   await rm(directory, { recursive: true, force: true });
 }
 
-async function story() {
-  say("Start three local members in a temporary directory");
+async function runDemo() {
+  heading("Start three local members in a temporary directory");
   const began = performance.now();
   const client = createClient({ endpoints });
   try {
     for (const member of members) start(member);
     await client.put("hello", "world");
     good(`first write acknowledged ${ms(began)} ms after a cold start of all three members`);
-    const leader = await leading();
+    const leader = await findLeader();
     await litectl(["endpoint", "health"]);
     note(`${leader.name} is the leader in term ${leader.term}`);
     await basics();
-    await losingTheLeader(client);
+    await showFailover(client);
   } finally {
     await client.close();
   }
@@ -66,25 +66,25 @@ async function story() {
 }
 
 async function basics() {
-  say("Put, get by prefix, and a transaction that sells an apple only if three are in stock");
-  const lease = await leasing();
+  heading("Put, get by prefix, and a transaction that sells an apple only if three are in stock");
+  const lease = await startLeaseDemo();
   await litectl(["put", "stock/apples", "3"]);
   await litectl(["get", "stock/", "--prefix"]);
   const sale = 'value("stock/apples") = "3"\n\nput stock/apples 2\nput orders/1 "one apple"\n\nget stock/apples\n\n';
   await litectl(["txn"], { stdin: sale });
 
-  say("Save a snapshot of the whole store");
+  heading("Save a snapshot of the whole store");
   await litectl(["snapshot", "save", "backup.db"]);
   check((await stat(join(directory, "backup.db"))).size > 0, "the snapshot is empty");
 
-  say("The lease granted earlier expires, and its key is deleted");
+  heading("The lease granted earlier expires, and its key is deleted");
   await lease.until((text) => text.includes("DELETE\nsession/alice\n"));
   await lease.stop();
   check((await litectl(["get", "session/alice"])) === "", "the key outlived its lease");
 }
 
 /** Puts a key with a two-second lease and starts a watch on it. */
-async function leasing() {
+async function startLeaseDemo() {
   const granted = await litectl(["lease", "grant", "2"]);
   const lease = /^lease (\w+) granted/.exec(granted)?.[1];
   check(lease !== undefined, "no lease was granted");
@@ -92,13 +92,13 @@ async function leasing() {
   return background(["watch", "session/alice", "--rev=1"]);
 }
 
-async function losingTheLeader(client) {
-  say("Run eight writers and a watch, then kill the leader with kill -9");
+async function showFailover(client) {
+  heading("Run eight writers and a watch, then kill the leader with kill -9");
   const { header } = await client.put("load/", "");
-  const watch = watching(client, header.revision + 1n);
-  const load = writing();
+  const watch = startWatch(client, header.revision + 1n);
+  const load = startWriters();
   await until(() => load.acks.length >= 300, { what: "300 writes" });
-  const leader = await leading();
+  const leader = await findLeader();
   const acksBefore = load.acks.length;
   const killedMs = performance.now();
   leader.child.kill("SIGKILL");
@@ -110,12 +110,12 @@ async function losingTheLeader(client) {
   await load.stop();
   const written = await client.list({ prefix: "load/w" });
   await watch.through(written.header.revision);
-  judge({ load, written, watch, killedMs });
-  await rejoining(client, leader);
+  reportFailover({ load, written, watch, killedMs });
+  await showRejoin(client, leader);
 }
 
 /** Prints the failover statistics and checks that no write or event was lost. */
-function judge({ load, written, watch, killedMs }) {
+function reportFailover({ load, written, watch, killedMs }) {
   const { acks, unsure } = load;
   const values = new Map(written.kvs.map((kv) => [kv.key, kv.value]));
   const lost = acks.filter(({ key, value }) => values.get(key) !== value);
@@ -138,8 +138,8 @@ function judge({ load, written, watch, killedMs }) {
   good("no acknowledged write was lost; the watch saw every write once, in order");
 }
 
-async function rejoining(client, { name }) {
-  say("Restart the killed member from its data directory and let it catch up");
+async function showRejoin(client, { name }) {
+  heading("Restart the killed member from its data directory and let it catch up");
   const began = performance.now();
   const { revision } = (await client.put("after", "the kill")).header;
   const member = members.find((one) => one.name === name);
@@ -164,7 +164,7 @@ async function rejoining(client, { name }) {
   } finally {
     await own.close();
   }
-  const leader = await leading();
+  const leader = await findLeader();
   note(`${leader.name} is the leader in term ${leader.term}`);
 }
 
@@ -173,7 +173,7 @@ function serializeKeys({ kvs }) {
 }
 
 /** Starts eight clients that each write keys sequentially through any available member. */
-function writing() {
+function startWriters() {
   const acks = [];
   const unsure = [];
   let stopped = false;
@@ -204,7 +204,7 @@ function writing() {
 }
 
 /** Starts a watch on the writers' keys and records its events. */
-function watching(client, from) {
+function startWatch(client, from) {
   const seen = [];
   const watch = client.watch({ prefix: "load/w" }, { from });
   let problem;
@@ -225,8 +225,8 @@ function watching(client, from) {
 }
 
 /** Returns the leader and its term. */
-async function leading() {
-  const output = await quietly(["endpoint", "status", "-w", "json"]);
+async function findLeader() {
+  const output = await runQuietly(["endpoint", "status", "-w", "json"]);
   const statuses = JSON.parse(output);
   const at = statuses.findIndex(({ Status }) => String(Status.leader) === String(Status.header.member_id));
   check(at >= 0, `no leader: ${output}`);
@@ -279,12 +279,12 @@ async function end({ child }) {
 async function litectl(args, { stdin = "" } = {}) {
   show(`litectl ${args.map(quoted).join(" ")}${stdin === "" ? "" : " <<EOF"}`);
   if (stdin !== "") console.log(`${stdin}EOF`);
-  const output = await quietly(args, stdin);
+  const output = await runQuietly(args, stdin);
   echo(output);
   return output;
 }
 
-async function quietly(args, stdin = "") {
+async function runQuietly(args, stdin = "") {
   const running = background(args);
   running.child.stdin.end(stdin);
   const [code] = await once(running.child, "close");
@@ -294,10 +294,10 @@ async function quietly(args, stdin = "") {
 
 /** Starts litectl in the background. `snapshot` gets a single endpoint; other commands get all of them. */
 function background(args) {
-  const asked = args[0] === "snapshot" ? endpoints.slice(0, 1) : endpoints;
+  const targets = args[0] === "snapshot" ? endpoints.slice(0, 1) : endpoints;
   const child = spawn(process.execPath, [bin("litectl"), ...args], {
     cwd: directory,
-    env: { ...process.env, ETCDCTL_ENDPOINTS: asked.join(",") },
+    env: { ...process.env, ETCDCTL_ENDPOINTS: targets.join(",") },
     stdio: "pipe",
   });
   children.add(child);
@@ -332,8 +332,8 @@ async function until(condition, { what, gone = new Promise(() => undefined), con
   }
 }
 
-function check(holds, complaint) {
-  if (!holds) throw new Error(complaint);
+function check(holds, message) {
+  if (!holds) throw new Error(message);
 }
 
 function quoted(word) {

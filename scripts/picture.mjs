@@ -38,15 +38,15 @@ put shop/deployed 2.15.0
 `;
 
 try {
-  const { endpoints } = (await started("litecd", ["--dev", "3"], /ETCDCTL_ENDPOINTS=(?<endpoints>\S+)/)).groups;
-  const litectl = (args, input) => ended("litectl", ["--endpoints", endpoints, ...args], input);
+  const { endpoints } = (await startProgram("litecd", ["--dev", "3"], /ETCDCTL_ENDPOINTS=(?<endpoints>\S+)/)).groups;
+  const litectl = (args, input) => runProgram("litectl", ["--endpoints", endpoints, ...args], input);
   await litectl(["shell"], `${before.join("\n")}\n`);
   await litectl(["txn"], change);
-  await ended("litectl", ["context", "add", "shop", "--endpoints", endpoints]);
-  await ended("litectl", ["context", "add", "staging", "--endpoints", endpoints]);
+  await runProgram("litectl", ["context", "add", "shop", "--endpoints", endpoints]);
+  await runProgram("litectl", ["context", "add", "staging", "--endpoints", endpoints]);
   const flags = ["--context", "shop", "--no-open", "--write", "--link-port", "0"];
-  const { address } = (await started("litectl", ["console", ...flags], /(?<address>http\S+)\n/)).groups;
-  await take(address);
+  const { address } = (await startProgram("litectl", ["console", ...flags], /(?<address>http\S+)\n/)).groups;
+  await takeScreenshot(address);
   console.log(picture);
 } finally {
   for (const child of children) child.kill("SIGINT");
@@ -54,7 +54,7 @@ try {
   await rm(home, { recursive: true });
 }
 
-async function take(address) {
+async function takeScreenshot(address) {
   const executablePath = execSync("command -v chromium", { encoding: "utf8" }).trim();
   const browser = await chromium.launch({ executablePath, args: ["--no-sandbox"] });
   try {
@@ -76,7 +76,7 @@ async function take(address) {
 }
 
 /** Starts a program and resolves with the match once its output matches `ready`. */
-function started(name, args, ready) {
+function startProgram(name, args, ready) {
   const child = spawn(process.execPath, [bin(name), ...args], { stdio: ["ignore", "pipe", "inherit"] });
   children.push(child);
   let output = "";
@@ -90,7 +90,7 @@ function started(name, args, ready) {
   });
 }
 
-async function ended(name, args, input) {
+async function runProgram(name, args, input) {
   const child = spawn(process.execPath, [bin(name), ...args], { stdio: ["pipe", "ignore", "inherit"] });
   child.stdin.end(input);
   const [code] = await once(child, "close");

@@ -8,11 +8,11 @@ import { copyFileSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync,
 import { basename, join } from "node:path";
 import { promisify } from "node:util";
 import { archive } from "./release/archive.mjs";
-import { contentsOf } from "./release/contents.mjs";
 import { debianPackage } from "./release/debian.mjs";
-import { licencesOf } from "./release/licences.mjs";
-import { notesOf } from "./release/notes.mjs";
-import { lack, refusal } from "./release/refusals.mjs";
+import { collectLicences } from "./release/licences.mjs";
+import { extractReleaseNotes } from "./release/notes.mjs";
+import { checkClone, checkTools } from "./release/preflight.mjs";
+import { buildSbom } from "./release/sbom.mjs";
 
 const run = promisify(execFile);
 const systems = ["linux", "linuxmusl", "darwin", "win32"].flatMap((system) => [`${system}-x64`, `${system}-arm64`]);
@@ -21,7 +21,7 @@ const architectures = { "linux-x64": "amd64", "linux-arm64": "arm64" };
 const work = "dist/release";
 const out = join(work, "out");
 
-const problem = refusal(".") ?? lack();
+const problem = checkClone(".") ?? checkTools();
 if (problem !== undefined) {
   console.error(`release: ${problem}`);
   process.exit(1);
@@ -34,7 +34,7 @@ for (const old of ["release", work, "dist/runtimes", "dist/src", "dist/proto"])
   rmSync(old, { recursive: true, force: true });
 mkdirSync(out, { recursive: true });
 try {
-  say(`litecd ${version}: building and packaging binaries for ${systems.length} platforms`);
+  log(`litecd ${version}: building and packaging binaries for ${systems.length} platforms`);
   execFileSync("npm", ["run", "--silent", "build"], { stdio: "inherit" });
   packForNpm();
   mkdirSync(join(out, "container"));
@@ -44,16 +44,16 @@ try {
   // The user's compiler flags would make the build unreproducible.
   const env = { ...process.env, CFLAGS: undefined };
   const packed = systems.map((system) => {
-    built = built.then(() => run(process.execPath, ["scripts/single-file.mjs", system], { env }));
+    built = built.then(() => run(process.execPath, ["scripts/standalone.mjs", system], { env }));
     return built.then(() => pack(system));
   });
   await Promise.all(packed);
-  describe();
+  writeMetadata();
   renameSync(out, "release");
 } finally {
   rmSync(work, { recursive: true, force: true });
 }
-say("wrote all artifacts to release/, with checksums in SHA256SUMS");
+log("wrote all artifacts to release/, with checksums in SHA256SUMS");
 
 function packForNpm() {
   // Normalize file modes. npm packs them unchanged, and they depend on the user's umask.
@@ -63,7 +63,7 @@ function packForNpm() {
 }
 
 async function pack(system) {
-  const { program, licences } = partsOf(system);
+  const { program, licences } = getBuildOutput(system);
   await archive({ program, licences, name: `litecd-${version}-${system}`, time, work, out });
   const architecture = architectures[system];
   if (architecture === undefined) return;
@@ -74,9 +74,9 @@ async function pack(system) {
   await debianPackage({ program, licences, version, architecture, email, time, work: join(work, architecture), out });
 }
 
-function partsOf(system) {
+function getBuildOutput(system) {
   const program = join("dist/single", system, system.startsWith("win32") ? "litecd.exe" : "litecd");
-  return { program, licences: licencesOf(packagesIn(system)) };
+  return { program, licences: collectLicences(packagesIn(system)) };
 }
 
 function packagesIn(system) {
@@ -84,16 +84,16 @@ function packagesIn(system) {
 }
 
 /** Writes the SBOM, the release notes and the checksums. */
-function describe() {
+function writeMetadata() {
   // oxlint-disable-next-line typescript/require-array-sort-compare -- the elements are strings
-  const contents = contentsOf(version, [...new Set(systems.flatMap(packagesIn))].toSorted());
+  const contents = buildSbom(version, [...new Set(systems.flatMap(packagesIn))].toSorted());
   writeFileSync(join(out, `litecd-${version}.cdx.json`), `${JSON.stringify(contents, undefined, 2)}\n`);
-  writeFileSync(join(out, "notes.md"), notesOf(readFileSync("CHANGELOG.md", "utf8"), version));
+  writeFileSync(join(out, "notes.md"), extractReleaseNotes(readFileSync("CHANGELOG.md", "utf8"), version));
   const entries = readdirSync(out, { withFileTypes: true, recursive: true }).filter((entry) => entry.isFile());
   const made = entries.map((entry) => join(entry.parentPath, entry.name).slice(out.length + 1)).toSorted();
   writeFileSync(join(out, "SHA256SUMS"), execFileSync("sha256sum", made, { cwd: out }));
 }
 
-function say(text) {
+function log(text) {
   console.log(`release: ${text}`);
 }

@@ -38,11 +38,11 @@ function hasMissingPackages() {
   const locked = packagesIn("package-lock.json");
   const installed = packagesIn("node_modules/.package-lock.json");
   const direct = Object.keys({ ...locked[""].dependencies, ...locked[""].devDependencies });
-  const places = withTools ? Object.keys(locked) : direct.map((name) => `node_modules/${name}`);
-  return places.some((place) => {
-    const { version, optional, devOptional, resolved = "" } = locked[place];
-    if (!place.startsWith("node_modules/") || optional || devOptional || version === undefined) return false;
-    return !resolved.startsWith("file:") && installed[place]?.version !== version;
+  const paths = withTools ? Object.keys(locked) : direct.map((name) => `node_modules/${name}`);
+  return paths.some((path) => {
+    const { version, optional, devOptional, resolved = "" } = locked[path];
+    if (!path.startsWith("node_modules/") || optional || devOptional || version === undefined) return false;
+    return !resolved.startsWith("file:") && installed[path]?.version !== version;
   });
 }
 

@@ -39,7 +39,7 @@ const quickOnBoth = [
     "test/conformance",
   ),
   take(
-    "watch-create watch-events watch-progress lease compaction lock election auth-traps cluster hash",
+    "watch-create watch-events watch-progress lease compaction lock election auth-bypass cluster hash",
     "test/conformance",
   ),
   take("kv txn watch history auth cache mirror concurrency/election", "test/client"),
@@ -47,7 +47,7 @@ const quickOnBoth = [
 ].flat();
 
 const quickOnLitecd = [
-  take("end-to-end sim/smoke http2 tidy"),
+  take("end-to-end sim/smoke http2 lint"),
   take(
     "raft raft-log sqlite watch grpc/calls grpc/parts grpc/slow-readers peer/codec peer/host peer/send-queue",
     "test/server",
@@ -56,8 +56,8 @@ const quickOnLitecd = [
     "auth compact consistency durability hash key-value lease machine members power-loss range restore txn write",
     "test/server/state",
   ),
-  take("cluster linear-reads membership power-loss proposals replica snapshots", "test/server/replica"),
-  take("codec values namespace retry routing lease-renewals watch-order", "test/client"),
+  take("cluster linearizable-reads membership power-loss proposals replica snapshot-transfer", "test/server/replica"),
+  take("codec values namespace retry routing lease-renewals watch-resume-position", "test/client"),
   take(
     "commands/txn commands/watch command-line/parse command-line/environment output/formats output/table output/help",
     "test/cli",
@@ -68,7 +68,7 @@ const quickOnLitecd = [
 export const nightlyOnly: Suite = {
   name: "toolchains",
   stage: "busy",
-  files: take("package/runtimes release/service weather/etcd-library"),
+  files: take("package/runtimes release/service network-faults/etcd-library"),
 };
 
 /**
@@ -90,9 +90,9 @@ export const suites: readonly Suite[] = [
     files: onlyServer === undefined ? quickOnBoth : [],
     env: { LITECD_TEST_SERVER: "etcd" },
   },
-  { name: "server", stage: "busy", files: take("server base certificates check") },
-  { name: "cli", stage: "busy", files: take("cli explore") },
-  { name: "interop", stage: "busy", files: take("conformance interop weather") },
+  { name: "server", stage: "busy", files: take("server base certificates checkers") },
+  { name: "cli", stage: "busy", files: take("cli admin") },
+  { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
   { name: "browser", stage: "busy", files: take("console") },
   { name: "sdk", stage: "waiting", files: take("client") },
   { name: "proxy", stage: "waiting", files: take("proxy") },

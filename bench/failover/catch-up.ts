@@ -1,7 +1,7 @@
 /** Follower catch-up: a follower is down during many writes, then catches up from a snapshot while the leader serves requests. */
 import { setTimeout as delay } from "node:timers/promises";
 import { Cluster } from "../../test/support/cluster.js";
-import { settled, statusOf } from "../../test/support/leader.js";
+import { getStatus, settled } from "../../test/support/leader.js";
 import type { Member, Program } from "../../test/support/member.js";
 import { rawClient } from "../../test/support/raw-client.js";
 import { percentile } from "../report.js";
@@ -17,7 +17,7 @@ export interface CatchUpReport {
   /** Time from starting the follower until it reaches the index that the leader had applied at that point. */
   readonly seconds: number;
   /** p99 write latency on the leader: while the follower is down, and while it catches up. */
-  readonly calmP99Ms: number;
+  readonly baselineP99Ms: number;
   readonly busyP99Ms: number;
 }
 
@@ -25,25 +25,25 @@ const filling = { valueBytes: 32 * 1024, inFlight: 16 };
 /** Retains so few log entries that the follower needs a snapshot. */
 const flags = ["--snapshot-count=2000", "--quota-backend-bytes=8589934592"];
 const loadAtLeader = 4;
-const calmAcks = 3_000;
+const baselineAcks = 3_000;
 const catchUpMsMax = 30 * 60_000;
 
 export async function catchUp({ program, mebibytes, progress }: CatchUp): Promise<CatchUpReport> {
   await using cluster = await Cluster.start({ program, size: 3, flags });
   const leader = await settled(cluster);
-  const sleeper = cluster.members.find((member) => member !== leader);
-  if (sleeper === undefined) throw new Error("the three-member cluster has no follower");
-  await sleeper.end("SIGKILL");
+  const follower = cluster.members.find((member) => member !== leader);
+  if (follower === undefined) throw new Error("the three-member cluster has no follower");
+  await follower.end("SIGKILL");
   await fill(leader, mebibytes);
-  progress?.(`${program.name}: ${mebibytes} MiB written while ${sleeper.name} was down`);
+  progress?.(`${program.name}: ${mebibytes} MiB written while ${follower.name} was down`);
   const writers = new Writers("leader", leader.endpoint, loadAtLeader);
-  await acknowledged([writers], calmAcks);
+  await acknowledged([writers], baselineAcks);
   const startedMs = performance.now();
-  const goal = (await statusOf(leader))?.raftAppliedIndex ?? 0n;
-  sleeper.launch();
-  await reached(sleeper, goal);
+  const goal = (await getStatus(leader))?.raftAppliedIndex ?? 0n;
+  follower.launch();
+  await waitForAppliedIndex(follower, goal);
   const caughtUpMs = performance.now();
-  await sleeper.ready();
+  await follower.ready();
   await writers.stop();
   const latencies = (fromMs: number, toMs: number): number[] =>
     writers.acks
@@ -51,7 +51,7 @@ export async function catchUp({ program, mebibytes, progress }: CatchUp): Promis
       .map(({ ackedMs, calledMs }) => ackedMs - calledMs);
   return {
     seconds: (caughtUpMs - startedMs) / 1000,
-    calmP99Ms: percentile(latencies(0, startedMs), 99),
+    baselineP99Ms: percentile(latencies(0, startedMs), 99),
     busyP99Ms: percentile(latencies(startedMs, caughtUpMs), 99),
   };
 }
@@ -73,9 +73,9 @@ async function fill({ endpoint }: Member, mebibytes: number): Promise<void> {
 }
 
 /** Resolves when the member has applied the given index. Rejects after half an hour. */
-export async function reached(member: Member, applied: bigint): Promise<void> {
+export async function waitForAppliedIndex(member: Member, applied: bigint): Promise<void> {
   const deadlineMs = performance.now() + catchUpMsMax;
-  while (((await statusOf(member))?.raftAppliedIndex ?? 0n) < applied) {
+  while (((await getStatus(member))?.raftAppliedIndex ?? 0n) < applied) {
     if (performance.now() > deadlineMs) throw new Error(`${member.name} did not catch up in ${catchUpMsMax} ms`);
     await delay(20);
   }

@@ -42,7 +42,7 @@ export async function loseLeaders(loss: LeaderLoss): Promise<LeaderLossReport> {
       program,
       size,
       flags,
-      ...(loss.how === "blackHole" ? { between } : {}),
+      ...(loss.how === "blackHole" ? { peerProxy: between } : {}),
     });
     members.push(...cluster.members);
     await Promise.all(members.map((member) => member.start()));
@@ -84,7 +84,7 @@ class Losses {
   }
 
   async #lose(leader: Member, time: number): Promise<number> {
-    await this.#strike(leader);
+    await this.#injectFault(leader);
     const lostMs = performance.now();
     const others = this.#cluster.members.filter((member) => member !== leader);
     const probers = others.map(({ name, endpoint }) => new Prober(`p-${time}-${name}`, endpoint));
@@ -95,7 +95,7 @@ class Losses {
     return firstMs - lostMs;
   }
 
-  async #strike(leader: Member): Promise<void> {
+  async #injectFault(leader: Member): Promise<void> {
     if (this.#loss.how === "kill") {
       await leader.end("SIGKILL");
       return;

@@ -10,9 +10,9 @@ import type { Program } from "../../test/support/member.js";
 import { percentile, type Row } from "../report.js";
 import { setting } from "../settings.js";
 import { catchUp } from "./catch-up.js";
+import { runDiskStalls } from "./disk-stalls.js";
 import { type LeaderLoss, loseLeaders } from "./leader-loss.js";
 import { restartAll } from "./rolling-restart.js";
-import { keepSteady } from "./steadiness.js";
 
 type Both = readonly [ours: Program, theirs: Program];
 type Progress = (line: string) => void;
@@ -25,7 +25,7 @@ export async function failoverRows(programs: Both, progress: Progress): Promise<
     ...(await lossRows(programs, { how: "blackHole", times: setting("LITECD_BENCH_BLACK_HOLES", 30), progress })),
     ...(await restartRows(programs, progress)),
     ...(await catchUpRows(programs, progress)),
-    ...(await steadyRows(programs, progress)),
+    ...(await diskStallRows(programs, progress)),
   ];
 }
 
@@ -88,7 +88,7 @@ async function catchUpRows([ours, theirs]: Both, progress: Progress): Promise<Ro
     {
       name: `${what}: p99 latency of puts on the leader beforehand`,
       unit: "ms",
-      samples: [[a.calmP99Ms], [b.calmP99Ms]],
+      samples: [[a.baselineP99Ms], [b.baselineP99Ms]],
     },
     {
       name: `${what}: p99 latency of puts on the leader meanwhile`,
@@ -99,10 +99,10 @@ async function catchUpRows([ours, theirs]: Both, progress: Progress): Promise<Ro
 }
 
 /** litecd only: the disk is slowed by intercepting C library calls, and etcd does not use the C library. */
-async function steadyRows([ours]: Both, progress: Progress): Promise<Row[]> {
+async function diskStallRows([ours]: Both, progress: Progress): Promise<Row[]> {
   const minutes = setting("LITECD_BENCH_STEADY_MINUTES", 3);
   if (minutes === 0) return [];
-  const { elections, failed } = await keepSteady({ program: ours, minutes, progress });
+  const { elections, failed } = await runDiskStalls({ program: ours, minutes, progress });
   const what = `full load for ${minutes} min, fsync stalls of 300 ms`;
   return [
     { name: `${what}: elections`, unit: "elections", samples: [[elections], []] },

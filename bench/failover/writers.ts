@@ -50,14 +50,14 @@ export class Writers {
         this.acks.push({ key, calledMs, ackedMs: performance.now() });
       } catch {
         this.failed++;
-        this.#renew(client);
+        this.#reconnect(client);
         await delay(10);
       }
     }
   }
 
   /** Reconnects to avoid the old connection's backoff, once for all the calls that failed on it. */
-  #renew(failed: RawClient): void {
+  #reconnect(failed: RawClient): void {
     if (this.#client !== failed) return;
     failed.close();
     this.#client = rawClient(this.#endpoint);
@@ -87,7 +87,7 @@ export class Prober {
     this.#first = new Promise((resolve) => {
       found = resolve;
     });
-    this.#timer = setInterval(() => void this.#ask().then((ack) => ack !== undefined && found(ack.ackedMs)), everyMs);
+    this.#timer = setInterval(() => void this.#probe().then((ack) => ack !== undefined && found(ack.ackedMs)), everyMs);
   }
 
   /** Resolves to the time at which the first of the prober's writes was acknowledged. */
@@ -100,7 +100,7 @@ export class Prober {
     this.#client.close();
   }
 
-  async #ask(): Promise<Ack | undefined> {
+  async #probe(): Promise<Ack | undefined> {
     const key = `${writtenPrefix}${this.#name}/${++this.#sequence}`;
     const calledMs = performance.now();
     try {

@@ -7,7 +7,7 @@ const calls = [
   {
     path: "/etcdserverpb.Maintenance/Snapshot",
     message: framed(Buffer.of()),
-    answerBytesMin: Number(bytesMin),
+    responseBytesMin: Number(bytesMin),
     writes: false,
   },
 ];

@@ -4,14 +4,14 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { type RawClient, rawClient } from "../../test/support/raw-client.js";
-import { Contestant } from "../contestant.js";
 import { puts, randomNumbers } from "../keyspace.js";
 import { SteadyLoad } from "../load.js";
 import { diskBytes } from "../processes.js";
 import { percentile, type Row } from "../report.js";
+import { inFlight, type Progress, seconds, warmUpSecondsFor } from "../rounds.js";
 import type { Contender } from "../runtimes.js";
-import { inFlight, type Progress, seconds, warmUpOf } from "../turns.js";
-import { withinRoom } from "./room.js";
+import { ServerUnderTest } from "../server-under-test.js";
+import { withDiskSpaceGuard } from "./disk-space.js";
 
 const run = promisify(execFile);
 /** The bundler puts reader.js next to this file. */
@@ -52,37 +52,37 @@ const figures = {
 export async function storeRows(contender: Contender, sizes: readonly number[], progress: Progress): Promise<Row[]> {
   const columns: Figures[] = [];
   for (const keys of sizes) {
-    await using contestant = await Contestant.start(contender);
-    columns.push(await withinRoom(contestant.members, () => measure(contestant, keys, progress)));
+    await using server = await ServerUnderTest.start(contender);
+    columns.push(await withDiskSpaceGuard(server.members, () => measure(server, keys, progress)));
   }
   return Object.entries(figures).map(([figure, row]) => {
     return { ...row, samples: columns.map((column) => [column[figure as keyof Figures]]) };
   });
 }
 
-async function measure(contestant: Contestant, keys: number, progress: Progress): Promise<Figures> {
-  const say = <T>(part: T): T => {
+async function measure(server: ServerUnderTest, keys: number, progress: Progress): Promise<Figures> {
+  const report = <T>(part: T): T => {
     progress(`${keys} keys: ${JSON.stringify(part)}`);
     return part;
   };
-  const { leader } = contestant;
-  const written = (await contestant.writeAll({ keys, valueBytes })) / 1000;
+  const { leader } = server;
+  const written = (await server.writeAll({ keys, valueBytes })) / 1000;
   await leader.end("SIGTERM");
   const disk = (await diskBytes(leader.dataDir)) / 1e9;
-  const afterTerm = await contestant.startAgain();
-  const stored = say({ written, disk, afterTerm });
+  const afterTerm = await server.restart();
+  const stored = report({ written, disk, afterTerm });
   const next = puts({ keys, random: randomNumbers(1) }, valueBytes);
-  const warmUpSeconds = warmUpOf(inFlight.many, 0);
-  const measured = await contestant.measure({ next, inFlight: inFlight.many, seconds: longSeconds, warmUpSeconds });
-  const { residentMebibytes: resident, anonymousMebibytes: anonymous } = contestant.memory();
-  const { callsPerSecond: putsPerSecond, processorUsPerCall: cpuUs } = measured;
-  const loaded = say({ putsPerSecond, cpuUs, resident, anonymous });
+  const warmUpSeconds = warmUpSecondsFor(inFlight.many, 0);
+  const measured = await server.measure({ next, inFlight: inFlight.many, seconds: longSeconds, warmUpSeconds });
+  const { residentMebibytes: resident, anonymousMebibytes: anonymous } = server.memory();
+  const { callsPerSecond: putsPerSecond, cpuUsPerCall: cpuUs } = measured;
+  const loaded = report({ putsPerSecond, cpuUs, resident, anonymous });
   const steady = await SteadyLoad.start({ endpoint: leader.endpoint, next, perSecond: steadyRate });
   try {
-    const kept = say(await maintain(leader.endpoint, steady, keys));
+    const maintenance = report(await maintain(leader.endpoint, steady, keys));
     await leader.end("SIGKILL");
     steady.stop();
-    return { ...stored, ...loaded, ...kept, ...say({ afterKill: await contestant.startAgain() }) };
+    return { ...stored, ...loaded, ...maintenance, ...report({ afterKill: await server.restart() }) };
   } finally {
     steady.stop();
   }

@@ -3,15 +3,16 @@
  * compares memory with etcd's under many watchers and connections. LITECD_BENCH_LARGE_KEYS, LITECD_BENCH_CLUSTER_KEYS,
  * LITECD_BENCH_WATCHERS and LITECD_BENCH_CONNECTIONS set the sizes; 0 skips a measurement.
  */
-import { Contestant } from "../contestant.js";
+
 import { prefixes, puts, randomNumbers } from "../keyspace.js";
 import { figure, table } from "../report.js";
+import { inFlight, type Progress, seconds, warmUpSecondsFor } from "../rounds.js";
 import type { Contender } from "../runtimes.js";
+import { ServerUnderTest } from "../server-under-test.js";
 import { setting } from "../settings.js";
-import { inFlight, type Progress, seconds, warmUpOf } from "../turns.js";
-import { crowdRows } from "./crowds.js";
+import { requireDiskSpace } from "./disk-space.js";
+import { manyClientsRows } from "./many-clients.js";
 import { newMemberRows } from "./new-member.js";
-import { demandRoom } from "./room.js";
 import { storeRows, valueBytes } from "./store.js";
 
 const smallKeys = 100_000;
@@ -30,8 +31,8 @@ export async function largeTables(
   const clusterKeys = setting("LITECD_BENCH_CLUSTER_KEYS", 2_000_000, whole);
   const watchers = setting("LITECD_BENCH_WATCHERS", 100_000, { multipleOf: 100 });
   const connections = setting("LITECD_BENCH_CONNECTIONS", 10_000, { multipleOf: 1 });
-  await demandRoom(`one member with ${keys} keys`, keys * keyBytes * copies);
-  await demandRoom(`a cluster with ${clusterKeys} keys`, clusterKeys * keyBytes * copies * 4);
+  await requireDiskSpace(`one member with ${keys} keys`, keys * keyBytes * copies);
+  await requireDiskSpace(`a cluster with ${clusterKeys} keys`, clusterKeys * keyBytes * copies * 4);
   const runtime = await fastest(runtimes, progress);
   const tables: string[] = [];
   if (keys > 0) {
@@ -43,7 +44,7 @@ export async function largeTables(
       table([`three members, ${figure(clusterKeys)} keys`], await newMemberRows(runtime, clusterKeys, progress)),
     );
   }
-  const rows = await crowdRows([runtime, etcd], { watchers, connections }, progress);
+  const rows = await manyClientsRows([runtime, etcd], { watchers, connections }, progress);
   if (rows.length > 0) tables.push(table([runtime.name, etcd.name], rows));
   return [`litecd on ${runtime.name}:`, ...tables];
 }
@@ -55,11 +56,11 @@ async function fastest(runtimes: readonly Contender[], progress: Progress): Prom
   if (others.length === 0) return first;
   let best = { runtime: first, callsPerSecond: 0 };
   for (const runtime of runtimes) {
-    await using contestant = await Contestant.start(runtime);
-    await contestant.writeAll({ keys: smallKeys, valueBytes });
+    await using server = await ServerUnderTest.start(runtime);
+    await server.writeAll({ keys: smallKeys, valueBytes });
     const next = puts({ keys: smallKeys, random: randomNumbers(1) }, valueBytes);
-    const warmUpSeconds = warmUpOf(inFlight.many, 0);
-    const { callsPerSecond } = await contestant.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds });
+    const warmUpSeconds = warmUpSecondsFor(inFlight.many, 0);
+    const { callsPerSecond } = await server.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds });
     progress(`${runtime.name}: ${Math.round(callsPerSecond)} puts/s`);
     if (callsPerSecond > best.callsPerSecond) best = { runtime, callsPerSecond };
   }

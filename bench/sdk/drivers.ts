@@ -20,13 +20,13 @@ export type DriverName = (typeof driverNames)[number];
 export function driver(name: DriverName, endpoint: string): Promise<Driver> {
   switch (name) {
     case "litecd":
-      return ours(endpoint);
+      return litecdDriver(endpoint);
     case "etcd3":
-      return theirs(endpoint);
+      return etcd3Driver(endpoint);
   }
 }
 
-async function ours(endpoint: string): Promise<Driver> {
+async function litecdDriver(endpoint: string): Promise<Driver> {
   const { createClient } = await import("../../src/client/index.js");
   const client = createClient({ endpoints: endpoint });
   const watches: { close(): Promise<void> }[] = [];
@@ -49,7 +49,7 @@ async function ours(endpoint: string): Promise<Driver> {
   };
 }
 
-async function theirs(endpoint: string): Promise<Driver> {
+async function etcd3Driver(endpoint: string): Promise<Driver> {
   const { Etcd3 } = await import("etcd3");
   const client = new Etcd3({ hosts: `http://${endpoint}` });
   return {

@@ -25,7 +25,7 @@ const writers = 64;
 
 type Task = Load extends infer L ? (L extends Load ? Omit<L, "client" | "endpoint"> : never) : never;
 
-interface Chapter {
+interface Workload {
   readonly task: Task;
   /** Row labels, by the field of the sample that each row shows. */
   readonly rows: Partial<Record<keyof Sample, string>>;
@@ -33,9 +33,9 @@ interface Chapter {
 
 const inFlights = [1, 64, 256];
 
-const chapters: readonly Chapter[] = [
+const workloads: readonly Workload[] = [
   ...(["put", "get"] as const).flatMap((kind) =>
-    inFlights.map((inFlight): Chapter => {
+    inFlights.map((inFlight): Workload => {
       const name = `${kind === "put" ? "put" : "linearizable get"}, ${inFlight} in flight`;
       const rows = { perSecond: name, microsecondsPerCall: `${name}: CPU per call` };
       return { task: { kind, inFlight, seconds, warmUpSeconds }, rows };
@@ -62,11 +62,11 @@ export async function sdkRows(etcd: Program, progress: (line: string) => void): 
   await member.start();
   await fill(member.endpoint);
   const rows: Row[] = [];
-  for (const { task, rows: names } of chapters) {
+  for (const { task, rows: names } of workloads) {
     const samples: Record<DriverName, Sample[]> = { litecd: [], etcd3: [] };
     for (let round = 0; round < rounds; round++) {
       for (const client of driverNames) {
-        const sample = await inChild({ ...task, client, endpoint: member.endpoint });
+        const sample = await runInChild({ ...task, client, endpoint: member.endpoint });
         samples[client].push(sample);
         progress(`${Object.values(names)[0]}: ${client} ${JSON.stringify(sample)}`);
       }
@@ -106,7 +106,7 @@ async function fill(endpoint: string): Promise<void> {
   }
 }
 
-async function inChild(load: Load): Promise<Sample> {
+async function runInChild(load: Load): Promise<Sample> {
   const { stdout } = await promisify(execFile)(process.execPath, [child, JSON.stringify(load)], { timeout: 60_000 });
   return JSON.parse(stdout) as Sample;
 }

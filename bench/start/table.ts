@@ -7,9 +7,9 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { litecd, litectl, Member, type Program } from "../../test/support/member.js";
-import { Contestant } from "../contestant.js";
 import { type Row, table } from "../report.js";
-import { singleFile } from "../runtimes.js";
+import { buildStandaloneBinary } from "../runtimes.js";
+import { ServerUnderTest } from "../server-under-test.js";
 import { setting } from "../settings.js";
 
 const starts = setting("LITECD_BENCH_STARTS", 30, { min: 1, multipleOf: 1 });
@@ -19,12 +19,12 @@ const run = promisify(execFile);
 
 /** Returns the startup table of docs/performance.md: client commands and a server's cold start. Stops the servers that it starts. */
 export async function startTable(etcd: Program, etcdctl: string, progress: (line: string) => void): Promise<string> {
-  const single = await singleFile();
-  const clients = [litectl, single.litectl, { name: "etcdctl", command: etcdctl, args: [] }];
-  const servers = [litecd, single.litecd, etcd];
+  const standalone = await buildStandaloneBinary();
+  const clients = [litectl, standalone.litectl, { name: "etcdctl", command: etcdctl, args: [] }];
+  const servers = [litecd, standalone.litecd, etcd];
   const rows: Row[] = [];
-  const add = async (name: string, samplesOf: readonly (() => Promise<number>)[]): Promise<void> => {
-    const samples = await byTurns(samplesOf);
+  const add = async (name: string, samplers: readonly (() => Promise<number>)[]): Promise<void> => {
+    const samples = await sampleAlternately(samplers);
     progress(`${name}: ${samples.map((column) => column.map(Math.round).join(" ")).join(" | ")} ms`);
     rows.push({ name, unit: "ms", samples });
   };
@@ -47,21 +47,21 @@ export async function startTable(etcd: Program, etcdctl: string, progress: (line
   }
   await add(
     "server start, until it serves requests",
-    servers.map((program) => () => Contestant.coldStartMs({ name: program.name, program })),
+    servers.map((program) => () => ServerUnderTest.coldStartMs({ name: program.name, program })),
   );
   return table(["Node", "standalone binary", "etcd"], rows);
 }
 
-type Add = (name: string, samplesOf: readonly (() => Promise<number>)[]) => Promise<void>;
+type Add = (name: string, samplers: readonly (() => Promise<number>)[]) => Promise<void>;
 
 /** Times tab completion. etcdctl cannot complete keys, so its column shows the command that a completion script would run. */
 async function completion(add: Add, clients: readonly Program[], endpoint: readonly string[]): Promise<void> {
-  const samplesOf = clients.map((client) => () => {
+  const samplers = clients.map((client) => () => {
     if (client.name === "etcdctl")
       return timed(client, ["get", "gre", "--prefix", "--keys-only", ...endpoint], /^greeting/);
     return timed(client, ["__complete", "get", ...endpoint, "gre"], /^greeting\n:/);
   });
-  await add(`key completion${busy.length === 0 ? "" : `, ${busyPerCore} busy processes per core`}`, samplesOf);
+  await add(`key completion${busy.length === 0 ? "" : `, ${busyPerCore} busy processes per core`}`, samplers);
 }
 
 const busyPerCore = 4;
@@ -78,10 +78,10 @@ async function whileBusy(work: () => Promise<void>): Promise<void> {
   }
 }
 
-async function byTurns(samplesOf: readonly (() => Promise<number>)[]): Promise<number[][]> {
-  const samples = samplesOf.map((): number[] => []);
+async function sampleAlternately(samplers: readonly (() => Promise<number>)[]): Promise<number[][]> {
+  const samples = samplers.map((): number[] => []);
   for (let round = -warmUps; round < starts; round++) {
-    for (const [at, sample] of samplesOf.entries()) {
+    for (const [at, sample] of samplers.entries()) {
       const tookMs = await sample();
       if (round >= 0) samples[at]?.push(tookMs);
     }
@@ -90,9 +90,13 @@ async function byTurns(samplesOf: readonly (() => Promise<number>)[]): Promise<n
 }
 
 /** Times a command. The output must match `prints`, so that only successful runs are timed. */
-async function timed({ command, args, name }: Program, words: readonly string[], prints: RegExp): Promise<number> {
+async function timed(
+  { command, args, name }: Program,
+  commandArgs: readonly string[],
+  prints: RegExp,
+): Promise<number> {
   const began = performance.now();
-  const { stdout } = await run(command, [...args, ...words]);
+  const { stdout } = await run(command, [...args, ...commandArgs]);
   const tookMs = performance.now() - began;
   if (!prints.test(stdout)) throw new Error(`${name} printed ${JSON.stringify(stdout)}`);
   return tookMs;

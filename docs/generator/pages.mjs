@@ -11,7 +11,7 @@ const subjects = [
     first: ["createClient", "EtcdClient"],
     rules: [
       [/client\/(?:client|cluster|env|status-events)\.ts$/],
-      [/client\/transport\/endpoint-forms\.ts$/],
+      [/client\/transport\/endpoint-urls\.ts$/],
       [/client\/client-types\.ts$/, isClient],
     ],
   }),
@@ -75,19 +75,19 @@ export const pages = [
 ];
 
 /** Returns the page that a declaration belongs on. Throws if no rule matches. */
-export function pageOf({ module, file, name }) {
+export function findPage({ module, file, name }) {
   const found = pages.find((page) => page.takes({ module, file, name }));
   if (found !== undefined) return found;
   throw new Error(`${name} in ${file} is not assigned to a reference page: add a rule to docs/generator/pages.mjs`);
 }
 
-function fits(rule, name) {
+function matchesName(rule, name) {
   return typeof rule === "function" ? rule(name) : (rule?.test(name) ?? true);
 }
 
 function subject(name, title, about, { first = [], rules }) {
   const takes = (from) =>
-    from.module === "litecd" && rules.some(([file, names]) => file.test(from.file) && fits(names, from.name));
+    from.module === "litecd" && rules.some(([file, names]) => file.test(from.file) && matchesName(names, from.name));
   return { name, title, about, module: "litecd", first, takes };
 }
 

@@ -5,7 +5,7 @@
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Converter, ReflectionKind, ReflectionType } from "typedoc";
-import { pageOf, pages } from "./pages.mjs";
+import { findPage, pages } from "./pages.mjs";
 import { indexText, Page } from "./text.mjs";
 
 /** Plugin entry point, called by typedoc. */
@@ -16,22 +16,22 @@ export function load(app) {
   app.converter.on(
     Converter.EVENT_RESOLVE_BEGIN,
     ({ project }) => {
-      for (const { declaration } of declarationsOf(project)) exported.add(declaration);
+      for (const { declaration } of listDeclarations(project)) exported.add(declaration);
     },
     beforeOthers,
   );
-  leaveOutMessages(app.converter);
-  app.outputs.addOutput("reference", (folder, project) => write(folder, declarationsOf(project), exported));
+  omitMessages(app.converter);
+  app.outputs.addOutput("reference", (folder, project) => write(folder, listDeclarations(project), exported));
   app.outputs.setDefaultOutputName("reference");
 }
 
-function declarationsOf(project) {
+function listDeclarations(project) {
   const modules = project.getChildrenByKind(ReflectionKind.Module);
   return modules.flatMap((module) => (module.children ?? []).map((declaration) => ({ module, declaration })));
 }
 
 /** Omits generated messages. typedoc expands a partial message into a literal type with every field; print its name instead. */
-function leaveOutMessages(converter) {
+function omitMessages(converter) {
   const names = new WeakMap();
   const { convertSymbol } = converter;
   converter.convertSymbol = function convert(context, symbol, exportSymbol) {
@@ -58,10 +58,12 @@ function messageNode(symbol) {
 
 async function write(folder, declarations, exported) {
   const written = pages.map((page) => {
-    const its = declarations.filter(({ module, declaration }) => pageOf(placeOf(module, declaration)) === page);
+    const onPage = declarations.filter(
+      ({ module, declaration }) => findPage(getLocation(module, declaration)) === page,
+    );
     return new Page(
       page,
-      its.map(({ declaration }) => declaration),
+      onPage.map(({ declaration }) => declaration),
       (one) => exported.has(one),
     );
   });
@@ -73,6 +75,6 @@ async function write(folder, declarations, exported) {
   for (const page of written) await writeFile(join(folder, page.file), page.text(addressOf));
 }
 
-function placeOf(module, { name, sources }) {
+function getLocation(module, { name, sources }) {
   return { module: module.name, file: sources?.[0]?.fullFileName ?? "", name };
 }

@@ -22,7 +22,7 @@ export class Page {
     this.anchors = new Map();
     const taken = new Map();
     for (const heading of this.declarations.flatMap((one) => [one, ...methodsOf(one)])) {
-      const anchor = anchorOf(headingOf(heading));
+      const anchor = toAnchor(headingOf(heading));
       const count = taken.get(anchor) ?? 0;
       taken.set(anchor, count + 1);
       this.anchors.set(heading, count === 0 ? anchor : `${anchor}-${count}`);
@@ -43,24 +43,24 @@ export class Page {
   }
 
   section(declaration, links) {
-    const types = namedBy(declaration).filter((named) => named !== declaration);
+    const types = referencedDeclarations(declaration).filter((named) => named !== declaration);
     const linked = types.flatMap((named) => links.to(named) ?? []);
     const properties = propertiesOf(declaration).map((member) => bullet(member, ""));
     return [
       `## ${headingOf(declaration)}`,
-      ...described(declaration),
-      ...(this.isExported(declaration) ? [] : [originOf(declaration)]),
+      ...renderDescription(declaration),
+      ...(this.isExported(declaration) ? [] : [originNote(declaration)]),
       ...(linked.length === 0 ? [] : [`Types: ${linked.join(", ")}`]),
       ...(properties.length === 0 ? [] : [properties.join("\n")]),
-      ...methodsOf(declaration).flatMap((method) => [`### ${headingOf(method)}`, ...described(method)]),
+      ...methodsOf(declaration).flatMap((method) => [`### ${headingOf(method)}`, ...renderDescription(method)]),
     ];
   }
 }
 
 /** Returns the anchor that GitHub generates for a heading. */
-function anchorOf(heading) {
-  const kept = heading.toLowerCase().replace(/[^\w -]/g, "");
-  return kept.replaceAll(" ", "-");
+function toAnchor(heading) {
+  const stripped = heading.toLowerCase().replace(/[^\w -]/g, "");
+  return stripped.replaceAll(" ", "-");
 }
 
 /** Reference-style links. The URLs go at the end of the page to keep the text readable. */
@@ -102,17 +102,17 @@ export function indexText(pages, addressOf) {
 }
 
 /** Returns the note for a declaration that the page's entry point does not export. */
-function originOf({ sources }) {
+function originNote({ sources }) {
   const isEtcds = sources?.[0]?.fullFileName.includes("/proto/") === true;
   return isEtcds ? "Exported by `litecd/proto`." : "Not exported by name.";
 }
 
 /** Renders the signature and doc comment, once per overload. */
-function described(declaration) {
+function renderDescription(declaration) {
   const signatures = signaturesOf(declaration);
   if (signatures.length === 0) {
     const parts = methodsOf(declaration).length > 0 ? [] : nested(declaration.type);
-    return [...declared(declaration), ...comment(declaration), ...parts];
+    return [...renderDeclaration(declaration), ...comment(declaration), ...parts];
   }
   return signatures.flatMap((signature) => [
     block(`${signatureText(signature, declaration.name)};`),
@@ -132,7 +132,7 @@ function headingOf(reflection) {
 function membersOf(declaration) {
   const literal = declaration.kindOf(ReflectionKind.Variable) ? declaration.type?.declaration : undefined;
   const owner = declaration.kindOf(withMembers) ? declaration : literal;
-  return (owner?.children ?? []).filter(isOwnMember).filter((member) => !speaksForItself(member));
+  return (owner?.children ?? []).filter(isOwnMember).filter((member) => !isLiteralOverride(member));
 }
 
 function isOwnMember(member) {
@@ -140,7 +140,7 @@ function isOwnMember(member) {
 }
 
 /** Whether the member only overrides an inherited one with a literal, like the `name` of an error class. */
-function speaksForItself(member) {
+function isLiteralOverride(member) {
   return member.overwrites !== undefined && member.type?.type === "literal";
 }
 
@@ -160,7 +160,7 @@ function signaturesOf(declaration) {
 }
 
 /** Renders a non-function declaration without its members. Returns nothing if only the name would remain. */
-function declared(declaration) {
+function renderDeclaration(declaration) {
   const { name, type, typeParameters, extendedTypes } = declaration;
   const generic = name + parametersText(typeParameters);
   if (declaration.kindOf(ReflectionKind.TypeAlias)) return [block(`${aliasText(`type ${generic} =`, type)};`)];
@@ -203,7 +203,7 @@ function bullet(member, indent) {
   const { name, flags, type } = member;
   const text = code(`${name}${flags.isOptional ? "?" : ""}: ${type}`.replaceAll("<ArrayBufferLike>", ""));
   const about = comment(member).join("\n\n").replaceAll("\n", `\n${indent}  `);
-  const below = partsOf(type).map((part) => `\n${bullet(part, `${indent}  `)}`);
+  const below = documentedMembers(type).map((part) => `\n${bullet(part, `${indent}  `)}`);
   return `${indent}- ${text}${about === "" ? "" : `: ${about}`}${below.join("")}`;
 }
 
@@ -214,12 +214,12 @@ function isMessage({ declaration }) {
 
 /** Renders the documented members of the literal types within a type. */
 function nested(type) {
-  const parts = partsOf(type);
+  const parts = documentedMembers(type);
   return parts.length === 0 ? [] : [parts.map((part) => bullet(part, "")).join("\n")];
 }
 
 /** Returns the documented members of the literal types within a type, without descending into those members. */
-function partsOf(type) {
+function documentedMembers(type) {
   const parts = [];
   const reflection = (literal) => {
     if (!isMessage(literal)) parts.push(...(literal.declaration.children ?? []).filter((one) => one.hasComment()));
@@ -244,7 +244,7 @@ function block(text) {
 }
 
 /** Returns the declarations that a declaration's types refer to, in order of appearance. */
-function namedBy(declaration) {
+function referencedDeclarations(declaration) {
   const found = new Set();
   const visitor = makeRecursiveVisitor({
     reference: ({ reflection }) => reflection !== undefined && found.add(reflection),

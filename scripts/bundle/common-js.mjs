@@ -25,8 +25,8 @@ const anyError = /(?<![\w$]|(?<!\.\.)\.)((?:[\w$]+\??\.)*[\w$]+) instanceof Erro
  * Dependencies without a CommonJS build. The small one is bundled. The optional one is imported by Node's own loader, through a file that
  * no other loader transforms.
  */
-const inside = "tinyqueue";
-const byNode = 'import("jose")';
+const bundledPackage = "tinyqueue";
+const nativeImport = 'import("jose")';
 const importer = "import.cjs";
 const imported = `process.getBuiltinModule("node:module").createRequire(__filename)("./${importer}")("jose")`;
 
@@ -43,13 +43,13 @@ export async function bundleCommonJs(outdir, entryPoints, { external, inject }) 
     format: "esm",
     write: false,
     inject,
-    external: external.filter((name) => name !== inside),
+    external: external.filter((name) => name !== bundledPackage),
   });
   await mkdir(outdir, { recursive: true });
   await writeFile(join(outdir, importer), '"use strict";\nmodule.exports = (name) => import(name);\n');
   await Promise.all(
     outputFiles.map(async ({ path, text }) => {
-      const own = text.replace(byNode, imported).replace(anyError, "isAnyError($1)");
+      const own = text.replace(nativeImport, imported).replace(anyError, "isAnyError($1)");
       const { code } = await transform(own, {
         ...common,
         format: "cjs",

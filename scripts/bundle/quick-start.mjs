@@ -7,18 +7,18 @@ import { basename, dirname, join } from "node:path";
 import { build, transform } from "esbuild";
 
 /** Modules that stay in separate chunks: they are large or have large dependencies, and only some commands need them. */
-const apart = new RegExp(
+const separateChunks = new RegExp(
   [
     "^(?:inquirer|yaml)$",
     "/(?:console/host|health|offline)/",
     "/(?:program|session|shell|explain|table|load|top-lines|snapshot-agent|write-counter)[.]js$",
-    "/(?:change-lines|comparison|copy-and-move|dry-run|look-back|performance-check|readable-keys|web-pages)[.]js$",
+    "/(?:change-lines|comparison|copy-and-move|dry-run|revision-at-time|performance-check|readable-keys|http-pages)[.]js$",
     "/(?:keys/(?:revert|search|tree)|transfer/(?:export|import|mirror))[.]js$",
   ].join("|"),
 );
 
 /** CommonJS replacements for the path properties of `import.meta`. */
-const ownPlace = { "import.meta.dirname": "__dirname", "import.meta.url": "__filename" };
+const importMetaDefines = { "import.meta.dirname": "__dirname", "import.meta.url": "__filename" };
 
 /**
  * Bundles `entryPoints` (name to source file) into OUTDIR/NAME.cjs plus shared chunks. `more` supplies extra plugins and different
@@ -40,16 +40,16 @@ export async function bundleQuickStart(outdir, entryPoints, more) {
     // The native addon, and two packages that litectl never uses: the grpc-js transport and the editor prompt.
     external: ["better-sqlite3", "@grpc/grpc-js", "@inquirer/external-editor"],
     // The plugins add `require` calls to ES modules. That works because all output is converted to CommonJS below.
-    plugins: [...(more?.plugins ?? []), smallTogether, neededParts(more !== undefined), requiredWhenUsed],
+    plugins: [...(more?.plugins ?? []), inlineSmallImports, trimOclif(more !== undefined), lazyRequire],
     metafile: true,
   });
   await mkdir(outdir, { recursive: true });
   const files = await Promise.all(
     outputFiles.map(async ({ path, text }) => {
-      return { name: basename(path), code: await commonJs(text, more?.place ?? ownPlace) };
+      return { name: basename(path), code: await commonJs(text, more?.place ?? importMetaDefines) };
     }),
   );
-  await Promise.all(withSmallTogether(files).map(({ name, code }) => writeFile(join(outdir, name), code)));
+  await Promise.all(mergeSmallChunks(files).map(({ name, code }) => writeFile(join(outdir, name), code)));
   return metafile;
 }
 
@@ -58,20 +58,20 @@ const smallMax = 3_000;
 
 const chunksIn = (code) => Array.from(code.matchAll(/"\.\/(chunk-\w+\.cjs)"/g), ([, name]) => name);
 
-function withSmallTogether(files) {
+function mergeSmallChunks(files) {
   // Do not merge the chunks that an entry point loads at startup: the fastest commands need nothing else.
   const first = new Set(files.flatMap(({ name, code }) => (/-[A-Z\d]{8}\./.test(name) ? [] : chunksIn(code))));
   for (const name of first) for (const next of chunksIn(files.find((file) => file.name === name).code)) first.add(next);
   const isSmall = ({ name, code }) => name.startsWith("chunk-") && code.length <= smallMax && !first.has(name);
   const small = new Set(files.filter(isSmall).map(({ name }) => name));
-  const calling = (code, way) => {
+  const redirectRequires = (code, loader) => {
     return code.replace(/\brequire\("\.\/(chunk-\w+\.cjs)"\)/g, (whole, name) => {
-      return small.has(name) ? `${way}(${JSON.stringify(name)})` : whole;
+      return small.has(name) ? `${loader}(${JSON.stringify(name)})` : whole;
     });
   };
   const parts = files
     .filter(isSmall)
-    .map(({ name, code }) => `${JSON.stringify(name)}(module, exports) {\n${calling(code, "load")}\n}`);
+    .map(({ name, code }) => `${JSON.stringify(name)}(module, exports) {\n${redirectRequires(code, "load")}\n}`);
   const together = `const parts = { ${parts.join(",\n")} };
 const loaded = {};
 const load = (name) => {
@@ -84,7 +84,7 @@ module.exports = load;
     ...files
       .filter((file) => !isSmall(file))
       .map(({ name, code }) => {
-        return { name, code: calling(code, 'require("./shared.cjs")') };
+        return { name, code: redirectRequires(code, 'require("./shared.cjs")') };
       }),
     { name: "shared.cjs", code: together },
   ];
@@ -100,18 +100,18 @@ async function commonJs(code, place) {
     supported: { "dynamic-import": false },
     define: place,
   });
-  const minified = await transform(lazily(converted), { ...common, minify: true });
+  const minified = await transform(deferRequires(converted), { ...common, minify: true });
   return minified.code;
 }
 
 /** Commands and printers are imported dynamically. They are small, so bundle them together and only defer their evaluation. */
-const smallTogether = {
+const inlineSmallImports = {
   name: "inline-small-imports",
   setup({ onLoad }) {
-    onLoad({ filter: /\/src\/(?:cli|explore)\/.*\.ts$/ }, async ({ path }) => {
+    onLoad({ filter: /\/src\/(?:cli|admin)\/.*\.ts$/ }, async ({ path }) => {
       const source = await readFile(path, "utf8");
       const contents = source.replace(/(?<!typeof )\bimport\(("[^"]+")\)/g, (whole, quoted) =>
-        apart.test(quoted.slice(1, -1)) ? whole : `new Promise((resolve) => resolve(require(${quoted})))`,
+        separateChunks.test(quoted.slice(1, -1)) ? whole : `new Promise((resolve) => resolve(require(${quoted})))`,
       );
       return { contents, loader: "ts", resolveDir: dirname(path) };
     });
@@ -127,7 +127,7 @@ const neededOfOclif = new Set(["command.js", "cache.js", "config/index.js", "con
 /** Stub for oclif's debug logger, which would load another package and `node:tty` in every command's constructor. */
 const noLog = { contents: "exports.makeDebug = () => Object.assign(() => {}, { enabled: false });" };
 
-const neededParts = (whole) => ({
+const trimOclif = (whole) => ({
   name: "trim-oclif",
   setup({ onResolve, onLoad, resolve }) {
     onResolve({ filter: /^(?:\.|ejs$)/ }, async ({ path, importer, pluginData, ...rest }) => {
@@ -150,11 +150,11 @@ const neededParts = (whole) => ({
 
 const compiledPackage = /node_modules\/@oclif\/core\/.*\.js$/;
 
-const requiredWhenUsed = {
+const lazyRequire = {
   name: "lazy-require",
   setup({ onLoad }) {
     onLoad({ filter: compiledPackage }, async ({ path }) => ({
-      contents: lazily(await readFile(path, "utf8")),
+      contents: deferRequires(await readFile(path, "utf8")),
       loader: "js",
       resolveDir: dirname(path),
     }));
@@ -165,7 +165,7 @@ const requiredWhenUsed = {
  * Rewrites `const name_1 = require("x")` so that x is loaded on the first use of `name_1`. These names are generated by compilers
  * (TypeScript's `channel_1`, esbuild's `import_node_fs`), so every other occurrence is a use of the module.
  */
-function lazily(source) {
+function deferRequires(source) {
   const names = [];
   const declared = source.replace(
     /^(?:const|var) (\w+_\d+|import_\w+|Errors|Parser) = ((?:__\w+\()?require\("[^"]+"\)(?:, 1)?\)?);$/gm,

@@ -17,7 +17,7 @@ export async function archive({ name, program, licences, time, work, out }) {
   await copyFile("LICENSE", join(folder, "LICENSE"));
   await cp("deploy", join(folder, "deploy"), { recursive: true });
   await writeFile(join(folder, "THIRD-PARTY-LICENSES.txt"), licences);
-  for (const called of ["litecd", "litectl"]) await link(program, join(folder, `${called}${suffix}`));
+  for (const binaryName of ["litecd", "litectl"]) await link(program, join(folder, `${binaryName}${suffix}`));
   await run("tar", [
     ...["--create", "--file", join(out, `${name}.tar.gz`), "--use-compress-program", "gzip --no-name"],
     ...["--format=gnu", "--sort=name", `--mtime=@${time}`, "--mode=u=rwX,go=rX"],

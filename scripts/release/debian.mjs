@@ -42,35 +42,35 @@ const apacheReference = "Apache License, Version 2.0: see /usr/share/common-lice
  */
 export async function debianPackage({ version, architecture, program, licences, email, time, work, out }) {
   // In Debian versions, "-" starts the package revision, while "~" marks a prerelease: 1.1.0~rc.1 sorts before 1.1.0.
-  const called = version.replace("-", "~");
+  const debianVersion = version.replace("-", "~");
   const maintainer = `litecd maintainers <${email}>`;
-  const add = async (place, from) => {
-    await mkdir(dirname(join(work, place)), { recursive: true });
-    await copyFile(from, join(work, place));
+  const add = async (path, from) => {
+    await mkdir(dirname(join(work, path)), { recursive: true });
+    await copyFile(from, join(work, path));
   };
-  for (const [place, from] of Object.entries(files)) await add(place, join(root, from));
+  for (const [path, from] of Object.entries(files)) await add(path, join(root, from));
   await add("usr/bin/litecd", program);
   await symlink("litecd", join(work, "usr/bin/litectl"));
   const pages = (await readdir(join(root, "man"))).map((name) => [`usr/share/man/man${name.at(-1)}/${name}`, name]);
-  for (const [place, name] of pages) await add(place, join(root, "man", name));
+  for (const [path, name] of pages) await add(path, join(root, "man", name));
   await write(work, "usr/share/litecd/litecd.conf.yml", await sampleConfig());
-  await write(work, "usr/share/doc/litecd/changelog", changelog({ version: called, maintainer, time }));
-  const compressed = [...pages.map(([place]) => place), "usr/share/doc/litecd/NEWS", "usr/share/doc/litecd/changelog"];
-  await run("gzip", ["-9", "--no-name", ...compressed.map((place) => join(work, place))]);
-  for (const [shell, place] of Object.entries(completions)) {
+  await write(work, "usr/share/doc/litecd/changelog", changelog({ version: debianVersion, maintainer, time }));
+  const compressed = [...pages.map(([path]) => path), "usr/share/doc/litecd/NEWS", "usr/share/doc/litecd/changelog"];
+  await run("gzip", ["-9", "--no-name", ...compressed.map((path) => join(work, path))]);
+  for (const [shell, path] of Object.entries(completions)) {
     const { stdout } = await run(process.execPath, [join(root, "bin/litectl.js"), "completion", shell]);
-    await write(work, place, stdout);
+    await write(work, path, stdout);
   }
   await write(work, "usr/share/doc/litecd/copyright", `${copyright}${licences.replace(apacheTerms, apacheReference)}`);
   await write(work, "DEBIAN/conffiles", "/etc/default/litecd\n");
   await write(
     work,
     "DEBIAN/control",
-    await control({ VERSION: called, ARCHITECTURE: architecture, MAINTAINER: maintainer }, work),
+    await control({ VERSION: debianVersion, ARCHITECTURE: architecture, MAINTAINER: maintainer }, work),
   );
   await run("chmod", ["--recursive", "u=rwX,go=rX", work]);
   await run("find", [work, "-exec", "touch", "--no-dereference", `--date=@${time}`, "{}", "+"]);
-  const file = join(out, `litecd_${called}_${architecture}.deb`);
+  const file = join(out, `litecd_${debianVersion}_${architecture}.deb`);
   // xz level 1 is seven times faster than the default level, and its output is 10% larger.
   await run("dpkg-deb", ["--root-owner-group", "-Zxz", "-z1", "--build", work, file], {
     env: { ...process.env, SOURCE_DATE_EPOCH: `${time}` },
@@ -97,9 +97,9 @@ function changelog({ version, maintainer, time }) {
 `;
 }
 
-async function write(work, place, text) {
-  await mkdir(dirname(join(work, place)), { recursive: true });
-  await writeFile(join(work, place), text);
+async function write(work, path, text) {
+  await mkdir(dirname(join(work, path)), { recursive: true });
+  await writeFile(join(work, path), text);
 }
 
 async function control(values, work) {

@@ -7,7 +7,7 @@ const named = /^(?:licen[cs]e|copying|notice)(?:[.-][\w.-]+)?$/i;
 const texts = { "@bufbuild/protobuf": "protobuf.txt", "@oven/bun-": "bun.txt" };
 
 /** Returns the concatenated licences of the packages in `folders`. Throws if a package has no licence text. */
-export function licencesOf(folders) {
+export function collectLicences(folders) {
   return `${folders.map((folder) => section(folder)).join(`\n${"=".repeat(80)}\n\n`)}`;
 }
 

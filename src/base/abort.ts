@@ -41,11 +41,11 @@ export interface LinkedSignal {
 export function linkSignals(first: AbortSignal, second: AbortSignal | undefined): LinkedSignal {
   if (second === undefined) return { signal: first, dispose: () => {} };
   const linked = new AbortController();
-  const undo = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
+  const unsubscribe = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
   return {
     signal: linked.signal,
     dispose: () => {
-      for (const each of undo) each();
+      for (const each of unsubscribe) each();
     },
   };
 }
@@ -53,13 +53,13 @@ export function linkSignals(first: AbortSignal, second: AbortSignal | undefined)
 /** Resolves after `ms` or when the signal aborts, whichever is first. */
 export function sleep(ms: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
-    let undo: (() => void) | undefined;
+    let unsubscribe: (() => void) | undefined;
     const done = (): void => {
       clearTimeout(timer);
-      undo?.();
+      unsubscribe?.();
       resolve();
     };
     const timer = setTimeout(done, ms);
-    undo = onAbort(signal, done);
+    unsubscribe = onAbort(signal, done);
   });
 }

@@ -10,7 +10,7 @@ export interface CommandProcess {
   /** The command's stdin, or undefined to use the real stdin. */
   readonly input: CommandInput | undefined;
   /** Prompts the user for a line, and resolves with "" at the end of input. Undefined if the shell is not interactive. */
-  readonly ask: ((question: string) => Promise<string>) | undefined;
+  readonly ask: ((prompt: string) => Promise<string>) | undefined;
   /** True once the command has been terminated. Some of its code may still be running, but it can neither connect nor print. */
   readonly isOver: boolean;
   /** Terminates the command, as the signal would terminate a process. */
@@ -27,11 +27,11 @@ export interface CommandInput {
 let find: () => CommandProcess | undefined = () => undefined;
 
 /** Returns the virtual process of the calling command, or undefined if the command uses the real process. */
-export function standIn(): CommandProcess | undefined {
+export function virtualProcess(): CommandProcess | undefined {
   return find();
 }
 
-/** Installs the lookup function behind `standIn`. */
-export function findStandInsBy(finder: () => CommandProcess | undefined): void {
+/** Installs the lookup function behind `virtualProcess`. */
+export function setVirtualProcessLookup(finder: () => CommandProcess | undefined): void {
   find = finder;
 }

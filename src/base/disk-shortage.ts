@@ -1,5 +1,5 @@
 /** Formats and parses the low disk space entry in the `errors` of a member's Status response. */
-import { humanSize } from "./shown-numbers.js";
+import { humanSize } from "./format-numbers.js";
 
 export interface DiskShortage {
   /** The member's directory on the affected disk. */

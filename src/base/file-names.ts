@@ -1,13 +1,13 @@
 /** Support for file names that are not valid UTF-8. */
 import { existsSync, fstatSync, openSync, statSync } from "node:fs";
-import { bytesOf } from "./go.js";
+import { byteTextToBytes } from "./go-formats.js";
 
 /** File descriptor of stdout. */
 const standardOutput = 1;
 
 /** Converts a name for Node's fs functions: a string if it is valid UTF-8, otherwise its bytes. */
 export function fileName(name: string): string | Buffer {
-  const bytes = Buffer.from(bytesOf(name));
+  const bytes = Buffer.from(byteTextToBytes(name));
   return bytes.toString() === name ? name : bytes;
 }
 
@@ -15,7 +15,7 @@ export function fileName(name: string): string | Buffer {
  * Returns a valid UTF-8 path to the file or directory, for APIs that only accept strings, such as SQLite. The path refers to a descriptor
  * that stays open. Returns `name` unchanged if it is valid UTF-8 or does not exist.
  */
-export function textName(name: string): string {
+export function utf8Path(name: string): string {
   const bytes = fileName(name);
   if (typeof bytes === "string" || !existsSync(bytes)) return name;
   return `/proc/self/fd/${openSync(bytes, "r")}`;

@@ -1,7 +1,7 @@
 /** Splits keys at a separator so that the flat keyspace can be displayed as a tree. */
 
 /** A tree node: either a key, or a prefix that ends with the separator. */
-export interface Part {
+export interface KeyPart {
   readonly kind: "key" | "prefix";
   /** The full key or prefix, not just its last segment. */
   readonly name: string;
@@ -11,7 +11,7 @@ export interface Part {
  * Returns the node that contains `key` at the tree level whose segments start at offset `from`. Leading separators count as part of a
  * segment, so no segment is empty.
  */
-export function partOf(key: string, from: number, separator: string): Part {
+export function keyPartAt(key: string, from: number, separator: string): KeyPart {
   let start = from;
   while (key.startsWith(separator, start)) start += separator.length;
   const end = key.indexOf(separator, start);

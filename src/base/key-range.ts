@@ -3,7 +3,7 @@
  * fields.
  */
 import { types } from "node:util";
-import { common, type Interval, intervalBelow, isEmpty, keyText } from "./keys.js";
+import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval } from "./keys.js";
 
 interface RangeFields<Key> {
   readonly all?: true;
@@ -27,7 +27,10 @@ export function rangeObjectInterval<Key>(range: RangeFields<Key>, toBytes: (key:
   const defining = "all" in range ? "all" : "prefix" in range ? "prefix" : "from";
   const prefix = defining === "prefix" || range.prefix !== undefined ? text(range.prefix) : "";
   const start = defining === "from" || range.from !== undefined ? text(range.from) : "";
-  return common(intervalBelow(prefix), { start, end: range.to === undefined ? undefined : text(range.to) });
+  return intersectIntervals(prefixInterval(prefix), {
+    start,
+    end: range.to === undefined ? undefined : text(range.to),
+  });
 }
 
 function checkFields(range: object): void {
@@ -92,12 +95,12 @@ export function refuseRangeOptions(call: string, range: unknown, options: object
  */
 function isRedundantPrefix(range: unknown, prefix: unknown): boolean {
   if (typeof range !== "object" || range === null || ArrayBuffer.isView(range)) return true;
-  const [selected, allowed] = [rangeObjectInterval(range, bytesOf), intervalBelow(keyText(bytesOf(prefix)))];
-  const inside = common(selected, allowed);
+  const [selected, allowed] = [rangeObjectInterval(range, keyToBytes), prefixInterval(keyText(keyToBytes(prefix)))];
+  const inside = intersectIntervals(selected, allowed);
   return isEmpty(selected) || (inside.start === selected.start && inside.end === selected.end);
 }
 
-function bytesOf(key: unknown): Uint8Array {
+function keyToBytes(key: unknown): Uint8Array {
   if (typeof key === "string") return Buffer.from(key);
   if (ArrayBuffer.isView(key)) return new Uint8Array(key.buffer, key.byteOffset, key.byteLength);
   throw new TypeError("the prefix and bounds of a range must be strings or bytes");

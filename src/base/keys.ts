@@ -23,7 +23,7 @@ export function keyBytes(key: KeyText): Uint8Array {
 /**
  * Converts `key` and `range_end` to an interval. An empty `rangeEnd` selects only `key`, and a single zero byte selects all keys >= `key`.
  */
-export function intervalOf(key: Uint8Array, rangeEnd: Uint8Array): Interval {
+export function rangeToInterval(key: Uint8Array, rangeEnd: Uint8Array): Interval {
   const start = keyText(key);
   if (rangeEnd.length === 0) return { start, end: keyAfter(start) };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { start, end: undefined };
@@ -58,12 +58,12 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array {
 }
 
 /** Returns the interval of all keys that start with `prefix`. */
-export function intervalBelow(prefix: KeyText): Interval {
+export function prefixInterval(prefix: KeyText): Interval {
   const end = keyText(prefixEnd(keyBytes(prefix)));
   return { start: prefix, end: end === "\0" ? undefined : end };
 }
 
-export function common(one: Interval, other: Interval): Interval {
+export function intersectIntervals(one: Interval, other: Interval): Interval {
   const start = one.start > other.start ? one.start : other.start;
   const isOneShorter = one.end !== undefined && (other.end === undefined || one.end < other.end);
   return { start, end: isOneShorter ? one.end : other.end };

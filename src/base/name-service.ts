@@ -21,14 +21,14 @@ export class LookupFailed extends Error {
 }
 
 /** The system resolver. SRV records come from DNS, and addresses from DNS or the hosts file. */
-export const systemNames: NameService = {
+export const systemNameService: NameService = {
   services: async (record) => {
     try {
       const records = (await srvRecords(record)).toSorted((a, b) => a.priority - b.priority || b.weight - a.weight);
       // A target of "." means that the service is not available (RFC 2782).
       return records.filter(({ name }) => name !== "" && name !== ".").map(({ name, port }) => ({ host: name, port }));
     } catch (error) {
-      throw new LookupFailed(`lookup ${record}${resolver()}: ${wordsFor(error)}`, { cause: error });
+      throw new LookupFailed(`lookup ${record}${nameServerSuffix()}: ${goErrorMessage(error)}`, { cause: error });
     }
   },
   address: async (host) => {
@@ -37,13 +37,13 @@ export const systemNames: NameService = {
       const [first] = found.toSorted((a, b) => a.family - b.family);
       if (first !== undefined) return first.address;
     } catch (error) {
-      throw new LookupFailed(`lookup ${host}${resolver()}: ${wordsFor(error)}`, { cause: error });
+      throw new LookupFailed(`lookup ${host}${nameServerSuffix()}: ${goErrorMessage(error)}`, { cause: error });
     }
     throw new LookupFailed(`lookup ${host}: no such host`);
   },
 };
 
-function resolver(): string {
+function nameServerSuffix(): string {
   const [first] = dns.getServers();
   if (first === undefined) return "";
   switch (isIP(first)) {
@@ -55,7 +55,7 @@ function resolver(): string {
   return ` on ${first}`; // already includes a port
 }
 
-const wordsOfResolver: Readonly<Record<string, string>> = {
+const goResolverMessages: Readonly<Record<string, string>> = {
   EAI_AGAIN: "server misbehaving",
   ECONNREFUSED: "connection refused",
   EREFUSED: "server misbehaving",
@@ -63,7 +63,7 @@ const wordsOfResolver: Readonly<Record<string, string>> = {
   ETIMEOUT: "i/o timeout",
 };
 
-function wordsFor(error: unknown): string {
+function goErrorMessage(error: unknown): string {
   const code = error instanceof Error && "code" in error ? String(error.code) : "";
-  return wordsOfResolver[code] ?? "no such host";
+  return goResolverMessages[code] ?? "no such host";
 }

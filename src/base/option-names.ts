@@ -7,14 +7,14 @@ import { refuseRangeOption } from "./key-range.js";
 import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./write-options.js";
 
 /** The client's `log` callback. */
-type Tell = (entry: { readonly level: "warn"; readonly message: string }) => void;
-type Given = Readonly<Record<string, unknown>>;
+type WarningLog = (entry: { readonly level: "warn"; readonly message: string }) => void;
+type GivenOptions = Readonly<Record<string, unknown>>;
 
 /** Property that exposes a client's `log` callback to functions built on the client's public API. */
-export const toldTo: unique symbol = Symbol.for("litecd.toldTo") as never;
+export const logCallback: unique symbol = Symbol.for("litecd.toldTo") as never;
 
 /** For each option, the names that other client libraries use for it. */
-const foreign: Readonly<Record<string, readonly string[]>> = {
+const foreignNames: Readonly<Record<string, readonly string[]>> = {
   endpoints: ["hosts", "host", "url", "urls", "nodes", "servers"],
   connectTimeoutMs: ["dialTimeout"],
   timeoutMs: ["timeoutMillis", "deadline"],
@@ -35,7 +35,7 @@ const foreign: Readonly<Record<string, readonly string[]>> = {
 const namesMax = 1_000;
 
 /** The names already reported to each log, so that an option passed to many calls causes only one warning. */
-const told = new WeakMap<Tell, Set<string>>();
+const warnedNames = new WeakMap<WarningLog, Set<string>>();
 
 /** The valid option names of one function. */
 export class OptionNames<T extends object> {
@@ -71,7 +71,7 @@ export class OptionNames<T extends object> {
     if (options === undefined) return;
     for (const name in options) {
       if (this.names.has(name)) continue;
-      this.unknown(name, options as Given, { client, call: called === undefined ? this.call : `${called}()` });
+      this.unknown(name, options as GivenOptions, { client, call: called === undefined ? this.call : `${called}()` });
     }
   }
 
@@ -81,32 +81,32 @@ export class OptionNames<T extends object> {
     for (const name in options) {
       if (this.names.has(name)) continue;
       const call = called === undefined ? this.call : `${called}()`;
-      refuseRangeOption(call, range, [name, (options as Given)[name]]);
-      this.unknown(name, options as Given, { client, call });
+      refuseRangeOption(call, range, [name, (options as GivenOptions)[name]]);
+      this.unknown(name, options as GivenOptions, { client, call });
     }
   }
 
   private unknown(
     name: string,
-    options: Given,
+    options: GivenOptions,
     { client, call }: { readonly client: object | undefined; readonly call: string },
   ): void {
     if (options[name] === undefined || !Object.hasOwn(options, name)) return;
     const shown = `${call} has no option ${JSON.stringify(name)}`;
     const advice = Object.hasOwn(this.advice, name) ? this.advice[name] : undefined;
     if (advice !== undefined && options[name] !== false) throw new TypeError(`${shown}: ${advice}`);
-    const meant = this.meaning(name);
+    const meant = this.intendedOption(name);
     // If the correct option is also set, the unknown one is meant for other code.
     if (meant !== undefined && options[meant] === undefined) throw new TypeError(`${shown}: did you mean ${meant}?`);
     const instead = this.writeAdvice && adviceForOption(this.writeAdvice, name, { options, known: this.names });
     if (instead !== undefined) throw new TypeError(`${shown}: ${instead}`);
-    const tell = client === undefined ? undefined : (Reflect.get(client, toldTo) as Tell | undefined);
-    if (tell !== undefined) tellOnce(tell, name, `${shown}: ignoring it`);
+    const log = client === undefined ? undefined : (Reflect.get(client, logCallback) as WarningLog | undefined);
+    if (log !== undefined) warnOnce(log, name, `${shown}: ignoring it`);
   }
 
-  private meaning(name: string): string | undefined {
+  private intendedOption(name: string): string | undefined {
     if (this.meant.has(name)) return this.meant.get(name);
-    const meant = [...this.names].find((known) => foreign[known]?.includes(name) === true || isClose(name, known));
+    const meant = [...this.names].find((known) => foreignNames[known]?.includes(name) === true || isClose(name, known));
     if (this.meant.size < namesMax) this.meant.set(name, meant);
     return meant;
   }
@@ -125,28 +125,28 @@ export function optionNames<T extends object>() {
   ): OptionNames<T> => new OptionNames<T>(call, names, advice);
 }
 
-function tellOnce(tell: Tell, name: string, message: string): void {
-  const before = told.get(tell) ?? new Set();
-  told.set(tell, before);
+function warnOnce(log: WarningLog, name: string, message: string): void {
+  const before = warnedNames.get(log) ?? new Set();
+  warnedNames.set(log, before);
   if (before.has(name) || before.size >= namesMax) return;
   before.add(name);
-  tell({ level: "warn", message });
+  log({ level: "warn", message });
 }
 
 /** Whether the names differ only in case, separators or an "ms" suffix, or by one typo: a missing, extra, wrong or transposed letter. */
 function isClose(name: string, known: string): boolean {
-  const [one, other] = [plain(name), plain(known)];
+  const [one, other] = [normalizeName(name), normalizeName(known)];
   if (one === other || `${one}ms` === other) return true;
   // Short words often resemble unrelated words, and the first letter is rarely mistyped: `port` is not `sort`, and `lock` is not `clock`.
   if (one[0] !== other[0] || Math.min(one.length, other.length) < 4) return false;
-  return isOneSlip(one, other);
+  return isOneTypo(one, other);
 }
 
-function plain(name: string): string {
+function normalizeName(name: string): string {
   return name.replace(/[-_]/g, "").toLowerCase();
 }
 
-function isOneSlip(one: string, other: string): boolean {
+function isOneTypo(one: string, other: string): boolean {
   let start = 0;
   while (start < one.length && one[start] === other[start]) start++;
   const [left, right] = [one.slice(start), other.slice(start)];

@@ -3,7 +3,7 @@
  * file's exports. They forward to the globals until a test server starts, and to the real functions from then on.
  */
 import { performance } from "node:perf_hooks";
-import { sharedByCopies } from "./copies.js";
+import { globalSingleton } from "./global-singleton.js";
 
 /**
  * Returns the real function. Jest and Vitest can install @sinonjs/fake-timers before the library loads, and its clock stores each original
@@ -26,7 +26,7 @@ const real = {
   performance,
 };
 
-const mode = sharedByCopies("realTimers", () => ({ isOn: false }));
+const mode = globalSingleton("realTimers", () => ({ isOn: false }));
 
 /** Makes the library ignore fake timers from this point on. */
 export function useRealTimers(): void {

@@ -60,7 +60,7 @@ export async function proveSeparate(
 }
 
 /** The error message for two endpoints that are proven to be separate stores. */
-export function refusalText([one, other]: readonly [string, string], reason: string): string {
+export function separateStoresMessage([one, other]: readonly [string, string], reason: string): string {
   return (
     `${one} and ${other} are separate stores with the same cluster id: ${reason}. ` +
     "Use the endpoints of one store only, and run 'litectl doctor' with all of them"

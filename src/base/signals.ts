@@ -1,25 +1,25 @@
 /** SIGINT and SIGTERM handling for commands, including cleanup before exit. */
 import type { EventEmitter } from "node:events";
-import { standIn } from "./command-process.js";
+import { virtualProcess } from "./command-process.js";
 
-export const endingSignals = ["SIGINT", "SIGTERM"] as const;
+export const terminationSignals = ["SIGINT", "SIGTERM"] as const;
 
 /** Returns the emitter of the command's signals: the process, or the command's virtual process in `litectl shell`. */
 export function signalSource(): EventEmitter {
-  return standIn()?.signals ?? process;
+  return virtualProcess()?.signals ?? process;
 }
 
 /**
  * Returns an AbortSignal that aborts on the first SIGINT or SIGTERM, so that the command can clean up. A second signal kills the process.
  */
-export function interruption(): AbortSignal {
+export function abortOnInterrupt(): AbortSignal {
   const controller = new AbortController();
   const signals = signalSource();
   const stop = (name: NodeJS.Signals): void => {
-    for (const other of endingSignals) signals.off(other, stop);
+    for (const other of terminationSignals) signals.off(other, stop);
     controller.abort(name);
   };
-  for (const name of endingSignals) signals.on(name, stop);
+  for (const name of terminationSignals) signals.on(name, stop);
   return controller.signal;
 }
 
@@ -31,42 +31,42 @@ export function aborted(signal: AbortSignal): Promise<"interrupted"> {
   });
 }
 
-/** Re-raises the signal that {@link interruption} caught. Call it after cleanup. */
-export function dieOf(signal: AbortSignal): void {
-  dieBy(signal.reason as NodeJS.Signals);
+/** Re-raises the signal that {@link abortOnInterrupt} caught. Call it after cleanup. */
+export function reraiseSignal(signal: AbortSignal): void {
+  exitWithSignal(signal.reason as NodeJS.Signals);
 }
 
 /** Kills the process with a signal, bypassing all listeners. In `litectl shell`, terminates only the command. */
-export function dieBy(name: NodeJS.Signals): void {
-  const around = standIn();
-  if (around !== undefined) return around.end(name);
+export function exitWithSignal(name: NodeJS.Signals): void {
+  const commandProcess = virtualProcess();
+  if (commandProcess !== undefined) return commandProcess.end(name);
   process.removeAllListeners(name);
   process.kill(process.pid, name);
 }
 
 /** Runs `act` just before a signal kills the process. Returns a function that removes the handler. */
-export function beforeDying(act: () => void): () => void {
+export function onFatalSignal(act: () => void): () => void {
   const signals = signalSource();
   const die = (name: NodeJS.Signals): void => {
     act();
-    forget();
-    dieBy(name);
+    removeHandler();
+    exitWithSignal(name);
   };
-  const forget = (): void => {
-    for (const name of endingSignals) signals.off(name, die);
+  const removeHandler = (): void => {
+    for (const name of terminationSignals) signals.off(name, die);
   };
-  for (const name of endingSignals) signals.on(name, die);
-  return forget;
+  for (const name of terminationSignals) signals.on(name, die);
+  return removeHandler;
 }
 
 /** Ignores signals while `work` runs a child process, because Ctrl-C on a terminal is also delivered to the child. */
-export async function leavingSignalsAlone<T>(work: () => Promise<T>): Promise<T> {
+export async function withSignalsIgnored<T>(work: () => Promise<T>): Promise<T> {
   const signals = signalSource();
-  for (const name of endingSignals) signals.on(name, ignore);
+  for (const name of terminationSignals) signals.on(name, ignore);
   try {
     return await work();
   } finally {
-    for (const name of endingSignals) signals.off(name, ignore);
+    for (const name of terminationSignals) signals.off(name, ignore);
   }
 }
 

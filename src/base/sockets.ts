@@ -2,7 +2,7 @@
 import type { Socket } from "node:net";
 
 /** Formats the remote address for logs and handlers: `address:port`, or `unix` for a Unix socket. */
-export function remoteOf({ remoteAddress, remotePort }: Socket): string {
+export function formatRemoteAddress({ remoteAddress, remotePort }: Socket): string {
   if (remoteAddress === undefined) return "unix";
   const address = plainAddress(remoteAddress);
   return address.includes(":") ? `[${address}]:${remotePort}` : `${address}:${remotePort}`;

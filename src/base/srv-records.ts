@@ -6,7 +6,7 @@ import { hostname } from "node:os";
 /** Returns the records of the first candidate name that has any. If none does, rejects with Node's error for the unmodified name. */
 export async function srvRecords(name: string): Promise<readonly SrvRecord[]> {
   const failures = new Map<string, unknown>();
-  for (const candidate of candidates(name, await resolverConfig())) {
+  for (const candidate of candidateNames(name, await resolverConfig())) {
     try {
       return await dns.resolveSrv(candidate);
     } catch (error) {
@@ -27,11 +27,11 @@ interface ResolverConfig {
 /** Reads resolv.conf on every call. If the file is missing, the search domain is the host's own domain, as in Go. */
 async function resolverConfig(): Promise<ResolverConfig> {
   const text = await readFile("/etc/resolv.conf", "utf8").catch(() => "");
-  return configIn(text, hostname());
+  return parseResolvConf(text, hostname());
 }
 
 /** Parses resolv.conf. The last `search` or `domain` line wins. */
-export function configIn(text: string, host: string): ResolverConfig {
+export function parseResolvConf(text: string, host: string): ResolverConfig {
   const [, ...ownDomain] = host.split(".");
   let searchDomains: readonly string[] = ownDomain.length === 0 ? [] : [ownDomain.join(".")];
   let dotsMin = 1;
@@ -47,7 +47,7 @@ export function configIn(text: string, host: string): ResolverConfig {
 }
 
 /** Returns the fully qualified names to query, in order. A name that ends with a dot is already fully qualified. */
-export function candidates(name: string, { searchDomains, dotsMin }: ResolverConfig): readonly string[] {
+export function candidateNames(name: string, { searchDomains, dotsMin }: ResolverConfig): readonly string[] {
   if (name.endsWith(".")) return [name];
   const longer = searchDomains.map((domain) => `${name}.${domain}`);
   return name.split(".").length - 1 >= dotsMin ? [name, ...longer] : [...longer, name];

@@ -12,7 +12,7 @@ export function isSystemError(error: unknown): error is SystemError {
 }
 
 /** Returns Go's message for a system error, or the error's own message if the code is unknown. */
-export function systemText(error: unknown): string {
+export function systemErrorMessage(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const text = "code" in error ? texts[String(error.code)] : undefined;
   return text ?? error.message;
@@ -34,5 +34,5 @@ const texts: Readonly<Record<string, string>> = {
 
 /** Returns Go's message for a failure to open a file. */
 export function openFailure(file: string, error: unknown): string {
-  return `open ${file}: ${systemText(error)}`;
+  return `open ${file}: ${systemErrorMessage(error)}`;
 }

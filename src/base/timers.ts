@@ -44,7 +44,7 @@ const conflictMs = { base: 5, max: 500 };
  * Returns the delay before the next attempt after `conflicts` conflicts: exponential backoff with full jitter, so that the same writers do
  * not collide again.
  */
-export function conflictPauseMs(conflicts: number): number {
+export function conflictBackoffMs(conflicts: number): number {
   return Math.random() * Math.min(conflictMs.max, conflictMs.base * 2 ** Math.min(conflicts, 10));
 }
 
@@ -52,6 +52,6 @@ export function conflictPauseMs(conflicts: number): number {
  * Resolves once pending key presses and signals have been delivered. Waits for two event-loop iterations, because the first may end without
  * polling for I/O.
  */
-export async function eventsHeard(): Promise<void> {
-  for (let turn = 0; turn < 2; turn++) await new Promise(setImmediate);
+export async function drainPendingEvents(): Promise<void> {
+  for (let iteration = 0; iteration < 2; iteration++) await new Promise(setImmediate);
 }

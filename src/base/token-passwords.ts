@@ -12,6 +12,6 @@ interface Login {
 export const tokenPasswords: WeakMap<object, Login> = new WeakMap();
 
 /** Returns the credentials behind a token callback, or undefined if they are unknown. */
-export function loginBehind(token: string | object): Login | undefined {
+export function loginForToken(token: string | object): Login | undefined {
   return typeof token === "string" ? undefined : tokenPasswords.get(token);
 }

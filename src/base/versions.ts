@@ -17,49 +17,49 @@ export const litecdVersion = "1.0.0";
  * the previous member version to the previous minor version. Returns undefined if there is no version.
  */
 export function versionForClients(agreed: string | undefined): string | undefined {
-  return shifted(agreed, -1);
+  return shiftMinor(agreed, -1);
 }
 
 /** Converts a client's `x.y` or semantic version to a member version, as x.y.0. Returns undefined if the text is neither. */
 export function versionFromClient(text: string): string | undefined {
-  return shifted(text, 1);
+  return shiftMinor(text, 1);
 }
 
 /** Adds or subtracts the difference between the minor parts of `memberVersion` and `serverVersion`. The major part is unchanged. */
-function shifted(version: string | undefined, way: 1 | -1): string | undefined {
+function shiftMinor(version: string | undefined, direction: 1 | -1): string | undefined {
   const [own, offered, given] = [memberVersion, serverVersion, version ?? ""].map((text) => parseMinor(text));
   if (own === undefined || offered === undefined || given === undefined) return undefined;
-  return fullVersion({ major: given.major, minor: given.minor + way * (own.minor - offered.minor) });
+  return fullVersion({ major: given.major, minor: given.minor + direction * (own.minor - offered.minor) });
 }
 
 /**
  * Returns the storage version reported to clients (`Status.storageVersion`, `SnapshotResponse.version`): the oldest version that can open
  * this member's files and snapshots. It equals the cluster version while some members are older than this one.
  */
-export function storageVersionIn(clusterVersion: string | undefined): string {
+export function storageVersionFor(clusterVersion: string | undefined): string {
   const version = versionForClients(clusterVersion);
   return version === undefined || compareVersions(version, serverVersion) > 0 ? serverVersion : version;
 }
 
 /** A minor version, x.y. Members negotiate only minor versions, because patch releases do not differ in ways visible to other members. */
-export interface Minor {
+export interface MinorVersion {
   readonly major: number;
   readonly minor: number;
 }
 
 /** Parses the major and minor parts of `x.y` or a semantic version. Returns undefined if the text is neither. */
-export function parseMinor(text: string): Minor | undefined {
+export function parseMinor(text: string): MinorVersion | undefined {
   const match = /^(\d+)\.(\d+)(?:\.\d+(?:-[0-9A-Za-z.-]+)?(?:\+[0-9A-Za-z.-]+)?)?$/.exec(text);
   return match === null ? undefined : { major: Number(match[1]), minor: Number(match[2]) };
 }
 
 /** Returns a negative number if `a` is older than `b`. */
-export function compareMinors(a: Minor, b: Minor): number {
+export function compareMinors(a: MinorVersion, b: MinorVersion): number {
   return a.major - b.major || a.minor - b.minor;
 }
 
 /** Formats a version as x.y.0, etcd's format for the cluster version. */
-export function fullVersion({ major, minor }: Minor): string {
+export function fullVersion({ major, minor }: MinorVersion): string {
   return `${major}.${minor}.0`;
 }
 
@@ -67,7 +67,7 @@ export function fullVersion({ major, minor }: Minor): string {
  * Checks whether a server of version `ours` can run in a cluster of version `clusterVersion`, both x.y.z. The server must not be older than
  * the cluster, and it supports only the protocols of its own minor version and the previous one.
  */
-export function fit(ours: string, clusterVersion: string): "fits" | "tooOld" | "tooNew" {
+export function versionCompatibility(ours: string, clusterVersion: string): "fits" | "tooOld" | "tooNew" {
   const [own, cluster] = [parseMinor(ours), parseMinor(clusterVersion)];
   if (own === undefined || cluster === undefined) return "fits";
   if (compareMinors(own, cluster) < 0) return "tooOld";

@@ -11,7 +11,7 @@ export interface ViewInternals<Leases> {
 }
 
 /** Throws a TypeError if `view` is neither a client nor a view of one. */
-export function internalsOf<Leases>(view: object): ViewInternals<Leases> {
+export function getViewInternals<Leases>(view: object): ViewInternals<Leases> {
   const given = Object(view) as { readonly leases?: Leases; readonly [viewInternals]?: ViewInternals<Leases> };
   const internals = given[viewInternals];
   // Prefer the public property, because the application may have wrapped or mocked its client.

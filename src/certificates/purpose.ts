@@ -5,7 +5,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import * as tls from "node:tls";
-import { type CertificateFacts, factsOf } from "./certificate.js";
+import { type CertificateFields, parseCertificateFields } from "./der-parser.js";
 
 /** Whether a certificate authenticates a server or a client. */
 export type Purpose = "server" | "client";
@@ -15,7 +15,7 @@ const usageFor = { server: "2b06010505070301", client: "2b06010505070302" } as c
 const anyUsage = "551d2500";
 
 /** OIDs of the signature algorithms that Go accepts, as hex-encoded DER: ECDSA and RSA with SHA-256, SHA-384 or SHA-512, and Ed25519. */
-const goodSignatures: ReadonlySet<string> = new Set([
+const acceptedSignatures: ReadonlySet<string> = new Set([
   "2a8648ce3d040302",
   "2a8648ce3d040303",
   "2a8648ce3d040304",
@@ -31,10 +31,10 @@ const stepsMax = 100;
 
 interface Link {
   readonly certificate: X509Certificate;
-  readonly facts: CertificateFacts;
+  readonly facts: CertificateFields;
 }
 
-export interface Shown {
+export interface PresentedChain {
   /** The leaf certificate, followed by possible intermediates in any order, in DER. */
   readonly chain: readonly Uint8Array[];
   /** Trusted CA certificates in PEM. Undefined means Node's default roots. */
@@ -45,16 +45,16 @@ export interface Shown {
  * Checks whether a certificate is valid for `purpose` at `nowMs`. Returns "unknown" if no trusted CA issued it, and "unfit" if one did but
  * the certificate has expired or does not allow the purpose.
  */
-export function fitness(
+export function checkPurpose(
   purpose: Purpose,
-  { chain, ca }: Shown,
+  { chain, ca }: PresentedChain,
   nowMs: number = Date.now(),
 ): "fit" | "unknown" | "unfit" {
-  const [leaf, ...others] = chain.slice(0, linksMax).flatMap((der) => linkOf(() => new X509Certificate(der)));
+  const [leaf, ...others] = chain.slice(0, linksMax).flatMap((der) => tryParseLink(() => new X509Certificate(der)));
   if (leaf === undefined) return "unknown";
-  const paths = [...pathsFrom(leaf, { anchors: authoritiesIn(ca), others })];
+  const paths = [...pathsFrom(leaf, { anchors: parseTrustedCas(ca), others })];
   if (paths.length === 0) return "unknown";
-  return paths.some((path) => isGood(path, purpose, nowMs)) ? "fit" : "unfit";
+  return paths.some((path) => isValidPath(path, purpose, nowMs)) ? "fit" : "unfit";
 }
 
 /** Yields every signature path from a certificate to a trusted CA. */
@@ -76,23 +76,25 @@ function* pathsFrom(
 }
 
 /** Whether every certificate on the path is valid, and allows the purpose and the path length. */
-function isGood(path: readonly Link[], purpose: Purpose, nowMs: number): boolean {
-  return path.every(({ certificate, facts: { usages, hasMore, intermediatesMax } }, index) => {
+function isValidPath(path: readonly Link[], purpose: Purpose, nowMs: number): boolean {
+  return path.every(({ certificate, facts: { usages, hasUnsupportedExtensions, intermediatesMax } }, index) => {
     const allows = usages === undefined || usages.some((id) => id === anyUsage || id === usageFor[purpose]);
-    return allows && !hasMore && isInTime(certificate, nowMs) && index - 1 <= intermediatesMax;
+    return (
+      allows && !hasUnsupportedExtensions && isInValidityPeriod(certificate, nowMs) && index - 1 <= intermediatesMax
+    );
   });
 }
 
 function isIssuedBy({ certificate, facts }: Link, { certificate: issuer }: Link): boolean {
   return (
     issuer.ca &&
-    goodSignatures.has(facts.signatureAlgorithm) &&
+    acceptedSignatures.has(facts.signatureAlgorithm) &&
     certificate.checkIssued(issuer) &&
     certificate.verify(issuer.publicKey)
   );
 }
 
-function isInTime({ validFrom, validTo }: X509Certificate, nowMs: number): boolean {
+function isInValidityPeriod({ validFrom, validTo }: X509Certificate, nowMs: number): boolean {
   return Date.parse(validFrom) <= nowMs && nowMs <= Date.parse(validTo);
 }
 
@@ -101,11 +103,11 @@ function isSame(one: Link, other: Link): boolean {
 }
 
 /** Parses the trusted CAs. Skips "TRUSTED CERTIFICATE" blocks, because they may mark a CA as untrusted for some purposes. */
-function authoritiesIn(ca: string | Uint8Array | undefined): readonly Link[] {
-  if (ca === undefined) return nodeRoots().flatMap((pem) => linkOf(() => new X509Certificate(pem)));
+function parseTrustedCas(ca: string | Uint8Array | undefined): readonly Link[] {
+  if (ca === undefined) return nodeRoots().flatMap((pem) => tryParseLink(() => new X509Certificate(pem)));
   const text = typeof ca === "string" ? ca : Buffer.from(ca).toString("latin1");
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return blocks.flatMap((pem) => linkOf(() => new X509Certificate(pem)));
+  return blocks.flatMap((pem) => tryParseLink(() => new X509Certificate(pem)));
 }
 
 /** Returns Node's default roots, including those added by the environment if this version of Node exposes them. */
@@ -115,10 +117,10 @@ function nodeRoots(): readonly string[] {
 }
 
 /** Returns the parsed certificate as a one-element array, or an empty array if it cannot be parsed. */
-function linkOf(read: () => X509Certificate): readonly Link[] {
+function tryParseLink(read: () => X509Certificate): readonly Link[] {
   try {
     const certificate = read();
-    return [{ certificate, facts: factsOf(certificate.raw) }];
+    return [{ certificate, facts: parseCertificateFields(certificate.raw) }];
   } catch {
     return [];
   }

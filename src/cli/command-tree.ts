@@ -8,7 +8,7 @@ function leaf(title: Title, load: Leaf["load"]): Leaf {
 
 /** A litectl-only command, which has lower priority when abbreviations are resolved. */
 export function extra(title: Title, load: Leaf["load"]): Leaf {
-  return { kind: "command", title, load, givesWay: true };
+  return { kind: "command", title, load, isExtension: true };
 }
 
 function group(title: Title, summary: string, children: Record<string, Leaf["load"]>, flags: FlagTable = {}): Group {
@@ -68,7 +68,7 @@ export const commandTree: Root = {
         use: () => import("./commands/context/use.js"),
       }),
       program: "litectl context",
-      givesWay: true,
+      isExtension: true,
     },
     copy: extra("keyValue", () => import("./commands/copy.js")),
     defrag: leaf("cluster", () => import("./commands/defrag.js")),

@@ -4,10 +4,10 @@
  */
 import type { Config, Interfaces } from "@oclif/core";
 import { Command } from "@oclif/core/command";
-import { standIn } from "../base/command-process.js";
-import { formatDuration, InputError } from "../base/go.js";
-import { areAnyProtected } from "../explore/connection/private-files.js";
-import { ExitCode, Failure, quietFailure } from "../explore/failure.js";
+import { areAnyProtected } from "../admin/connection/private-files.js";
+import { ExitCode, Failure, quietFailure } from "../admin/failure.js";
+import { virtualProcess } from "../base/command-process.js";
+import { formatDuration, InputError } from "../base/go-formats.js";
 import type { Program } from "./command-line/command-nodes.js";
 import {
   contextFlags,
@@ -18,13 +18,13 @@ import {
   type FlagValues,
   globalFlags,
 } from "./command-line/flags.js";
-import { type CommandLine, parseCommandLine, valuesOf } from "./command-line/parse.js";
-import { formatOf, printerOf, ResultPrinter } from "./output/formats.js";
+import { type CommandLine, flagValues, parseCommandLine } from "./command-line/parse.js";
+import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
 import { commandHelp } from "./output/help.js";
 import type { ResultKind } from "./output/results.js";
-import type { GivenPast } from "./session/look-back.js";
-import type { Session, SessionFacts } from "./session/session.js";
-import { type Settings, settingsOf } from "./session/settings.js";
+import type { RevisionFlags } from "./session/revision-at-time.js";
+import type { Session, SessionConfig } from "./session/session.js";
+import { resolveSettings, type Settings } from "./session/settings.js";
 import { writeError, writeLog, writeOut } from "./terminal/streams.js";
 
 /** The parsed command line, for `execute`. */
@@ -66,42 +66,42 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     if (wantsHelp) return writeOut(this.helpText());
     this.given = given;
     this.args = args;
-    await this.execute({ args, argsBeforeDashes, flags: valuesOf(this.tables.own, given) });
+    await this.execute({ args, argsBeforeDashes, flags: flagValues(this.tables.own, given) });
   }
 
   /**
    * Opens a session, after prompting for any confirmation that the command needs. The caller must close it. `kind` is the kind of result
-   * that the command will print, if known. Pass `known` if the command has already called `sessionFacts`.
+   * that the command will print, if known. Pass `known` if the command has already called `sessionConfig`.
    */
-  protected async connect(kind?: ResultKind, known?: SessionFacts): Promise<Session> {
-    const facts = known ?? (await this.sessionFacts(kind));
+  protected async connect(kind?: ResultKind, known?: SessionConfig): Promise<Session> {
+    const facts = known ?? (await this.sessionConfig(kind));
     const line = { usage: String(this.ctor.usage), args: this.args, given: this.given };
-    if (facts.context?.protected === true || standIn() !== undefined) {
-      const { mustBeAllowed } = await import("./session/protection.js");
-      await mustBeAllowed(line, facts);
+    if (facts.context?.protected === true || virtualProcess() !== undefined) {
+      const { confirmChange } = await import("./session/protection.js");
+      await confirmChange(line, facts);
     }
     const { Session: SessionClass } = await import("./session/session.js");
     const session = await SessionClass.open(facts);
     if (!areAnyProtected()) return session;
-    const { mustBeAllowedThere } = await import("./session/protection.js");
-    return mustBeAllowedThere(line, session);
+    const { confirmChangeByAddress } = await import("./session/protection.js");
+    return confirmChangeByAddress(line, session);
   }
 
   /** Returns a function that resolves `--at` or the revision flag to a revision, or to 0n if neither is set. Throws Failure (128). */
-  protected async lookBack(given: GivenPast): Promise<(session: Session) => Promise<bigint>> {
+  protected async revisionResolver(given: RevisionFlags): Promise<(session: Session) => Promise<bigint>> {
     if (this.given.get("at") === "" && given.at === "") await writeError("Warning: --at is empty and is ignored");
     if (given.at === "") return async () => given.revision;
-    const { lookBack } = await import("./session/look-back.js");
-    return lookBack(given);
+    const { revisionResolver } = await import("./session/revision-at-time.js");
+    return revisionResolver(given);
   }
 
   /** Merges in the flags from the environment and the context, and checks that the output format supports `kind`. */
-  protected async sessionFacts(kind?: ResultKind): Promise<SessionFacts> {
+  protected async sessionConfig(kind?: ResultKind): Promise<SessionConfig> {
     const { given, context } = await this.settings();
-    const values = valuesOf(globalFlags, given);
+    const values = flagValues(globalFlags, given);
     if (values.debug) await showFlags({ ...globalFlags, ...this.tables.group }, given);
-    const format = formatOf(values["write-out"]);
-    const printer = new ResultPrinter(format, await printerOf(format), { hex: values.hex });
+    const format = parseFormat(values["write-out"]);
+    const printer = new ResultPrinter(format, await loadPrinter(format), { hex: values.hex });
     if (kind !== undefined) printer.mustSupport(kind);
     return { values, given, context, printer };
   }
@@ -111,32 +111,32 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
    * Failure (4) if the format is unknown or does not support reports.
    */
   protected async reportPrinter(): Promise<ResultPrinter> {
-    const asked = new Map([...this.given].filter(([name]) => name === "write-out")).set("context", "");
-    const { given } = await settingsOf(asked, globalFlags);
-    const format = formatOf(valuesOf(globalFlags, given)["write-out"]);
-    const printer = new ResultPrinter(format, await printerOf(format), { hex: false });
+    const formatFlags = new Map([...this.given].filter(([name]) => name === "write-out")).set("context", "");
+    const { given } = await resolveSettings(formatFlags, globalFlags);
+    const format = parseFormat(flagValues(globalFlags, given)["write-out"]);
+    const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });
     printer.mustSupport("report");
     return printer;
   }
 
   private async readLine(): Promise<CommandLine> {
     try {
-      const ofContexts = this.globals === globalFlags ? contextFlags : {};
-      return parseCommandLine(this.argv, { ...ofContexts, ...this.globals, ...this.tables.group, ...this.tables.own });
+      const extraFlags = this.globals === globalFlags ? contextFlags : {};
+      return parseCommandLine(this.argv, { ...extraFlags, ...this.globals, ...this.tables.group, ...this.tables.own });
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      throw await this.refusal(error.message);
+      throw await this.usageError(error.message);
     }
   }
 
   /** Prints a parse error followed by the usage, and returns the failure to throw. */
-  protected async refusal(message: string): Promise<Failure> {
+  protected async usageError(message: string): Promise<Failure> {
     await writeError(`Error: ${message}\n${this.helpText("usage")}`);
     return quietFailure(ExitCode.Error, message);
   }
 
   private async settings(): Promise<Settings> {
-    const settings = await settingsOf(this.given, { ...globalFlags, ...this.tables.group });
+    const settings = await resolveSettings(this.given, { ...globalFlags, ...this.tables.group });
     const [conflict] = settings.conflicts;
     if (conflict !== undefined) {
       await writeLog("fatal", shadowedText, { "environment-variable": conflict });
@@ -167,7 +167,7 @@ const shadowedText =
 /** For `--debug`: prints every inherited flag as an environment variable. The session then logs its calls. */
 async function showFlags(table: FlagTable, given: ReadonlyMap<string, FlagValue>): Promise<void> {
   for (const [name, flag] of Object.entries(table).toSorted(([left], [right]) => (left < right ? -1 : 1))) {
-    const line = await withoutSecret(name, shown(flag, given.get(name) ?? flag.initial));
+    const line = await withoutSecret(name, formatFlagValue(flag, given.get(name) ?? flag.initial));
     await writeError(`${environmentName(name)}=${line}`);
   }
 }
@@ -176,8 +176,8 @@ async function showFlags(table: FlagTable, given: ReadonlyMap<string, FlagValue>
 async function withoutSecret(flagName: string, line: string): Promise<string> {
   if (flagName === "endpoints") {
     // Imported lazily, so that the client is loaded only when needed.
-    const { endpointsIn } = await import("../client/transport/endpoint-forms.js");
-    return `[${endpointsIn([line.slice(1, -1)]).join(",")}]`;
+    const { splitEndpoints } = await import("../client/transport/endpoint-urls.js");
+    return `[${splitEndpoints([line.slice(1, -1)]).join(",")}]`;
   }
   const secret = "********";
   if (flagName === "user") return line.replace(/:.*$/s, `:${secret}`);
@@ -196,22 +196,22 @@ function oclifFlag(name: string, flag: Flag): Interfaces.Flag<unknown> {
   const kind =
     flag.kind === "boolean"
       ? { type: "boolean", allowNo: false, default: flag.initial }
-      : { type: "option", multiple: flag.kind === "list", default: shown(flag, flag.initial) };
+      : { type: "option", multiple: flag.kind === "list", default: formatFlagValue(flag, flag.initial) };
   return { ...common, ...kind } as Interfaces.Flag<unknown>;
 }
 
 /** Formats a value as etcdctl does: Go durations, and lists in brackets. */
-function shown(flag: Flag, value: FlagValue): string {
+function formatFlagValue(flag: Flag, value: FlagValue): string {
   if (flag.kind === "duration") return formatDuration(value as bigint);
   return Array.isArray(value) ? `[${value.join(",")}]` : String(value);
 }
 
 /** Changes a failure's exit code from 1 to 2. For commands that, like diff(1), use 1 for a result and 2 or more for an error. */
-export async function asTrouble(error: unknown): Promise<unknown> {
+export async function toErrorExitCode(error: unknown): Promise<unknown> {
   if (error instanceof Failure) {
-    const { exitCode, message, cause, isTold } = error;
-    return exitCode === ExitCode.Error ? new Failure(ExitCode.BadConnection, message, { cause, isTold }) : error;
+    const { exitCode, message, cause, isReported } = error;
+    return exitCode === ExitCode.Error ? new Failure(ExitCode.BadConnection, message, { cause, isReported }) : error;
   }
-  const { errorText } = await import("../explore/error-text.js");
+  const { errorText } = await import("../admin/error-text.js");
   return new Failure(ExitCode.BadConnection, errorText(error), { cause: error });
 }

@@ -1,9 +1,10 @@
 /** Entry point of `litectl`. */
-import { systemText } from "../base/system-errors.js";
-import { ExitCode } from "../explore/failure.js";
+
+import { ExitCode } from "../admin/failure.js";
+import { systemErrorMessage } from "../base/system-errors.js";
 import { versionText } from "./version.js";
 
-endWithReader();
+exitOnWriteError();
 process.noDeprecation = true; // users cannot act on Node's deprecation warnings
 // An unexpected error becomes an unhandled rejection, which prints the stack and exits.
 void main(process.argv.slice(2));
@@ -14,19 +15,19 @@ async function main(argv: readonly string[]): Promise<void> {
   // Keeps the event loop alive while a command waits on something unreferenced, such as a backoff timer. The process exits explicitly
   // below.
   setInterval(() => {}, 2 ** 31 - 1);
-  const { exitCodeOf } = await import("./program.js");
-  process.exit(await exitCodeOf(argv));
+  const { runCommandLine } = await import("./program.js");
+  process.exit(await runCommandLine(argv));
 }
 
 /**
  * Exits when stdout or stderr cannot be written: silently on a broken pipe, as a Go program does on SIGPIPE, and with an error otherwise,
  * such as on a full disk.
  */
-function endWithReader(): void {
+function exitOnWriteError(): void {
   process.stdout.on("error", (error: NodeJS.ErrnoException) => {
     if (error.code === "EPIPE") process.exit(ExitCode.BrokenPipe);
     // Do not wait for the write: oclif also listens to this event, and throws.
-    process.stderr.write(`Error: write /dev/stdout: ${systemText(error)}\n`);
+    process.stderr.write(`Error: write /dev/stdout: ${systemErrorMessage(error)}\n`);
     process.exit(ExitCode.Error);
   });
   process.stderr.on("error", (error: NodeJS.ErrnoException) => {

@@ -1,8 +1,8 @@
 /** Runs a command line: resolves the command, runs it, reports errors and returns the exit code. */
 import { Config } from "@oclif/core/config";
-import { InputError } from "../base/go.js";
-import { exactArguments } from "../base/typed-bytes.js";
-import { ExitCode, Failure, quietFailure } from "../explore/failure.js";
+import { ExitCode, Failure, quietFailure } from "../admin/failure.js";
+import { InputError } from "../base/go-formats.js";
+import { exactArguments } from "../base/raw-arguments.js";
 import {
   type Group,
   type HelpNode,
@@ -16,10 +16,10 @@ import { globalFlags } from "./command-line/flags.js";
 import { parseCommandLine } from "./command-line/parse.js";
 import { commandTree } from "./command-tree.js";
 import { type HelpSection, helpSummary, listHelp } from "./output/help.js";
-import { isReadByPerson, writeError, writeOut } from "./terminal/streams.js";
+import { isStderrInteractive, writeError, writeOut } from "./terminal/streams.js";
 
 /** Runs a command line, prints any error, and returns the exit code. */
-export async function exitCodeOf(words: readonly string[]): Promise<number> {
+export async function runCommandLine(words: readonly string[]): Promise<number> {
   const argv = exactArguments(words);
   try {
     await run(argv);
@@ -32,19 +32,19 @@ export async function exitCodeOf(words: readonly string[]): Promise<number> {
 /** Throws Failure or a client error. */
 async function run(argv: readonly string[]): Promise<void> {
   const [first = "", ...rest] = argv;
-  if (Object.hasOwn(completionHelpers, first)) return answerShell(rest, completionHelpers[first] ?? "notes");
+  if (Object.hasOwn(completionHelpers, first)) return printCompletions(rest, completionHelpers[first] ?? "notes");
   const { node, path, words } = await resolve(argv);
   switch (node.kind) {
     case "command": {
       const { default: CommandClass } = await node.load();
-      await new CommandClass([...words], configuration(), { tree: commandTree, exitCodeOf }).run();
+      await new CommandClass([...words], configuration(), { tree: commandTree, runCommandLine }).run();
       return;
     }
     case "group":
     case "root":
       return groupHelp(node, path, await groupArguments(node, path, words));
     case "help":
-      return topic(path.slice(0, -1), words);
+      return helpTopic(path.slice(0, -1), words);
   }
 }
 
@@ -54,9 +54,9 @@ const completionHelpers: Readonly<Record<string, "notes" | "words">> = {
   __completeNoDesc: "words",
 };
 
-async function answerShell(words: readonly string[], notes: "notes" | "words"): Promise<void> {
-  const { complete, offerText } = await import("./completion/complete.js");
-  await writeOut(offerText(await complete(commandTree, words), notes));
+async function printCompletions(words: readonly string[], notes: "notes" | "words"): Promise<void> {
+  const { complete, formatCompletions } = await import("./completion/complete.js");
+  await writeOut(formatCompletions(await complete(commandTree, words), notes));
 }
 
 async function resolve(argv: readonly string[]): Promise<Resolved<TreeNode>> {
@@ -64,9 +64,9 @@ async function resolve(argv: readonly string[]): Promise<Resolved<TreeNode>> {
     return resolveCommand<TreeNode>(commandTree, argv);
   } catch (error) {
     if (!(error instanceof UnknownCommand)) throw error;
-    const meant = isReadByPerson() && error.program === "etcdctl" ? familiar.get(error.word) : undefined;
-    const { message } = meant === undefined ? error : new UnknownCommand(error.program, error.word, [meant]);
-    const program = (isReadByPerson() ? programs.get(error.program) : undefined) ?? error.program;
+    const suggestion = isStderrInteractive() && error.program === "etcdctl" ? familiarNames.get(error.word) : undefined;
+    const { message } = suggestion === undefined ? error : new UnknownCommand(error.program, error.word, [suggestion]);
+    const program = (isStderrInteractive() ? programs.get(error.program) : undefined) ?? error.program;
     await writeError(`Error: ${message}\nRun '${program} --help' for usage.`);
     throw quietFailure(ExitCode.Error);
   }
@@ -79,7 +79,7 @@ const programs: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Command names familiar from shells and other stores, and the command to suggest for each. */
-const familiar: ReadonlyMap<string, string> = new Map([
+const familiarNames: ReadonlyMap<string, string> = new Map([
   ["cat", "get"],
   ["cp", "copy"],
   ["ctx", "context"],
@@ -101,23 +101,23 @@ async function groupArguments(node: Group | Root, path: readonly string[], words
     return parseCommandLine(words, { ...globalFlags, ...node.flags }).args;
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
-    await writeError(`Error: ${error.message}\n${usageOf(node, path)}`);
+    await writeError(`Error: ${error.message}\n${groupUsage(node, path)}`);
     throw quietFailure(ExitCode.Error, error.message);
   }
 }
 
-function usageOf(node: Group | Root, path: readonly string[]): string {
+function groupUsage(node: Group | Root, path: readonly string[]): string {
   return `Usage:\n  ${["litectl", ...path, "[command]"].join(" ")}\n\nCommands: ${Object.keys(node.children).join(" ")}`;
 }
 
 /** Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `top` is the path of a nested program, such as `utl`, or empty. */
-async function topic(top: readonly string[], words: readonly string[]): Promise<void> {
+async function helpTopic(top: readonly string[], words: readonly string[]): Promise<void> {
   const { node: around } = await resolve(top);
   const names = around.kind === "root" || around.kind === "group" ? Object.keys(around.children) : [];
   if (!names.some((name) => name.startsWith(words[0] ?? ""))) {
     await writeError(`Unknown help topic [${words.map((word) => `\`${word}\``).join(" ")}]`);
     await run(top);
-    return remarkOn(words[0], [...top, "help"], names);
+    return hintUnknownCommand(words[0], [...top, "help"], names);
   }
   const { node, path, words: rest } = await resolve([...top, ...words.filter((word) => !word.startsWith("-"))]);
   if (node.kind === "group" || node.kind === "root") return groupHelp(node, path, rest);
@@ -127,12 +127,16 @@ async function topic(top: readonly string[], words: readonly string[]): Promise<
 
 async function groupHelp(node: Group | Root, path: readonly string[], args: readonly string[]): Promise<void> {
   await writeOut(await help(node, path));
-  await remarkOn(args[0], path, Object.keys(node.children));
+  await hintUnknownCommand(args[0], path, Object.keys(node.children));
 }
 
 /** On a terminal, prints a hint about an unknown subcommand. etcdctl only shows the help. */
-async function remarkOn(word: string | undefined, path: readonly string[], known: readonly string[]): Promise<void> {
-  if (word === undefined || !isReadByPerson()) return;
+async function hintUnknownCommand(
+  word: string | undefined,
+  path: readonly string[],
+  known: readonly string[],
+): Promise<void> {
+  if (word === undefined || !isStderrInteractive()) return;
   const { unknownWord } = await import("./advice/known-failures.js");
   await writeError(unknownWord(word, ["litectl", ...path].join(" "), known));
 }
@@ -152,10 +156,10 @@ async function help(node: Group | Root, path: readonly string[]): Promise<string
 }
 
 function summaries(children: readonly (readonly [string, Group | Leaf | HelpNode])[]) {
-  return Promise.all(children.map(async ([name, child]) => [name, await summaryOf(child)] as const));
+  return Promise.all(children.map(async ([name, child]) => [name, await getSummary(child)] as const));
 }
 
-async function summaryOf(node: Group | Leaf | HelpNode): Promise<string> {
+async function getSummary(node: Group | Leaf | HelpNode): Promise<string> {
   switch (node.kind) {
     case "group":
       return node.summary;
@@ -170,11 +174,11 @@ async function summaryOf(node: Group | Leaf | HelpNode): Promise<string> {
 async function report(error: unknown, argv: readonly string[]): Promise<number> {
   const exitCode = error instanceof Failure ? error.exitCode : ExitCode.Error;
   if (error instanceof Failure) {
-    if (!error.isTold) await writeError(`Error: ${error.message}`);
+    if (!error.isReported) await writeError(`Error: ${error.message}`);
     // Hints load the client, so skip them unless stderr is a terminal or the failure has a cause.
-    if (error.cause === undefined && !isReadByPerson()) return exitCode;
+    if (error.cause === undefined && !isStderrInteractive()) return exitCode;
   } else {
-    const { errorText } = await import("../explore/error-text.js");
+    const { errorText } = await import("../admin/error-text.js");
     await writeError(`Error: ${errorText(error)}`);
   }
   const { explain } = await import("./advice/explain.js");

@@ -1,8 +1,8 @@
 /** The base class of the `utl` commands, which replace etcdutl. */
 import { BaseCommand } from "./command.js";
 import { duration, type FlagTable, type FlagValues, text } from "./command-line/flags.js";
-import { valuesOf } from "./command-line/parse.js";
-import { formatOf, printerOf, ResultPrinter } from "./output/formats.js";
+import { flagValues } from "./command-line/parse.js";
+import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
 
 /** The global flags of etcdutl. */
@@ -20,8 +20,8 @@ export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends Ba
 
   /** Returns the printer. Throws Failure (4) if the format is unknown or does not support `kind`. */
   protected async printer(kind: ResultKind): Promise<ResultPrinter> {
-    const format = formatOf(this.common["write-out"]);
-    const printer = new ResultPrinter(format, await printerOf(format), { hex: false });
+    const format = parseFormat(this.common["write-out"]);
+    const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });
     printer.mustSupport(kind);
     return printer;
   }
@@ -36,10 +36,10 @@ export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends Ba
   protected async requireFlags(...names: readonly string[]): Promise<void> {
     const missing = names.filter((name) => !this.given.has(name));
     if (missing.length === 0) return;
-    throw await this.refusal(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
+    throw await this.usageError(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
   }
 
   private get common(): FlagValues<typeof utlGlobalFlags> {
-    return valuesOf(utlGlobalFlags, this.given);
+    return flagValues(utlGlobalFlags, this.given);
   }
 }

@@ -6,7 +6,7 @@ import { type Bytes, type Key, sameBytes } from "./bytes.js";
 import type { Calls } from "./calls/call.js";
 import { authMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
-import { ownBytes } from "./convert.js";
+import { copyBytes } from "./convert.js";
 import { isEtcdError } from "./errors.js";
 import { withJson } from "./json-form.js";
 import { type KeyRange, type WireRange, wireRange } from "./ranges.js";
@@ -104,7 +104,7 @@ class RoleCalls implements RoleAdmin {
   async get(name: string, options: CallOptions = {}): Promise<Role | undefined> {
     try {
       const { perm } = await this.calls.unary(authMethods.roleGet, { role: name }, options);
-      return { name, permissions: perm.map(permissionOf) };
+      return { name, permissions: perm.map(toPermission) };
     } catch (error) {
       if (isEtcdError(error, "RoleNotFound")) return undefined;
       throw error;
@@ -130,7 +130,7 @@ class RoleCalls implements RoleAdmin {
   }
 
   async revoke(name: string, ranges: KeyRange | readonly KeyRange[], options: CallOptions = {}): Promise<void> {
-    const requests = listed(ranges).map((range) => {
+    const requests = toRangeList(ranges).map((range) => {
       refuseRangeOptions("roles.revoke()", range, options);
       return { role: name, ...wireRange(range) };
     });
@@ -139,7 +139,7 @@ class RoleCalls implements RoleAdmin {
 }
 
 /** `flat()` cannot be used here, because TypeScript treats a byte key as an array. */
-function listed(ranges: KeyRange | readonly KeyRange[]): readonly KeyRange[] {
+function toRangeList(ranges: KeyRange | readonly KeyRange[]): readonly KeyRange[] {
   return isList(ranges) ? ranges : [ranges];
 }
 
@@ -147,12 +147,12 @@ function isList(ranges: KeyRange | readonly KeyRange[]): ranges is readonly KeyR
   return Array.isArray(ranges);
 }
 
-function permissionOf({ permType, key, rangeEnd }: WirePermission): Permission {
-  const range = keyRangeOf({ key: ownBytes(key), rangeEnd: ownBytes(rangeEnd) });
-  return withJson({ kind: kindOf(permType), range });
+function toPermission({ permType, key, rangeEnd }: WirePermission): Permission {
+  const range = toKeyRange({ key: copyBytes(key), rangeEnd: copyBytes(rangeEnd) });
+  return withJson({ kind: toPermissionKind(permType), range });
 }
 
-function kindOf(type: Permission_Type): Permission["kind"] {
+function toPermissionKind(type: Permission_Type): Permission["kind"] {
   switch (type) {
     case Permission_Type.READ:
       return "read";
@@ -164,22 +164,22 @@ function kindOf(type: Permission_Type): Permission["kind"] {
   throw new RangeError(`the server returned an unknown permission type: ${String(type)}`);
 }
 
-const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
  * Converts a permission's wire range back to the form in which it was granted. This is the inverse of `wireRange`. Keys are returned as
  * strings if they are valid UTF-8, and as bytes otherwise.
  */
-export function keyRangeOf({ key, rangeEnd }: WireRange): KeyRange {
-  if (rangeEnd.length === 0) return keyOf(key);
-  if (isZero(rangeEnd)) return isZero(key) ? { all: true } : { from: keyOf(key) };
-  if (sameBytes(wireRange({ prefix: key }).rangeEnd, rangeEnd)) return { prefix: keyOf(key) };
-  return { from: keyOf(key), to: keyOf(rangeEnd) };
+export function toKeyRange({ key, rangeEnd }: WireRange): KeyRange {
+  if (rangeEnd.length === 0) return decodeKey(key);
+  if (isZero(rangeEnd)) return isZero(key) ? { all: true } : { from: decodeKey(key) };
+  if (sameBytes(wireRange({ prefix: key }).rangeEnd, rangeEnd)) return { prefix: decodeKey(key) };
+  return { from: decodeKey(key), to: decodeKey(rangeEnd) };
 }
 
-function keyOf(bytes: Bytes): Key {
+function decodeKey(bytes: Bytes): Key {
   try {
-    return strict.decode(bytes);
+    return strictDecoder.decode(bytes);
   } catch {
     // Decoding invalid UTF-8 would produce a different key.
     return bytes;

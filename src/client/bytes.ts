@@ -18,7 +18,7 @@ const encoder = new TextEncoder();
  */
 export function keyBytes(key: Key): Bytes {
   if (typeof key === "string") return encoder.encode(key);
-  return key instanceof Uint8Array ? key : (foreignBytes(key) ?? refuse("key", key));
+  return key instanceof Uint8Array ? key : (foreignBytes(key) ?? throwInvalidType("key", key));
 }
 
 /** Like `keyBytes`, for a value. Also accepts a number, bigint or boolean, which is stored as text. */
@@ -28,7 +28,7 @@ export function valueBytes(value: unknown): Bytes {
   if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") {
     return encoder.encode(String(value));
   }
-  return foreignBytes(value) ?? refuse("value", value);
+  return foreignBytes(value) ?? throwInvalidType("value", value);
 }
 
 /** Whether `given` is an ArrayBuffer, a SharedArrayBuffer or a view of one. */
@@ -43,8 +43,8 @@ function foreignBytes(given: unknown): Bytes | undefined {
 }
 
 /** The error names only the type of the input, because its content may be a secret. */
-function refuse(what: "key" | "value", given: unknown): never {
-  throw new TypeError(`a ${what} must be a string or bytes, not ${kindOf(given)}: ${adviceFor(what, given)}`);
+function throwInvalidType(what: "key" | "value", given: unknown): never {
+  throw new TypeError(`a ${what} must be a string or bytes, not ${describeType(given)}: ${adviceFor(what, given)}`);
 }
 
 export function sameBytes(one: Bytes, other: Bytes): boolean {
@@ -52,7 +52,7 @@ export function sameBytes(one: Bytes, other: Bytes): boolean {
 }
 
 /** Describes the type of a value for an error message. */
-export function kindOf(given: unknown): string {
+export function describeType(given: unknown): string {
   if (given === undefined || given === null) return String(given);
   if (typeof given !== "object") return `a ${typeof given}`;
   if (types.isPromise(given)) return "a Promise";

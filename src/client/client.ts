@@ -1,10 +1,10 @@
 /** `createClient`, which assembles a client from its components, and the client's shutdown. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
-import { toldTo } from "../base/option-names.js";
+import { logCallback } from "../base/option-names.js";
 import type { AuthAdmin, Cluster, Maintenance } from "./admin-types.js";
 import { AuthCalls } from "./auth.js";
-import { kindOf } from "./bytes.js";
-import { Calls, type Timed } from "./calls/call.js";
+import { describeType } from "./bytes.js";
+import { Calls, type TimedResponse } from "./calls/call.js";
 import { ClientContext } from "./calls/context.js";
 import { authMethods, kvMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
@@ -12,7 +12,7 @@ import { LeaderTracker } from "./calls/topology.js";
 import type { EtcdClient } from "./client-types.js";
 import { ClusterCalls, type ClusterInfo, MemberSync } from "./cluster.js";
 import { utf8 } from "./codecs.js";
-import { headerOf, revisionOf } from "./convert.js";
+import { toHeader, toRevision } from "./convert.js";
 import { withJson } from "./json-form.js";
 import type { Header, RevisionInput } from "./key-value.js";
 import { KvView } from "./kv.js";
@@ -22,18 +22,18 @@ import { SpareLeases } from "./lease/spare-leases.js";
 import type { Leases } from "./lease/types.js";
 import { MaintenanceCalls } from "./maintenance.js";
 import { NamespacedCalls } from "./namespace.js";
-import { knownOfClient, knownOfPlainCalls } from "./option-names.js";
+import { knownClientOptions, knownPlainCallOptions } from "./option-names.js";
 import {
   type ClientOptions,
   endpointDefault,
   type PasswordAuth,
-  settingsOf,
+  resolveSettings,
   silent,
   type TokenAuth,
 } from "./options.js";
 import { rawClient } from "./raw.js";
 import type { RawClient } from "./raw-types.js";
-import { type ClientState, Links, StatusBoard, type StatusEvent } from "./status-events.js";
+import { type ClientState, ConnectionTracker, type StatusEvent, StatusPublisher } from "./status-events.js";
 import { Credentials } from "./transport/credentials.js";
 import { Endpoints } from "./transport/endpoints.js";
 import { grpcJsTransport, grpcTransport } from "./transport/lazy-grpc.js";
@@ -48,11 +48,11 @@ export function createClient(): EtcdClient;
  */
 export function createClient(options: ClientOptions): EtcdClient;
 export function createClient(...given: [options?: ClientOptions]): EtcdClient {
-  const options = given.length === 0 ? { endpoints: endpointDefault } : checkedOptions(given[0]);
-  const settings = settingsOf(options);
-  const board = new StatusBoard();
-  const links = new Links(board, settings.log);
-  const endpoints = new Endpoints(settings, transportOf(options), links);
+  const options = given.length === 0 ? { endpoints: endpointDefault } : validateOptions(given[0]);
+  const settings = resolveSettings(options);
+  const board = new StatusPublisher();
+  const links = new ConnectionTracker(board, settings.log);
+  const endpoints = new Endpoints(settings, selectTransport(options), links);
   const credentials = new Credentials(settings.auth, (login) => authenticate(calls, login));
   const leader = new LeaderTracker((change) => board.publish(withJson({ type: "leader", ...change })));
   const context = new ClientContext({ settings, endpoints, credentials, leader, board, links });
@@ -62,24 +62,24 @@ export function createClient(...given: [options?: ClientOptions]): EtcdClient {
 }
 
 /** Validates the options at run time, for callers without type checking. Throws a TypeError. */
-function checkedOptions(options: ClientOptions | undefined): ClientOptions {
+function validateOptions(options: ClientOptions | undefined): ClientOptions {
   if (typeof options !== "object" || options === null) {
     const advice = `call it without arguments to connect to http://${endpointDefault}`;
-    throw new TypeError(`createClient() expects { endpoints, … }, not ${kindOf(options)}; ${advice}`);
+    throw new TypeError(`createClient() expects { endpoints, … }, not ${describeType(options)}; ${advice}`);
   }
   const { tls, auth, retry, keepAlive, log = silent } = options;
-  knownOfClient.client.check(options, { [toldTo]: log });
-  knownOfClient.tls.check(tls, { [toldTo]: log });
-  knownOfClient.retry.check(retry, { [toldTo]: log });
-  if (keepAlive !== false) knownOfClient.keepAlive.check(keepAlive, { [toldTo]: log });
+  knownClientOptions.client.check(options, { [logCallback]: log });
+  knownClientOptions.tls.check(tls, { [logCallback]: log });
+  knownClientOptions.retry.check(retry, { [logCallback]: log });
+  if (keepAlive !== false) knownClientOptions.keepAlive.check(keepAlive, { [logCallback]: log });
   if (auth === undefined) return options;
-  knownOfClient.auth.check(auth as PasswordAuth & TokenAuth, { [toldTo]: log });
+  knownClientOptions.auth.check(auth as PasswordAuth & TokenAuth, { [logCallback]: log });
   if (!("username" in auth) && !("token" in auth))
     throw new TypeError("auth must be { username, password } or { token }");
   return options;
 }
 
-function transportOf({ transport = grpcTransport }: ClientOptions): Transport {
+function selectTransport({ transport = grpcTransport }: ClientOptions): Transport {
   return transport === "grpc-js" ? grpcJsTransport : transport;
 }
 
@@ -109,7 +109,7 @@ class CheckedCalls extends Calls {
     method: Method<Req, Res>,
     request: rpc.DeepPartial<Req>,
     options?: CallOptions,
-  ): Promise<Timed<Res>> {
+  ): Promise<TimedResponse<Res>> {
     this.check(method, options);
     return await this.#calls.timed(method, request, options);
   }
@@ -123,16 +123,16 @@ class CheckedCalls extends Calls {
     return this.#calls.serverStream(method, request, options);
   }
 
-  override watchOutwards(create: rpc.WatchCreateRequest): rpc.WatchCreateRequest {
-    return this.#calls.watchOutwards(create);
+  override mapWatchRequest(create: rpc.WatchCreateRequest): rpc.WatchCreateRequest {
+    return this.#calls.mapWatchRequest(create);
   }
 
-  override watchInwards(response: rpc.WatchResponse): void {
-    this.#calls.watchInwards(response);
+  override mapWatchResponse(response: rpc.WatchResponse): void {
+    this.#calls.mapWatchResponse(response);
   }
 
   private check(method: Pick<Method<never, unknown>, "called">, options: CallOptions | undefined): void {
-    knownOfPlainCalls.check(options, { [toldTo]: this.context.settings.log }, method.called);
+    knownPlainCallOptions.check(options, { [logCallback]: this.context.settings.log }, method.called);
   }
 }
 
@@ -143,7 +143,7 @@ class Client extends KvView<string> implements EtcdClient {
   readonly maintenance: Maintenance;
   readonly raw: RawClient;
   private readonly checked: Calls;
-  private readonly leaseBook: ClientLeases;
+  private readonly clientLeases: ClientLeases;
   private readonly membership: MemberSync;
 
   constructor(calls: Calls) {
@@ -153,7 +153,7 @@ class Client extends KvView<string> implements EtcdClient {
     const { context } = calls;
     super(calls, utf8, { leases, spareLeases: new SpareLeases(context, renewals), updates: new UpdateQueues(context) });
     this.checked = checked;
-    this.leaseBook = leases;
+    this.clientLeases = leases;
     this.leases = leases;
     this.auth = new AuthCalls(this.checked);
     this.cluster = new ClusterCalls(this.checked);
@@ -190,13 +190,13 @@ class Client extends KvView<string> implements EtcdClient {
     revision: RevisionInput,
     options: CallOptions & { readonly physical?: boolean | undefined } = {},
   ): Promise<Header> {
-    const request = { revision: revisionOf(revision), physical: options.physical ?? false };
-    return headerOf((await this.checked.unary(kvMethods.compact, request, options)).header);
+    const request = { revision: toRevision(revision), physical: options.physical ?? false };
+    return toHeader((await this.checked.unary(kvMethods.compact, request, options)).header);
   }
 
   /** Pending calls reject with code "ClientClosed" and watch loops end. Leases are left to expire, not revoked. */
   async close(): Promise<void> {
-    await this.leaseBook.close();
+    await this.clientLeases.close();
     await this.calls.context.close();
     await this.membership.close();
   }

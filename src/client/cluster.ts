@@ -22,7 +22,7 @@ export class ClusterCalls implements Cluster {
   ): Promise<MemberInfo[]> {
     const request = { linearizable: options.consistency !== "serializable" };
     const { members } = await this.calls.unary(clusterMethods.memberList, request, options);
-    return members.map(memberOf);
+    return members.map(toMemberInfo);
   }
 
   add(peerUrls: readonly string[], options: CallOptions = {}): Promise<MemberInfo> {
@@ -35,20 +35,20 @@ export class ClusterCalls implements Cluster {
 
   async update(id: bigint, peerUrls: readonly string[], options: CallOptions = {}): Promise<MemberInfo[]> {
     const request = { ID: id, peerURLs: [...peerUrls] };
-    return (await this.calls.unary(clusterMethods.memberUpdate, request, options)).members.map(memberOf);
+    return (await this.calls.unary(clusterMethods.memberUpdate, request, options)).members.map(toMemberInfo);
   }
 
   async promote(id: bigint, options: CallOptions = {}): Promise<MemberInfo[]> {
-    return (await this.calls.unary(clusterMethods.memberPromote, { ID: id }, options)).members.map(memberOf);
+    return (await this.calls.unary(clusterMethods.memberPromote, { ID: id }, options)).members.map(toMemberInfo);
   }
 
   async remove(id: bigint, options: CallOptions = {}): Promise<MemberInfo[]> {
-    return (await this.calls.unary(clusterMethods.memberRemove, { ID: id }, options)).members.map(memberOf);
+    return (await this.calls.unary(clusterMethods.memberRemove, { ID: id }, options)).members.map(toMemberInfo);
   }
 
   private async addAs(request: rpc.MemberAddRequest, options: CallOptions): Promise<MemberInfo> {
     const { member } = await this.calls.unary(clusterMethods.memberAdd, request, options);
-    if (member !== undefined) return memberOf(member);
+    if (member !== undefined) return toMemberInfo(member);
     throw new EtcdError("the MemberAdd response does not contain the added member", {
       code: "Other",
       grpcStatus: Code.INTERNAL,
@@ -57,7 +57,7 @@ export class ClusterCalls implements Cluster {
   }
 }
 
-function memberOf(member: rpc.Member): MemberInfo {
+function toMemberInfo(member: rpc.Member): MemberInfo {
   return withJson({
     id: member.ID,
     name: member.name,
@@ -106,7 +106,7 @@ export class MemberSync {
     this.calls = calls;
     const { syncIntervalMs } = calls.context.settings;
     if (syncIntervalMs === undefined) return;
-    this.timer = setInterval(() => this.syncQuietly(), syncIntervalMs);
+    this.timer = setInterval(() => this.syncInBackground(), syncIntervalMs);
     // The timer must not keep the process alive.
     this.timer.unref();
   }
@@ -115,10 +115,10 @@ export class MemberSync {
   async ready(options: CallOptions = {}): Promise<ClusterInfo> {
     const { context } = this.calls;
     const { header } = await this.calls.unary(statusAs.ready, {}, options);
-    const answers = await context.statusProbe.askAll();
-    const endpoints = answers.map(({ endpoint, status, failure }): EndpointInfo => {
+    const results = await context.statusProbe.probeAll();
+    const endpoints = results.map(({ endpoint, status, failure }): EndpointInfo => {
       const { name } = endpoint;
-      const reason = context.endpoints.reasonAgainst(endpoint) ?? failure;
+      const reason = context.endpoints.wrongClusterError(endpoint) ?? failure;
       const memberId = status?.header?.memberId;
       const about = { endpoint: name, memberId, version: status?.version, learner: status?.isLearner ?? false };
       return withJson(reason instanceof Error ? { ...about, failure: reason } : about);
@@ -165,14 +165,14 @@ export class MemberSync {
 
   private async tried(endpoint: Endpoint): Promise<{ endpoint: Endpoint; failure: Error | undefined }> {
     const { endpoints, statusProbe } = this.calls.context;
-    const { status, failure } = await statusProbe.ask(endpoint);
-    const foreign = endpoints.reasonAgainst(endpoint);
+    const { status, failure } = await statusProbe.probe(endpoint);
+    const foreign = endpoints.wrongClusterError(endpoint);
     if (foreign !== undefined) return { endpoint, failure: foreign };
     if (status !== undefined || endpoint.verified) return { endpoint, failure: undefined };
     return { endpoint, failure: failure instanceof Error ? failure : new Error(String(failure)) };
   }
 
-  private syncQuietly(): void {
+  private syncInBackground(): void {
     const { settings, closing } = this.calls.context;
     this.running = this.running.then(() =>
       this.sync().catch((cause: unknown) => {

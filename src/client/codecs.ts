@@ -1,7 +1,7 @@
 /** Codecs, which convert values to and from bytes. */
 import { types } from "node:util";
 import { type Bytes, valueBytes } from "./bytes.js";
-import { unreadable } from "./errors.js";
+import { codecError } from "./errors.js";
 
 /** Converts values to and from bytes. Both methods must be synchronous. Their errors are passed on to the caller (see `KeyValue.value`). */
 export interface Codec<T> {
@@ -96,7 +96,7 @@ function parse(value: Bytes): unknown {
   try {
     return JSON.parse(strictDecoder.decode(value));
   } catch {
-    throw unreadable(`the value is not valid JSON (${value.length} bytes)`);
+    throw codecError(`the value is not valid JSON (${value.length} bytes)`);
   }
 }
 
@@ -105,15 +105,15 @@ function validated<T>(schema: StandardSchema<T>, parsed: unknown): T {
   if (result instanceof Promise) {
     // An unhandled rejection would terminate the process.
     result.catch(() => {});
-    throw unreadable("a codec's schema must validate synchronously");
+    throw codecError("a codec's schema must validate synchronously");
   }
   if (result.issues === undefined) return result.value;
-  const issues = result.issues.map((issue) => issueText(issue, parsed));
-  throw unreadable(`the value does not match the schema: ${issues.join("; ")}`);
+  const issues = result.issues.map((issue) => formatIssue(issue, parsed));
+  throw codecError(`the value does not match the schema: ${issues.join("; ")}`);
 }
 
 /** Formats an issue and redacts the rejected string, which some validators quote and which may be a secret. */
-function issueText({ message, path = [] }: StandardIssue, parsed: unknown): string {
+function formatIssue({ message, path = [] }: StandardIssue, parsed: unknown): string {
   const steps = path.map((step) => (typeof step === "object" ? step.key : step));
   const refused = steps.reduce(
     (value, step) => (Object(value) === value ? Reflect.get(value as object, step) : undefined),

@@ -1,7 +1,7 @@
 /** Converts SDK arguments to etcd requests, and etcd responses to SDK results. */
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
-import { type Bytes, type Key, keyBytes, kindOf, valueBytes } from "./bytes.js";
+import { type Bytes, describeType, type Key, keyBytes, valueBytes } from "./bytes.js";
 import { type Codec, utf8 } from "./codecs.js";
 import { DecodeError } from "./errors.js";
 import { withJson } from "./json-form.js";
@@ -19,14 +19,14 @@ export function rangeRequest(
 ): rpc.RangeRequest {
   // Assign fields individually, because object spreads would add about 5% to the time of a get.
   const { key, rangeEnd } = wireRange(range);
-  const { sortOrder, sortTarget } = sortOf(options.sort);
+  const { sortOrder, sortTarget } = toWireSort(options.sort);
   known.span.check(options.modRevision);
   known.span.check(options.createRevision);
   return {
     key,
     rangeEnd,
     limit: options.limit === undefined ? 0n : BigInt(options.limit),
-    revision: options.revision === undefined ? 0n : revisionOf(options.revision),
+    revision: options.revision === undefined ? 0n : toRevision(options.revision),
     sortOrder,
     sortTarget,
     serializable: options.consistency === "serializable",
@@ -46,7 +46,7 @@ export function putRequest(key: Key, value: Key, options: OpPutOptions): rpc.Put
   return {
     key: keyBytes(key),
     value: valueBytes(value),
-    lease: leaseIdOf(options.lease),
+    lease: optionalLeaseId(options.lease),
     prevKv: options.previous ?? false,
     ignoreValue: false,
     ignoreLease: keep,
@@ -55,7 +55,7 @@ export function putRequest(key: Key, value: Key, options: OpPutOptions): rpc.Put
 
 /** Builds a put that changes only the lease. The server rejects it if the key does not exist. */
 export function bindRequest(key: Key, lease: Binding, options: Pick<BindOptions, "previous">): rpc.PutRequest {
-  const id = lease === "none" ? {} : { lease: leaseOf(lease) };
+  const id = lease === "none" ? {} : { lease: toLeaseId(lease) };
   return { ...putRequest(key, new Uint8Array(0), { ...id, previous: options.previous ?? false }), ignoreValue: true };
 }
 
@@ -67,19 +67,19 @@ export function deleteRequest(range: KeyRange, options: OpDeleteOptions): rpc.De
 function checkTtl({ ttl, lease }: OpPutOptions): void {
   if (lease !== undefined) throw new TypeError("ttl and lease are mutually exclusive: a key can have only one lease");
   if (typeof ttl === "number" && Number.isSafeInteger(ttl) && ttl > 0) return;
-  const given = typeof ttl === "number" ? ttl : kindOf(ttl);
+  const given = typeof ttl === "number" ? ttl : describeType(ttl);
   throw new TypeError(`ttl must be a positive integer number of seconds, not ${given}`);
 }
 
-function leaseIdOf(lease: PutOptions["lease"]): bigint {
-  return lease === undefined || lease === "keep" ? 0n : leaseOf(lease);
+function optionalLeaseId(lease: PutOptions["lease"]): bigint {
+  return lease === undefined || lease === "keep" ? 0n : toLeaseId(lease);
 }
 
 /** Returns the lease ID. Throws a TypeError for anything but a lease or an ID, because the key would otherwise never expire. */
-function leaseOf(lease: Lease | bigint): bigint {
+function toLeaseId(lease: Lease | bigint): bigint {
   const id: unknown = typeof lease === "object" && lease !== null ? lease.id : lease;
   if (typeof id === "bigint") return id;
-  throw new TypeError(`lease must be the result of leases.grant() or a bigint lease ID, not ${kindOf(lease)}`);
+  throw new TypeError(`lease must be the result of leases.grant() or a bigint lease ID, not ${describeType(lease)}`);
 }
 
 const sortTargets = {
@@ -95,7 +95,7 @@ const unsorted = {
   sortTarget: rpc.RangeRequest_SortTarget.KEY,
 } as const;
 
-function sortOf(sort: Sort | undefined): Pick<rpc.RangeRequest, "sortOrder" | "sortTarget"> {
+function toWireSort(sort: Sort | undefined): Pick<rpc.RangeRequest, "sortOrder" | "sortTarget"> {
   if (sort === undefined) return unsorted;
   known.sort.check(sort);
   const { ASCEND, DESCEND } = rpc.RangeRequest_SortOrder;
@@ -103,12 +103,12 @@ function sortOf(sort: Sort | undefined): Pick<rpc.RangeRequest, "sortOrder" | "s
 }
 
 /** Throws a RangeError if the input is not an integer. */
-export function revisionOf(input: RevisionInput): bigint {
+export function toRevision(input: RevisionInput): bigint {
   return BigInt(input);
 }
 
 /** For results inside a transaction, pass the outer response's header, because nested headers contain only a revision. */
-export function headerOf(header: rpc.ResponseHeader | undefined): Header {
+export function toHeader(header: rpc.ResponseHeader | undefined): Header {
   return withJson({
     clusterId: header?.clusterId ?? 0n,
     memberId: header?.memberId ?? 0n,
@@ -119,33 +119,33 @@ export function headerOf(header: rpc.ResponseHeader | undefined): Header {
   });
 }
 
-export function rangeResultOf<V>(response: rpc.RangeResponse, header: Header, codec: Codec<V>): RangeResult<V> {
+export function toRangeResult<V>(response: rpc.RangeResponse, header: Header, codec: Codec<V>): RangeResult<V> {
   return {
     header,
-    kvs: response.kvs.map((kv) => keyValueOf(kv, codec)),
-    count: sizeOf(response.count),
+    kvs: response.kvs.map((kv) => toKeyValue(kv, codec)),
+    count: toSafeNumber(response.count),
     more: response.more,
   };
 }
 
-export function putResultOf<V>(response: rpc.PutResponse, header: Header, codec: Codec<V>): PutResult<V> {
-  return { header, ...(response.prevKv === undefined ? {} : { previous: keyValueOf(response.prevKv, codec) }) };
+export function toPutResult<V>(response: rpc.PutResponse, header: Header, codec: Codec<V>): PutResult<V> {
+  return { header, ...(response.prevKv === undefined ? {} : { previous: toKeyValue(response.prevKv, codec) }) };
 }
 
-export function deleteResultOf<V>(response: rpc.DeleteRangeResponse, header: Header, codec: Codec<V>): DeleteResult<V> {
+export function toDeleteResult<V>(response: rpc.DeleteRangeResponse, header: Header, codec: Codec<V>): DeleteResult<V> {
   return {
     header,
-    deleted: sizeOf(response.deleted),
-    previous: response.prevKvs.map((kv) => keyValueOf(kv, codec)),
+    deleted: toSafeNumber(response.deleted),
+    previous: response.prevKvs.map((kv) => toKeyValue(kv, codec)),
   };
 }
 
 /** If the value cannot be decoded, accessing `value` on the result throws a DecodeError. */
-export function keyValueOf<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
-  const bytesOfKey = ownBytes(kv.key);
+export function toKeyValue<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
+  const bytesOfKey = copyBytes(kv.key);
   let value: V;
   try {
-    value = codec.decode(codec.borrows === true ? kv.value : ownBytes(kv.value));
+    value = codec.decode(codec.borrows === true ? kv.value : copyBytes(kv.value));
   } catch (cause) {
     return undecodable(new NewEntry(kv, bytesOfKey, undefined), cause);
   }
@@ -153,7 +153,7 @@ export function keyValueOf<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
 }
 
 /**
- * The constructor of the entries that `keyValueOf` returns. Its prototype is `Object.prototype`, so entries are plain objects. A
+ * The constructor of the entries that `toKeyValue` returns. Its prototype is `Object.prototype`, so entries are plain objects. A
  * constructor preallocates a slot for the property that `withJson` adds, which cuts the time of a long list by a third.
  */
 function Entry<V>(this: Writable<KeyValue<V>>, kv: wire.KeyValue, bytesOfKey: Bytes, value: V): void {
@@ -162,7 +162,7 @@ function Entry<V>(this: Writable<KeyValue<V>>, kv: wire.KeyValue, bytesOfKey: By
   this.value = value;
   this.createRevision = kv.createRevision;
   this.modRevision = kv.modRevision;
-  this.version = sizeOf(kv.version);
+  this.version = toSafeNumber(kv.version);
   if (kv.lease !== 0n) this.lease = kv.lease;
   withJson(this);
 }
@@ -178,7 +178,7 @@ function undecodable<V>(kv: KeyValue<unknown>, cause: unknown): KeyValue<V> {
 }
 
 /** Converts a count or size to a number. Throws a RangeError above 2^53, where precision would be lost. */
-export function sizeOf(value: bigint): number {
+export function toSafeNumber(value: bigint): number {
   const size = Number(value);
   if (!Number.isSafeInteger(size)) throw new RangeError(`${value} is too large for a number`);
   return size;
@@ -190,6 +190,6 @@ export function formatId(id: bigint): string {
 }
 
 /** Copies the bytes. A message's bytes are a view of its whole frame, so retaining them would pin the frame in memory. */
-export function ownBytes(bytes: Bytes): Bytes {
+export function copyBytes(bytes: Bytes): Bytes {
   return new Uint8Array(bytes);
 }

@@ -206,9 +206,9 @@ export class ObservedCall<Options extends CallOptions = CallOptions> {
   /** Awaits the call, publishes its end and returns its result. */
   async ending<T>(call: Promise<T>): Promise<T> {
     try {
-      const answer = await call;
+      const result = await call;
       this.ended(undefined);
-      return answer;
+      return result;
     } catch (error) {
       this.ended(error);
       throw error;
@@ -217,9 +217,9 @@ export class ObservedCall<Options extends CallOptions = CallOptions> {
 
   ended(failure: unknown): void {
     const { call, attempts, endpoint } = this;
-    const error = failure === undefined ? undefined : errorOf(failure);
+    const error = failure === undefined ? undefined : toError(failure);
     const durationMs = performance.now() - this.startedMs;
-    const message: CallEnd = { call, attempts, endpoint, durationMs, outcome: outcomeOf(error), error };
+    const message: CallEnd = { call, attempts, endpoint, durationMs, outcome: toOutcome(error), error };
     channels.callEnd.publish(message);
   }
 }
@@ -233,12 +233,12 @@ export function observedCall<Options extends CallOptions>(
   return callsObserved() ? new ObservedCall(method, shape === "stream", options) : undefined;
 }
 
-function outcomeOf(error: EtcdError | Error | undefined): Outcome {
+function toOutcome(error: EtcdError | Error | undefined): Outcome {
   if (error === undefined) return "applied";
   return isEtcdError(error) ? error.outcome : "not-applied";
 }
 
-function errorOf(failure: unknown): Error {
+function toError(failure: unknown): Error {
   return failure instanceof Error ? failure : new Error(String(failure));
 }
 

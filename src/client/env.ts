@@ -1,6 +1,6 @@
 /** Client options from the environment variables that etcdctl reads. */
 import { type ClientOptions, endpointDefault, type PasswordAuth, type TokenAuth } from "./options.js";
-import { endpointsIn } from "./transport/endpoint-forms.js";
+import { splitEndpoints } from "./transport/endpoint-urls.js";
 import type { TlsOptions } from "./transport/transport.js";
 
 /** Environment variables, in the shape of `process.env`. */
@@ -24,10 +24,10 @@ const keepAliveTimeoutMsDefault = 6_000;
  */
 export function optionsFromEnv(env: Environment = process.env): ClientOptions {
   const get = (name: string): string | undefined => env[`ETCDCTL_${name}`] || undefined;
-  const timeoutMs = milliseconds(get("COMMAND_TIMEOUT"));
-  const connectTimeoutMs = milliseconds(get("DIAL_TIMEOUT"));
-  const requestBytesMax = wholeNumber(get("MAX_REQUEST_BYTES"));
-  const responseBytesMax = wholeNumber(get("MAX_RECV_BYTES"));
+  const timeoutMs = parseDurationMs(get("COMMAND_TIMEOUT"));
+  const connectTimeoutMs = parseDurationMs(get("DIAL_TIMEOUT"));
+  const requestBytesMax = parseUnsigned(get("MAX_REQUEST_BYTES"));
+  const responseBytesMax = parseUnsigned(get("MAX_RECV_BYTES"));
   const tls = tlsFrom(get);
   const auth = authFrom(get);
   const keepAlive = keepAliveFrom(get);
@@ -47,14 +47,14 @@ type Get = (name: string) => string | undefined;
 
 function endpointsFrom(get: Get): string {
   const domain = get("DISCOVERY_SRV");
-  if (domain === undefined) return withoutSecretsIn(get("ENDPOINTS") ?? endpointDefault);
+  if (domain === undefined) return stripCredentials(get("ENDPOINTS") ?? endpointDefault);
   const service = get("DISCOVERY_SRV_NAME");
   return `etcd+srv://${domain}${service === undefined ? "" : `?service=${encodeURIComponent(service)}`}`;
 }
 
 /** Strips credentials from endpoint URLs, so that the options can be printed safely. */
-function withoutSecretsIn(endpoints: string): string {
-  return endpoints.includes("@") ? endpointsIn([endpoints]).join(",") : endpoints;
+function stripCredentials(endpoints: string): string {
+  return endpoints.includes("@") ? splitEndpoints([endpoints]).join(",") : endpoints;
 }
 
 /** Returns undefined if no variable requests TLS. `https` endpoints use TLS regardless. */
@@ -62,9 +62,9 @@ function tlsFrom(get: Get): TlsOptions | undefined {
   const [ca, cert, key] = [get("CACERT"), get("CERT"), get("KEY")];
   if ((cert === undefined) !== (key === undefined))
     throw new TypeError("ETCDCTL_CERT and ETCDCTL_KEY must be set together");
-  const insecureSkipVerify = truth(get("INSECURE_SKIP_TLS_VERIFY")) ?? false;
-  const secureOnly = truth(get("INSECURE_TRANSPORT")) === false;
-  const discovered = get("DISCOVERY_SRV") !== undefined && truth(get("INSECURE_DISCOVERY")) === false;
+  const insecureSkipVerify = parseBoolean(get("INSECURE_SKIP_TLS_VERIFY")) ?? false;
+  const secureOnly = parseBoolean(get("INSECURE_TRANSPORT")) === false;
+  const discovered = get("DISCOVERY_SRV") !== undefined && parseBoolean(get("INSECURE_DISCOVERY")) === false;
   const wanted = ca !== undefined || cert !== undefined || insecureSkipVerify || secureOnly || discovered;
   if (!wanted) return undefined;
   return {
@@ -88,8 +88,8 @@ function authFrom(get: Get): PasswordAuth | TokenAuth | undefined {
 }
 
 function keepAliveFrom(get: Get): { timeMs: number; timeoutMs: number } | undefined {
-  const timeMs = milliseconds(get("KEEPALIVE_TIME"));
-  const timeoutMs = milliseconds(get("KEEPALIVE_TIMEOUT"));
+  const timeMs = parseDurationMs(get("KEEPALIVE_TIME"));
+  const timeoutMs = parseDurationMs(get("KEEPALIVE_TIMEOUT"));
   if (timeMs === undefined && timeoutMs === undefined) return undefined;
   return { timeMs: Math.max(keepAliveMsMin, timeMs ?? 0), timeoutMs: timeoutMs ?? keepAliveTimeoutMsDefault };
 }
@@ -106,10 +106,10 @@ const unitsMs: ReadonlyMap<string, number> = new Map([
 ]);
 
 /**
- * Parses a Go duration such as "1m30s" into milliseconds. Returns undefined if it is invalid or negative. The full parser in `base/go.ts`
+ * Parses a Go duration such as "1m30s" into milliseconds. Returns undefined if it is invalid or negative. The full parser in `base/go-formats.ts`
  * is not used, because every import of this package would then have to load it.
  */
-function milliseconds(text: string | undefined): number | undefined {
+function parseDurationMs(text: string | undefined): number | undefined {
   if (text === "0") return 0;
   if (text === undefined || !/^\+?(?:(?:\d+\.?\d*|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+$/u.test(text)) return undefined;
   let total = 0;
@@ -119,12 +119,12 @@ function milliseconds(text: string | undefined): number | undefined {
   return total;
 }
 
-function wholeNumber(text: string | undefined): number | undefined {
+function parseUnsigned(text: string | undefined): number | undefined {
   return text !== undefined && /^\d+$/.test(text) ? Number(text) : undefined;
 }
 
 /** Parses a boolean like Go's `strconv.ParseBool`. Returns undefined if it is invalid. */
-function truth(text: string | undefined): boolean | undefined {
+function parseBoolean(text: string | undefined): boolean | undefined {
   if (/^(?:1|t|T|TRUE|true|True)$/.test(text ?? "")) return true;
   return /^(?:0|f|F|FALSE|false|False)$/.test(text ?? "") ? false : undefined;
 }

@@ -3,7 +3,7 @@
  * request was applied (`outcome`), its endpoint and the number of attempts.
  */
 import { Code, type StatusName, status } from "../../proto/status.js";
-import { errorBrand, longStacks } from "../base/stacks.js";
+import { errorBrand, raiseStackTraceLimit } from "../base/stack-traces.js";
 import { jsonFields } from "./json-form.js";
 import type { KeyValue } from "./key-value.js";
 
@@ -75,7 +75,7 @@ export class EtcdError extends Error {
   readonly serverMessage: string;
 
   constructor(message: string, facts: EtcdErrorFacts) {
-    const end = longStacks();
+    const end = raiseStackTraceLimit();
     super(message, facts.cause === undefined ? undefined : { cause: facts.cause });
     end();
     this.code = facts.code;
@@ -231,12 +231,12 @@ export class SlowConsumerError extends EtcdError {
 }
 
 /** Codec errors whose messages are known not to quote the value. */
-const discreet = new WeakSet<object>();
+const safeCodecErrors = new WeakSet<object>();
 
 /** Creates a decoding error for a built-in codec. `why` must not quote the value. */
-export function unreadable(why: string): TypeError {
+export function codecError(why: string): TypeError {
   const error = new TypeError(why);
-  discreet.add(error);
+  safeCodecErrors.add(error);
   return error;
 }
 
@@ -252,7 +252,7 @@ export class DecodeError extends EtcdError {
   readonly modRevision: bigint;
 
   constructor({ key, modRevision }: Pick<DecodeError, "key" | "modRevision">, cause: unknown) {
-    const why = cause instanceof Error && discreet.has(cause) ? `: ${cause.message}` : "";
+    const why = cause instanceof Error && safeCodecErrors.has(cause) ? `: ${cause.message}` : "";
     super(`failed to decode the value of ${JSON.stringify(key)} at revision ${modRevision}${why}`, {
       code: "Decode",
       grpcStatus: Code.OK,
@@ -287,12 +287,12 @@ export class TimeUnknownError extends EtcdError {
   /** The earliest available timestamp, if any. */
   readonly earliest?: Date;
 
-  constructor(asked: Date, earliest: Date | undefined) {
+  constructor(requested: Date, earliest: Date | undefined) {
     const known =
       earliest === undefined
         ? "no revision has a timestamp"
         : `the earliest available timestamp is ${earliest.toISOString()}`;
-    const text = `cannot determine the revision at ${asked.toISOString()}: ${known}`;
+    const text = `cannot determine the revision at ${requested.toISOString()}: ${known}`;
     super(text, { code: "TimeUnknown", grpcStatus: Code.OK, outcome: "not-applied" });
     if (earliest !== undefined) this.earliest = earliest;
   }
@@ -364,12 +364,12 @@ const byMessage = new Map<string, StatusName>(
 );
 
 /** Parses the actual and maximum size from gRPC's "message larger than max" error. */
-export function oversizeIn(message: string): { readonly bytes: number; readonly bytesMax: number } | undefined {
+export function parseOversizeError(message: string): { readonly bytes: number; readonly bytesMax: number } | undefined {
   const [, bytes, bytesMax] = /message larger than max \((\d+) vs\.? (\d+)\)/.exec(message) ?? [];
   return bytes === undefined ? undefined : { bytes: Number(bytes), bytesMax: Number(bytesMax) };
 }
 
-/** Looks up a server message in the status table. This function and `oversizeIn` are the only ones that match on error text. */
+/** Looks up a server message in the status table. This function and `parseOversizeError` are the only ones that match on error text. */
 export function statusName(serverMessage: string): StatusName | undefined {
   return byMessage.get(serverMessage);
 }

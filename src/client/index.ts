@@ -117,7 +117,7 @@ export type {
   UpdateOptions,
 } from "./read-write-types.js";
 export type { ClientState, StatusEvent } from "./status-events.js";
-export { type DiscoverOptions, discover, type SrvRecord, type SrvResolver } from "./transport/endpoint-forms.js";
+export { type DiscoverOptions, discover, type SrvRecord, type SrvResolver } from "./transport/endpoint-urls.js";
 export {
   type Connection,
   type ConnectionEvent,

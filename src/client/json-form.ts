@@ -7,7 +7,7 @@ import { type InspectOptions, inspect } from "node:util";
 
 // Shared by all objects, since a list may hold thousands.
 const asJson: PropertyDescriptor = { value: toJSON, writable: true, configurable: true };
-const asLine: PropertyDescriptor = { value: inLine, writable: true, configurable: true };
+const asLine: PropertyDescriptor = { value: inspectOneLine, writable: true, configurable: true };
 
 /**
  * Adds a `toJSON` method to an object or array, so that `JSON.stringify` writes bigints as decimal strings and bytes as base64, as it does
@@ -27,30 +27,30 @@ export const jsonReplacer: (this: unknown, key: string, value: unknown) => unkno
 
 function replace(this: unknown, key: string, value: unknown): unknown {
   // `value` has already been through `toJSON`, so get the original from the parent object.
-  const whole = typeof this === "object" && this !== null ? plainOf(Reflect.get(this, key)) : undefined;
+  const whole = typeof this === "object" && this !== null ? withoutToJson(Reflect.get(this, key)) : undefined;
   if (whole !== undefined) return whole;
   if (typeof value === "bigint") return value.toString();
   return value instanceof Uint8Array ? Buffer.from(value).toString("base64") : value;
 }
 
 /** Returns a copy of a `withJson` object without its `toJSON`, or undefined for any other value. */
-function plainOf(value: unknown): object | undefined {
+function withoutToJson(value: unknown): object | undefined {
   if (typeof value !== "object" || value === null || !("toJSON" in value) || value.toJSON !== toJSON) return undefined;
   return Array.isArray(value) ? value.slice() : { ...value };
 }
 
 /** Returns the object's fields converted to JSON-compatible values. */
 export function jsonFields(object: object): Record<string, unknown> {
-  return Object.fromEntries(shownFields(object).map((name) => [name, jsonOf(read(object, name))]));
+  return Object.fromEntries(shownFields(object).map((name) => [name, toJsonValue(read(object, name))]));
 }
 
 function toJSON(this: object): unknown {
-  if (Array.isArray(this)) return this.map((item: unknown) => jsonOf(item));
+  if (Array.isArray(this)) return this.map((item: unknown) => toJsonValue(item));
   // Serialize only the values of a map, since each entry contains its own key.
   return this instanceof Map ? [...this.values()] : jsonFields(this);
 }
 
-function inLine(
+function inspectOneLine(
   this: object,
   depth: number,
   options: InspectOptions & { stylize(text: string, style: string): string },
@@ -84,14 +84,14 @@ function read(object: object, name: string): unknown {
   }
 }
 
-function jsonOf(value: unknown): unknown {
+function toJsonValue(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return value;
   if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
   // `JSON.stringify` will call it.
   if ("toJSON" in value) return value;
   if (value instanceof Error) return { name: value.name, message: value.message };
-  if (Array.isArray(value)) return value.map((item: unknown) => jsonOf(item));
+  if (Array.isArray(value)) return value.map((item: unknown) => toJsonValue(item));
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === null ? jsonFields(value) : value;
 }

@@ -1,7 +1,7 @@
 /** Implements `Kv`: reads and writes keys, converting values with a codec. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { refuseNarrowedDelete } from "../base/key-range.js";
-import { toldTo } from "../base/option-names.js";
+import { logCallback } from "../base/option-names.js";
 import { type ViewInternals, viewInternals } from "../base/view-internals.js";
 import type { Key } from "./bytes.js";
 import type { Calls } from "./calls/call.js";
@@ -9,23 +9,23 @@ import { kvMethods, putAs, rangeAs } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
 import type { Kv } from "./client-types.js";
 import type { Codec } from "./codecs.js";
+import { conditionalDelete, conditionalPut, update } from "./conditional-writes.js";
 import {
   bindRequest,
   deleteRequest,
-  deleteResultOf,
-  headerOf,
-  keyValueOf,
   putRequest,
-  putResultOf,
   rangeRequest,
-  rangeResultOf,
-  sizeOf,
+  toDeleteResult,
+  toHeader,
+  toKeyValue,
+  toPutResult,
+  toRangeResult,
+  toSafeNumber,
 } from "./convert.js";
-import { guardedDelete, guardedPut, update } from "./guarded-writes.js";
 import type { KeyValue, RevisionInput } from "./key-value.js";
-import { leasesIn, leasesOf, underLeases } from "./lease/bound-writes.js";
+import { leasesInPuts, leasesInTxn, writeWithLeases } from "./lease/leased-writes.js";
 import type { SpareLeases } from "./lease/spare-leases.js";
-import { ttlsIn, underTtls } from "./lease/ttl.js";
+import { ttlsIn, writeWithTtls } from "./lease/ttl.js";
 import type { Binding, Leases } from "./lease/types.js";
 import { fullKey, NamespacedCalls } from "./namespace.js";
 import { known, txnOptionNames, withoutLease } from "./option-names.js";
@@ -46,14 +46,15 @@ import type {
   Sort,
   UpdateOptions,
 } from "./read-write-types.js";
-import { asOf, momentsOf, revisionAt } from "./times.js";
+import { fetchMoments, resolveAtOption, revisionAt } from "./revision-times.js";
 import type { LogEntry } from "./transport/transport.js";
-import { anyGuardFailed, txnRequest, txnResultOf } from "./txn.js";
+import { anyCompareFailed, toTxnResult, txnRequest } from "./txn.js";
 import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
 import type { UpdateQueues } from "./update-queue.js";
 import { startFollow } from "./watch/follow.js";
-import { startHistory } from "./watch/history.js";
-import { rememberCount, rememberKeys, rememberPut, rememberTxn } from "./watch/past.js";
+import { startHistory } from "./watch/key-history.js";
+import { rememberCount, rememberKeys, rememberPut, rememberTxn } from "./watch/restore-detection.js";
+import { startWatch } from "./watch/typed-watch.js";
 import type {
   Change,
   Delta,
@@ -64,7 +65,6 @@ import type {
   Watch,
   WatchOptions,
 } from "./watch/types.js";
-import { startWatch } from "./watch/watch.js";
 
 /** State shared by all views of one client. */
 export interface SharedByViews {
@@ -91,14 +91,14 @@ export class KvView<V> implements Kv<V> {
   }
 
   /** The logger for unknown-option warnings from functions that take a client as an argument. */
-  get [toldTo](): (entry: LogEntry) => void {
+  get [logCallback](): (entry: LogEntry) => void {
     return this.calls.context.settings.log;
   }
 
   async get(key: Key, options: ReadOptions = {}): Promise<KeyValue<V> | undefined> {
     known.get.checkWithRange(key, options, this);
     checkKey(key, "get() takes a single key; use list() to read a range");
-    return this.one(key, options, "get");
+    return this.readOne(key, options, "get");
   }
 
   async list(range: KeyRange, options: ListOptions = {}): Promise<RangeResult<V>> {
@@ -109,7 +109,7 @@ export class KvView<V> implements Kv<V> {
     rememberKeys(this.calls, { revision }, kvs);
     const isCurrent = options.revision === undefined && options.at === undefined;
     if (isCurrent && count === BigInt(kvs.length)) rememberCount(this.calls, wireRange(range), revision, count);
-    return rangeResultOf(response, headerOf(header), this.codec);
+    return toRangeResult(response, toHeader(header), this.codec);
   }
 
   scan(range: KeyRange, options: ScanOptions = {}): Scan<V> {
@@ -119,31 +119,31 @@ export class KvView<V> implements Kv<V> {
 
   async first(range: KeyRange, options: EdgeOptions = {}): Promise<KeyValue<V> | undefined> {
     known.first.checkWithRange(range, options, this);
-    return this.one(range, edgeOf(options, "asc"), "first");
+    return this.readOne(range, edgeListOptions(options, "asc"), "first");
   }
 
   async last(range: KeyRange, options: EdgeOptions = {}): Promise<KeyValue<V> | undefined> {
     known.last.checkWithRange(range, options, this);
-    return this.one(range, edgeOf(options, "desc"), "last");
+    return this.readOne(range, edgeListOptions(options, "desc"), "last");
   }
 
   async count(range: KeyRange, options: ReadOptions = {}): Promise<number> {
     known.count.checkWithRange(range, options, this);
-    return sizeOf((await this.range(range, options, "count")).count);
+    return toSafeNumber((await this.range(range, options, "count")).count);
   }
 
   async put(key: Key, value: V, options: PutOptions = {}, ...extra: unknown[]): Promise<PutResult<V>> {
     known.put.checkArguments(options, extra);
     known.put.check(options, this);
     const request = putRequest(key, this.codec.encode(value), options);
-    const guard = guardOf(options);
+    const guard = expectedRevision(options);
     const { ttl } = options;
     if (ttl === undefined) {
-      return underLeases(leasesOf([{ options }]), options, (bound) => this.write(request, guard, bound));
+      return writeWithLeases(leasesInPuts([{ options }]), options, (bound) => this.write(request, guard, bound));
     }
     const ttls = new Map([[ttl, [request.key]]]);
     const { spareLeases } = this.shared();
-    return underTtls(this.calls, { called: "put", ttls, options, spareLeases }, async (leaseFor, bound) => {
+    return writeWithTtls(this.calls, { called: "put", ttls, options, spareLeases }, async (leaseFor, bound) => {
       const done = await this.write({ ...request, lease: leaseFor(ttl) }, guard, bound);
       return { done, used: ttls };
     });
@@ -154,7 +154,7 @@ export class KvView<V> implements Kv<V> {
     known.bind.checkWithRange(key, withoutLease(options, lease), this);
     const held = typeof lease === "object" ? [lease] : [];
     const request = bindRequest(key, lease, options);
-    return underLeases(held, options, (bound) => this.write(request, options.ifRevision, bound));
+    return writeWithLeases(held, options, (bound) => this.write(request, options.ifRevision, bound));
   }
 
   async delete(range: KeyRange, options: DeleteOptions = {}, ...extra: unknown[]): Promise<DeleteResult<V>> {
@@ -164,10 +164,10 @@ export class KvView<V> implements Kv<V> {
     const { ifRevision: revision } = options;
     if (revision !== undefined) {
       checkKey(range, "ifRevision requires a single key, not a range");
-      return guardedDelete({ calls: this.calls, codec: this.codec }, { key: range, revision }, options);
+      return conditionalDelete({ calls: this.calls, codec: this.codec }, { key: range, revision }, options);
     }
     const response = await this.calls.unary(kvMethods.deleteRange, deleteRequest(range, options), options);
-    return deleteResultOf(response, headerOf(response.header), this.codec);
+    return toDeleteResult(response, toHeader(response.header), this.codec);
   }
 
   async txn<const T extends readonly Op[], const E extends readonly Op[] = []>(
@@ -184,7 +184,7 @@ export class KvView<V> implements Kv<V> {
     const ttls = ttlsIn([...spec.then, ...(spec.else ?? [])]);
     if (ttls.size === 0) return this.commit(spec, request, options);
     const { spareLeases } = this.shared();
-    return underTtls(this.calls, { called: "txn", ttls, options, spareLeases }, async (leaseFor, bound) => {
+    return writeWithTtls(this.calls, { called: "txn", ttls, options, spareLeases }, async (leaseFor, bound) => {
       const done = await this.commit(spec, txnRequest(spec, leaseFor), bound);
       return { done, used: ttlsIn(done.succeeded ? spec.then : (spec.else ?? [])) };
     });
@@ -195,13 +195,13 @@ export class KvView<V> implements Kv<V> {
     request: rpc.TxnRequest,
     options: CallOptions,
   ): Promise<TxnResult<T, E, V>> {
-    const { response, doubt } = await underLeases(leasesIn(spec), options, (bound) =>
+    const { response, ambiguousError } = await writeWithLeases(leasesInTxn(spec), options, (bound) =>
       this.calls.timed(kvMethods.txn, request, bound),
     );
     // A nested compare may have failed because an earlier attempt was applied. `calls` resolves this only for the outer compare.
-    if (doubt !== undefined && response.succeeded && anyGuardFailed(response)) throw doubt;
+    if (ambiguousError !== undefined && response.succeeded && anyCompareFailed(response)) throw ambiguousError;
     rememberTxn(this.calls, request, response);
-    return txnResultOf<T, E, V>(response, this.codec);
+    return toTxnResult<T, E, V>(response, this.codec);
   }
 
   update(key: Key, change: (old: V | undefined) => V | Promise<V>, options?: UpdateOptions): Promise<KeyValue<V>>;
@@ -238,7 +238,7 @@ export class KvView<V> implements Kv<V> {
   history(key: Key, options: HistoryOptions = {}): AsyncIterable<Change<V>> {
     known.history.checkWithRange(key, options, this);
     const moments = (revisions: readonly bigint[], bounds: CallOptions): Promise<ReadonlyMap<bigint, Moment>> =>
-      momentsOf(this.calls, { range: key, revisions }, bounds);
+      fetchMoments(this.calls, { range: key, revisions }, bounds);
     return startHistory({ kv: this, moments }, key, options);
   }
 
@@ -253,7 +253,7 @@ export class KvView<V> implements Kv<V> {
     options: CallOptions = {},
   ): Promise<ReadonlyMap<bigint, Moment>> {
     known.call.checkWithRange(range, options, this, "moments");
-    return await momentsOf(this.calls, { range, revisions }, options);
+    return await fetchMoments(this.calls, { range, revisions }, options);
   }
 
   namespace(prefix: Key): Kv<V> {
@@ -266,34 +266,35 @@ export class KvView<V> implements Kv<V> {
 
   private async write(put: rpc.PutRequest, revision: bigint | undefined, options: CallOptions): Promise<PutResult<V>> {
     const { calls, codec } = this;
-    if (revision !== undefined) return guardedPut({ calls, codec }, { put, revision }, options);
+    if (revision !== undefined) return conditionalPut({ calls, codec }, { put, revision }, options);
     const response = await calls.unary(putAs[put.ignoreValue ? "bind" : "put"], put, options);
     rememberPut(calls, put, response.header?.revision ?? 0n);
-    return putResultOf(response, headerOf(response.header), codec);
+    return toPutResult(response, toHeader(response.header), codec);
   }
 
-  private async one(
+  private async readOne(
     range: KeyRange,
     options: ListOptions,
     called: "get" | "first" | "last",
   ): Promise<KeyValue<V> | undefined> {
     const { kvs } = await this.range(range, options, called);
-    return kvs[0] === undefined ? undefined : keyValueOf(kvs[0], this.codec);
+    return kvs[0] === undefined ? undefined : toKeyValue(kvs[0], this.codec);
   }
 
   private range(range: KeyRange, options: ListOptions, called: keyof typeof rangeAs): Promise<rpc.RangeResponse> {
-    if (options.at !== undefined) return asOf(this.calls, options).then((dated) => this.range(range, dated, called));
+    if (options.at !== undefined)
+      return resolveAtOption(this.calls, options).then((dated) => this.range(range, dated, called));
     const request = rangeRequest(range, options, called === "count" ? { countOnly: true } : undefined);
     return readRange(this.calls, request, options, called);
   }
 }
 
-function edgeOf({ by = "key", ...options }: EdgeOptions, order: NonNullable<Sort["order"]>): ListOptions {
+function edgeListOptions({ by = "key", ...options }: EdgeOptions, order: NonNullable<Sort["order"]>): ListOptions {
   return { ...options, limit: 1, sort: { by, order } };
 }
 
 /** Returns the mod revision that the key must have: 0n if it must not exist, or undefined for an unconditional put. */
-function guardOf({ ifRevision, ifAbsent }: PutOptions): bigint | undefined {
+function expectedRevision({ ifRevision, ifAbsent }: PutOptions): bigint | undefined {
   // Any falsy value means no condition, as in `{ ifAbsent: isNew && true }`.
   if (Boolean(ifAbsent) && ifAbsent !== true) throw new TypeError("ifAbsent must be true or false");
   if (ifRevision !== undefined && ifAbsent === true)

@@ -3,7 +3,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { ReadableStream } from "node:stream/web";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
-import { writeWhole } from "../base/whole-file.js";
+import { writeAtomically } from "../base/atomic-write.js";
 import type {
   Alarm,
   Downgrade,
@@ -19,7 +19,7 @@ import type { Bytes } from "./bytes.js";
 import type { Calls } from "./calls/call.js";
 import { alarmAs, maintenanceMethods, streamMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
-import { headerOf, ownBytes, revisionOf, sizeOf } from "./convert.js";
+import { copyBytes, toHeader, toRevision, toSafeNumber } from "./convert.js";
 import { isEtcdError, SnapshotError } from "./errors.js";
 import { withJson } from "./json-form.js";
 import type { RevisionInput } from "./key-value.js";
@@ -40,12 +40,12 @@ export class MaintenanceCalls implements Maintenance {
   async status(options: CallOptions = {}): Promise<MemberStatus> {
     const reply = await this.calls.unary(maintenanceMethods.status, {}, options);
     return withJson({
-      header: headerOf(reply.header),
+      header: toHeader(reply.header),
       version: reply.version,
       storageVersion: reply.storageVersion,
-      dbSize: sizeOf(reply.dbSize),
-      dbSizeInUse: sizeOf(reply.dbSizeInUse),
-      dbSizeQuota: sizeOf(reply.dbSizeQuota),
+      dbSize: toSafeNumber(reply.dbSize),
+      dbSizeInUse: toSafeNumber(reply.dbSizeInUse),
+      dbSizeQuota: toSafeNumber(reply.dbSizeQuota),
       leader: reply.leader === 0n ? undefined : reply.leader,
       raftIndex: reply.raftIndex,
       raftTerm: reply.raftTerm,
@@ -58,19 +58,19 @@ export class MaintenanceCalls implements Maintenance {
 
   async hash(options: CallOptions = {}): Promise<Hash> {
     const { header, hash } = await this.calls.unary(maintenanceMethods.hash, {}, options);
-    return { header: headerOf(header), hash };
+    return { header: toHeader(header), hash };
   }
 
   async hashKv(options: CallOptions & { readonly revision?: RevisionInput | undefined } = {}): Promise<HashKv> {
-    const request = { revision: revisionOf(options.revision ?? 0n) };
+    const request = { revision: toRevision(options.revision ?? 0n) };
     const reply = await this.calls.unary(maintenanceMethods.hashKV, request, options);
     const { hash, compactRevision, hashRevision } = reply;
-    return withJson({ header: headerOf(reply.header), hash, compactRevision, hashRevision });
+    return withJson({ header: toHeader(reply.header), hash, compactRevision, hashRevision });
   }
 
   async alarms(options: CallOptions = {}): Promise<Alarm[]> {
     const reply = await this.calls.unary(maintenanceMethods.alarm, { action: GET, alarm: NONE }, options);
-    return reply.alarms.flatMap(({ memberID, alarm }) => alarmOf(memberID, alarm));
+    return reply.alarms.flatMap(({ memberID, alarm }) => toAlarms(memberID, alarm));
   }
 
   async disarm(alarms: Alarm | readonly Alarm[], options: CallOptions = {}): Promise<Alarm[]> {
@@ -79,7 +79,7 @@ export class MaintenanceCalls implements Maintenance {
       const kind = alarm === "nospace" ? NOSPACE : CORRUPT;
       const request = { action: DEACTIVATE, memberID: memberId, alarm: kind };
       const reply = await this.calls.unary(alarmAs["maintenance.disarm"], request, options);
-      disarmed.push(...reply.alarms.flatMap((each) => alarmOf(each.memberID, each.alarm)));
+      disarmed.push(...reply.alarms.flatMap((each) => toAlarms(each.memberID, each.alarm)));
     }
     return disarmed;
   }
@@ -113,7 +113,7 @@ function downgrades(calls: Calls): Downgrade {
   };
 }
 
-function alarmOf(memberId: bigint, alarm: rpc.AlarmType): Alarm[] {
+function toAlarms(memberId: bigint, alarm: rpc.AlarmType): Alarm[] {
   switch (alarm) {
     case NOSPACE:
       return [withJson({ memberId, alarm: "nospace" })];
@@ -125,7 +125,7 @@ function alarmOf(memberId: bigint, alarm: rpc.AlarmType): Alarm[] {
 }
 
 /** Snapshot metadata, filled in during the download. */
-interface SnapshotFacts {
+interface SnapshotMetadata {
   sizeBytes: number;
   sha256: string;
   version: string;
@@ -159,15 +159,15 @@ class Download implements SnapshotDownload {
   }
 
   async save(file: string): Promise<SavedSnapshot> {
-    const facts: SnapshotFacts = { sizeBytes: 0, sha256: "", version: "" };
+    const facts: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" };
     // Temporary files have unique names, so that concurrent downloads can save to the same path. The last to finish wins.
-    await writeWhole(file, `.${randomUUID()}.part`, async (draft) => {
+    await writeAtomically(file, `.${randomUUID()}.part`, async (draft) => {
       for await (const part of this.run(facts)) await draft.write(part);
     });
     return { file, ...facts };
   }
 
-  private run(facts: SnapshotFacts): AsyncGenerator<Bytes> {
+  private run(facts: SnapshotMetadata): AsyncGenerator<Bytes> {
     const responses = this.calls.serverStream(streamMethods.snapshot, {}, this.options);
     return verifiedSnapshot(responses, facts, this.options.onProgress);
   }
@@ -179,7 +179,7 @@ const digestBytes = 32;
 /** Yields all bytes of a snapshot, including the digest. Rejects at the end if the digest does not match. */
 export async function* verifiedSnapshot(
   responses: AsyncIterable<rpc.SnapshotResponse>,
-  facts: SnapshotFacts = { sizeBytes: 0, sha256: "", version: "" },
+  facts: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" },
   onProgress?: SnapshotOptions["onProgress"],
 ): AsyncGenerator<Bytes> {
   const hash = createHash("sha256");
@@ -193,19 +193,19 @@ export async function* verifiedSnapshot(
       tail = seen.subarray(split);
       facts.sizeBytes += blob.length;
       facts.version = version;
-      onProgress?.({ receivedBytes: facts.sizeBytes, remainingBytes: sizeOf(remainingBytes) });
-      yield ownBytes(blob);
+      onProgress?.({ receivedBytes: facts.sizeBytes, remainingBytes: toSafeNumber(remainingBytes) });
+      yield copyBytes(blob);
     }
   } catch (error) {
-    throw brokenOff(error, facts.sizeBytes);
+    throw interruptedError(error, facts.sizeBytes);
   }
   const digest = hash.digest();
-  if (tail.length !== digestBytes || !digest.equals(tail)) throw corrupt(facts.sizeBytes);
+  if (tail.length !== digestBytes || !digest.equals(tail)) throw corruptSnapshotError(facts.sizeBytes);
   facts.sha256 = digest.toString("hex");
 }
 
 /** Wraps the error of an interrupted download in a SnapshotError. If no data was received, returns the error unchanged. */
-function brokenOff(error: unknown, receivedBytes: number): unknown {
+function interruptedError(error: unknown, receivedBytes: number): unknown {
   if (!isEtcdError(error) || receivedBytes === 0) return error;
   const { code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
   const facts = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
@@ -216,7 +216,7 @@ function brokenOff(error: unknown, receivedBytes: number): unknown {
   );
 }
 
-function corrupt(receivedBytes: number): SnapshotError {
+function corruptSnapshotError(receivedBytes: number): SnapshotError {
   return new SnapshotError(`the snapshot (${receivedBytes} bytes) does not match its SHA-256`, receivedBytes, {
     code: "SnapshotCorrupt",
     grpcStatus: Code.DATA_LOSS,

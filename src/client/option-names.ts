@@ -123,7 +123,7 @@ export function txnOptionNames(spec: TxnSpec<readonly Op[], readonly Op[]>): typ
 }
 
 /** Validators for the options of `createClient` and their nested objects. */
-export const knownOfClient = {
+export const knownClientOptions = {
   client: optionNames<ClientOptions>()("createClient()", [
     "endpoints",
     "tls",
@@ -161,7 +161,7 @@ type PlainOptions = CallOptions &
   Last<Maintenance["hashKv"]> &
   Last<EtcdClient["compact"]> &
   SnapshotOptions;
-export const knownOfPlainCalls = optionNames<PlainOptions>()("the call", [
+export const knownPlainCallOptions = optionNames<PlainOptions>()("the call", [
   ...call,
   "id",
   "keepAlive",

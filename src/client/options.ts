@@ -1,6 +1,6 @@
 /** Client options and their defaults. See `calls/options.ts` for per-call options. */
-import { type Bytes, kindOf } from "./bytes.js";
-import { endpointsIn, type SrvResolver } from "./transport/endpoint-forms.js";
+import { type Bytes, describeType } from "./bytes.js";
+import { type SrvResolver, splitEndpoints } from "./transport/endpoint-urls.js";
 import type { GrpcInterceptor, LogEntry, TlsOptions, Transport } from "./transport/transport.js";
 
 /**
@@ -116,7 +116,7 @@ export interface Settings {
   readonly requireLeader: boolean;
   readonly timeoutMs: number;
   /** True if `timeoutMs` was not set, in which case a call's deadline is extended while data is being transferred. */
-  readonly isPatient: boolean;
+  readonly hasDefaultTimeout: boolean;
   readonly connectTimeoutMs: number;
   readonly keepAlive: { readonly timeMs: number; readonly timeoutMs: number } | false;
   readonly retry: RetryPolicy;
@@ -142,7 +142,7 @@ const requestBytesMaxDefault = 2 * 1024 * 1024;
 export const silent = (): void => {};
 
 /** Applies the defaults. Throws a TypeError if there is no endpoint. */
-export function settingsOf(options: ClientOptions): Settings {
+export function resolveSettings(options: ClientOptions): Settings {
   const endpoints = endpointList(options.endpoints);
   return {
     endpoints,
@@ -153,10 +153,10 @@ export function settingsOf(options: ClientOptions): Settings {
     resolveSrv: options.resolveSrv,
     requireLeader: options.requireLeader ?? true,
     timeoutMs: options.timeoutMs ?? timeoutMsDefault,
-    isPatient: options.timeoutMs === undefined,
+    hasDefaultTimeout: options.timeoutMs === undefined,
     connectTimeoutMs: options.connectTimeoutMs ?? connectTimeoutMsDefault,
     keepAlive: options.keepAlive ?? keepAliveDefault,
-    retry: retryOf(options.retry ?? {}),
+    retry: resolveRetryPolicy(options.retry ?? {}),
     requestBytesMax: options.requestBytesMax ?? requestBytesMaxDefault,
     responseBytesMax: options.responseBytesMax,
     clock: options.clock ?? { now: () => performance.now() },
@@ -165,7 +165,7 @@ export function settingsOf(options: ClientOptions): Settings {
   };
 }
 
-function retryOf({ maxAttempts, baseMs, maxMs }: NonNullable<ClientOptions["retry"]>): RetryPolicy {
+function resolveRetryPolicy({ maxAttempts, baseMs, maxMs }: NonNullable<ClientOptions["retry"]>): RetryPolicy {
   return {
     maxAttempts: maxAttempts ?? retryDefault.maxAttempts,
     baseMs: baseMs ?? retryDefault.baseMs,
@@ -179,9 +179,11 @@ export function endpointList(endpoints: string | readonly string[]): readonly st
   for (const each of given) {
     if (typeof each === "string") continue;
     const advice = each === undefined ? " (is a variable unset?)" : "";
-    throw new TypeError(`endpoints must be a "host:port" string or an array of them, not ${kindOf(each)}${advice}`);
+    throw new TypeError(
+      `endpoints must be a "host:port" string or an array of them, not ${describeType(each)}${advice}`,
+    );
   }
-  const list = [...new Set(endpointsIn(typeof endpoints === "string" ? [endpoints] : endpoints))];
+  const list = [...new Set(splitEndpoints(typeof endpoints === "string" ? [endpoints] : endpoints))];
   if (list.length === 0) throw new TypeError("at least one endpoint is required");
   return list;
 }

@@ -1,7 +1,7 @@
 /** Key ranges and their wire form: a start key and a range end, where a single zero byte means no upper bound. */
 import { rangeObjectInterval } from "../base/key-range.js";
 import { type Interval, isEmpty, type KeyText, prefixEnd } from "../base/keys.js";
-import { type Bytes, isBytes, type Key, keyBytes, kindOf } from "./bytes.js";
+import { type Bytes, describeType, isBytes, type Key, keyBytes } from "./bytes.js";
 
 /**
  * A range of keys: a single key, `{ prefix }`, `{ from, to }` for `from <= key < to` (unbounded without `to`), or `{ all: true }`. A prefix
@@ -43,7 +43,7 @@ export function wireRange(range: KeyRange): WireRange {
   const { end } = interval;
   if (isEmpty({ start, end }))
     return emptyRange("prefix" in range && range.prefix !== undefined ? keyBytes(range.prefix) : none, start);
-  return { key: bytesOf(start), rangeEnd: end === undefined ? zero : bytesOf(end) };
+  return { key: keyTextToBytes(start), rangeEnd: end === undefined ? zero : keyTextToBytes(end) };
 }
 
 /**
@@ -52,11 +52,11 @@ export function wireRange(range: KeyRange): WireRange {
  * user with access to those keys.
  */
 function emptyRange(prefix: Bytes, start: KeyText): WireRange {
-  const point = keyAfter(prefix.length > 0 ? prefix : bytesOf(start));
+  const point = keyAfter(prefix.length > 0 ? prefix : keyTextToBytes(start));
   return { key: point, rangeEnd: point };
 }
 
-function bytesOf(key: KeyText): Bytes {
+function keyTextToBytes(key: KeyText): Bytes {
   return new Uint8Array(Buffer.from(key, "latin1"));
 }
 
@@ -65,16 +65,16 @@ export function isSingleKey(range: KeyRange): range is Key {
   return typeof range === "string" || isBytes(range);
 }
 
-/** Throws a TypeError unless `key` is a single key. `isRange` is the message used if it is a valid range. */
-export function checkKey(key: KeyRange, isRange: string): asserts key is Key {
+/** Throws a TypeError unless `key` is a single key. `rangeMessage` is the message used if it is a valid range. */
+export function checkKey(key: KeyRange, rangeMessage: string): asserts key is Key {
   if (isSingleKey(key)) return;
   checkedInterval(key);
-  throw new TypeError(isRange);
+  throw new TypeError(rangeMessage);
 }
 
 function checkedInterval(range: Exclude<KeyRange, Key>): Interval {
   if (typeof range === "object" && range !== null) return rangeObjectInterval(range, keyBytes);
-  throw new TypeError(`a range must be a key, { prefix }, { from, to } or { all: true }, not ${kindOf(range)}`);
+  throw new TypeError(`a range must be a key, { prefix }, { from, to } or { all: true }, not ${describeType(range)}`);
 }
 
 /** Maps a range within a namespace to the store's key space by adding `prefix`. */

@@ -16,11 +16,11 @@ import {
 } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
 import { withJson } from "./json-form.js";
-import { keepAliveAnswers, keepAliveOnce, type Renewals } from "./lease/renewals.js";
+import { keepAliveOnce, keepAliveResponses, type Renewals } from "./lease/renewals.js";
 import { known } from "./option-names.js";
 import type { RawClient, RawWatch } from "./raw-types.js";
 import type { Method } from "./transport/transport.js";
-import { WatchSession } from "./watch/session.js";
+import { WatchSession } from "./watch/resumable-session.js";
 
 export function rawClient(calls: Calls, renewals: Renewals): RawClient {
   const kv = unaries(calls, "kv", kvMethods);
@@ -28,22 +28,22 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
     kv: {
       ...kv,
       put: async (request, options) => {
-        refuseIgnoredFields("put", request ?? {}, options);
+        rejectIgnoredFields("put", request ?? {}, options);
         return await kv.put(request, options);
       },
       deleteRange: async (request, options) => {
-        refuseIgnoredFields("deleteRange", request ?? {}, options);
+        rejectIgnoredFields("deleteRange", request ?? {}, options);
         return await kv.deleteRange(request, options);
       },
       txn: async (request, options) => {
-        refuseIgnoredOperations(request);
+        rejectIgnoredTxnFields(request);
         return await kv.txn(request, options);
       },
-      rangeStream: (request, options) => written(calls.serverStream(streamMethods.rangeStream, request, options)),
+      rangeStream: (request, options) => withJsonEach(calls.serverStream(streamMethods.rangeStream, request, options)),
     },
     lease: {
       ...unaries(calls, "lease", leaseMethods),
-      keepAlive: (id, options = {}) => written(keepAliveAnswers(calls, renewals, id, options)),
+      keepAlive: (id, options = {}) => withJsonEach(keepAliveResponses(calls, renewals, id, options)),
       keepAliveOnce: async (id, options = {}) => withJson((await keepAliveOnce(calls, renewals, id, options)).response),
     },
     cluster: unaries(calls, "cluster", clusterMethods),
@@ -55,7 +55,7 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
     lock: unaries(calls, "lock", lockMethods),
     election: {
       ...unaries(calls, "election", electionMethods),
-      observe: (request, options) => written(calls.serverStream(streamMethods.observe, request, options)),
+      observe: (request, options) => withJsonEach(calls.serverStream(streamMethods.observe, request, options)),
     },
     health: {
       ...unaries(calls, "health", healthMethods),
@@ -82,7 +82,7 @@ const rawAdvice = {
 };
 
 /** Throws a TypeError if the request or options contain an expiry or condition field, which the encoder would silently drop. */
-function refuseIgnoredFields(
+function rejectIgnoredFields(
   method: keyof typeof rawAdvice,
   request: object,
   options: object | undefined,
@@ -101,13 +101,13 @@ function refuseIgnoredFields(
   }
 }
 
-/** Applies `refuseIgnoredFields` to every write in a transaction. */
-function refuseIgnoredOperations(txn: DeepPartial<TxnRequest> | undefined): void {
+/** Applies `rejectIgnoredFields` to every write in a transaction. */
+function rejectIgnoredTxnFields(txn: DeepPartial<TxnRequest> | undefined): void {
   for (const { request } of [...(txn?.success ?? []), ...(txn?.failure ?? [])]) {
-    if (request?.$case === "requestTxn") refuseIgnoredOperations(request.value);
+    if (request?.$case === "requestTxn") rejectIgnoredTxnFields(request.value);
     else if (request?.$case === "requestPut" || request?.$case === "requestDeleteRange") {
       const method = request.$case === "requestPut" ? "put" : "deleteRange";
-      refuseIgnoredFields(method, request.value ?? {}, undefined, `${request.$case} in raw.kv.txn()`);
+      rejectIgnoredFields(method, request.value ?? {}, undefined, `${request.$case} in raw.kv.txn()`);
     }
   }
 }
@@ -129,7 +129,7 @@ function unaries<T extends Readonly<Record<string, object>>>(calls: Calls, servi
 }
 
 /** Adds `toJSON` to each message of a stream. */
-async function* written<T extends object>(messages: AsyncIterable<T>): AsyncGenerator<T> {
+async function* withJsonEach<T extends object>(messages: AsyncIterable<T>): AsyncGenerator<T> {
   for await (const message of messages) yield withJson(message);
 }
 
@@ -141,7 +141,7 @@ class SessionWatch implements RawWatch {
   }
 
   [Symbol.asyncIterator](): AsyncIterator<WatchResponse> {
-    return written(this.session.inbox);
+    return withJsonEach(this.session.inbox);
   }
 
   requestProgress(): void {

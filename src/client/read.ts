@@ -11,15 +11,15 @@ import type { ClientContext } from "./calls/context.js";
 import { rangeAs, streamMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
 import type { Codec } from "./codecs.js";
-import { keyValueOf, rangeRequest } from "./convert.js";
+import { rangeRequest, toKeyValue } from "./convert.js";
 import { CompactedError, EtcdError, isEtcdError } from "./errors.js";
 import { withJson } from "./json-form.js";
 import type { KeyValue } from "./key-value.js";
 import { isBelowEnd, type KeyRange, keyAfter, wireRange } from "./ranges.js";
 import type { ReadOptions, Scan, ScanOptions, ScanPage } from "./read-write-types.js";
-import { asOf } from "./times.js";
-import { rememberCount, rememberKeys } from "./watch/past.js";
-import { WatchSession } from "./watch/session.js";
+import { resolveAtOption } from "./revision-times.js";
+import { rememberCount, rememberKeys } from "./watch/restore-detection.js";
+import { WatchSession } from "./watch/resumable-session.js";
 
 /** Rejects with an EtcdError, which is a CompactedError if the revision has been compacted. */
 export async function readRange(
@@ -129,11 +129,11 @@ export function startScan<V>(
       total ??= count;
       read += BigInt(kvs.length);
       if (read === total) rememberCount(calls, wireRange(range), revision, total);
-      yield withJson({ revision, kvs: kvs.map((kv) => keyValueOf(kv, codec)) });
+      yield withJson({ revision, kvs: kvs.map((kv) => toKeyValue(kv, codec)) });
     }
   };
   const entries = async function* (): AsyncGenerator<KeyValue<V>> {
-    for await (const { kvs } of scanPages(calls, range, options)) for (const kv of kvs) yield keyValueOf(kv, codec);
+    for await (const { kvs } of scanPages(calls, range, options)) for (const kv of kvs) yield toKeyValue(kv, codec);
   };
   return { pages, [Symbol.asyncIterator]: entries };
 }
@@ -147,7 +147,7 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
   const { rangeEnd } = wireRange(range);
   const keysMax = Math.max(1, options.pageSize ?? pageKeysMaxDefault);
   let limit = Math.min(firstPageKeys, keysMax);
-  let request = rangeRequest(range, options.at === undefined ? options : await asOf(calls, options));
+  let request = rangeRequest(range, options.at === undefined ? options : await resolveAtOption(calls, options));
   let pageEnd = rangeEnd;
   let isSlow = false;
   for (;;) {
@@ -157,10 +157,10 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
     if (response.kvs.length > 0 || pageEnd === rangeEnd) yield { revision, kvs: response.kvs, count: response.count };
     if (!response.more && pageEnd === rangeEnd) return;
     limit = nextLimit(limit, keysMax, response.kvs);
-    request = { ...request, revision, key: response.more ? keyBehind(response.kvs, request.key) : pageEnd };
-    pageEnd = response.more ? nearerEnd(response, pageEnd) : furtherEnd(pageEnd, rangeEnd);
+    request = { ...request, revision, key: response.more ? keyAfterLast(response.kvs, request.key) : pageEnd };
+    pageEnd = response.more ? narrowRangeEnd(response, pageEnd) : widenRangeEnd(pageEnd, rangeEnd);
     if (isSlow) continue;
-    for await (const part of streamed(calls, request, { ...options, clusterId: response.header?.clusterId ?? 0n })) {
+    for await (const part of streamRange(calls, request, { ...options, clusterId: response.header?.clusterId ?? 0n })) {
       if (part === "all") return;
       // Fall back to pagination, whose deadline can be extended while data is arriving.
       if (part === "too slow") {
@@ -169,7 +169,7 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
       }
       // A stream message can hold up to 1 MiB of small keys, so split it to respect the page size.
       for (let at = 0; at < part.length; at += keysMax) yield { revision, kvs: part.slice(at, at + keysMax) };
-      request = { ...request, key: keyBehind(part, request.key) };
+      request = { ...request, key: keyAfterLast(part, request.key) };
       pageEnd = rangeEnd;
     }
   }
@@ -189,7 +189,7 @@ async function readPage(calls: Calls, request: rpc.RangeRequest, options: ScanOp
  * Yields the chunks of a RangeStream, followed by "all" if the stream completed or "too slow" if a chunk timed out. Ends without either
  * marker if the server does not support RangeStream or the stream broke. Rejects only if the caller aborted or the client is closed.
  */
-async function* streamed(
+async function* streamRange(
   calls: Calls,
   request: rpc.RangeRequest,
   options: ScanOptions & { readonly clusterId: bigint },
@@ -199,10 +199,14 @@ async function* streamed(
   const stalled = new AbortController();
   const link = linkSignals(stalled.signal, options.signal);
   const endless = { ...options, timeoutMs: Number.POSITIVE_INFINITY, signal: link.signal, retry: "none" } as const;
-  const answers = calls.serverStream(streamMethods.rangeStream, request, endless);
+  const responses = calls.serverStream(streamMethods.rangeStream, request, endless);
   try {
     for (;;) {
-      const { done, value } = await watched(answers, stalled, options.timeoutMs ?? calls.context.settings.timeoutMs);
+      const { done, value } = await nextWithTimeout(
+        responses,
+        stalled,
+        options.timeoutMs ?? calls.context.settings.timeoutMs,
+      );
       if (done === true) return;
       const { rangeResponse } = value;
       if (rangeResponse !== undefined && rangeResponse.kvs.length > 0) yield rangeResponse.kvs;
@@ -215,25 +219,25 @@ async function* streamed(
     else if (stalled.signal.aborted) yield "too slow";
   } finally {
     link.dispose();
-    await answers.return(undefined);
+    await responses.return(undefined);
   }
 }
 
 /** Returns the next response. The timeout runs only while waiting for the server, not while the consumer is busy. */
-async function watched<T>(
-  answers: AsyncGenerator<T>,
+async function nextWithTimeout<T>(
+  responses: AsyncGenerator<T>,
   stalled: AbortController,
   timeoutMs: number,
 ): Promise<IteratorResult<T, unknown>> {
   const timer = after(timeoutMs, () => stalled.abort());
   try {
-    return await answers.next();
+    return await responses.next();
   } finally {
     timer.cancel();
   }
 }
 
-function keyBehind(kvs: readonly wire.KeyValue[], otherwise: Uint8Array): Uint8Array {
+function keyAfterLast(kvs: readonly wire.KeyValue[], otherwise: Uint8Array): Uint8Array {
   const last = kvs.at(-1);
   return last === undefined ? otherwise : keyAfter(last.key);
 }
@@ -255,7 +259,7 @@ const countedKeysMax = 50_000;
  * blocks writers while it does. With a million keys, that is 100 ms for each of 2,000 pages. For a large range, the next page therefore
  * covers only the keys that share the previous page's common prefix.
  */
-function nearerEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">, end: Bytes): Bytes {
+function narrowRangeEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">, end: Bytes): Bytes {
   const [first, last] = [kvs[0]?.key, kvs.at(-1)?.key];
   if (count <= countedKeysMax || first === undefined || last === undefined) return end;
   const differs = last.findIndex((byte, index) => first[index] !== byte);
@@ -264,7 +268,7 @@ function nearerEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">, end
 }
 
 /** Widens the range end once a narrowed range is exhausted at `from`, by shortening the common prefix by one byte. */
-function furtherEnd(from: Bytes, end: Bytes): Bytes {
+function widenRangeEnd(from: Bytes, end: Bytes): Bytes {
   const near = prefixEnd(from.subarray(0, -1));
   return isBelowEnd(near, end) ? near : end;
 }

@@ -49,9 +49,9 @@ export type StatusEvent =
     };
 
 /** Maximum events buffered for a slow listener. Beyond this, the oldest are dropped. */
-const heldMax = 256;
+const bufferedEventsMax = 256;
 
-export class StatusBoard {
+export class StatusPublisher {
   private readonly listeners = new Set<StatusFeed>();
   private closed = false;
 
@@ -75,7 +75,7 @@ export class StatusBoard {
 }
 
 class StatusFeed implements AsyncIterableIterator<StatusEvent> {
-  private readonly held: StatusEvent[] = [];
+  private readonly buffered: StatusEvent[] = [];
   private readonly onEnd: (feed: StatusFeed) => void;
   private readonly unlisten: (() => void) | undefined;
   private readers: ((result: IteratorResult<StatusEvent>) => void)[] = [];
@@ -90,8 +90,8 @@ class StatusFeed implements AsyncIterableIterator<StatusEvent> {
     if (this.ended) return;
     const reader = this.readers.shift();
     if (reader !== undefined) return reader({ done: false, value: event });
-    if (this.held.length === heldMax) this.held.shift();
-    this.held.push(event);
+    if (this.buffered.length === bufferedEventsMax) this.buffered.shift();
+    this.buffered.push(event);
   }
 
   /** Ends the feed. Buffered events can still be read. */
@@ -105,14 +105,14 @@ class StatusFeed implements AsyncIterableIterator<StatusEvent> {
   }
 
   next(): Promise<IteratorResult<StatusEvent>> {
-    const value = this.held.shift();
+    const value = this.buffered.shift();
     if (value !== undefined) return Promise.resolve({ done: false, value });
     if (this.ended) return Promise.resolve({ done: true, value: undefined });
     return new Promise((resolve) => this.readers.push(resolve));
   }
 
   return(): Promise<IteratorResult<StatusEvent>> {
-    this.held.length = 0;
+    this.buffered.length = 0;
     this.finish();
     return Promise.resolve({ done: true, value: undefined });
   }
@@ -123,18 +123,18 @@ class StatusFeed implements AsyncIterableIterator<StatusEvent> {
 }
 
 /** Derives status events and the client state from connection events. An endpoint can have several connections. */
-export class Links implements EndpointsListener {
-  private readonly board: StatusBoard;
+export class ConnectionTracker implements EndpointsListener {
+  private readonly board: StatusPublisher;
   private readonly up = new Map<Endpoint, number>();
   /** Consecutive failures per endpoint. */
   private readonly failed = new WeakMap<Endpoint, number>();
   /** The last permanent error logged for each endpoint. Cleared when the endpoint connects. */
-  private readonly refusals = new WeakMap<Endpoint, string>();
+  private readonly loggedErrors = new WeakMap<Endpoint, string>();
   private readonly log: (entry: LogEntry) => void;
   private attempted = false;
   private wasConnected = false;
 
-  constructor(board: StatusBoard, log: (entry: LogEntry) => void) {
+  constructor(board: StatusPublisher, log: (entry: LogEntry) => void) {
     this.board = board;
     this.log = log;
   }
@@ -156,7 +156,7 @@ export class Links implements EndpointsListener {
     switch (event.type) {
       case "connected":
         this.wasConnected = true;
-        this.refusals.delete(endpoint);
+        this.loggedErrors.delete(endpoint);
         this.failed.delete(endpoint);
         this.up.set(endpoint, count + 1);
         if (count === 0) this.board.publish({ type: "connected", endpoint: name });
@@ -170,7 +170,7 @@ export class Links implements EndpointsListener {
         this.failed.set(endpoint, attempt);
         const why = event.cause ?? new Error("the endpoint is unreachable");
         this.board.publish({ type: "unhealthy", endpoint: name, cause: why, attempt });
-        if (this.wasConnected && why instanceof TransportError && why.lasting) this.logRefusal(endpoint, why);
+        if (this.wasConnected && why instanceof TransportError && why.lasting) this.logPermanentError(endpoint, why);
       }
     }
   }
@@ -179,9 +179,9 @@ export class Links implements EndpointsListener {
    * Logs a permanent connection error, such as an expired certificate, once per distinct message. It needs an operator's attention, but
    * would otherwise go unnoticed because calls and watches keep retrying.
    */
-  private logRefusal(endpoint: Endpoint, cause: TransportError): void {
-    if (this.refusals.get(endpoint) === cause.message) return;
-    this.refusals.set(endpoint, cause.message);
+  private logPermanentError(endpoint: Endpoint, cause: TransportError): void {
+    if (this.loggedErrors.get(endpoint) === cause.message) return;
+    this.loggedErrors.set(endpoint, cause.message);
     const message = `cannot connect until this is fixed: ${cause.message}`;
     this.log({ level: "warn", message, endpoint: endpoint.name, cause });
   }

@@ -1,16 +1,16 @@
 /** The `op` and `cmp` builders, and the conversion of transactions to and from etcd messages. */
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { refuseNarrowedDelete, refuseRangeOptions } from "../base/key-range.js";
-import { type Key, kindOf, valueBytes } from "./bytes.js";
+import { describeType, type Key, valueBytes } from "./bytes.js";
 import type { Codec } from "./codecs.js";
 import {
   deleteRequest,
-  deleteResultOf,
-  headerOf,
   putRequest,
-  putResultOf,
   rangeRequest,
-  rangeResultOf,
+  toDeleteResult,
+  toHeader,
+  toPutResult,
+  toRangeResult,
 } from "./convert.js";
 import type { Header, RevisionInput } from "./key-value.js";
 import { type LeaseFor } from "./lease/ttl.js";
@@ -128,17 +128,17 @@ function numberComparison(target: NumberTarget, range: KeyRange): Comparison<Lea
       target,
       result,
       range,
-      operand: numberOf(operand),
+      operand: toNumericOperand(operand),
     });
   return { equal: make("equal"), notEqual: make("notEqual"), greater: make("greater"), less: make("less") };
 }
 
 /** Throws a TypeError for an object that is not a lease, which would otherwise be compared as 0. */
-function numberOf(operand: Lease | RevisionInput): bigint {
+function toNumericOperand(operand: Lease | RevisionInput): bigint {
   if (typeof operand !== "object") return BigInt(operand);
   const id: unknown = operand?.id;
   if (typeof id === "bigint") return id;
-  throw new TypeError(`a comparison operand must be a number or a lease, not ${kindOf(operand)}`);
+  throw new TypeError(`a comparison operand must be a number or a lease, not ${describeType(operand)}`);
 }
 
 /** Compares raw bytes. No codec is applied. */
@@ -151,11 +151,11 @@ function valueComparison(range: KeyRange): Comparison<Key> {
 
 /** `leaseFor` returns the lease for each `ttl` in the transaction. */
 export function txnRequest(spec: TxnSpec<readonly Op[], readonly Op[]>, leaseFor: LeaseFor): rpc.TxnRequest {
-  const requestOf = (operation: Op): rpc.RequestOp => requestOp(operation, leaseFor);
+  const toRequestOp = (operation: Op): rpc.RequestOp => requestOp(operation, leaseFor);
   return {
     compare: wireCompares(spec.if ?? []),
-    success: spec.then.map(requestOf),
-    failure: (spec.else ?? []).map(requestOf),
+    success: spec.then.map(toRequestOp),
+    failure: (spec.else ?? []).map(toRequestOp),
   };
 }
 
@@ -164,19 +164,20 @@ export function wireCompares(compares: readonly Compare[]): rpc.Compare[] {
 }
 
 /** Whether a compare failed in the transaction, or in a nested transaction of the branch that ran. */
-export function anyGuardFailed({ succeeded, responses }: rpc.TxnResponse): boolean {
+export function anyCompareFailed({ succeeded, responses }: rpc.TxnResponse): boolean {
   return (
-    !succeeded || responses.some(({ response }) => response?.$case === "responseTxn" && anyGuardFailed(response.value))
+    !succeeded ||
+    responses.some(({ response }) => response?.$case === "responseTxn" && anyCompareFailed(response.value))
   );
 }
 
 /** Converts the response of the branch that ran to results, in operation order. */
-export function txnResultOf<T extends readonly Op[], E extends readonly Op[], V>(
+export function toTxnResult<T extends readonly Op[], E extends readonly Op[], V>(
   response: rpc.TxnResponse,
   codec: Codec<V>,
   outer?: Header,
 ): TxnResult<T, E, V> {
-  const header = outer ?? headerOf(response.header);
+  const header = outer ?? toHeader(response.header);
   return response.succeeded
     ? { succeeded: true, header, results: branchResults<T, V>(response, codec, header) }
     : { succeeded: false, header, results: branchResults<E, V>(response, codec, header) };
@@ -188,22 +189,22 @@ function branchResults<T extends readonly Op[], V>(
   codec: Codec<V>,
   header: Header,
 ): ResultsOf<T, V> {
-  const results: unknown[] = response.responses.map((item) => resultOf(item, header, codec));
+  const results: unknown[] = response.responses.map((item) => toOpResult(item, header, codec));
   // Responses are in request order, which is the order of the tuple type.
   return results as ResultsOf<T, V>;
 }
 
-function resultOf<V>({ response }: rpc.ResponseOp, header: Header, codec: Codec<V>): unknown {
+function toOpResult<V>({ response }: rpc.ResponseOp, header: Header, codec: Codec<V>): unknown {
   if (response === undefined) return undefined;
   switch (response.$case) {
     case "responseRange":
-      return rangeResultOf(response.value, header, codec);
+      return toRangeResult(response.value, header, codec);
     case "responsePut":
-      return putResultOf(response.value, header, codec);
+      return toPutResult(response.value, header, codec);
     case "responseDeleteRange":
-      return deleteResultOf(response.value, header, codec);
+      return toDeleteResult(response.value, header, codec);
     case "responseTxn":
-      return txnResultOf(response.value, codec, header);
+      return toTxnResult(response.value, codec, header);
   }
 }
 

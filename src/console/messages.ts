@@ -1,94 +1,97 @@
 /**
- * The JSON API between the console's page and its host process. Keys are byte text, as in src/base/go.ts: a byte that is not valid UTF-8 is
+ * The JSON API between the console's page and its host process. Keys are byte text, as in src/base/go-formats.ts: a byte that is not valid UTF-8 is
  * encoded as a lone surrogate. Ids are hex strings, as litectl prints them, and revisions are numbers.
  */
-import type { Part } from "../base/key-parts.js";
+import type { KeyPart } from "../base/key-parts.js";
 
 /** The API methods by name, each with its request type (`ask`) and its response type (`answer`). */
-export interface Questions {
+export interface Api {
   /** Returns information about the cluster, the user and the console. */
-  about: { ask: Nothing; answer: About };
+  about: { ask: EmptyRequest; answer: ConsoleInfo };
   /** Long-polls for key events and cluster health. Returns as soon as there are events, and otherwise after one second. */
-  news: { ask: { readonly since: number | undefined; readonly below: string }; answer: News };
+  news: { ask: { readonly since: number | undefined; readonly below: string }; answer: Updates };
   /** Lists one level of the key tree in pages of a few thousand. The first page, and any with `isAwaited`, is smaller and faster. */
-  level: { ask: Span & AsOf & { readonly isAwaited?: boolean }; answer: Level };
+  level: { ask: Span & AtRevision & { readonly isAwaited?: boolean }; answer: Level };
   /** Returns the size of each key and the start of its value. */
-  previews: { ask: AsOf & { readonly keys: readonly string[] }; answer: { readonly previews: readonly Preview[] } };
+  previews: {
+    ask: AtRevision & { readonly keys: readonly string[] };
+    answer: { readonly previews: readonly Preview[] };
+  };
   /** Returns whether the user may write a key, or all or some of the keys under a prefix. */
-  rights: { ask: Part; answer: Rights };
+  rights: { ask: KeyPart; answer: WritePermission };
   /** Returns the revision of the store at a given time. */
-  at: { ask: { readonly timeMs: number }; answer: Then };
+  at: { ask: { readonly timeMs: number }; answer: RevisionAtTime };
   /** Lists the differences between a past revision and the current one, in pages. */
   compare: { ask: Span & { readonly revision: number }; answer: Differences };
   /** Returns the bytes of keys and values for each entry of a level. An entry can span several pages; the caller adds up its sizes. */
-  sizes: { ask: Span & AsOf; answer: Sizes };
+  sizes: { ask: Span & AtRevision; answer: Sizes };
   /** Searches key names for a text or a pattern, or values for a text. */
-  search: { ask: SearchFor; answer: Findings };
+  search: { ask: SearchRequest; answer: SearchPage };
   /** Finds keys that contain all of the given words, in any order, ignoring case. */
-  find: { ask: FindWords; answer: Findings };
+  find: { ask: FindRequest; answer: SearchPage };
   /** Returns one key, at the current or a past revision. */
-  key: { ask: { readonly key: string; readonly revision?: number }; answer: KeyAnswer };
+  key: { ask: { readonly key: string; readonly revision?: number }; answer: KeyResponse };
   /** Returns the history of a key, newest first. */
   history: { ask: { readonly key: string }; answer: History };
   /** Returns the change that a revision made to a key, and the other keys that it changed. */
   change: { ask: { readonly key: string; readonly revision: number }; answer: Change };
   /** Returns the members and the cluster's load samples. */
-  cluster: { ask: { readonly since: number }; answer: ClusterAnswer };
+  cluster: { ask: { readonly since: number }; answer: ClusterResponse };
   /** Lists leases with their keys, and the holders and waiters of locks and elections. */
-  leases: { ask: Nothing; answer: LeasesAnswer };
+  leases: { ask: EmptyRequest; answer: LeasesResponse };
   /** Returns one lease with all of its keys, or undefined if it no longer exists. */
   lease: { ask: { readonly id: string }; answer: { readonly lease: LeaseView | undefined } };
   /** Lists users and roles. */
-  access: { ask: Nothing; answer: Access };
+  access: { ask: EmptyRequest; answer: Access };
   /** Returns a single-use URL for downloading a snapshot. */
-  snapshot: { ask: Nothing; answer: Download };
+  snapshot: { ask: EmptyRequest; answer: Download };
   /** Returns a single-use URL for downloading a raw value. */
-  download: { ask: AsOf & { readonly key: string }; answer: Download };
+  download: { ask: AtRevision & { readonly key: string }; answer: Download };
   /** Returns a single-use URL for downloading keys in the format of `litectl export`. */
-  export: { ask: AsOf & Chosen; answer: Download };
+  export: { ask: AtRevision & PartList; answer: Download };
   /** Optionally adds or removes a favourite, and returns the user's favourites for this cluster. */
-  favourites: { ask: { readonly add?: Part; readonly remove?: Part }; answer: Chosen };
+  favourites: { ask: { readonly add?: KeyPart; readonly remove?: KeyPart }; answer: PartList };
   /** Writes a key if its mod revision matches the expected one. This method and all below it require --write. */
-  put: { ask: Put; answer: PutAnswer };
+  put: { ask: Put; answer: PutKeyResponse };
   /** Counts the keys that a delete would remove. */
-  count: { ask: { readonly prefix: string } | Chosen; answer: Count };
+  count: { ask: { readonly prefix: string } | PartList; answer: Count };
   /** Deletes keys and prefixes. Fails if any of the keys changed after the given revision, unless `force` is set. */
-  delete: { ask: Delete; answer: DeleteAnswer };
+  delete: { ask: Delete; answer: DeleteKeysResponse };
   /** Restores all keys under a prefix to their values at a revision. */
-  revert: { ask: Revert; answer: RevertAnswer };
+  revert: { ask: Revert; answer: RevertResponse };
   /** Undoes writes or deletes, except for keys that have changed again. */
-  undo: { ask: { readonly steps: readonly Step[] }; answer: RevertAnswer };
+  undo: { ask: { readonly steps: readonly Step[] }; answer: RevertResponse };
   /** Copies or renames a key, or all keys under a prefix. */
-  relocate: { ask: Relocate; answer: Arrivals };
+  relocate: { ask: Relocate; answer: TransferResult };
   /** Imports the keys with a given prefix from a file in a format that `litectl import` accepts. */
-  import: { ask: Import; answer: Arrivals & { readonly leftOut: number; readonly remark: string } };
+  import: { ask: Import; answer: TransferResult & { readonly leftOut: number; readonly remark: string } };
 }
-export type Question = keyof Questions;
-export type Asked<Q extends Question> = Questions[Q]["ask"];
-export type Answer<Q extends Question> = Questions[Q]["answer"] & Staleness;
+export type ApiMethod = keyof Api;
+export type ApiRequest<Q extends ApiMethod> = Api[Q]["ask"];
+export type ApiResponse<Q extends ApiMethod> = Api[Q]["answer"] & Staleness;
 
 export interface Staleness {
   /** Set if the response was read from one member without a quorum. */
   readonly isStale?: true;
 }
 
-type Nothing = Readonly<Record<string, never>>;
+type EmptyRequest = Readonly<Record<string, never>>;
 
-interface AsOf {
+interface AtRevision {
   /** The revision to read at. Defaults to the current revision. */
   readonly revision?: number | undefined;
 }
 
 /** Keys and prefixes that do not overlap. */
-export interface Chosen {
-  readonly parts: readonly Part[];
+export interface PartList {
+  readonly parts: readonly KeyPart[];
 }
 
 interface Download {
   readonly path: string;
 }
 
-export interface About {
+export interface ConsoleInfo {
   /** Display name of the cluster: its context name or its first endpoint. */
   readonly place: string;
   /** Empty if no login was needed. */
@@ -114,12 +117,12 @@ export interface Preview {
   readonly value: string;
 }
 
-export interface Rights {
+export interface WritePermission {
   readonly writes: "all" | "some" | "none";
 }
 
 /** The time and author of a change, if known. */
-export interface Made {
+export interface ChangeOrigin {
   /** Unix time in milliseconds. */
   readonly timeMs?: number | undefined;
   /** A caveat about the timestamp: either a clock was wrong, or it is the time at which the console observed the change. */
@@ -128,7 +131,7 @@ export interface Made {
   readonly author?: string | undefined;
 }
 
-export interface KeyEvent extends Made {
+export interface KeyEvent extends ChangeOrigin {
   /** Sequence number, incremented for each event. */
   readonly number: number;
   readonly kind: "created" | "changed" | "deleted";
@@ -140,7 +143,7 @@ export interface KeyEvent extends Made {
   readonly value: string;
 }
 
-export interface News {
+export interface Updates {
   /** The value to pass as `since` in the next request. */
   readonly until: number;
   /** The latest events, oldest first. */
@@ -159,7 +162,7 @@ export interface Health {
   /** Short descriptions of the current problems. Empty if the cluster is healthy. */
   readonly problems: readonly string[];
   /** The same problems as alerts with impact and remedy, most severe first. */
-  readonly troubles: readonly Trouble[];
+  readonly troubles: readonly Alert[];
   readonly members: number;
   /** Name of the leader. Empty if there is none. */
   readonly leader: string;
@@ -169,7 +172,7 @@ export interface Health {
   readonly quotaBytes: number | undefined;
 }
 
-export interface Trouble {
+export interface Alert {
   /** "critical" if client requests are currently failing. */
   readonly level: "critical" | "warning";
   /** The problem and its impact. */
@@ -186,7 +189,7 @@ export interface Span {
   readonly from?: string | undefined;
 }
 
-export interface Branch extends Part {
+export interface Branch extends KeyPart {
   readonly keys: number;
 }
 export interface Level {
@@ -198,23 +201,23 @@ export interface Level {
 }
 
 export interface Sizes {
-  readonly parts: readonly (Part & { readonly bytes: number })[];
+  readonly parts: readonly (KeyPart & { readonly bytes: number })[];
   readonly next: string | undefined;
 }
 
-interface SearchFor extends AsOf {
+interface SearchRequest extends AtRevision {
   /** If it contains * or ?, a pattern for the whole key name, as in `litectl find`. */
   readonly text: string;
   readonly isInValues: boolean;
   readonly from?: string | undefined;
 }
-interface FindWords extends AsOf {
+interface FindRequest extends AtRevision {
   readonly words: readonly string[];
   /** "names" matches only key names. "values" finds the remaining keys, for which at least one word occurs only in the value. */
   readonly among: "names" | "values";
   readonly from?: string | undefined;
 }
-export interface Findings {
+export interface SearchPage {
   readonly found: readonly { readonly key: string; readonly value: string }[];
   /** Number of keys scanned. */
   readonly looked: number;
@@ -222,7 +225,7 @@ export interface Findings {
 }
 
 /** A value formatted for display. */
-export interface ShownValue {
+export interface DisplayValue {
   readonly syntax: "JSON" | "YAML" | "text" | "hex";
   /** Description of the value's type and size. */
   readonly about: string;
@@ -234,14 +237,14 @@ export interface ShownValue {
 
 export interface KeyView {
   readonly key: string;
-  readonly value: ShownValue;
+  readonly value: DisplayValue;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
   /** Undefined if the key has no lease. `ttl` is the remaining time in seconds, which is unknown without a quorum. */
   readonly lease: { readonly id: string; readonly ttl: number | undefined } | undefined;
 }
-export interface KeyAnswer {
+export interface KeyResponse {
   /** Undefined if the key does not exist. */
   readonly kv: KeyView | undefined;
   readonly revision: number;
@@ -250,7 +253,7 @@ export interface KeyAnswer {
 }
 
 export interface History {
-  readonly changes: readonly (Made & {
+  readonly changes: readonly (ChangeOrigin & {
     readonly kind: KeyEvent["kind"];
     readonly revision: number;
     readonly bytes: number;
@@ -267,9 +270,9 @@ export interface Change {
   /** Diff against the previous value, as lines with diff markers. Undefined if the previous value is unavailable. */
   readonly difference: readonly string[] | undefined;
   /** The previous value. Undefined if the key did not exist or the value was compacted. */
-  readonly before: ShownValue | undefined;
+  readonly before: DisplayValue | undefined;
   /** The value after the change; undefined if it was deleted. */
-  readonly value: ShownValue | undefined;
+  readonly value: DisplayValue | undefined;
   /** The other keys that the revision changed. */
   readonly others: readonly Pick<KeyEvent, "kind" | "key">[];
 }
@@ -300,7 +303,7 @@ export interface MemberView extends Load {
 }
 
 /** One sample for the charts. Undefined means unknown. */
-export interface Moment {
+export interface ClusterSample {
   readonly timeMs: number;
   readonly callsPerSecond: number | undefined;
   readonly writesPerSecond: number | undefined;
@@ -310,9 +313,9 @@ export interface Moment {
   /** Keyed by member id. */
   readonly members: Readonly<Record<string, Load>>;
 }
-export interface ClusterAnswer {
+export interface ClusterResponse {
   readonly members: readonly MemberView[];
-  readonly moments: readonly Moment[];
+  readonly moments: readonly ClusterSample[];
   readonly alarms: readonly string[];
 }
 
@@ -325,15 +328,15 @@ export interface LeaseView {
   readonly keyCount: number;
 }
 /** The wait queue of a lock or an election. The first entry is the holder or leader. */
-export interface Line {
+export interface WaitQueue {
   readonly name: string;
   readonly claims: readonly { readonly key: string; readonly lease: string; readonly value: string }[];
 }
-export interface LeasesAnswer {
+export interface LeasesResponse {
   readonly leases: readonly LeaseView[];
   /** Total number of leases, which can exceed the length of `leases`. */
   readonly count: number;
-  readonly lines: readonly Line[];
+  readonly lines: readonly WaitQueue[];
 }
 
 export interface Grant {
@@ -361,7 +364,7 @@ export interface Put {
   /** The syntax that the value must have. If omitted, the value is not validated. */
   readonly syntax?: "JSON" | "YAML" | undefined;
 }
-export type PutAnswer =
+export type PutKeyResponse =
   | { readonly kind: "done"; readonly revision: number }
   /** Another client changed the key. `theirs` is its current state. */
   | { readonly kind: "conflict"; readonly theirs: KeyView | undefined }
@@ -377,20 +380,20 @@ export interface Count {
 
 /** By default, succeeds only if nothing changed after the `revision` that the user has seen. `force` deletes unconditionally. */
 export type Delete = ({ readonly revision: number } | { readonly force: true }) &
-  ({ readonly key: string } | { readonly prefix: string } | Chosen);
-export type DeleteAnswer =
+  ({ readonly key: string } | { readonly prefix: string } | PartList);
+export type DeleteKeysResponse =
   | { readonly kind: "done"; readonly keys: number; readonly steps: readonly Step[] }
   /** A key was written after that revision. If the delete needed several transactions, the earlier ones may have been applied. */
   | { readonly kind: "conflict"; readonly keys: number; readonly steps: readonly Step[] };
 
 /** The revision of one transaction, and the keys and prefixes that it changed. */
-export interface Step extends Chosen {
+export interface Step extends PartList {
   readonly revision: number;
 }
 
 interface Relocate {
   readonly kind: "copy" | "move";
-  readonly from: Part;
+  readonly from: KeyPart;
   readonly to: string;
   /** If false, nothing is written when a destination key exists and differs from its source. */
   readonly overwrites: boolean;
@@ -406,7 +409,7 @@ interface Import {
 }
 
 /** The result of a copy, rename or import. */
-export interface Arrivals {
+export interface TransferResult {
   readonly written: number;
   readonly replaced: number;
   readonly unchanged: number;
@@ -416,7 +419,7 @@ export interface Arrivals {
   readonly firstConflict: string | undefined;
 }
 
-export interface Then {
+export interface RevisionAtTime {
   /** Undefined if no revision was found. */
   readonly revision: number | undefined;
   /** The reason why the revision is unknown or uncertain. Empty otherwise. */
@@ -434,7 +437,7 @@ export interface Revert {
   /** Whether to delete keys that were created after the revision. */
   readonly deletesNew: boolean;
 }
-export interface RevertAnswer {
+export interface RevertResponse {
   readonly written: number;
   readonly deleted: number;
   /** Keys that were left unchanged because another client modified them. */

@@ -9,7 +9,7 @@ import { encoded } from "../../proto/encoded.js";
 import { percentDecode, percentEncode } from "../../proto/percent-encoding.js";
 import { Code, WireError, type WireStatus } from "../../proto/status.js";
 import type { FieldMap } from "../http2/headers.js";
-import { KeptBytes } from "../http2/kept-bytes.js";
+import { ReceiveBuffer } from "../http2/receive-buffer.js";
 
 /** Size of the prefix of each message. */
 export const frameHeaderBytes = 5;
@@ -24,7 +24,7 @@ export interface MessageReaderOptions {
 /** Splits a byte stream into messages: call {@link push}, then {@link next}. An oversized message fails as soon as its header arrives. */
 export class MessageReader {
   private readonly options: MessageReaderOptions;
-  private readonly bytes = new KeptBytes();
+  private readonly bytes = new ReceiveBuffer();
 
   constructor(options: MessageReaderOptions) {
     this.options = options;
@@ -36,7 +36,7 @@ export class MessageReader {
   }
 
   /** Number of buffered bytes that have not been returned as messages. */
-  get leftBytes(): number {
+  get bufferedBytes(): number {
     return this.bytes.length;
   }
 
@@ -60,8 +60,8 @@ export class MessageReader {
   }
 
   /** Copies the remaining bytes so that they do not keep the receive buffer alive. Call it when no more messages will be read for now. */
-  keep(): void {
-    this.bytes.keep();
+  detach(): void {
+    this.bytes.detach();
   }
 }
 
@@ -126,15 +126,15 @@ const copiedBytesMax = 4 * 1024;
 const messageBytesMax = 2 ** 31 - 1;
 
 /** Frames a message that was encoded in chunks. Throws a WireError if it exceeds the maximum message size. */
-export function frameOfPieces(pieces: readonly Uint8Array[]): readonly Uint8Array[] {
-  const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+export function frameChunks(chunks: readonly Uint8Array[]): readonly Uint8Array[] {
+  const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
   if (bytes > messageBytesMax) {
     const message = `grpc: trying to send message larger than max (${bytes} vs. ${messageBytesMax})`;
     throw new WireError({ code: Code.RESOURCE_EXHAUSTED, message });
   }
   const header = Buffer.from(frameHeader);
   header.writeUInt32BE(bytes, 1);
-  return bytes <= copiedBytesMax ? [Buffer.concat([header, ...pieces])] : [header, ...pieces];
+  return bytes <= copiedBytesMax ? [Buffer.concat([header, ...chunks])] : [header, ...chunks];
 }
 
 /**
@@ -173,7 +173,7 @@ const reserved: ReadonlySet<string> = new Set([
 ]);
 
 /** Parses alternating header names and values into metadata, by lowercase key and in order. */
-export function metadataOf(rawHeaders: readonly string[]): ReadonlyMap<string, readonly string[]> {
+export function parseMetadata(rawHeaders: readonly string[]): ReadonlyMap<string, readonly string[]> {
   const metadata = new Map<string, string[]>();
   for (let at = 0; at + 1 < rawHeaders.length; at += 2) {
     const [name = "", value = ""] = [rawHeaders[at]?.toLowerCase(), rawHeaders[at + 1]];
@@ -198,7 +198,7 @@ export function isGrpcContentType(contentType: string): boolean {
 const unitMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
 
 /** Parses a `grpc-timeout` header into ms. Returns undefined if it is malformed. */
-export function timeoutMsOf(header: string): number | undefined {
+export function parseTimeoutMs(header: string): number | undefined {
   const [, digits, unit = ""] = /^(\d{1,8})([HMSmun])$/.exec(header) ?? [];
   return digits === undefined ? undefined : Number(digits) * (unitMs[unit] ?? NaN);
 }
@@ -218,7 +218,7 @@ export function statusFields(status: WireStatus): readonly string[] {
 }
 
 /** Parses the gRPC status in headers or trailers. Returns undefined if there is none. */
-export function statusIn(headers: FieldMap): WireStatus | undefined {
+export function parseStatus(headers: FieldMap): WireStatus | undefined {
   const { "grpc-status": code, "grpc-message": message = "" } = headers;
   if (code === undefined) return undefined;
   return { code: /^\d{1,3}$/.test(code) ? (Number(code) as Code) : Code.UNKNOWN, message: percentDecode(message) };

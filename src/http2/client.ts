@@ -22,7 +22,7 @@ export class ClientConnection extends Connection {
 
   /** Whether a new request can be started. */
   get takesRequests(): boolean {
-    return !this.hasEnded && !this.isLeaving && this.nextId <= int31Max;
+    return !this.hasEnded && !this.isDraining && this.nextId <= int31Max;
   }
 
   /** Starts a request with these header fields. Throws if the connection does not accept new requests. */
@@ -34,9 +34,9 @@ export class ClientConnection extends Connection {
     return stream;
   }
 
-  override isDone(stream: Stream): void {
+  override onStreamDone(stream: Stream): void {
     if (stream.id === 0) this.waiting = this.waiting.filter((each) => each.stream !== stream);
-    super.isDone(stream);
+    super.onStreamDone(stream);
     this.openNext();
   }
 
@@ -45,7 +45,7 @@ export class ClientConnection extends Connection {
   }
 
   protected override isIdle(streamId: number): boolean {
-    return streamId % 2 === 0 || streamId > this.past.lastId;
+    return streamId % 2 === 0 || streamId > this.closedStreams.lastId;
   }
 
   protected override mayBeReset(streamId: number): boolean {
@@ -57,16 +57,16 @@ export class ClientConnection extends Connection {
     this.receiveLate(streamId, "headers");
   }
 
-  protected override receiveLeave(last: GoAway): void {
-    this.isLeaving = true;
+  protected override handleGoAway(last: GoAway): void {
+    this.isDraining = true;
     for (const { stream } of Array.from(this.waiting)) stream.refuse(last.reason);
     for (const stream of Array.from(this.streams.values())) {
       if (stream.id <= last.lastStreamId) continue;
       // Mark the stream as reset, so that a late response to it does not fail the whole connection.
-      this.past.reset(stream.id);
+      this.closedStreams.reset(stream.id);
       stream.refuse(last.reason);
     }
-    this.options.onLeave?.(last.reason);
+    this.options.onGoAway?.(last.reason);
   }
 
   protected override applySetting(each: Setting): void {
@@ -89,11 +89,11 @@ export class ClientConnection extends Connection {
       if (next === undefined) return;
       const { stream, fields } = next;
       stream.open(this.nextId, this.sendWindowBytes);
-      this.past.opened(this.nextId);
+      this.closedStreams.opened(this.nextId);
       this.nextId += 2;
       this.streams.set(stream.id, stream);
       this.writeHeaders(stream, fields, "more to come");
-      this.hasOutput(stream);
+      this.scheduleOutput(stream);
     }
   }
 }

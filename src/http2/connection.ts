@@ -7,33 +7,33 @@
  * connection shutdown occasionally never returns, which blocks the process. It also halves the throughput of small reads.
  */
 import type { Duplex } from "node:stream";
+import { ClosedStreams } from "./closed-streams.js";
 import { IdleFrames, OutputSchedule, ReceiveWindow } from "./flow-control.js";
 import { FrameSocket } from "./frame-socket.js";
 import {
+  checkPayloadLength,
   type Frame,
   type FrameWriter,
   type GoAway,
   goAwayPayload,
-  mustHold,
-  priorityFault,
   protocolError,
   readGoAway,
   readReset,
   readWindowUpdate,
-  tooWide,
   unpadded,
+  validatePriority,
+  windowOverflowError,
 } from "./frames.js";
-import { costOf, type HeaderBlock, HeaderBlocks } from "./headers.js";
+import { type HeaderBlock, HeaderBlocks, headerMemoryBytes } from "./headers.js";
 import { CompressionError, HeaderDecoder } from "./hpack/decoder.js";
 import { HeaderEncoder } from "./hpack/encoder.js";
-import { PastStreams } from "./past-streams.js";
 import {
   ConnectionError,
   errorCode,
+  errorCodeName,
   flag,
   frameType,
-  isGreeting,
-  nameOfCode,
+  isInitialSettings,
   readSettings,
   type Setting,
   setting,
@@ -49,16 +49,16 @@ export interface ConnectionOptions {
   /** Maximum header list size: names, values, and 32 bytes per field. Advertised in SETTINGS. */
   readonly headerListBytesMax: number;
   /** Called once, on the peer's first SETTINGS frame, which confirms that it uses HTTP/2. */
-  readonly onGreeting?: () => void;
+  readonly onFirstSettings?: () => void;
   /** Called on a PING from the peer. The ack is already queued. */
   readonly onPing?: () => void;
   /** Called on GOAWAY: the peer accepts no new requests, but finishes those in progress. `reason` is human-readable. */
-  readonly onLeave?: (reason: string) => void;
+  readonly onGoAway?: (reason: string) => void;
   /**
    * Whether the peer has yet to receive some of the written data. While this returns true, an ended connection is not destroyed, so the
    * caller must enforce its own timeout. By default, the last frames have 30 seconds to be sent.
    */
-  readonly hasRest?: () => boolean;
+  readonly hasUndeliveredData?: () => boolean;
   /** Called when the socket has closed. `failure` is a human-readable error, if there was one. */
   readonly onClose: (failure: string | undefined) => void;
 }
@@ -80,11 +80,11 @@ export abstract class Connection implements StreamHost {
   readonly streamWindowBytes: number;
   protected readonly options: ConnectionOptions;
   protected readonly streams = new Map<number, Stream>();
-  protected readonly past = new PastStreams();
+  protected readonly closedStreams = new ClosedStreams();
   /** The initial send window of each new stream. */
   protected sendWindowBytes = windowBytesDefault;
   /** True once either side has sent GOAWAY. The connection ends with its last stream. */
-  protected isLeaving = false;
+  protected isDraining = false;
   private readonly socket: FrameSocket;
   private readonly blocks = new HeaderBlocks();
   private readonly decoder: HeaderDecoder;
@@ -93,7 +93,7 @@ export abstract class Connection implements StreamHost {
   private readonly window: ReceiveWindow;
   private readonly idle = new IdleFrames();
   /** Streams with pending events for their listeners. */
-  private eventful: Stream[] = [];
+  private streamsToNotify: Stream[] = [];
   private isReading = false;
   private hasSettings = false;
   private messageFrames = 0;
@@ -106,10 +106,10 @@ export abstract class Connection implements StreamHost {
     this.socket = new FrameSocket(socket, from, {
       onFrame: (frame) => this.receive(frame),
       onRead: () => this.notifyListeners(),
-      onBroken: ({ code, message }) => this.sendAway(code, message),
+      onProtocolError: ({ code, message }) => this.closeWithError(code, message),
       onWritten: () => this.schedule.run(),
-      hasRest: () => options.hasRest?.() === true,
-      onLeft: () => this.end("the peer closed the connection"),
+      hasUndeliveredData: () => options.hasUndeliveredData?.() === true,
+      onPeerClosed: () => this.end("the peer closed the connection"),
       onClose: (failure) => {
         this.failStreams(failure ?? "the connection was closed");
         options.onClose(failure);
@@ -142,20 +142,20 @@ export abstract class Connection implements StreamHost {
     return this.socket.hasEnded;
   }
 
-  /** Sends a PING, and calls `answered` when the ack arrives. Without an ack, the callback is never called. */
-  ping(answered: () => void): void {
-    this.writer.frame({ type: frameType.ping, flags: 0, streamId: 0 }, this.pings.add(answered));
+  /** Sends a PING, and calls `onAck` when the ack arrives. Without an ack, the callback is never called. */
+  ping(onAck: () => void): void {
+    this.writer.frame({ type: frameType.ping, flags: 0, streamId: 0 }, this.pings.add(onAck));
   }
 
   /** Sends GOAWAY with an error code and message, and ends the connection. */
-  sendAway(code: number, message: string): void {
+  closeWithError(code: number, message: string): void {
     if (this.hasEnded) return;
     this.writeGoAway(this.lastReceivedId, code, message);
-    this.end(`${nameOfCode(code)}: ${message}`);
+    this.end(`${errorCodeName(code)}: ${message}`);
   }
 
   /** Fails all streams immediately, sends GOAWAY, and closes the connection once it is flushed. */
-  leave(reason: string): void {
+  shutDown(reason: string): void {
     if (this.hasEnded) return;
     this.writeGoAway(this.lastReceivedId, errorCode.noError);
     this.end(reason);
@@ -182,24 +182,24 @@ export abstract class Connection implements StreamHost {
     if (stream.id !== 0) this.resetStream(stream.id, code);
   }
 
-  hasOutput(stream: Stream): void {
+  scheduleOutput(stream: Stream): void {
     this.schedule.add(stream);
   }
 
-  hasEvents(stream: Stream): void {
-    if (this.eventful.length === 0 && !this.isReading) process.nextTick(() => this.notifyListeners());
-    this.eventful.push(stream);
+  scheduleNotify(stream: Stream): void {
+    if (this.streamsToNotify.length === 0 && !this.isReading) process.nextTick(() => this.notifyListeners());
+    this.streamsToNotify.push(stream);
   }
 
   countUnread(bytes: number): void {
     this.window.countUnread(bytes);
   }
 
-  hasAnswered(_stream: Stream): void {
+  onLocalEnd(_stream: Stream): void {
     // Nothing to do for a client, which is still waiting for the response.
   }
 
-  isDone(stream: Stream): void {
+  onStreamDone(stream: Stream): void {
     this.schedule.remove(stream);
     this.streams.delete(stream.id);
     this.endIfDone();
@@ -218,7 +218,7 @@ export abstract class Connection implements StreamHost {
     return stream.receiveHeaders(fields, end);
   }
   /** Handles GOAWAY: the peer accepts no new streams, and has not processed those after `lastStreamId`. */
-  protected abstract receiveLeave(last: GoAway): void;
+  protected abstract handleGoAway(last: GoAway): void;
 
   protected applySetting([id, value]: Setting): void {
     if (id === setting.headerTableSize) this.encoder.setTableBytesMax(value);
@@ -226,7 +226,7 @@ export abstract class Connection implements StreamHost {
     const more = value - this.sendWindowBytes;
     this.sendWindowBytes = value;
     for (const stream of this.streams.values()) {
-      if (!stream.widenSendWindow(more)) throw tooWide();
+      if (!stream.increaseSendWindow(more)) throw windowOverflowError();
     }
   }
 
@@ -250,17 +250,18 @@ export abstract class Connection implements StreamHost {
 
   /** Handles headers or data for a closed stream. */
   protected receiveLate(streamId: number, what: "headers" | "data"): void {
-    if (this.past.judge(streamId, what) === "reset") this.resetStream(streamId, errorCode.streamClosed);
+    if (this.closedStreams.classifyLateFrame(streamId, what) === "reset")
+      this.resetStream(streamId, errorCode.streamClosed);
   }
 
   /** Sends RST_STREAM. Frames that still arrive for the stream are ignored. */
   protected resetStream(streamId: number, code: number): void {
-    this.past.reset(streamId);
+    this.closedStreams.reset(streamId);
     this.writer.number(frameType.resetStream, streamId, code);
   }
 
   protected endIfDone(): void {
-    if (this.isLeaving && this.streams.size === 0) this.end();
+    if (this.isDraining && this.streams.size === 0) this.end();
   }
 
   protected end(reason?: string): void {
@@ -276,9 +277,9 @@ export abstract class Connection implements StreamHost {
   /** Calls the stream listeners. Runs after all received frames have been processed, because a listener may modify any stream. */
   protected notifyListeners(): void {
     this.isReading = false;
-    const { eventful } = this;
-    this.eventful = [];
-    for (const stream of eventful) stream.notify();
+    const { streamsToNotify } = this;
+    this.streamsToNotify = [];
+    for (const stream of streamsToNotify) stream.notify();
   }
 
   private countMessageFrame(): void {
@@ -288,7 +289,7 @@ export abstract class Connection implements StreamHost {
 
   private receive(frame: Frame): void {
     this.isReading = true;
-    if (!this.hasSettings && !isGreeting(frame)) throw protocolError("the first frame must be SETTINGS");
+    if (!this.hasSettings && !isInitialSettings(frame)) throw protocolError("the first frame must be SETTINGS");
     this.blocks.mustContinue(frame);
     switch (frame.type) {
       case frameType.data:
@@ -327,7 +328,7 @@ export abstract class Connection implements StreamHost {
     else this.idle.clear();
     const stream = this.streams.get(streamId);
     if (stream === undefined) this.receiveLate(streamId, "data");
-    else this.resetIfWrong(stream, stream.receiveData(data, payload.length, end));
+    else this.resetOnError(stream, stream.receiveData(data, payload.length, end));
   }
 
   private receiveHeaders(block: HeaderBlock | undefined): void {
@@ -336,11 +337,11 @@ export abstract class Connection implements StreamHost {
     const { streamId, flags, dependsOn } = block;
     // Decode even unwanted headers, to keep the HPACK table in sync with the peer.
     const fields = this.decode(block.bytes);
-    const costBytes = costOf(fields, block.bytes.length);
+    const costBytes = headerMemoryBytes(fields, block.bytes.length);
     const headers = { streamId, fields, end: endIn(flags), dependsOnItself: dependsOn === streamId, costBytes };
     const stream = this.streams.get(streamId);
     if (stream === undefined) this.receiveFirstHeaders(headers);
-    else this.resetIfWrong(stream, this.receiveMoreHeaders(stream, headers));
+    else this.resetOnError(stream, this.receiveMoreHeaders(stream, headers));
   }
 
   private decode(block: Buffer): readonly string[] | "too large" {
@@ -354,44 +355,44 @@ export abstract class Connection implements StreamHost {
 
   private receivePriority(frame: Frame): void {
     this.idle.add();
-    const fault = priorityFault(frame);
+    const fault = validatePriority(frame);
     if (fault === undefined) return;
     const stream = this.streams.get(frame.streamId);
     if (stream === undefined) throw new ConnectionError(fault, "invalid PRIORITY frame");
-    this.resetIfWrong(stream, fault);
+    this.resetOnError(stream, fault);
   }
 
   private receiveReset(frame: Frame): void {
     const { streamId } = frame;
     if (!this.mayBeReset(streamId)) throw protocolError("RST_STREAM on an idle stream");
     const code = readReset(frame);
-    this.past.resetByOther(streamId);
+    this.closedStreams.resetByPeer(streamId);
     this.streams.get(streamId)?.receiveReset(code);
   }
 
   private receiveSettings(frame: Frame): void {
     this.idle.add();
     if (frame.streamId !== 0) throw protocolError("SETTINGS with a nonzero stream id");
-    if ((frame.flags & flag.ack) !== 0) return mustHold(frame.payload, 0, "SETTINGS ack");
+    if ((frame.flags & flag.ack) !== 0) return checkPayloadLength(frame.payload, 0, "SETTINGS ack");
     for (const each of readSettings(frame)) this.applySetting(each);
-    this.writer.frame({ type: frameType.settings, flags: flag.ack, streamId: 0 }, nothing);
+    this.writer.frame({ type: frameType.settings, flags: flag.ack, streamId: 0 }, emptyPayload);
     if (this.hasSettings) return;
     this.hasSettings = true;
-    this.options.onGreeting?.();
+    this.options.onFirstSettings?.();
   }
 
   private receivePing({ streamId, flags, payload }: Frame): void {
     this.idle.add();
     if (streamId !== 0) throw protocolError("PING with a nonzero stream id");
-    mustHold(payload, 8, "PING");
-    if ((flags & flag.ack) !== 0) return this.pings.answer(payload);
+    checkPayloadLength(payload, 8, "PING");
+    if ((flags & flag.ack) !== 0) return this.pings.acknowledge(payload);
     this.writer.frame({ type: frameType.ping, flags: flag.ack, streamId: 0 }, payload);
     this.options.onPing?.();
   }
 
   private receiveGoAway(frame: Frame): void {
-    this.receiveLeave(readGoAway(frame));
-    this.isLeaving = true;
+    this.handleGoAway(readGoAway(frame));
+    this.isDraining = true;
     this.endIfDone();
   }
 
@@ -401,22 +402,22 @@ export abstract class Connection implements StreamHost {
     const more = readWindowUpdate(frame);
     if (streamId === 0) {
       if (more === 0) throw protocolError("WINDOW_UPDATE with an increment of 0");
-      if (!this.schedule.widen(more)) throw tooWide();
+      if (!this.schedule.increaseWindow(more)) throw windowOverflowError();
       return;
     }
     const stream = this.streams.get(streamId);
     if (stream === undefined) return;
-    if (more === 0) this.resetIfWrong(stream, errorCode.protocolError);
-    else if (!stream.widenSendWindow(more)) this.resetIfWrong(stream, errorCode.flowControlError);
+    if (more === 0) this.resetOnError(stream, errorCode.protocolError);
+    else if (!stream.increaseSendWindow(more)) this.resetOnError(stream, errorCode.flowControlError);
   }
 
   /** Resets the stream if `code` is defined. */
-  private resetIfWrong(stream: Stream, code: number | undefined): void {
-    if (code !== undefined) stream.reset(code, `the peer violated the protocol: ${nameOfCode(code)}`);
+  private resetOnError(stream: Stream, code: number | undefined): void {
+    if (code !== undefined) stream.reset(code, `the peer violated the protocol: ${errorCodeName(code)}`);
   }
 }
 
-const nothing = new Uint8Array();
+const emptyPayload = new Uint8Array();
 
 function endIn(flags: number): End {
   return (flags & flag.endStream) === 0 ? "more to come" : "end of stream";
@@ -430,20 +431,20 @@ export class Pings {
   private readonly waiting = new Map<number, () => void>();
 
   /** Registers a ping and returns its payload. */
-  add(answered: () => void): Buffer {
+  add(onAck: () => void): Buffer {
     this.count += 1;
-    this.waiting.set(this.count, answered);
+    this.waiting.set(this.count, onAck);
     const payload = Buffer.alloc(pingBytes);
     payload.writeUIntBE(this.count, 2, 6);
     return payload;
   }
 
   /** Handles a PING ack. An unsolicited ack is ignored. */
-  answer(payload: Buffer): void {
+  acknowledge(payload: Buffer): void {
     const count = payload.readUInt16BE(0) === 0 ? payload.readUIntBE(2, 6) : 0;
-    const answered = this.waiting.get(count);
+    const onAck = this.waiting.get(count);
     this.waiting.delete(count);
-    answered?.();
+    onAck?.();
   }
 
   /** Discards all pending pings. */

@@ -3,12 +3,12 @@
  * a connection chooses the window sizes: see `streamWindowBytes` in its options.
  */
 import type { FrameWriter } from "./frames.js";
-import { KeptBytes } from "./kept-bytes.js";
 import { ConnectionError, errorCode, framePayloadBytes, int31Max, windowBytesDefault } from "./protocol.js";
+import { ReceiveBuffer } from "./receive-buffer.js";
 import type { Stream } from "./stream.js";
 
 /** Streams stop sending while this much is buffered in the socket, so that a short response is not queued behind all of a long one. */
-const aheadBytesMax = 256 * 1024;
+const socketBufferBytesMax = 256 * 1024;
 
 /** Decides which stream sends next. */
 export class OutputSchedule {
@@ -36,7 +36,7 @@ export class OutputSchedule {
   }
 
   /** Increases the connection's send window. Returns false if it exceeds the maximum. */
-  widen(bytes: number): boolean {
+  increaseWindow(bytes: number): boolean {
     this.windowBytes += bytes;
     if (this.windowBytes > int31Max) return false;
     this.run();
@@ -47,7 +47,7 @@ export class OutputSchedule {
   run(): void {
     // Deleting a stream from the set and adding it again moves it to the end.
     for (const stream of this.ready) {
-      if (this.windowBytes === 0 || this.writer.waitingBytes >= aheadBytesMax) return;
+      if (this.windowBytes === 0 || this.writer.waitingBytes >= socketBufferBytesMax) return;
       this.ready.delete(stream);
       if (!stream.canSend) continue;
       this.windowBytes -= stream.sendFrame(this.windowBytes);
@@ -94,16 +94,16 @@ const unreadBytesMax = 64 * 1024 * 1024;
 /** The receive window of a connection (RFC 9113 5.2). */
 export class ReceiveWindow {
   private readonly fullBytes: number;
-  private readonly widen: (bytes: number) => void;
+  private readonly increaseWindow: (bytes: number) => void;
   private leftBytes: number;
   /** Bytes received but not yet returned to the window. */
   private receivedBytes = 0;
   private unreadBytes = 0;
 
-  /** `widen` sends a WINDOW_UPDATE with the given increment. */
-  constructor(fullBytes: number, widen: (bytes: number) => void) {
+  /** `increaseWindow` sends a WINDOW_UPDATE with the given increment. */
+  constructor(fullBytes: number, increaseWindow: (bytes: number) => void) {
     this.fullBytes = fullBytes;
-    this.widen = widen;
+    this.increaseWindow = increaseWindow;
     this.leftBytes = fullBytes;
   }
 
@@ -113,49 +113,49 @@ export class ReceiveWindow {
     if (this.leftBytes < 0)
       throw new ConnectionError(errorCode.flowControlError, "DATA exceeds the flow-control window");
     this.receivedBytes += bytes;
-    this.giveBack();
+    this.replenish();
   }
 
   /** Adjusts the count of unread bytes. `bytes` is negative when data is read or dropped. */
   countUnread(bytes: number): void {
     this.unreadBytes += bytes;
-    if (bytes < 0) this.giveBack();
+    if (bytes < 0) this.replenish();
   }
 
   /** Sends a WINDOW_UPDATE once half the window is used, not for each frame. */
-  private giveBack(): void {
+  private replenish(): void {
     const bytes = this.receivedBytes;
     if (bytes < this.fullBytes / 2 || this.unreadBytes > unreadBytesMax) return;
     this.receivedBytes = 0;
     this.leftBytes += bytes;
-    this.widen(bytes);
+    this.increaseWindow(bytes);
   }
 }
 
 /** The unread data of a stream. It stays in the received chunks until it has to wait, and is then copied to its own buffer. */
 export class UnreadData {
-  private pieces: Buffer[] = [];
-  private readonly kept = new KeptBytes();
+  private chunks: Buffer[] = [];
+  private readonly buffered = new ReceiveBuffer();
 
-  push(piece: Buffer): void {
-    this.pieces.push(piece);
+  push(chunk: Buffer): void {
+    this.chunks.push(chunk);
   }
 
   /** Returns the next chunk, which is at most one frame long. */
   next(): Buffer | undefined {
-    const { length } = this.kept;
-    return length === 0 ? this.pieces.shift() : this.kept.take(Math.min(length, framePayloadBytes));
+    const { length } = this.buffered;
+    return length === 0 ? this.chunks.shift() : this.buffered.take(Math.min(length, framePayloadBytes));
   }
 
   /** Copies the data out of the receive buffers. Call it when the data will not be read for now. */
-  keep(): void {
-    for (const piece of this.pieces.splice(0)) this.kept.add(piece);
-    this.kept.keep();
+  detach(): void {
+    for (const chunk of this.chunks.splice(0)) this.buffered.add(chunk);
+    this.buffered.detach();
   }
 
   /** Drops all data, and returns its size in bytes. */
   drop(): number {
-    const keptBytes = this.kept.take(this.kept.length).length;
-    return this.pieces.splice(0).reduce((sum, { length }) => sum + length, keptBytes);
+    const bufferedBytes = this.buffered.take(this.buffered.length).length;
+    return this.chunks.splice(0).reduce((sum, { length }) => sum + length, bufferedBytes);
   }
 }

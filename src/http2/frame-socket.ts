@@ -13,13 +13,13 @@ export interface FrameSocketEvents {
   /** Called after all received frames have been processed. */
   onRead(): void;
   /** Called on a protocol violation by the peer. Nothing more is read. */
-  onBroken(error: ConnectionError): void;
+  onProtocolError(error: ConnectionError): void;
   /** Whether the peer is known to have data left to receive. Checked before an ended socket is destroyed. */
-  hasRest(): boolean;
+  hasUndeliveredData(): boolean;
   /** Called when written data has been flushed to the OS. */
   onWritten(): void;
   /** Called when the peer has closed the connection. */
-  onLeft(): void;
+  onPeerClosed(): void;
   /** Called when the socket has closed. `failure` is a human-readable error, if there was one. */
   onClose(failure: string | undefined): void;
 }
@@ -39,7 +39,7 @@ export class FrameSocket {
   private failure: string | undefined;
   private closeTimer: NodeJS.Timeout | undefined;
   private isEnded = false;
-  private isHeld = false;
+  private isPaused = false;
 
   /** `from` is the peer's role. */
   constructor(socket: Duplex, from: "client" | "server", events: FrameSocketEvents) {
@@ -52,7 +52,7 @@ export class FrameSocket {
       this.failure ??= error.message;
     });
     socket.on("end", () => {
-      if (!this.isEnded) events.onLeft();
+      if (!this.isEnded) events.onPeerClosed();
     });
     socket.on("close", () => this.closed());
   }
@@ -88,17 +88,17 @@ export class FrameSocket {
       }
     } catch (error) {
       if (!(error instanceof ConnectionError)) throw error;
-      this.events.onBroken(error);
+      this.events.onProtocolError(error);
     }
     this.events.onRead();
     if (this.isEnded || this.writer.waitingBytes <= unsentBytesMax) return;
-    this.isHeld = true;
+    this.isPaused = true;
     this.socket.pause();
   }
 
   private written(): void {
-    if (this.isHeld && this.writer.waitingBytes <= unsentBytesMax) {
-      this.isHeld = false;
+    if (this.isPaused && this.writer.waitingBytes <= unsentBytesMax) {
+      this.isPaused = false;
       this.socket.resume();
     }
     this.events.onWritten();
@@ -107,15 +107,15 @@ export class FrameSocket {
   private destroyIn(ms: number): void {
     clearTimeout(this.closeTimer);
     // The timer must not keep the process alive.
-    if (!this.socket.destroyed) this.closeTimer = setTimeout(() => this.cut(ms), ms).unref();
+    if (!this.socket.destroyed) this.closeTimer = setTimeout(() => this.destroyIfDrained(ms), ms).unref();
   }
 
   /**
    * Destroys the socket, unless the peer is still reading. The peer would lose the remaining data even if it is all in the kernel, because
    * a closed socket responds to the next WINDOW_UPDATE with a TCP reset.
    */
-  private cut(ms: number): void {
-    if (this.events.hasRest()) this.destroyIn(ms);
+  private destroyIfDrained(ms: number): void {
+    if (this.events.hasUndeliveredData()) this.destroyIn(ms);
     else this.socket.destroy();
   }
 

@@ -4,11 +4,11 @@ import {
   ConnectionError,
   clientPreface,
   errorCode,
+  errorCodeName,
   flag,
   frameHeaderBytes,
   framePayloadBytes,
   frameType,
-  nameOfCode,
 } from "./protocol.js";
 
 export interface Frame {
@@ -60,9 +60,9 @@ export class FrameReader {
   next(): Frame | undefined {
     const { bytes } = this;
     if (bytes === none) return undefined;
-    if (this.awaitsPreface && !this.takePreface()) return this.keepRest(bytes.length + 1);
+    if (this.awaitsPreface && !this.takePreface()) return this.saveRemainder(bytes.length + 1);
     const { at } = this;
-    if (bytes.length - at < frameHeaderBytes) return this.keepRest(frameHeaderBytes);
+    if (bytes.length - at < frameHeaderBytes) return this.saveRemainder(frameHeaderBytes);
     const length = bytes.readUIntBE(at, 3);
     if (length > framePayloadBytes) {
       throw new ConnectionError(
@@ -72,7 +72,7 @@ export class FrameReader {
     }
     const begin = at + frameHeaderBytes;
     const end = begin + length;
-    if (end > bytes.length) return this.keepRest(frameHeaderBytes + length);
+    if (end > bytes.length) return this.saveRemainder(frameHeaderBytes + length);
     this.at = end;
     return {
       type: bytes.readUInt8(at + 3),
@@ -98,7 +98,7 @@ export class FrameReader {
   }
 
   /** Saves the incomplete frame, and continues with `later` if it is not empty. */
-  private keepRest(wantedBytes: number): Frame | undefined {
+  private saveRemainder(wantedBytes: number): Frame | undefined {
     const { later } = this;
     const rest = this.bytes.subarray(this.at);
     this.bytes = none;
@@ -123,7 +123,7 @@ export function unpadded({ flags, payload }: Frame): Buffer {
 }
 
 /** Called once per write, when the bytes have been flushed to the OS or dropped. */
-export type Sent = (outcome: "sent" | "dropped") => void;
+export type SentCallback = (outcome: "sent" | "dropped") => void;
 
 /** Payloads up to this size are copied after their header, which is cheaper than a separate write. */
 const copiedBytesMax = 4_096;
@@ -136,20 +136,20 @@ let slabAt = 0;
 /** Writes frames to a socket, batching all frames written in the same tick. */
 export class FrameWriter {
   private readonly socket: Duplex;
-  private readonly onTaken: () => void;
+  private readonly onFlushed: () => void;
   /** The chunks of the current batch, and the last chunk, which may still grow. */
-  private pieces: Buffer[] = [];
-  private piece = { slab, from: 0, to: 0 };
-  private turnBytes = 0;
-  private turnSent: Sent[] = [];
+  private chunks: Buffer[] = [];
+  private chunk = { slab, from: 0, to: 0 };
+  private batchBytes = 0;
+  private batchCallbacks: SentCallback[] = [];
   private inFlightBytes = 0;
   private allTakenBytes = 0;
   private isClosed = false;
 
-  /** `onTaken` is called each time a batch has been flushed to the OS. */
-  constructor(socket: Duplex, onTaken: () => void) {
+  /** `onFlushed` is called each time a batch has been flushed to the OS. */
+  constructor(socket: Duplex, onFlushed: () => void) {
     this.socket = socket;
-    this.onTaken = onTaken;
+    this.onFlushed = onFlushed;
   }
 
   /** Total bytes flushed to the OS. */
@@ -159,7 +159,7 @@ export class FrameWriter {
 
   /** Bytes not yet flushed to the OS. */
   get waitingBytes(): number {
-    return this.turnBytes + this.inFlightBytes;
+    return this.batchBytes + this.inFlightBytes;
   }
 
   frame(head: { readonly type: number; readonly flags: number; readonly streamId: number }, payload: Uint8Array): void {
@@ -203,9 +203,9 @@ export class FrameWriter {
   }
 
   /** Calls `sent` when everything written so far has been flushed to the OS. */
-  whenSent(sent: Sent): void {
+  whenSent(sent: SentCallback): void {
     if (this.isClosed) sent("dropped");
-    else this.turnSent.push(sent);
+    else this.batchCallbacks.push(sent);
   }
 
   /** Flushes the current batch, and drops all later writes. */
@@ -219,68 +219,68 @@ export class FrameWriter {
       slab = Buffer.allocUnsafeSlow(slabBytes);
       slabAt = 0;
     }
-    const { piece } = this;
-    if (piece.slab !== slab || piece.to !== slabAt) {
-      this.endPiece();
-      this.piece = { slab, from: slabAt, to: slabAt };
+    const { chunk } = this;
+    if (chunk.slab !== slab || chunk.to !== slabAt) {
+      this.endChunk();
+      this.chunk = { slab, from: slabAt, to: slabAt };
     }
     const at = slabAt;
     slabAt += bytes;
-    this.piece.to = slabAt;
+    this.chunk.to = slabAt;
     this.count(bytes);
     return at;
   }
 
   private append(payload: Uint8Array): void {
-    this.endPiece();
-    this.pieces.push(Buffer.from(payload.buffer, payload.byteOffset, payload.length));
+    this.endChunk();
+    this.chunks.push(Buffer.from(payload.buffer, payload.byteOffset, payload.length));
     this.count(payload.length);
   }
 
   private count(bytes: number): void {
-    if (this.turnBytes === 0) process.nextTick(() => this.flush());
-    this.turnBytes += bytes;
+    if (this.batchBytes === 0) process.nextTick(() => this.flush());
+    this.batchBytes += bytes;
   }
 
-  private endPiece(): void {
-    const { piece } = this;
-    if (piece.to > piece.from) this.pieces.push(piece.slab.subarray(piece.from, piece.to));
-    piece.from = piece.to;
+  private endChunk(): void {
+    const { chunk } = this;
+    if (chunk.to > chunk.from) this.chunks.push(chunk.slab.subarray(chunk.from, chunk.to));
+    chunk.from = chunk.to;
   }
 
   private flush(): void {
-    if (this.turnBytes === 0) return;
-    this.endPiece();
-    const { socket, pieces, turnBytes, turnSent } = this;
-    this.pieces = [];
-    this.turnBytes = 0;
-    this.turnSent = [];
-    if (this.isClosed) return tell(turnSent, "dropped");
-    this.inFlightBytes += turnBytes;
+    if (this.batchBytes === 0) return;
+    this.endChunk();
+    const { socket, chunks, batchBytes, batchCallbacks } = this;
+    this.chunks = [];
+    this.batchBytes = 0;
+    this.batchCallbacks = [];
+    if (this.isClosed) return notifyAll(batchCallbacks, "dropped");
+    this.inFlightBytes += batchBytes;
     const taken = (error?: Error | null): void => {
-      this.inFlightBytes -= turnBytes;
-      this.allTakenBytes += turnBytes;
-      tell(turnSent, error === undefined || error === null ? "sent" : "dropped");
-      this.onTaken();
+      this.inFlightBytes -= batchBytes;
+      this.allTakenBytes += batchBytes;
+      notifyAll(batchCallbacks, error === undefined || error === null ? "sent" : "dropped");
+      this.onFlushed();
     };
-    const last = pieces.pop();
+    const last = chunks.pop();
     if (last === undefined) return;
-    if (pieces.length === 0) return void socket.write(last, taken);
+    if (chunks.length === 0) return void socket.write(last, taken);
     socket.cork();
-    for (const piece of pieces) socket.write(piece);
+    for (const chunk of chunks) socket.write(chunk);
     socket.write(last, taken);
     socket.uncork();
   }
 }
 
-function tell(listeners: readonly Sent[], outcome: "sent" | "dropped"): void {
+function notifyAll(listeners: readonly SentCallback[], outcome: "sent" | "dropped"): void {
   for (const sent of listeners) sent(outcome);
 }
 
 const idMask = 0x7fffffff;
 
 /** Validates a PRIORITY frame, and returns an error code if it is invalid. Priorities are ignored, but must be valid. */
-export function priorityFault({ streamId, payload }: Frame): number | undefined {
+export function validatePriority({ streamId, payload }: Frame): number | undefined {
   if (streamId === 0) throw protocolError("PRIORITY with stream id 0");
   if (payload.length !== 5) return errorCode.frameSizeError;
   return (payload.readUInt32BE(0) & idMask) === streamId ? errorCode.protocolError : undefined;
@@ -288,13 +288,13 @@ export function priorityFault({ streamId, payload }: Frame): number | undefined 
 
 /** Returns the error code of an RST_STREAM frame. */
 export function readReset({ payload }: Frame): number {
-  mustHold(payload, 4, "RST_STREAM");
+  checkPayloadLength(payload, 4, "RST_STREAM");
   return payload.readUInt32BE(0);
 }
 
 /** Returns the increment of a WINDOW_UPDATE frame. */
 export function readWindowUpdate({ payload }: Frame): number {
-  mustHold(payload, 4, "WINDOW_UPDATE");
+  checkPayloadLength(payload, 4, "WINDOW_UPDATE");
   return payload.readUInt32BE(0) & idMask;
 }
 
@@ -308,7 +308,7 @@ export function readGoAway({ streamId, payload }: Frame): GoAway {
   if (streamId !== 0) throw protocolError("GOAWAY with a nonzero stream id");
   if (payload.length < 8) throw new ConnectionError(errorCode.frameSizeError, "GOAWAY has an invalid length");
   const code = payload.readUInt32BE(4);
-  const why = code === errorCode.noError ? "" : `: ${nameOfCode(code)} ${payload.toString("utf8", 8)}`;
+  const why = code === errorCode.noError ? "" : `: ${errorCodeName(code)} ${payload.toString("utf8", 8)}`;
   return {
     lastStreamId: payload.readUInt32BE(0) & idMask,
     reason: `the peer ended the connection${why}`.trimEnd(),
@@ -327,10 +327,10 @@ export function protocolError(message: string): ConnectionError {
   return new ConnectionError(errorCode.protocolError, message);
 }
 
-export function tooWide(): ConnectionError {
+export function windowOverflowError(): ConnectionError {
   return new ConnectionError(errorCode.flowControlError, "the flow-control window exceeds the maximum size");
 }
 
-export function mustHold(payload: Buffer, bytes: number, what: string): void {
+export function checkPayloadLength(payload: Buffer, bytes: number, what: string): void {
   if (payload.length !== bytes) throw new ConnectionError(errorCode.frameSizeError, `${what} has an invalid length`);
 }

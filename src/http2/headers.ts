@@ -39,27 +39,27 @@ export function requestHead(fields: readonly string[]): Head | undefined {
   const headers = fieldMap(fields, requestPseudoFields);
   if (headers === undefined || headers[":method"] === undefined) return undefined;
   const { ":method": method, ":scheme": scheme, ":path": path, ":authority": authority } = headers;
-  const isWhole =
+  const isValid =
     method === "CONNECT"
       ? scheme === undefined && path === undefined && authority !== undefined
       : scheme !== undefined && path !== undefined && path !== "";
-  return isWhole ? { headers, rawHeaders: fields } : undefined;
+  return isValid ? { headers, rawHeaders: fields } : undefined;
 }
 
 /** Parses response headers. Returns undefined if they are malformed. */
 export function responseHead(fields: readonly string[]): Head | undefined {
   const headers = fieldMap(fields, responsePseudoFields);
-  const isWhole = headers !== undefined && statusSyntax.test(headers[":status"] ?? "");
-  return isWhole ? { headers, rawHeaders: fields } : undefined;
+  const isValid = headers !== undefined && statusSyntax.test(headers[":status"] ?? "");
+  return isValid ? { headers, rawHeaders: fields } : undefined;
 }
 
 /** Parses trailers. Returns undefined if they are malformed. */
-export function trailersOf(fields: readonly string[]): FieldMap | undefined {
+export function parseTrailers(fields: readonly string[]): FieldMap | undefined {
   return fieldMap(fields, noPseudoFields);
 }
 
 /** Parses `content-length`. Returns undefined if it is absent, and NaN if it is invalid. */
-export function contentLengthOf({ "content-length": text }: FieldMap): number | undefined {
+export function parseContentLength({ "content-length": text }: FieldMap): number | undefined {
   if (text === undefined) return undefined;
   return /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN;
 }
@@ -120,7 +120,7 @@ export class HeaderBlocks {
     const payload = unpadded(frame);
     if (streamId === 0) throw new ConnectionError(errorCode.protocolError, "HEADERS with stream id 0");
     const prioritized = (flags & flag.priority) !== 0;
-    if (prioritized && payload.length < priorityBytes) throw withoutPriority(frame);
+    if (prioritized && payload.length < priorityBytes) throw truncatedPriorityError(frame);
     const dependsOn = prioritized ? payload.readUInt32BE(0) & 0x7fffffff : undefined;
     const bytes = prioritized ? payload.subarray(priorityBytes) : payload;
     const head = { streamId, flags, dependsOn };
@@ -150,7 +150,7 @@ export class HeaderBlocks {
 }
 
 /** Returns the error for a HEADERS frame whose priority fields are truncated or overlap its padding. */
-function withoutPriority({ flags, payload }: Frame): ConnectionError {
+function truncatedPriorityError({ flags, payload }: Frame): ConnectionError {
   const neededBytes = (flags & flag.padded) === 0 ? priorityBytes : 1 + priorityBytes;
   const code = payload.length < neededBytes ? errorCode.frameSizeError : errorCode.protocolError;
   return new ConnectionError(code, "HEADERS frame is too short for its priority fields");
@@ -167,7 +167,7 @@ const bytesPerWireByte = 8 / 5;
 const textBytes = 50;
 
 /** Returns an upper bound on the memory used by a field list that was decoded from `wireBytes` bytes. */
-export function costOf(fields: readonly string[] | "too large", wireBytes: number): number {
+export function headerMemoryBytes(fields: readonly string[] | "too large", wireBytes: number): number {
   return fields === "too large" ? 0 : Math.ceil(bytesPerWireByte * wireBytes) + textBytes * fields.length;
 }
 

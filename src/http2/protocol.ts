@@ -65,7 +65,7 @@ export class ConnectionError extends Error {
 }
 
 /** Returns the RFC name of an error code. */
-export function nameOfCode(code: number): string {
+export function errorCodeName(code: number): string {
   const [name] = Object.entries(errorCode).find(([, value]) => value === code) ?? [`code ${code}`];
   return name.replace(/[A-Z0-9]+/g, (part) => `_${part}`).toUpperCase();
 }
@@ -84,7 +84,7 @@ export function settingsPayload(settings: readonly Setting[]): Buffer {
 }
 
 /** Whether the frame is a valid first frame: SETTINGS without the ACK flag. */
-export function isGreeting({ type, flags }: Frame): boolean {
+export function isInitialSettings({ type, flags }: Frame): boolean {
   return type === frameType.settings && (flags & flag.ack) === 0;
 }
 
@@ -96,16 +96,16 @@ export function readSettings({ payload }: Frame): readonly Setting[] {
     throw new ConnectionError(errorCode.enhanceYourCalm, `too many settings in one frame: ${count}`);
   return Array.from({ length: count }, (_, index) => {
     const at = settingBytes * index;
-    return checked([payload.readUInt16BE(at), payload.readUInt32BE(at + 2)]);
+    return validateSetting([payload.readUInt16BE(at), payload.readUInt32BE(at + 2)]);
   });
 }
 
-function checked([id, value]: Setting): Setting {
+function validateSetting([id, value]: Setting): Setting {
   if (id === setting.initialWindowSize && value > int31Max) {
     throw new ConnectionError(errorCode.flowControlError, `initial window size ${value} exceeds the maximum`);
   }
-  const isPossible =
+  const isValid =
     (id !== setting.enablePush || value <= 1) && (id !== setting.maxFrameSize || (value >= 16_384 && value < 2 ** 24));
-  if (!isPossible) throw new ConnectionError(errorCode.protocolError, `invalid value ${value} for setting ${id}`);
+  if (!isValid) throw new ConnectionError(errorCode.protocolError, `invalid value ${value} for setting ${id}`);
   return [id, value];
 }

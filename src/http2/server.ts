@@ -20,14 +20,14 @@ const goAwayMsMax = 1_000;
  * How long a client may keep sending its request after the response is complete, before the stream is reset. Most clients end the request
  * themselves, and some count resets.
  */
-const restMsMax = 5_000;
+const requestDrainMsMax = 5_000;
 
 export class ServerConnection extends Connection {
   override readonly role = "server";
   private readonly server: ServerOptions;
-  private arrivals: { readonly stream: Stream; readonly head: Head }[] = [];
+  private newRequests: { readonly stream: Stream; readonly head: Head }[] = [];
   /** Streams whose response is complete but whose request has not ended. */
-  private readonly answered = new Map<Stream, NodeJS.Timeout>();
+  private readonly halfClosed = new Map<Stream, NodeJS.Timeout>();
   private readonly memory = new HeaderMemory();
   /** Cache of the last parsed headers. Most requests on a connection have the same fields. */
   private lastFields: readonly string[] | undefined;
@@ -53,30 +53,30 @@ export class ServerConnection extends Connection {
     this.ping(() => this.refuseNewStreams());
   }
 
-  override hasAnswered(stream: Stream): void {
+  override onLocalEnd(stream: Stream): void {
     stream.discardRest();
-    this.answered.set(
+    this.halfClosed.set(
       stream,
       setTimeout(
         () => stream.reset(errorCode.noError, "the response was complete before the request ended"),
-        restMsMax,
+        requestDrainMsMax,
       ),
     );
   }
 
-  override isDone(stream: Stream): void {
-    clearTimeout(this.answered.get(stream));
-    this.answered.delete(stream);
+  override onStreamDone(stream: Stream): void {
+    clearTimeout(this.halfClosed.get(stream));
+    this.halfClosed.delete(stream);
     this.memory.free(stream.headerBytes);
-    super.isDone(stream);
+    super.onStreamDone(stream);
   }
 
   protected override get lastReceivedId(): number {
-    return this.past.lastId;
+    return this.closedStreams.lastId;
   }
 
   protected override isIdle(streamId: number): boolean {
-    return streamId % 2 === 0 || (streamId > this.past.lastId && !this.past.wasReset(streamId));
+    return streamId % 2 === 0 || (streamId > this.closedStreams.lastId && !this.closedStreams.wasReset(streamId));
   }
 
   /** Some clients reset streams that they never opened, when a call is cancelled before it starts. */
@@ -87,10 +87,10 @@ export class ServerConnection extends Connection {
   protected override receiveFirstHeaders(headers: Headers): void {
     const { streamId } = headers;
     if (streamId % 2 === 0) throw protocolError("client stream ids must be odd");
-    if (streamId <= this.past.lastId) return this.receiveLate(streamId, "headers");
-    this.past.opened(streamId);
-    if (streamId > this.lastServedId) return this.past.reset(streamId);
-    const head = headers.fields === "too large" ? undefined : this.headOf(headers.fields);
+    if (streamId <= this.closedStreams.lastId) return this.receiveLate(streamId, "headers");
+    this.closedStreams.opened(streamId);
+    if (streamId > this.lastServedId) return this.closedStreams.reset(streamId);
+    const head = headers.fields === "too large" ? undefined : this.parseHeadCached(headers.fields);
     if (head === undefined || headers.dependsOnItself) {
       const code = headers.fields === "too large" ? errorCode.enhanceYourCalm : errorCode.protocolError;
       return this.resetStream(streamId, code);
@@ -107,12 +107,12 @@ export class ServerConnection extends Connection {
     return super.receiveMoreHeaders(stream, headers);
   }
 
-  protected override receiveLeave(): void {
+  protected override handleGoAway(): void {
     // A server opens no streams that the client could refuse.
   }
 
   protected override endIfDone(): void {
-    if (this.isLeaving && this.streams.size === this.answered.size) this.end();
+    if (this.isDraining && this.streams.size === this.halfClosed.size) this.end();
   }
 
   protected override failStreams(reason: string): void {
@@ -122,9 +122,9 @@ export class ServerConnection extends Connection {
 
   /** Requests that have already been cancelled are never reported. */
   protected override notifyListeners(): void {
-    const { arrivals } = this;
-    this.arrivals = [];
-    for (const { stream, head } of arrivals) if (!stream.isOver) this.server.onRequest(stream, head);
+    const { newRequests } = this;
+    this.newRequests = [];
+    for (const { stream, head } of newRequests) if (!stream.isOver) this.server.onRequest(stream, head);
     super.notifyListeners();
   }
 
@@ -133,13 +133,13 @@ export class ServerConnection extends Connection {
     stream.headerBytes = costBytes;
     stream.open(streamId, this.sendWindowBytes);
     this.streams.set(streamId, stream);
-    this.arrivals.push({ stream, head });
+    this.newRequests.push({ stream, head });
     stream.expect(head);
     const fault = end === "end of stream" ? stream.receiveEnd() : undefined;
     if (fault !== undefined) stream.reset(fault);
   }
 
-  private headOf(fields: readonly string[]): Head | undefined {
+  private parseHeadCached(fields: readonly string[]): Head | undefined {
     if (fields !== this.lastFields) {
       this.lastFields = fields;
       this.lastHead = requestHead(fields);
@@ -149,9 +149,9 @@ export class ServerConnection extends Connection {
 
   private refuseNewStreams(): void {
     if (this.lastServedId !== int31Max || this.hasEnded) return;
-    this.lastServedId = this.past.lastId;
+    this.lastServedId = this.closedStreams.lastId;
     this.writeGoAway(this.lastServedId, errorCode.noError);
-    this.isLeaving = true;
+    this.isDraining = true;
     this.endIfDone();
   }
 }

@@ -3,9 +3,9 @@
  * frames have been processed, so they can safely modify any stream.
  */
 import { UnreadData } from "./flow-control.js";
-import type { FrameWriter, Sent } from "./frames.js";
-import { contentLengthOf, type FieldMap, type Head, responseHead, trailersOf } from "./headers.js";
-import { errorCode, framePayloadBytes, frameType, int31Max, nameOfCode } from "./protocol.js";
+import type { FrameWriter, SentCallback } from "./frames.js";
+import { type FieldMap, type Head, parseContentLength, parseTrailers, responseHead } from "./headers.js";
+import { errorCode, errorCodeName, framePayloadBytes, frameType, int31Max } from "./protocol.js";
 
 /** Receives the events of a stream. */
 export interface StreamListener {
@@ -35,29 +35,29 @@ export interface StreamHost {
   writeHeaders(stream: Stream, fields: readonly string[], end: End): void;
   writeData(stream: Stream, bytes: Uint8Array, end: End): void;
   /** Schedules the stream's pending output. */
-  hasOutput(stream: Stream): void;
+  scheduleOutput(stream: Stream): void;
   /** Schedules delivery of the stream's events to its listener. */
-  hasEvents(stream: Stream): void;
+  scheduleNotify(stream: Stream): void;
   /** Adjusts the count of unread bytes. `bytes` is negative when data is read or dropped. */
   countUnread(bytes: number): void;
   /** Sends RST_STREAM. The peer may keep sending for a while. */
   writeReset(stream: Stream, code: number): void;
   /** Called when this side has ended the stream but the peer has not: half-closed (local). */
-  hasAnswered(stream: Stream): void;
+  onLocalEnd(stream: Stream): void;
   /** Called when the stream is closed in both directions. */
-  isDone(stream: Stream): void;
+  onStreamDone(stream: Stream): void;
 }
 
-interface Piece {
+interface Chunk {
   readonly bytes: Uint8Array;
-  readonly sent: Sent | undefined;
+  readonly sent: SentCallback | undefined;
 }
 
 /** `write` returns false once this much is buffered. */
 const waitingBytesMax = 16 * 1024;
 /** Maximum bytes read between WINDOW_UPDATE frames. On a slow link, they may be the sender's only sign of progress for a long time. */
-const arrivalBytes = 64 * 1024;
-const nothing = new Uint8Array();
+const windowUpdateBytesMax = 64 * 1024;
+const emptyPayload = new Uint8Array();
 
 export class Stream {
   /** 0 until a client's stream is opened. */
@@ -65,7 +65,7 @@ export class Stream {
   /** Header memory that the connection has reserved for this stream. */
   headerBytes = 0;
   /** `performance.now()` of the last activity on the stream. Only tracked on clients. */
-  movedMs = 0;
+  lastActivityMs = 0;
   private readonly host: StreamHost;
   private listener: StreamListener | undefined;
   private state: "open" | "done" | "closed" = "open";
@@ -76,7 +76,7 @@ export class Stream {
 
   private sending: "open" | "ending" | "ended" = "open";
   private sendWindowBytes = 0;
-  private pieces: Piece[] = [];
+  private chunks: Chunk[] = [];
   /** Bytes of the first chunk that have been sent. */
   private firstSentBytes = 0;
   private waitingBytes = 0;
@@ -118,7 +118,7 @@ export class Stream {
   }
 
   /** Whether the peer certainly did not process the stream, because it was never sent or was refused. */
-  get isUnheard(): boolean {
+  get isUnprocessed(): boolean {
     return this.id === 0 || this.wasRefused;
   }
 
@@ -153,14 +153,14 @@ export class Stream {
   /** Sends `bytes`, which must not be empty, and ends this side of the stream. */
   writeLast(bytes: Uint8Array): void {
     if (this.isOver || this.sending !== "open") return;
-    this.pieces.push({ bytes, sent: undefined });
+    this.chunks.push({ bytes, sent: undefined });
     this.waitingBytes += bytes.length;
     this.sending = "ending";
-    this.host.hasOutput(this);
+    this.host.scheduleOutput(this);
   }
 
   /** Sends data. Returns false if the buffer is full: wait for `onDrain`. The bytes must not be modified until `sent` is called. */
-  write(bytes: Uint8Array, sent?: Sent): boolean {
+  write(bytes: Uint8Array, sent?: SentCallback): boolean {
     if (this.isOver || this.sending !== "open") {
       sent?.("dropped");
       return true;
@@ -169,9 +169,9 @@ export class Stream {
       sent?.("sent");
       return true;
     }
-    this.pieces.push({ bytes, sent });
+    this.chunks.push({ bytes, sent });
     this.waitingBytes += bytes.length;
-    this.host.hasOutput(this);
+    this.host.scheduleOutput(this);
     if (this.waitingBytes < waitingBytesMax) return true;
     this.needsDrain = true;
     return false;
@@ -182,7 +182,7 @@ export class Stream {
     if (this.isOver || this.sending !== "open") return;
     this.trailers = trailers;
     this.sending = "ending";
-    this.host.hasOutput(this);
+    this.host.scheduleOutput(this);
   }
 
   /** Ends the stream immediately in both directions. */
@@ -196,7 +196,7 @@ export class Stream {
   /** Discards buffered and future incoming data, so that the peer is not blocked by flow control. */
   discardRest(): void {
     if (this.receiving === "open") this.receiving = "unwanted";
-    this.giveBack(this.dropReceived());
+    this.replenishWindow(this.dropReceived());
   }
 
   /** Resets the stream as soon as this side has ended. By default, the peer gets some time to end its side. */
@@ -212,11 +212,11 @@ export class Stream {
 
   /** Records the `content-length` of the initial headers, if any. */
   expect({ headers }: Head): void {
-    this.announcedBytes = contentLengthOf(headers);
+    this.announcedBytes = parseContentLength(headers);
   }
 
   get hasData(): boolean {
-    return this.pieces.length > 0;
+    return this.chunks.length > 0;
   }
 
   /** Whether the stream has a frame to send, provided that the connection's window allows it. */
@@ -228,7 +228,7 @@ export class Stream {
 
   /** Sends one frame with at most `bytesMax` bytes of data. Returns the number of bytes sent. */
   sendFrame(bytesMax: number): number {
-    const [first] = this.pieces;
+    const [first] = this.chunks;
     if (first === undefined) {
       this.sendEnd();
       return 0;
@@ -236,27 +236,27 @@ export class Stream {
     const from = this.firstSentBytes;
     const bytes = Math.min(first.bytes.length - from, this.sendWindowBytes, bytesMax, framePayloadBytes);
     const isWhole = from + bytes === first.bytes.length;
-    const isLast = isWhole && this.pieces.length === 1 && this.sending === "ending" && this.trailers === undefined;
+    const isLast = isWhole && this.chunks.length === 1 && this.sending === "ending" && this.trailers === undefined;
     const part = bytes === first.bytes.length ? first.bytes : first.bytes.subarray(from, from + bytes);
     this.host.writeData(this, part, isLast ? "end of stream" : "more to come");
-    this.moved();
+    this.recordActivity();
     this.sendWindowBytes -= bytes;
     this.waitingBytes -= bytes;
     this.firstSentBytes = isWhole ? 0 : from + bytes;
     if (!isWhole) return bytes;
-    this.pieces.shift();
+    this.chunks.shift();
     if (first.sent !== undefined) this.host.writer.whenSent(first.sent);
     if (isLast) this.sentAll();
-    else if (this.pieces.length === 0 && this.needsDrain) this.notifySoon();
+    else if (this.chunks.length === 0 && this.needsDrain) this.notifySoon();
     return bytes;
   }
 
   /** Increases the send window. Returns false if it exceeds the maximum. */
-  widenSendWindow(bytes: number): boolean {
-    this.moved();
+  increaseSendWindow(bytes: number): boolean {
+    this.recordActivity();
     this.sendWindowBytes += bytes;
     if (this.sendWindowBytes > int31Max) return false;
-    if (this.canSend) this.host.hasOutput(this);
+    if (this.canSend) this.host.scheduleOutput(this);
     return true;
   }
 
@@ -264,7 +264,7 @@ export class Stream {
   receiveData(data: Buffer, frameBytes: number, end: End): number | undefined {
     if (this.receiving === "ended") return errorCode.streamClosed;
     if (this.host.role === "client" && this.response === undefined) return errorCode.protocolError;
-    this.moved();
+    this.recordActivity();
     this.receiveWindowBytes -= frameBytes;
     if (this.receiveWindowBytes < 0) return errorCode.flowControlError;
     if (this.announcedBytes !== undefined) {
@@ -277,7 +277,7 @@ export class Stream {
       this.host.countUnread(data.length);
       this.notifySoon();
     }
-    this.giveBack(isWanted ? frameBytes - data.length : frameBytes);
+    this.replenishWindow(isWanted ? frameBytes - data.length : frameBytes);
     return end === "end of stream" ? this.receiveEnd() : undefined;
   }
 
@@ -286,7 +286,7 @@ export class Stream {
     if (this.receiving === "ended") return errorCode.streamClosed;
     if (fields === "too large") return errorCode.enhanceYourCalm;
     if (this.host.role === "client" && this.response === undefined) return this.receiveResponse(fields, end);
-    const trailers = end === "end of stream" ? trailersOf(fields) : undefined;
+    const trailers = end === "end of stream" ? parseTrailers(fields) : undefined;
     if (trailers === undefined) return errorCode.protocolError;
     this.receivedTrailers = trailers;
     return this.receiveEnd();
@@ -304,9 +304,9 @@ export class Stream {
   receiveReset(code: number): void {
     this.resetBy = code;
     this.wasRefused = code === errorCode.refusedStream && this.response === undefined;
-    const isAnswered = this.host.role === "client" && this.receiving === "ended" && code === errorCode.noError;
-    if (!isAnswered) return this.fail(`the stream was reset with ${nameOfCode(code)}`);
-    this.dropPieces();
+    const isResponseComplete = this.host.role === "client" && this.receiving === "ended" && code === errorCode.noError;
+    if (!isResponseComplete) return this.fail(`the stream was reset with ${errorCodeName(code)}`);
+    this.dropChunks();
     this.sentAll();
   }
 
@@ -324,7 +324,7 @@ export class Stream {
       this.dropReceived();
       this.hasReportedEnd = true;
     }
-    this.dropPieces();
+    this.dropChunks();
     this.done();
   }
 
@@ -332,7 +332,7 @@ export class Stream {
   notify(): void {
     this.isNotifying = false;
     const { listener } = this;
-    if (listener === undefined) return this.received.keep();
+    if (listener === undefined) return this.received.detach();
     if (this.state === "closed") return;
     if (this.response !== undefined && !this.hasReportedResponse) {
       this.hasReportedResponse = true;
@@ -343,7 +343,7 @@ export class Stream {
       listener.onDrain();
     }
     for (let chunk = this.nextChunk(); chunk !== undefined; chunk = this.nextChunk()) listener.onData(chunk);
-    if (this.isPaused) this.received.keep();
+    if (this.isPaused) this.received.detach();
     if (this.receiving === "ended" && !this.hasReportedEnd && !this.isPaused) {
       this.hasReportedEnd = true;
       listener.onEnd(this.receivedTrailers);
@@ -355,14 +355,14 @@ export class Stream {
     listener.onClose(this.failure);
   }
 
-  private moved(): void {
-    if (this.host.role === "client") this.movedMs = performance.now();
+  private recordActivity(): void {
+    if (this.host.role === "client") this.lastActivityMs = performance.now();
   }
 
   private notifySoon(): void {
     if (this.isNotifying) return;
     this.isNotifying = true;
-    this.host.hasEvents(this);
+    this.host.scheduleNotify(this);
   }
 
   private receiveResponse(fields: readonly string[], end: End): number | undefined {
@@ -383,7 +383,7 @@ export class Stream {
     const chunk = this.received.next();
     if (chunk === undefined) return undefined;
     this.host.countUnread(-chunk.length);
-    this.giveBack(chunk.length);
+    this.replenishWindow(chunk.length);
     return chunk;
   }
 
@@ -394,15 +394,15 @@ export class Stream {
     return bytes;
   }
 
-  private dropPieces(): void {
+  private dropChunks(): void {
     this.waitingBytes = 0;
-    for (const { sent } of this.pieces.splice(0)) sent?.("dropped");
+    for (const { sent } of this.chunks.splice(0)) sent?.("dropped");
   }
 
   /** Returns bytes to the receive window. Batches WINDOW_UPDATE frames instead of sending one per DATA frame. */
-  private giveBack(bytes: number): void {
+  private replenishWindow(bytes: number): void {
     this.readBytes += bytes;
-    const enoughBytes = Math.min(this.host.streamWindowBytes / 2, arrivalBytes);
+    const enoughBytes = Math.min(this.host.streamWindowBytes / 2, windowUpdateBytesMax);
     if (this.isOver || this.receiving === "ended" || this.readBytes < enoughBytes) return;
     this.host.writer.number(frameType.windowUpdate, this.id, this.readBytes);
     this.receiveWindowBytes += this.readBytes;
@@ -410,7 +410,7 @@ export class Stream {
   }
 
   private sendEnd(): void {
-    if (this.trailers === undefined) this.host.writeData(this, nothing, "end of stream");
+    if (this.trailers === undefined) this.host.writeData(this, emptyPayload, "end of stream");
     else this.host.writeHeaders(this, this.trailers, "end of stream");
     this.sentAll();
   }
@@ -419,7 +419,7 @@ export class Stream {
     this.sending = "ended";
     if (this.receiving === "ended") return this.endIfDone();
     if (this.refusesRest) this.reset(errorCode.noError, "the response was complete before the request ended");
-    else this.host.hasAnswered(this);
+    else this.host.onLocalEnd(this);
   }
 
   private endIfDone(): void {
@@ -428,7 +428,7 @@ export class Stream {
 
   private done(): void {
     this.state = "done";
-    this.host.isDone(this);
+    this.host.onStreamDone(this);
     this.notifySoon();
   }
 }

@@ -1,16 +1,16 @@
 /** Parses a proxy's listen address, and resolves the member endpoints from flags or DNS SRV records. */
 import { readFileSync } from "node:fs";
 import { checkServerIdentity, connect } from "node:tls";
-import { goQuote } from "../base/go.js";
+import { goQuote } from "../base/go-formats.js";
 import { srvRecords } from "../base/srv-records.js";
-import { isSystemError, openFailure, systemText } from "../base/system-errors.js";
+import { isSystemError, openFailure, systemErrorMessage } from "../base/system-errors.js";
 import {
   discover,
-  endpointsIn,
   parseEndpoint,
   type SrvRecord,
+  splitEndpoints,
   withoutSecrets,
-} from "../client/transport/endpoint-forms.js";
+} from "../client/transport/endpoint-urls.js";
 import type { Logger } from "../server/runtime/logger.js";
 import { type CommonValues, StartRefused } from "./flags.js";
 
@@ -20,7 +20,7 @@ export interface Address {
 }
 
 /** Parses `host:port`, where the host may be empty. Returns undefined for any other text. */
-export function addressOf(text: string): Address | undefined {
+export function parseAddress(text: string): Address | undefined {
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:/[\]]*)):(\d{1,5})$/.exec(text) ?? [];
   return port === undefined || Number(port) > 65_535
     ? undefined
@@ -39,7 +39,9 @@ export function listenFailure(address: string, error: unknown): unknown {
     EADDRNOTAVAIL: "bind: cannot assign requested address",
     EACCES: "bind: permission denied",
   };
-  return new StartRefused(`listen tcp ${address}: ${texts[error.code ?? ""] ?? systemText(error)}`, { cause: error });
+  return new StartRefused(`listen tcp ${address}: ${texts[error.code ?? ""] ?? systemErrorMessage(error)}`, {
+    cause: error,
+  });
 }
 
 /** A member endpoint, with its SRV priority and weight. */
@@ -51,14 +53,14 @@ export interface Target {
 }
 
 /** Returns the endpoints from SRV records if a domain is given, and from --endpoints otherwise. Throws StartRefused if there are none. */
-export async function targetsOf(values: CommonValues, logger: Logger): Promise<readonly Target[]> {
+export async function resolveTargets(values: CommonValues, logger: Logger): Promise<readonly Target[]> {
   const { "discovery-srv": domain, "discovery-srv-name": service } = values;
   if (domain === "") {
     // Strip credentials from URLs, because endpoints appear in the log, in errors and in HTTP responses.
-    const given = endpointsIn(values.endpoints);
+    const given = splitEndpoints(values.endpoints);
     refuseSplitPasswords(values.endpoints);
     if (given.length === 0) throw new StartRefused("no endpoints found: specify the members with --endpoints");
-    return given.map((endpoint) => ({ endpoint: readable(endpoint), priority: 0, weight: 0 }));
+    return given.map((endpoint) => ({ endpoint: validateEndpoint(endpoint), priority: 0, weight: 0 }));
   }
   if (withoutSecrets(domain) !== domain)
     throw new StartRefused("invalid --discovery-srv: expected a domain, not a URL");
@@ -83,7 +85,7 @@ export async function targetsOf(values: CommonValues, logger: Logger): Promise<r
 /** Rejects a password that contains a comma, because its parts would be logged as endpoints. */
 function refuseSplitPasswords(endpoints: readonly string[]): void {
   const parts = endpoints.join(",").split(",");
-  const before = endpointsIn(parts.slice(0, parts.findLastIndex((part) => part.includes("@")) + 1)).slice(0, -1);
+  const before = splitEndpoints(parts.slice(0, parts.findLastIndex((part) => part.includes("@")) + 1)).slice(0, -1);
   const hasBareUser = parts.slice(1).some((part) => part.includes("@") && !/^\s*(https?:\/\/|unixs?:)/i.test(part));
   const complete = hasBareUser
     ? /^unixs?:|^(https?:\/\/)?(\[[^\]]*\]|[^:/]*):\d+\/?$/i
@@ -94,7 +96,7 @@ function refuseSplitPasswords(endpoints: readonly string[]): void {
   );
 }
 
-function readable(endpoint: string): string {
+function validateEndpoint(endpoint: string): string {
   try {
     parseEndpoint(endpoint, false);
     return endpoint;
@@ -116,7 +118,11 @@ const handshakeMsMax = 5_000;
 /**
  * Verifies that a member's certificate is valid for the discovery domain, since DNS is not authenticated. Resolves with the error, if any.
  */
-export function distrust({ host, port }: Address, domain: string, ca: Buffer | undefined): Promise<string | undefined> {
+export function verifyMemberCertificate(
+  { host, port }: Address,
+  domain: string,
+  ca: Buffer | undefined,
+): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connect({
       host,

@@ -3,11 +3,11 @@
  * before that write returns, so that clients read their own writes.
  */
 import type { RangeRequest, TxnRequest } from "../../proto/gen/etcd/rpc.js";
-import { common, type Interval, intervalOf, isEmpty } from "../base/keys.js";
+import { type Interval, intersectIntervals, isEmpty, rangeToInterval } from "../base/keys.js";
 import { after, type Timer } from "../base/timers.js";
 import type { Caller } from "./callers.js";
-import { shapeOf } from "./feed.js";
-import { type Feeds, Subscription } from "./feeds.js";
+import { toShape } from "./watch-feed.js";
+import { type Feeds, Subscription } from "./watch-feeds.js";
 
 /** Cache TTL. Revoked permissions and expired tokens cause no watch event, so an entry can outlive them by this long. */
 const ageMsMax = 5_000;
@@ -17,7 +17,7 @@ const requestBytesMax = 4 << 10;
 /** Consecutive reads, each within the TTL of the previous one, needed to cache a response. Every entry costs the member a watch. */
 const readsNeeded = { min: 2, max: 64 };
 
-export interface Answer {
+export interface EncodedResponse {
   /** The encoded response, as sent to the client. */
   readonly bytes: Uint8Array;
   readonly revision: number;
@@ -36,7 +36,7 @@ interface Entry {
   readonly demand: Demand;
   hasHit: boolean;
   /** Undefined while the read is in flight. */
-  kept?: { readonly answer: Answer; readonly subscription: Subscription; readonly timer: Timer };
+  cached?: { readonly response: EncodedResponse; readonly subscription: Subscription; readonly timer: Timer };
 }
 
 export interface Read {
@@ -65,45 +65,46 @@ export class Cache {
     return this.entries.size;
   }
 
-  async read(read: Read, ask: () => Promise<Answer>): Promise<Answer> {
+  async read(read: Read, load: () => Promise<EncodedResponse>): Promise<EncodedResponse> {
     const { request, bytes, caller, revisionMin } = read;
-    if (request.revision > 0n || caller.id.length + bytes.length > requestBytesMax) return ask();
+    if (request.revision > 0n || caller.id.length + bytes.length > requestBytesMax) return load();
     const key = caller.id + Buffer.from(bytes).toString("latin1");
     const demand = this.countRead(key);
     const known = this.entries.get(key);
-    if (known?.kept !== undefined && known.kept.answer.revision >= revisionMin) {
+    if (known?.cached !== undefined && known.cached.response.revision >= revisionMin) {
       this.hits += 1;
       known.hasHit = true;
-      return known.kept.answer;
+      return known.cached.response;
     }
     this.misses += 1;
-    if (known?.kept !== undefined) this.drop(key);
+    if (known?.cached !== undefined) this.drop(key);
     // A full cache evicts nothing: in a scan over more keys than fit, every entry would be evicted before its first hit.
-    if (this.entries.has(key) || demand.reads < demand.readsNeeded || this.entries.size >= entriesMax) return ask();
+    if (this.entries.has(key) || demand.reads < demand.readsNeeded || this.entries.size >= entriesMax) return load();
     // Add the entry before the read, so that a concurrent write invalidates it.
-    const entry: Entry = { interval: intervalOf(request.key, request.rangeEnd), demand, hasHit: false };
+    const entry: Entry = { interval: rangeToInterval(request.key, request.rangeEnd), demand, hasHit: false };
     this.entries.set(key, entry);
     try {
-      const answer = await ask();
-      const isWorthIt =
-        answer.bytes.length <= Math.min(bytesMax / 16, bytesMax - this.bytes) && !isEmpty(entry.interval);
-      if (this.entries.get(key) === entry && isWorthIt) this.keep(key, entry, read, answer);
-      return answer;
+      const response = await load();
+      const isCacheable =
+        response.bytes.length <= Math.min(bytesMax / 16, bytesMax - this.bytes) && !isEmpty(entry.interval);
+      if (this.entries.get(key) === entry && isCacheable) this.store(key, entry, read, response);
+      return response;
     } finally {
-      if (this.entries.get(key) === entry && entry.kept === undefined) this.drop(key);
+      if (this.entries.get(key) === entry && entry.cached === undefined) this.drop(key);
     }
   }
 
   /** Invalidates the entries that overlap the written ranges, or all entries. */
-  written(intervals: readonly Interval[] | "anything"): void {
+  invalidate(intervals: readonly Interval[] | "anything"): void {
     for (const [key, { interval }] of this.entries) {
-      if (intervals === "anything" || intervals.some((other) => !isEmpty(common(interval, other)))) this.drop(key);
+      if (intervals === "anything" || intervals.some((other) => !isEmpty(intersectIntervals(interval, other))))
+        this.drop(key);
     }
   }
 
   /** Must be called before the feeds are closed. Otherwise the cache's subscriptions would open new feeds. */
   close(): void {
-    this.written("anything");
+    this.invalidate("anything");
   }
 
   private countRead(key: string): Demand {
@@ -121,37 +122,37 @@ export class Cache {
   }
 
   /** Caches a response and watches its range with the caller's token. Read permission on a range also allows watching it. */
-  private keep(key: string, entry: Entry, { request, caller }: Read, answer: Answer): void {
-    const onNews = (): void => {
-      const subscription = entry.kept?.subscription;
+  private store(key: string, entry: Entry, { request, caller }: Read, response: EncodedResponse): void {
+    const onUpdate = (): void => {
+      const subscription = entry.cached?.subscription;
       if (subscription?.take() !== undefined || subscription?.isResuming === true) this.drop(key);
     };
-    const { revision } = answer;
-    const shape = shapeOf({ key: request.key, rangeEnd: request.rangeEnd });
-    const subscription = new Subscription(this.feeds, { shape, caller, start: 0, revision, onNews });
-    entry.kept = { answer, subscription, timer: after(ageMsMax, () => this.drop(key)).unref() };
-    this.bytes += answer.bytes.length;
-    onNews();
+    const { revision } = response;
+    const shape = toShape({ key: request.key, rangeEnd: request.rangeEnd });
+    const subscription = new Subscription(this.feeds, { shape, caller, start: 0, revision, onUpdate });
+    entry.cached = { response, subscription, timer: after(ageMsMax, () => this.drop(key)).unref() };
+    this.bytes += response.bytes.length;
+    onUpdate();
   }
 
   private drop(key: string): void {
     const entry = this.entries.get(key);
     this.entries.delete(key);
-    if (entry?.kept === undefined) return;
-    const { kept, demand, hasHit } = entry;
+    if (entry?.cached === undefined) return;
+    const { cached, demand, hasHit } = entry;
     demand.readsNeeded = hasHit ? readsNeeded.min : Math.min(2 * demand.readsNeeded, readsNeeded.max);
     if (!hasHit) demand.reads = 0;
-    kept.subscription.close();
-    kept.timer.cancel();
-    this.bytes -= kept.answer.bytes.length;
+    cached.subscription.close();
+    cached.timer.cancel();
+    this.bytes -= cached.response.bytes.length;
   }
 }
 
 /** Returns the key ranges that either branch of a transaction may write. */
 export function writtenBy({ success, failure }: TxnRequest): Interval[] {
   return [...success, ...failure].flatMap(({ request }) => {
-    if (request?.$case === "requestPut") return [intervalOf(request.value.key, new Uint8Array())];
-    if (request?.$case === "requestDeleteRange") return [intervalOf(request.value.key, request.value.rangeEnd)];
+    if (request?.$case === "requestPut") return [rangeToInterval(request.value.key, new Uint8Array())];
+    if (request?.$case === "requestDeleteRange") return [rangeToInterval(request.value.key, request.value.rangeEnd)];
     return request?.$case === "requestTxn" ? writtenBy(request.value) : [];
   });
 }

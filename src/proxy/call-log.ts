@@ -10,10 +10,10 @@ const codeNames = new Map<number, string>(Object.entries(Code).map(([name, code]
 
 /** Wraps the methods to log the end of every call and the start of every stream. */
 export function withCallLog(methods: ReadonlyMap<string, Method>, logger: Logger): ReadonlyMap<string, Method> {
-  return new Map([...methods].map(([path, method]) => [path, logged(method, new CallLog(path, logger))]));
+  return new Map([...methods].map(([path, method]) => [path, withLogging(method, new CallLog(path, logger))]));
 }
 
-function logged(method: Method, log: CallLog): Method {
+function withLogging(method: Method, log: CallLog): Method {
   switch (method.kind) {
     case "unary":
       return { ...method, encoded: log.unary(method.encoded ?? method.handler) };

@@ -13,23 +13,23 @@ export interface Caller {
 }
 
 const tokenKeys = ["token", "authorization"];
-const passedKeys = [...tokenKeys, "hasleader", "client-api-version", "traceparent", "tracestate"];
+const forwardedKeys = [...tokenKeys, "hasleader", "client-api-version", "traceparent", "tracestate"];
 
-export function callerOf(context: CallContext): Caller {
-  const metadata = picked(context, tokenKeys);
+export function getCaller(context: CallContext): Caller {
+  const metadata = pickMetadata(context, tokenKeys);
   return { id: JSON.stringify(metadata), metadata };
 }
 
 /** Returns the metadata to forward with a call that is not coalesced. */
-export function metadataOf(context: CallContext): Metadata {
-  return picked(context, passedKeys);
+export function getForwardableMetadata(context: CallContext): Metadata {
+  return pickMetadata(context, forwardedKeys);
 }
 
 /** One object for all calls without metadata, whose headers are then compressed once. */
 const noMetadata: Metadata = {};
 
 /** Replaces characters that are invalid in a header with "?". No valid token contains "?", so the member still rejects the token. */
-function picked({ metadata }: CallContext, keys: readonly string[]): Metadata {
+function pickMetadata({ metadata }: CallContext, keys: readonly string[]): Metadata {
   const entries = keys.flatMap((key) => {
     const value = metadata.get(key)?.[0];
     return value === undefined ? [] : [[key, value.replaceAll(/[^ -~]/g, "?")]];
@@ -38,14 +38,14 @@ function picked({ metadata }: CallContext, keys: readonly string[]): Metadata {
 }
 
 /** Converts a member's error to a WireError with the same status, for the client. */
-export function passedOn(error: unknown): unknown {
+export function toWireError(error: unknown): unknown {
   if (!(error instanceof TransportError)) return error;
   return new WireError({ code: error.grpcStatus as Code, message: error.message }, { cause: error });
 }
 
 /** Whether the same call may succeed on a new connection or on another member. */
-export function isPassing(error: unknown): boolean {
-  const failure = passedOn(error);
+export function isTransient(error: unknown): boolean {
+  const failure = toWireError(error);
   if (!(failure instanceof WireError)) return false;
   return failure.code === Code.UNAVAILABLE || failure.code === Code.CANCELLED || isFromLearner(failure);
 }

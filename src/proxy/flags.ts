@@ -1,5 +1,5 @@
 /** Flags and help of `litecd gateway start` and `litecd grpc-proxy start`. The flags match etcd's. */
-import { formatDuration } from "../base/go.js";
+import { formatDuration } from "../base/go-formats.js";
 import {
   boolean,
   duration,
@@ -116,20 +116,20 @@ export function startUsage(name: ProgramName): string {
   const rows = Object.entries(table)
     .toSorted(([one], [other]) => (one < other ? -1 : 1))
     .map(([long, flag]) => {
-      const names = `${flag.short === undefined ? "   " : `-${flag.short},`} --${long} ${typeOf(flag)}`.trimEnd();
-      return [names, flag.summary + defaultOf(flag)] as const;
+      const names = `${flag.short === undefined ? "   " : `-${flag.short},`} --${long} ${flagTypeName(flag)}`.trimEnd();
+      return [names, flag.summary + formatDefault(flag)] as const;
     });
   const width = Math.max(...rows.map(([names]) => names.length));
   const lines = rows.map(([names, summary]) => `  ${names.padEnd(width)}   ${summary}\n`);
   return `Usage:\n  litecd ${name} start [flags]\n\nFlags:\n${lines.join("")}`;
 }
 
-function typeOf(flag: Flag): string {
+function flagTypeName(flag: Flag): string {
   if (flag.kind === "integer") return flag.sign === "unsigned" ? "uint" : "int";
   return { boolean: "", string: "string", duration: "duration", list: "strings" }[flag.kind];
 }
 
-function defaultOf({ kind, initial }: Flag): string {
+function formatDefault({ kind, initial }: Flag): string {
   if (initial === false || initial === 0n || String(initial) === "") return "";
   if (kind === "duration") return ` (default ${formatDuration(initial)})`;
   return ` (default ${kind === "list" ? `[${initial.join(",")}]` : kind === "string" ? `"${initial}"` : initial})`;

@@ -4,22 +4,22 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
-import { formatDuration, goQuote, milliseconds } from "../base/go.js";
-import { parseEndpoint, withoutSecrets } from "../client/transport/endpoint-forms.js";
+import { formatDuration, goQuote, milliseconds } from "../base/go-formats.js";
+import { parseEndpoint, withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { isWildcard, listenAt } from "../server/listen/port.js";
 import type { Logger } from "../server/runtime/logger.js";
 import {
   type Address,
-  addressOf,
   addressText,
-  distrust,
   listenFailure,
+  parseAddress,
   readNamedFile,
+  resolveTargets,
   type Target,
-  targetsOf,
+  verifyMemberCertificate,
 } from "./addresses.js";
 import { type GatewayValues, StartRefused } from "./flags.js";
-import { LoopDetector } from "./gateway-loops.js";
+import { LoopDetector } from "./gateway-loop-detection.js";
 
 export interface Running {
   /** `host:port`, with the actual port if port 0 was requested. */
@@ -46,10 +46,10 @@ const keepAlive = { keepAlive: true, keepAliveInitialDelay: 30_000, noDelay: tru
 
 /** Rejects with StartRefused. */
 export async function startGateway(values: GatewayValues, logger: Logger): Promise<Running> {
-  const listen = addressOf(values["listen-addr"]);
+  const listen = parseAddress(values["listen-addr"]);
   if (listen === undefined)
     throw new StartRefused(`failed to validate listen address: ${withoutSecrets(values["listen-addr"])}`);
-  const remotes = await trusted((await targetsOf(values, logger)).map(remoteOf), values, logger);
+  const remotes = await filterTrusted((await resolveTargets(values, logger)).map(toRemote), values, logger);
   await refuseLoop(listen, remotes);
   const gateway = new Gateway(remotes, values["retry-delay"], logger);
   const server = createServer({ ...keepAlive, pauseOnConnect: true }, (client) => void gateway.serve(client));
@@ -73,25 +73,29 @@ export async function startGateway(values: GatewayValues, logger: Logger): Promi
   };
 }
 
-function remoteOf(target: Target): Remote {
+function toRemote(target: Target): Remote {
   const written = target.endpoint.replace(/^https?:\/\//, "").replace(/\/$/, "");
-  const address = addressOf(written) && addressOf(parseEndpoint(target.endpoint, false).target);
+  const address = parseAddress(written) && parseAddress(parseEndpoint(target.endpoint, false).target);
   if (address === undefined)
     throw new StartRefused(`error parsing endpoint ${goQuote(target.endpoint)}: expected host:port`);
   return { ...target, address, deadUntilMs: 0 };
 }
 
-async function trusted(remotes: readonly Remote[], values: GatewayValues, logger: Logger): Promise<readonly Remote[]> {
+async function filterTrusted(
+  remotes: readonly Remote[],
+  values: GatewayValues,
+  logger: Logger,
+): Promise<readonly Remote[]> {
   const { "discovery-srv": domain, "trusted-ca-file": caFile } = values;
   if (domain === "" || values["insecure-discovery"]) return remotes;
   const ca = caFile === "" ? undefined : readNamedFile(caFile);
-  const problems = await Promise.all(remotes.map(({ address }) => distrust(address, domain, ca)));
-  const kept = remotes.filter(({ endpoint }, at) => {
+  const problems = await Promise.all(remotes.map(({ address }) => verifyMemberCertificate(address, domain, ca)));
+  const verified = remotes.filter(({ endpoint }, at) => {
     const error = problems[at];
     if (error !== undefined) logger.warn("failed to validate discovered endpoints", { endpoint, error });
     return error === undefined;
   });
-  if (kept.length > 0) return kept;
+  if (verified.length > 0) return verified;
   throw new StartRefused(
     `no endpoints found: no member has a certificate for ${domain} that is trusted by --trusted-ca-file`,
   );
@@ -100,20 +104,20 @@ async function trusted(remotes: readonly Remote[], values: GatewayValues, logger
 /** Rejects an endpoint that is the gateway itself, which would connect to itself until it runs out of file descriptors. */
 async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<void> {
   const isEverywhere = isWildcard(listen.host);
-  const ofMachine = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
-  const own = isEverywhere ? [...ofMachine, "0.0.0.0", "::"] : await ipsOf(listen.host);
+  const localIps = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
+  const own = isEverywhere ? [...localIps, "0.0.0.0", "::"] : await resolveIps(listen.host);
   for (const { address } of remotes.filter((remote) => remote.address.port === listen.port)) {
-    const ip = (await ipsOf(address.host)).find((each) => own.includes(each));
+    const ip = (await resolveIps(address.host)).find((each) => own.includes(each));
     if (ip === undefined) continue;
-    const way = `${addressText(address)}->${addressText({ ...address, host: ip })}`;
+    const resolution = `${addressText(address)}->${addressText({ ...address, host: ip })}`;
     throw new StartRefused(
-      `SRV or endpoint (${way}) should not resolve to the gateway listen addr (${addressText(listen)})`,
+      `SRV or endpoint (${resolution}) should not resolve to the gateway listen addr (${addressText(listen)})`,
     );
   }
 }
 
 /** Returns no addresses if the lookup fails. The name may resolve later, and connection attempts report the error. */
-async function ipsOf(host: string): Promise<readonly string[]> {
+async function resolveIps(host: string): Promise<readonly string[]> {
   return (await lookup(host, { all: true }).catch(() => [])).map(({ address }) => address);
 }
 
@@ -123,8 +127,8 @@ async function ipsOf(host: string): Promise<readonly string[]> {
  */
 export function pick(
   remotes: readonly Remote[],
-  turn: number,
-  below: (bound: number) => number = randomInt,
+  roundRobinIndex: number,
+  randomBelow: (bound: number) => number = randomInt,
 ): Remote | undefined {
   const nowMs = performance.now();
   const alive = remotes.filter(({ deadUntilMs }) => deadUntilMs <= nowMs);
@@ -132,8 +136,8 @@ export function pick(
   const lowest = Math.min(...candidates.map(({ priority }) => priority));
   const first = candidates.filter(({ priority }) => priority === lowest);
   const total = first.reduce((sum, { weight }) => sum + weight, 0);
-  if (total === 0) return first[turn % first.length];
-  let left = below(total);
+  if (total === 0) return first[roundRobinIndex % first.length];
+  let left = randomBelow(total);
   return first.find(({ weight }) => (left -= weight) < 0);
 }
 
@@ -145,7 +149,7 @@ class Gateway {
   private readonly loopDetectors: ReadonlyMap<Remote, LoopDetector>;
   /** Endpoints that lead back to this gateway, and until when they are skipped even if there is no other. */
   private readonly loopingUntilMs = new Map<Remote, number>();
-  private turn = 0;
+  private roundRobinIndex = 0;
 
   constructor(remotes: readonly Remote[], retryDelay: bigint, logger: Logger) {
     this.remotes = remotes;
@@ -189,9 +193,9 @@ class Gateway {
 
   /** Connects to a member, trying each at most once. */
   private async dial(client: Socket): Promise<{ readonly member: Socket; readonly remote: Remote } | undefined> {
-    const turn = this.turn++;
+    const roundRobinIndex = this.roundRobinIndex++;
     for (let left = this.remotes.filter((remote) => !this.isLooping(remote)); !client.destroyed; ) {
-      const remote = pick(left, turn);
+      const remote = pick(left, roundRobinIndex);
       if (remote === undefined) break;
       left = left.filter((other) => other !== remote);
       const member = connect({ ...remote.address, ...keepAlive });
@@ -203,13 +207,13 @@ class Gateway {
         return { member, remote };
       } catch (error) {
         member.destroy();
-        this.leaveOut(remote, error as NodeJS.ErrnoException);
+        this.deactivate(remote, error as NodeJS.ErrnoException);
       }
     }
     return undefined;
   }
 
-  private leaveOut(remote: Remote, { name, code, message }: NodeJS.ErrnoException): void {
+  private deactivate(remote: Remote, { name, code, message }: NodeJS.ErrnoException): void {
     // Running out of file descriptors is not the member's fault.
     if (code === "EMFILE" || remote.deadUntilMs > performance.now()) return;
     remote.deadUntilMs = performance.now() + milliseconds(this.retryDelay);

@@ -1,38 +1,38 @@
 /** `litecd grpc-proxy`: creates and connects the proxy's components, and opens its ports. */
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
-import { goQuote, milliseconds } from "../base/go.js";
-import { enterWatch, leaveEvents } from "../client/namespace.js";
-import { withoutSecrets } from "../client/transport/endpoint-forms.js";
+import { goQuote, milliseconds } from "../base/go-formats.js";
+import { prefixWatch, stripEvents } from "../client/namespace.js";
+import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity, TlsIdentity } from "../client/transport/tls.js";
 import type { ConnectionSettings } from "../client/transport/transport.js";
 import { parseConfig } from "../server/config/parse.js";
 import { createRpcServer, type RpcServer } from "../server/grpc/server.js";
 import { createHttpServer, serveOverHttp2 } from "../server/http/server.js";
 import { type Listeners, openListeners } from "../server/listen/listen.js";
-import { clientAdmissionOf, portSecurityOf } from "../server/member/security.js";
+import { clientListenerTls, openClientTls } from "../server/member/tls-setup.js";
 import { createMetrics, type Metrics } from "../server/metrics/definitions.js";
 import { Counter } from "../server/metrics/instruments.js";
 import { systemClock } from "../server/runtime/clock.js";
 import { fileReserve } from "../server/runtime/file-reserve.js";
 import type { Logger } from "../server/runtime/logger.js";
 import type { Admission } from "../server/tls/acceptor.js";
-import { commonNameOf } from "../server/tls/names.js";
-import { addressOf, listenFailure, readNamedFile, targetsOf } from "./addresses.js";
+import { getCommonName } from "../server/tls/names.js";
+import { listenFailure, parseAddress, readNamedFile, resolveTargets } from "./addresses.js";
 import { Cache } from "./cache.js";
 import { withCallLog } from "./call-log.js";
-import { Feeds } from "./feeds.js";
 import { type GrpcProxyValues, StartRefused } from "./flags.js";
 import type { Running } from "./gateway.js";
-import { itself, Listing } from "./listing.js";
+import { createHttpHandler } from "./http-endpoints.js";
+import { Renewals } from "./lease-renewals.js";
 import { Members } from "./members.js";
 import { type ProxyParts, proxyMethods } from "./methods.js";
-import { createPages } from "./pages.js";
-import { Renewals } from "./renewals.js";
+import { ProxyRegistry, selfAsMember } from "./registry.js";
 import { createWatch } from "./watch.js";
+import { Feeds } from "./watch-feeds.js";
 import type { WatchMemory } from "./watch-memory.js";
 
-export interface Surroundings {
+export interface ProxyEnvironment {
   readonly logger: Logger;
   /** Called when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
@@ -42,22 +42,22 @@ export interface Surroundings {
 const drainMs = 5_000;
 
 /** Rejects with StartRefused or TlsRefused. The proxy starts even if no member is reachable. */
-export async function startGrpcProxy(given: GrpcProxyValues, surroundings: Surroundings): Promise<Running> {
-  const { logger } = surroundings;
+export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyEnvironment): Promise<Running> {
+  const { logger } = environment;
   const values = withoutCredentials(given);
-  check(values);
-  const admission = await admissionOf(values, logger);
-  const settings = await settingsOf(values, logger);
-  const endpoints = (await targetsOf(values, logger)).map(({ endpoint }) => endpoint);
+  validateFlags(values);
+  const admission = await createAdmission(values, logger);
+  const settings = await createConnectionSettings(values, logger);
+  const endpoints = (await resolveTargets(values, logger)).map(({ endpoint }) => endpoint);
   const syncMs = milliseconds(values["endpoints-auto-sync-interval"]);
   const members = new Members({ endpoints, settings, syncMs, logger });
   const metrics = createMetrics();
-  const parts = partsOf(values, members, metrics);
-  let listing: Listing | undefined;
+  const parts = createParts(values, members, metrics);
+  let registry: ProxyRegistry | undefined;
   const advertised = values["advertise-client-url"];
-  const listed = advertised === "" ? undefined : () => listing?.members() ?? [itself(advertised)];
-  const pages = createPages({ members, tls: settings.tls, metrics, hasProfiles: values["enable-pprof"], logger });
-  const rpc = rpcOf({ ...parts, listed }, { ...surroundings, values, metrics, pages });
+  const listed = advertised === "" ? undefined : () => registry?.members() ?? [selfAsMember(advertised)];
+  const pages = createHttpHandler({ members, tls: settings.tls, metrics, hasProfiles: values["enable-pprof"], logger });
+  const rpc = createProxyServer({ ...parts, listed }, { ...environment, values, metrics, pages });
   const closeParts = (): void => [parts.cache, parts.renewals, parts.feeds, members].forEach((part) => part.close());
   const ports = await openPorts({ values, admission, rpc, pages, logger }).catch((error: unknown) => {
     closeParts();
@@ -71,13 +71,13 @@ export async function startGrpcProxy(given: GrpcProxyValues, surroundings: Surro
     // Bypass this proxy, which would add the namespace a second time.
     const direct = namespace === "" ? endpoints : await members.endpointsWithoutLoops();
     const client = { endpoints: direct, ...(settings.tls === undefined ? {} : { tls: settings.tls }) };
-    listing = new Listing({ client, prefix: namespace + prefix, ttl: Number(ttl), address: advertised, logger });
+    registry = new ProxyRegistry({ client, prefix: namespace + prefix, ttl: Number(ttl), address: advertised, logger });
   }
   logger.info("started gRPC proxy", { address: ports.address });
   return {
     address: ports.address,
     close: async () => {
-      await Promise.all([listing?.close(), rpc.close(drainMs), ports.close(drainMs)]);
+      await Promise.all([registry?.close(), rpc.close(drainMs), ports.close(drainMs)]);
       closeParts();
     },
   };
@@ -89,14 +89,14 @@ function withoutCredentials(values: GrpcProxyValues): GrpcProxyValues {
   return { ...values, ...Object.fromEntries(urls.map((name) => [name, withoutSecrets(values[name])])) };
 }
 
-function check(values: GrpcProxyValues): void {
+function validateFlags(values: GrpcProxyValues): void {
   const { "resolver-prefix": prefix, "resolver-ttl": ttl, "listen-addr": listen, "metrics-addr": metricsUrl } = values;
   const problems: readonly (readonly [boolean, string])[] = [
     [prefix !== "" && ttl < 1n, `invalid resolver-ttl ${ttl}`],
     [prefix === "" && ttl > 0n, 'invalid resolver-prefix ""'],
     [prefix !== "" && values["advertise-client-url"] === "", 'invalid advertise-client-url ""'],
     [values["self-signed-cert-validity"] === 0n, "selfSignedCertValidity is invalid,it should be greater than 0"],
-    [addressOf(listen) === undefined, `listen tcp: address ${listen}: expected host:port`],
+    [parseAddress(listen) === undefined, `listen tcp: address ${listen}: expected host:port`],
     [
       metricsUrl !== "" && !/^(https?|unixs?):\/\//.test(metricsUrl),
       `cannot parse ${goQuote(metricsUrl)}: expected http://host:port`,
@@ -112,13 +112,13 @@ function check(values: GrpcProxyValues): void {
 }
 
 /** Configures TLS for clients in the same way as a member with the same flags. */
-async function admissionOf(values: GrpcProxyValues, logger: Logger): Promise<Admission | undefined> {
+async function createAdmission(values: GrpcProxyValues, logger: Logger): Promise<Admission | undefined> {
   const scheme = isSecure(values) ? "https" : "http";
   const same = ["auto-tls", "cert-file", "key-file", "client-crl-file", "trusted-ca-file", "data-dir"] as const;
   const versions = ["self-signed-cert-validity", "tls-min-version", "tls-max-version"] as const;
   // A generated certificate must cover the hosts of these URLs.
   const urls = [values["listen-addr"], values["advertise-client-url"].replace(/^\w+:\/\//, "")]
-    .filter((address) => (addressOf(address)?.host ?? "") !== "")
+    .filter((address) => (parseAddress(address)?.host ?? "") !== "")
     .map((address) => `${scheme}://${address}`);
   const argv = [
     ...[...same, ...versions].map((name) => `--${name}=${values[name]}`),
@@ -128,7 +128,7 @@ async function admissionOf(values: GrpcProxyValues, logger: Logger): Promise<Adm
   ];
   const parsed = parseConfig({ argv, env: {}, readFile: () => "" });
   if (parsed.kind === "error") throw new StartRefused(parsed.message);
-  return parsed.kind === "config" ? clientAdmissionOf(parsed.config, logger) : undefined;
+  return parsed.kind === "config" ? openClientTls(parsed.config, logger) : undefined;
 }
 
 function isSecure(values: GrpcProxyValues): boolean {
@@ -138,12 +138,12 @@ function isSecure(values: GrpcProxyValues): boolean {
   );
 }
 
-async function settingsOf(values: GrpcProxyValues, logger: Logger): Promise<ConnectionSettings> {
+async function createConnectionSettings(values: GrpcProxyValues, logger: Logger): Promise<ConnectionSettings> {
   const log: ConnectionSettings["log"] = ({ level, message, endpoint }) => logger[level](message, { endpoint });
   const timeMs = milliseconds(values["dial-keepalive-time"]);
   const { "max-send-bytes": sendMax, "max-recv-bytes": receiveMax } = values;
   return {
-    tls: await memberTlsOf(values, log),
+    tls: await loadMemberTls(values, log),
     keepAlive: timeMs > 0 && { timeMs, timeoutMs: milliseconds(values["dial-keepalive-timeout"]) },
     requestBytesMax: sendMax > 0n ? Number(sendMax) : 2 << 20,
     responseBytesMax: receiveMax > 0n ? Number(receiveMax) : undefined,
@@ -154,7 +154,7 @@ async function settingsOf(values: GrpcProxyValues, logger: Logger): Promise<Conn
 }
 
 /** All connections to members share one identity, so that a certificate is checked whenever it is loaded. */
-async function memberTlsOf(
+async function loadMemberTls(
   values: GrpcProxyValues,
   log: ConnectionSettings["log"],
 ): Promise<SharedTlsOptions | undefined> {
@@ -164,7 +164,7 @@ async function memberTlsOf(
   const pair = cert === "" ? {} : { cert: { file: cert }, key: { file: key } };
   const tls = { ...(cacert === "" ? {} : { ca: { file: cacert } }), ...pair, insecureSkipVerify };
   const identity = new TlsIdentity(tls, log, (own) => {
-    const name = commonNameOf(own);
+    const name = getCommonName(own);
     if (name === undefined) return;
     const why = "members would authenticate every client of the proxy as this user";
     throw new Error(`cert has non empty Common Name (${name}): ${cert}: ${why}`);
@@ -179,17 +179,17 @@ async function memberTlsOf(
   return { ...tls, [sharedIdentity]: identity };
 }
 
-function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
+function createParts(values: GrpcProxyValues, members: Members, metrics: Metrics) {
   const namespace = Buffer.from(values.namespace);
   const isWhole = namespace.length === 0;
-  const feeds = new Feeds(members, (response) => (isWhole ? undefined : leaveEvents(response, namespace)));
+  const feeds = new Feeds(members, (response) => (isWhole ? undefined : stripEvents(response, namespace)));
   const [cache, renewals, sharedEvents] = [new Cache(feeds), new Renewals(members), new Counter()];
   const memoryByConnection = new Map<string, WatchMemory>();
   const watch = createWatch({
     memoryByConnection,
     feeds,
     sharedEvents,
-    enter: (request) => (isWhole ? request : enterWatch(request, namespace)),
+    enter: (request) => (isWhole ? request : prefixWatch(request, namespace)),
   });
   // etcd exports all of these as gauges, despite the `_total` suffix.
   const gauge = (name: string, help: string, read: () => number): void =>
@@ -209,7 +209,11 @@ function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
   );
   gauge("litecd_grpc_proxy_member_watches", "Upstream watches on members.", () => feeds.count().feeds);
   gauge("litecd_grpc_proxy_member_renewal_streams", "Lease keep-alive streams to members.", () => renewals.count);
-  gauge("litecd_grpc_proxy_kept_event_bytes", "Memory used by events buffered for watchers.", () => feeds.keptBytes);
+  gauge(
+    "litecd_grpc_proxy_kept_event_bytes",
+    "Memory used by events buffered for watchers.",
+    () => feeds.bufferedBytes,
+  );
   gauge("litecd_grpc_proxy_watch_bytes", "Memory used by watches, as counted for the per-connection limit.", () =>
     [...memoryByConnection.values()].reduce((sum, { bytes }) => sum + bytes, 0),
   );
@@ -226,13 +230,16 @@ function partsOf(values: GrpcProxyValues, members: Members, metrics: Metrics) {
   };
 }
 
-interface Serving extends Surroundings {
+interface ProxyServerOptions extends ProxyEnvironment {
   readonly values: GrpcProxyValues;
   readonly metrics: Metrics;
   readonly pages: RequestListener;
 }
 
-function rpcOf(parts: ProxyParts, { values, metrics, pages, logger, onFatal }: Serving): RpcServer {
+function createProxyServer(
+  parts: ProxyParts,
+  { values, metrics, pages, logger, onFatal }: ProxyServerOptions,
+): RpcServer {
   const methods = proxyMethods(parts);
   return createRpcServer({
     methods: values["experimental-enable-grpc-logging"] ? withCallLog(methods, logger) : methods,
@@ -252,7 +259,7 @@ function rpcOf(parts: ProxyParts, { values, metrics, pages, logger, onFatal }: S
     electionTimeoutMs: 1_000,
     hasLeader: () => parts.members.mayHaveLeader(),
     isLearner: () => false,
-    onOther: (request) => serveOverHttp2(pages, request),
+    onHttpRequest: (request) => serveOverHttp2(pages, request),
     onFatal,
   });
 }
@@ -288,7 +295,7 @@ async function openPorts({
       { url, http1, http2: (socket) => rpc.accept(socket), hold: true },
       ...(metricsUrl === "" ? [] : [{ url: metricsUrl, http1 }]),
     ],
-    { ...portSecurityOf(admission, logger), admit: (socket) => reserve.client(socket) },
+    { ...clientListenerTls(admission, logger), admit: (socket) => reserve.client(socket) },
   ).catch((error: NodeJS.ErrnoException & { port?: number }) => {
     throw listenFailure(metricsUrl.endsWith(`:${error.port}`) ? metricsUrl.replace(/^\w+:\/\//, "") : listen, error);
   });

@@ -1,10 +1,10 @@
 /** Entry point of `litecd gateway` and `litecd grpc-proxy`: parses the command line, and prints help or runs until a shutdown signal. */
-import { InputError } from "../base/go.js";
-import { type CommandLine, parseCommandLine, valuesOf } from "../cli/command-line/parse.js";
+import { InputError } from "../base/go-formats.js";
+import { type CommandLine, flagValues, parseCommandLine } from "../cli/command-line/parse.js";
 import { ListenError } from "../server/listen/port.js";
 import { createLogger, type Logger } from "../server/runtime/logger.js";
-import { boundNewSpace } from "../server/runtime/new-space.js";
-import { type StandardOutput, tellServiceManager } from "../server/runtime/process.js";
+import { notifySystemd, type StandardOutput } from "../server/runtime/process.js";
+import { boundNewSpace } from "../server/runtime/v8-new-space.js";
 import { TlsRefused } from "../server/tls/files.js";
 import {
   gatewayFlags,
@@ -16,7 +16,7 @@ import {
   startUsage,
 } from "./flags.js";
 import type { Running } from "./gateway.js";
-import type { Surroundings } from "./grpc-proxy.js";
+import type { ProxyEnvironment } from "./grpc-proxy.js";
 
 /** The process environment that the two programs use. */
 export interface ProxyWorld {
@@ -27,7 +27,7 @@ export interface ProxyWorld {
   run(
     logger: Logger,
     shownWords: readonly string[],
-  ): { readonly told: Promise<unknown>; readonly onFatal: (error: unknown) => void };
+  ): { readonly shutdown: Promise<unknown>; readonly onFatal: (error: unknown) => void };
 }
 
 const exitFailed = 1;
@@ -57,7 +57,7 @@ async function serve(
   const level = given.get("debug") === true ? "debug" : "info";
   const format = stderr.isTTY === true ? "console" : "json";
   const logger = createLogger({ level, format, write: (text) => void stderr.write(text), now: () => new Date() }, name);
-  const { told, onFatal } = world.run(logger, words.map(withoutCredentials));
+  const { shutdown, onFatal } = world.run(logger, words.map(withoutCredentials));
   boundNewSpace();
   let running: Running;
   try {
@@ -67,9 +67,9 @@ async function serve(
     stderr.write(`${error.message}\n`);
     return exitFailed;
   }
-  await tellServiceManager("ready", { env, logger });
-  await told;
-  await Promise.all([tellServiceManager("stopping", { env, logger }), running.close()]);
+  await notifySystemd("ready", { env, logger });
+  await shutdown;
+  await Promise.all([notifySystemd("stopping", { env, logger }), running.close()]);
   logger.info(`the ${name.replace("grpc-", "")} has stopped`);
   return 0;
 }
@@ -92,11 +92,11 @@ function usageError(error: InputError, name: ProgramName, words: readonly string
   return error.message.replace(/^invalid argument ".*" for "-/s, 'invalid argument "***" for "-');
 }
 
-async function start(name: ProgramName, given: CommandLine["given"], surroundings: Surroundings): Promise<Running> {
+async function start(name: ProgramName, given: CommandLine["given"], environment: ProxyEnvironment): Promise<Running> {
   if (name === "gateway") {
     const { startGateway } = await import("./gateway.js");
-    return startGateway(valuesOf(gatewayFlags, given), surroundings.logger);
+    return startGateway(flagValues(gatewayFlags, given), environment.logger);
   }
   const { startGrpcProxy } = await import("./grpc-proxy.js");
-  return startGrpcProxy(valuesOf(grpcProxyFlags, given), surroundings);
+  return startGrpcProxy(flagValues(grpcProxyFlags, given), environment);
 }

@@ -12,9 +12,9 @@ import {
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/abort.js";
-import { proveSeparate, refusalText, type StoreCalls } from "../base/separate-stores.js";
+import { proveSeparate, type StoreCalls, separateStoresMessage } from "../base/separate-stores.js";
 import { authMethods, clusterMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/methods.js";
-import { withoutSecrets } from "../client/transport/endpoint-forms.js";
+import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { connectGrpc } from "../client/transport/grpc.js";
 import {
   type Connection,
@@ -26,8 +26,8 @@ import {
 import { CheckedProgress, statusMsMax } from "../client/watch/checked-progress.js";
 import { abortError } from "../server/replica/waiting.js";
 import type { Logger } from "../server/runtime/logger.js";
-import { type Caller, isFromLearner, type Metadata, passedOn } from "./callers.js";
-import { isLoop, viaThisProxy } from "./loops.js";
+import { type Caller, isFromLearner, type Metadata, toWireError } from "./callers.js";
+import { isLoop, viaThisProxy } from "./loop-detection.js";
 
 export interface MembersOptions {
   readonly endpoints: readonly string[];
@@ -37,11 +37,11 @@ export interface MembersOptions {
   readonly logger: Logger;
 }
 
-export interface Passage {
+export interface ForwardOptions {
   readonly metadata: Metadata;
   readonly signal: AbortSignal;
   /** How many of a connection's {@link callsMax} slots the call occupies. Defaults to 1. */
-  readonly places?: number;
+  readonly slots?: number;
 }
 
 /** In order of preference. */
@@ -50,20 +50,20 @@ type State = (typeof states)[number];
 
 /** Maximum calls per connection. A member limits the memory that each connection can use, and treats the proxy as one client. */
 export const callsMax = 1_000;
-const probe = { apartMs: 1_000, apartWhenUnwellMs: 250, timeoutMs: 2_000 };
+const probe = { intervalMs: 1_000, unhealthyIntervalMs: 250, timeoutMs: 2_000 };
 /** How long a member may be unhealthy before its calls are aborted, if another member is healthy. Longer than an election. */
-const patienceMs = 3_000;
+const unhealthyMsMax = 3_000;
 /** Maximum wait for a usable member. */
 const waitMs = 5_000;
 /** Maximum wait for a healthy member's response to a request with a token. */
-const holding = { msMax: 5_000, pollMs: 250 };
+const stall = { msMax: 5_000, pollMs: 250 };
 
 /** etcd's Go client matches this text to conclude that a write was not sent. */
 const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection available" };
 
-interface Lane {
+interface PooledConnection {
   readonly connection: Connection;
-  taken: number;
+  usedSlots: number;
 }
 
 class Member {
@@ -73,13 +73,13 @@ class Member {
   /** Whether the endpoint leads back to this proxy. It then counts as unreachable. */
   isLooping = false;
   /** The last time that the member was seen healthy. */
-  wellMs = performance.now();
+  lastHealthyMs = performance.now();
   readonly endpoint: string;
   /** A separate connection for probes, so that a large response does not make the member appear dead. */
   readonly probing: Connection;
   readonly gone = new AbortController();
   private readonly settings: ConnectionSettings;
-  private lanes: Lane[] = [];
+  private pool: PooledConnection[] = [];
 
   constructor(endpoint: string, settings: ConnectionSettings) {
     this.endpoint = endpoint;
@@ -87,22 +87,22 @@ class Member {
     this.probing = connectGrpc(endpoint, settings);
   }
 
-  take(places: number): Lane {
-    let lane = this.lanes.find(({ taken }) => taken + places <= callsMax);
-    if (lane === undefined)
-      this.lanes.push((lane = { connection: connectGrpc(this.endpoint, this.settings), taken: 0 }));
-    lane.taken += places;
-    return lane;
+  acquire(slots: number): PooledConnection {
+    let pooled = this.pool.find(({ usedSlots }) => usedSlots + slots <= callsMax);
+    if (pooled === undefined)
+      this.pool.push((pooled = { connection: connectGrpc(this.endpoint, this.settings), usedSlots: 0 }));
+    pooled.usedSlots += slots;
+    return pooled;
   }
 
-  closeLanes(isDue: (lane: Lane, at: number) => boolean): void {
-    const due = this.lanes.filter(isDue);
-    this.lanes = this.lanes.filter((lane) => !due.includes(lane));
+  closeConnections(isDue: (pooled: PooledConnection, at: number) => boolean): void {
+    const due = this.pool.filter(isDue);
+    this.pool = this.pool.filter((pooled) => !due.includes(pooled));
     for (const { connection } of due) connection.close();
   }
 
   /** Reads the member list over the probe connection. Rejects with a TransportError. */
-  async list({ metadata, signal }: Passage): Promise<MemberListResponse> {
+  async list({ metadata, signal }: ForwardOptions): Promise<MemberListResponse> {
     const { timeoutMs } = probe;
     await this.probing.ready({ timeoutMs, signal });
     const wire = { metadata, deadlineMs: timeoutMs, signal };
@@ -123,7 +123,7 @@ class Member {
   close(): void {
     this.gone.abort();
     this.probing.close();
-    this.closeLanes(() => true);
+    this.closeConnections(() => true);
   }
 }
 
@@ -137,7 +137,7 @@ export class Members {
   /** When a member last responded to a probe, with or without a leader. */
   private reachedMs = performance.now();
   private all: Member[];
-  private chosen: Member | undefined;
+  private selected: Member | undefined;
   /** The last time that the selected member or its state changed. */
   private steadyMs = performance.now();
   private syncedMs = performance.now();
@@ -166,7 +166,7 @@ export class Members {
 
   /** The endpoint that currently receives calls. */
   get endpoint(): string | undefined {
-    return this.choose()?.endpoint;
+    return this.select()?.endpoint;
   }
 
   /** False only if the members report that there is no leader. Clients give up on "no leader", but retry when a member is unreachable. */
@@ -189,23 +189,24 @@ export class Members {
     if (Object.keys(metadata).length === 0) return () => {};
     const startedMs = performance.now();
     const timer = setInterval(() => {
-      if (this.choose()?.state !== "healthy") return;
-      if (performance.now() - Math.max(startedMs, this.steadyMs) < holding.msMax) return;
+      if (this.select()?.state !== "healthy") return;
+      if (performance.now() - Math.max(startedMs, this.steadyMs) < stall.msMax) return;
       clearInterval(timer);
       listener();
-    }, holding.pollMs).unref();
+    }, stall.pollMs).unref();
     return () => clearInterval(timer);
   }
 
   /** Rejects with a WireError. A request is retried only if it was definitely not sent. */
-  async unary<Req, Res>(method: Method<Req, Res>, request: Req, passage: Passage): Promise<Res> {
+  async unary<Req, Res>(method: Method<Req, Res>, request: Req, callOptions: ForwardOptions): Promise<Res> {
     // Every client concludes from "no leader" that a write was not applied. But the error ends a stream permanently, even when it is the
     // response to the login that etcd's Go client performs before reopening a stream.
-    const failsAsLeaderless = passage.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
-    if (failsAsLeaderless && this.choose() === undefined) throw new WireError(status.NoLeader);
-    return this.attempt(passage, async ({ connection }, release) => {
+    const failsAsLeaderless =
+      callOptions.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
+    if (failsAsLeaderless && this.select() === undefined) throw new WireError(status.NoLeader);
+    return this.attempt(callOptions, async ({ connection }, release) => {
       try {
-        return await connection.unary(method, request, { ...passage, deadlineMs: undefined });
+        return await connection.unary(method, request, { ...callOptions, deadlineMs: undefined });
       } finally {
         release();
       }
@@ -216,36 +217,36 @@ export class Members {
   async catchUp(signal: AbortSignal): Promise<void> {
     const request = RangeRequest.create({ key: Uint8Array.of(0), countOnly: true });
     await this.unary(kvMethods.range, request, { metadata: withLeader, signal }).catch((error: unknown) => {
-      if (!(error instanceof WireError && asksForToken.includes(error.code))) throw error;
+      if (!(error instanceof WireError && authErrorCodes.includes(error.code))) throw error;
     });
   }
 
   /** Forwards another proxy's probe to the selected member. Rejects immediately with a WireError if there is none. */
-  async checkRoute(passage: Passage): Promise<void> {
-    const member = this.choose();
+  async checkRoute(callOptions: ForwardOptions): Promise<void> {
+    const member = this.select();
     if (member === undefined) throw new WireError(noConnection);
     try {
-      await member.list(passage);
+      await member.list(callOptions);
     } catch (error) {
-      if (stateAfter(error) !== "healthy") throw passedOn(error);
+      if (stateAfter(error) !== "healthy") throw toWireError(error);
     }
   }
 
   /** Opens a stream, which holds its slot until the signal aborts; the caller must abort it. The stream fails with a TransportError. */
-  duplex<Req, Res>(method: Method<Req, Res>, passage: Passage): Promise<Duplex<Req, Res>> {
-    return this.attempt(passage, async ({ connection }, release) => {
-      const stream = connection.duplex(method, { ...passage, deadlineMs: undefined });
-      onAbort(passage.signal, release);
+  duplex<Req, Res>(method: Method<Req, Res>, callOptions: ForwardOptions): Promise<Duplex<Req, Res>> {
+    return this.attempt(callOptions, async ({ connection }, release) => {
+      const stream = connection.duplex(method, { ...callOptions, deadlineMs: undefined });
+      onAbort(callOptions.signal, release);
       return stream;
     });
   }
 
   /** Like {@link duplex}, for a watch stream whose progress notifications are reliable with any member version. */
-  watch(passage: Passage): Promise<Duplex<WatchRequest, WatchResponse>> {
-    return this.attempt(passage, async ({ connection }, release) => {
-      const stream = connection.duplex(unpooledWatch, { ...passage, deadlineMs: undefined });
-      onAbort(passage.signal, release);
-      const wire = { ...passage, deadlineMs: statusMsMax };
+  watch(callOptions: ForwardOptions): Promise<Duplex<WatchRequest, WatchResponse>> {
+    return this.attempt(callOptions, async ({ connection }, release) => {
+      const stream = connection.duplex(unpooledWatch, { ...callOptions, deadlineMs: undefined });
+      onAbort(callOptions.signal, release);
+      const wire = { ...callOptions, deadlineMs: statusMsMax };
       return new CheckedProgress(stream, { status: () => connection.unary(maintenanceMethods.status, {}, wire) });
     });
   }
@@ -253,57 +254,57 @@ export class Members {
   close(): void {
     this.closing.abort();
     for (const member of this.all) member.close();
-    this.tellWaiting();
+    this.wakeWaiters();
   }
 
   private async attempt<Result>(
-    { signal, metadata, places = 1 }: Passage,
-    use: (lane: Lane, release: () => void) => Promise<Result>,
+    { signal, metadata, slots = 1 }: ForwardOptions,
+    use: (pooled: PooledConnection, release: () => void) => Promise<Result>,
   ): Promise<Result> {
     for (const untilMs = performance.now() + waitMs; performance.now() < untilMs; ) {
       if (signal.aborted) throw abortError(signal);
       if (this.closing.signal.aborted) break;
-      const member = this.choose();
+      const member = this.select();
       if (member === undefined) {
         // A client that requires a leader would rather try another endpoint than wait.
         if (metadata["hasleader"] === "true") break;
-        await this.news(untilMs, signal);
+        await this.waitForChange(untilMs, signal);
         continue;
       }
-      const lane = member.take(places);
-      let held = places;
+      const pooled = member.acquire(slots);
+      let held = slots;
       const release = (): void => {
-        lane.taken -= held;
+        pooled.usedSlots -= held;
         held = 0;
       };
       try {
-        if (!lane.connection.isReady()) await lane.connection.ready({ timeoutMs: probe.timeoutMs, signal });
-        return await use(lane, release);
+        if (!pooled.connection.isReady()) await pooled.connection.ready({ timeoutMs: probe.timeoutMs, signal });
+        return await use(pooled, release);
       } catch (error) {
         release();
         const isUnsent = error instanceof TransportError && !error.sent && error.grpcStatus === Code.UNAVAILABLE;
-        if (!isUnsent && !isLoop(error)) throw passedOn(error);
-        if (!signal.aborted) this.found(member, "unreachable", error);
+        if (!isUnsent && !isLoop(error)) throw toWireError(error);
+        if (!signal.aborted) this.setState(member, "unreachable", error);
       }
     }
     throw new WireError(noConnection);
   }
 
   /** Selects a member in the best available state. Ties are broken randomly, to spread many proxies across the members. */
-  private choose(): Member | undefined {
-    if (this.chosen?.state === "healthy") return this.chosen;
+  private select(): Member | undefined {
+    if (this.selected?.state === "healthy") return this.selected;
     const best = states.find((state) => state !== "unreachable" && this.all.some((member) => member.state === state));
     if (best === undefined) return undefined;
-    if (this.chosen?.state === best) return this.chosen;
+    if (this.selected?.state === best) return this.selected;
     const equals = this.all.filter(({ state }) => state === best);
-    this.chosen = equals[randomInt(equals.length)];
+    this.selected = equals[randomInt(equals.length)];
     this.steadyMs = performance.now();
-    this.options.logger.info("routing calls to member", { endpoint: this.chosen?.endpoint });
-    return this.chosen;
+    this.options.logger.info("routing calls to member", { endpoint: this.selected?.endpoint });
+    return this.selected;
   }
 
   /** Resolves when a member's state changes, at `untilMs`, or when the signal aborts. */
-  private async news(untilMs: number, signal: AbortSignal): Promise<void> {
+  private async waitForChange(untilMs: number, signal: AbortSignal): Promise<void> {
     const changed = new AbortController();
     const wake = (): void => changed.abort();
     const either = linkSignals(changed.signal, signal);
@@ -313,25 +314,28 @@ export class Members {
     either.dispose();
   }
 
-  private tellWaiting(): void {
+  private wakeWaiters(): void {
     for (const wake of this.waiting) wake();
   }
 
   private async keepProbing(member: Member): Promise<void> {
     const { signal } = member.gone;
     for (;;) {
-      await sleep(member.state === "healthy" ? probe.apartMs : probe.apartWhenUnwellMs, signal);
+      await sleep(member.state === "healthy" ? probe.intervalMs : probe.unhealthyIntervalMs, signal);
       if (signal.aborted) return;
       await this.probe(member);
       if (this.all.some(({ state }) => state !== "unreachable")) this.reachedMs = performance.now();
-      else if (performance.now() - this.reachedMs > patienceMs) for (const listener of this.cutOffListeners) listener();
-      const isGivenUp = performance.now() - member.wellMs > patienceMs && this.choose()?.state === "healthy";
-      member.closeLanes(({ taken }, at) => (isGivenUp && member.state !== "healthy") || (taken === 0 && at > 0));
+      else if (performance.now() - this.reachedMs > unhealthyMsMax)
+        for (const listener of this.cutOffListeners) listener();
+      const isGivenUp = performance.now() - member.lastHealthyMs > unhealthyMsMax && this.select()?.state === "healthy";
+      member.closeConnections(
+        ({ usedSlots }, at) => (isGivenUp && member.state !== "healthy") || (usedSlots === 0 && at > 0),
+      );
     }
   }
 
   /** Probes with MemberList, which is served from memory, and which a learner or a member without a leader rejects. */
-  private async probe(member: Member, turn?: "first"): Promise<void> {
+  private async probe(member: Member, occasion?: "first"): Promise<void> {
     const { signal } = member.gone;
     try {
       const list = await member.list({ metadata: withLeader, signal }).catch(async (error: unknown) => {
@@ -341,10 +345,10 @@ export class Members {
       this.header = list.header;
       if (member.state !== "healthy" || member.id === undefined)
         this.reportSeparateStores(member, list.header?.memberId);
-      this.found(member, "healthy");
+      this.setState(member, "healthy");
       this.sync(list);
     } catch (error) {
-      if (!signal.aborted) this.found(member, stateAfter(error), error, turn);
+      if (!signal.aborted) this.setState(member, stateAfter(error), error, occasion);
     }
   }
 
@@ -362,25 +366,26 @@ export class Members {
     const twin = this.all.find((other) => other !== member && other.id === id && other.state === "healthy");
     if (twin === undefined || id === undefined) return;
     void proveSeparate([twin.storeCalls(), member.storeCalls()], false).then((reason) => {
-      if (reason !== undefined) this.options.logger.error(refusalText([twin.endpoint, member.endpoint], reason));
+      if (reason !== undefined)
+        this.options.logger.error(separateStoresMessage([twin.endpoint, member.endpoint], reason));
     });
   }
 
-  private found(member: Member, state: State, error?: unknown, turn?: "first"): void {
-    if (state === "healthy") member.wellMs = performance.now();
+  private setState(member: Member, state: State, error?: unknown, occasion?: "first"): void {
+    if (state === "healthy") member.lastHealthyMs = performance.now();
     const isLooping = isLoop(error);
-    if (member.state === state && turn === undefined && (member.isLooping || !isLooping)) return;
+    if (member.state === state && occasion === undefined && (member.isLooping || !isLooping)) return;
     member.state = state;
     member.isLooping = isLooping;
     // Shared watches and renewals have no loop header, and would wait for each other.
-    if (isLooping) member.closeLanes(() => true);
-    if (member === this.chosen) this.steadyMs = performance.now();
+    if (isLooping) member.closeConnections(() => true);
+    if (member === this.selected) this.steadyMs = performance.now();
     const { logger } = this.options;
     const { endpoint } = member;
     if (state === "healthy") logger.info("member is healthy", { endpoint });
     else if (isLooping) logger.warn("endpoint leads back to this proxy and is not used", { endpoint });
     else logger.warn("member is unavailable", { endpoint, state, error: error instanceof Error ? error.message : "" });
-    this.tellWaiting();
+    this.wakeWaiters();
   }
 
   /**
@@ -397,7 +402,7 @@ export class Members {
     );
     const known = this.all.filter(({ endpoint }) => listed.has(endpoint));
     const isUsable = known.some(({ state }) => state === "healthy") && !known.some(({ isLooping }) => isLooping);
-    const kept = this.all.filter(
+    const retained = this.all.filter(
       ({ endpoint, state }) =>
         listed.delete(endpoint) || state === "healthy" || (!isUsable && endpoints.includes(endpoint)),
     );
@@ -409,13 +414,13 @@ export class Members {
         return [];
       }
     });
-    for (const member of this.all) if (!kept.includes(member)) member.close();
-    this.all = [...kept, ...added];
+    for (const member of this.all) if (!retained.includes(member)) member.close();
+    this.all = [...retained, ...added];
     for (const member of added) void this.keepProbing(member);
   }
 }
 
-const asksForToken: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
+const authErrorCodes: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
 const withLeader: Metadata = { ...viaThisProxy, hasleader: "true" };
 
 /** Copies pooled messages. Events are views of their message, so a buffered event would retain a whole 8 KiB Node buffer pool. */
@@ -432,5 +437,5 @@ function stateAfter(error: unknown): State {
   if (!(error instanceof TransportError)) return "unreachable";
   if (isFromLearner(error)) return "learner";
   if (error.message === status.NoLeader.message) return "leaderless";
-  return asksForToken.includes(error.grpcStatus) ? "healthy" : "unreachable";
+  return authErrorCodes.includes(error.grpcStatus) ? "healthy" : "unreachable";
 }

@@ -12,20 +12,20 @@ import { TimesDefinition } from "../../proto/gen/litecd/times.js";
 import { methodsOf } from "../../proto/methods.js";
 import { Code, WireError } from "../../proto/status.js";
 import { linkSignals } from "../base/abort.js";
-import { type Interval, intervalOf } from "../base/keys.js";
+import { type Interval, rangeToInterval } from "../base/keys.js";
 import { EtcdError } from "../client/errors.js";
-import { borderOf } from "../client/namespace.js";
+import { prefixMappingFor } from "../client/namespace.js";
 import type { Method as MemberMethod } from "../client/transport/transport.js";
 import { type Codec, decodeMessage, decodeProblem, verbatim } from "../grpc/frames.js";
 import { type CallContext, Encoded } from "../server/api/types.js";
 import { duplex, type Method, serverStream, unary } from "../server/grpc/types.js";
-import { type Answer, type Cache, writtenBy } from "./cache.js";
-import { callerOf, passedOn } from "./callers.js";
-import type { Feeds } from "./feeds.js";
-import { forwardedMetadata, isFromProxy } from "./loops.js";
+import { type Cache, type EncodedResponse, writtenBy } from "./cache.js";
+import { getCaller, toWireError } from "./callers.js";
+import type { Renewals } from "./lease-renewals.js";
+import { forwardedMetadata, isFromProxy } from "./loop-detection.js";
 import { callsMax, type Members } from "./members.js";
-import type { Renewals } from "./renewals.js";
 import type { createWatch } from "./watch.js";
+import type { Feeds } from "./watch-feeds.js";
 
 export interface ProxyParts {
   readonly members: Members;
@@ -60,7 +60,7 @@ const definitions = [kv, lease, cluster, maintenance, ...others.map((service) =>
 
 export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
   const { watch, renewals, listed, members } = parts;
-  const passing = new Passing(parts);
+  const forwarder = new Forwarder(parts);
   const own = [
     // The same handler serves both variants, since it always yields encoded events.
     duplex(watchMethod, watch as never, watch),
@@ -76,7 +76,7 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
           }),
         ]),
   ];
-  return new Map([...definitions.map((each) => passing.method(each)), ...own].map((method) => [method.path, method]));
+  return new Map([...definitions.map((each) => forwarder.method(each)), ...own].map((method) => [method.path, method]));
 }
 
 /** Methods whose streams can each have megabytes in flight. */
@@ -85,7 +85,7 @@ const bulky = new Set([kv.rangeStream.path, maintenance.snapshot.path]);
 const writesAnything =
   /\/(LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign|Auth(Enable|Disable)|(User|Role)(Delete|ChangePassword|Revoke\w+))$/;
 
-class Passing {
+class Forwarder {
   private readonly parts: ProxyParts;
   /** The highest revision of any KV response. Tracked only if `keepsOrder` is set. */
   private highest = 0;
@@ -104,50 +104,50 @@ class Passing {
     return unary(raw, handler, async (bytes, context) => new Encoded([await handler(bytes, context)]));
   }
 
-  private async unary(route: Route, bytes: Uint8Array, context: CallContext): Promise<Answer> {
+  private async unary(route: Route, bytes: Uint8Array, context: CallContext): Promise<EncodedResponse> {
     const { cache, feeds, keepsOrder } = this.parts;
     if (route.path === kv.range.path) {
       const request = decode(rpc.RangeRequest, bytes);
       if (!request.serializable) {
-        const answer = await this.ask(route, bytes, context);
+        const response = await this.forward(route, bytes, context);
         // A client's cache compares this revision with its watch. If the cluster was restored, the watch must end first.
         if (feeds.isResuming) await feeds.resumed(context.signal);
-        return answer;
+        return response;
       }
-      const read = { request, bytes, caller: callerOf(context), revisionMin: this.highest };
-      return cache.read(read, () => this.askInOrder(route, bytes, context));
+      const read = { request, bytes, caller: getCaller(context), revisionMin: this.highest };
+      return cache.read(read, () => this.forwardInOrder(route, bytes, context));
     }
     if (keepsOrder && route.path === kv.txn.path && writtenBy(decode(rpc.TxnRequest, bytes)).length === 0) {
-      return this.askInOrder(route, bytes, context);
+      return this.forwardInOrder(route, bytes, context);
     }
     try {
-      return await this.ask(route, bytes, context);
+      return await this.forward(route, bytes, context);
     } finally {
-      if (cache.size > 0) cache.written(keysWritten(route.path, bytes));
+      if (cache.size > 0) cache.invalidate(keysWritten(route.path, bytes));
     }
   }
 
-  private async ask(route: Route, request: Uint8Array, context: CallContext): Promise<Answer> {
+  private async forward(route: Route, request: Uint8Array, context: CallContext): Promise<EncodedResponse> {
     const { members, keepsOrder } = this.parts;
     const bytes = await members.unary(route.member, request, {
       metadata: forwardedMetadata(context),
       signal: context.signal,
     });
-    const revision = route.path.startsWith("/etcdserverpb.KV/") ? revisionIn(bytes) : 0;
+    const revision = route.path.startsWith("/etcdserverpb.KV/") ? readRevision(bytes) : 0;
     if (keepsOrder) this.highest = Math.max(this.highest, revision);
     return { bytes: this.leave(route, bytes), revision };
   }
 
   /** For reads only. If the member's response is too old, retries after the member has caught up. */
-  private async askInOrder(route: Route, request: Uint8Array, context: CallContext): Promise<Answer> {
+  private async forwardInOrder(route: Route, request: Uint8Array, context: CallContext): Promise<EncodedResponse> {
     const { highest } = this;
-    const answer = await this.ask(route, request, context);
-    if (answer.revision >= highest) return answer;
+    const response = await this.forward(route, request, context);
+    if (response.revision >= highest) return response;
     await this.parts.members.catchUp(context.signal);
-    const again = await this.ask(route, request, context);
+    const retried = await this.forward(route, request, context);
     // Only a store that was restored from a backup is still behind.
-    if (again.revision < highest) this.highest = again.revision;
-    return again;
+    if (retried.revision < highest) this.highest = retried.revision;
+    return retried;
   }
 
   private async *stream(route: Route, bytes: Uint8Array, context: CallContext): AsyncGenerator<Uint8Array> {
@@ -156,17 +156,17 @@ class Passing {
     const either = linkSignals(done.signal, context.signal);
     const { signal } = either;
     try {
-      const places = bulky.has(route.path) ? callsMax / 8 : 1;
+      const slots = bulky.has(route.path) ? callsMax / 8 : 1;
       const stream = await this.parts.members.duplex(route.member, {
         metadata: forwardedMetadata(context),
         signal,
-        places,
+        slots,
       });
       stream.write(request);
       stream.end();
       for await (const response of stream) yield this.leave(route, response);
     } catch (error) {
-      throw passedOn(error);
+      throw toWireError(error);
     } finally {
       done.abort();
       either.dispose();
@@ -175,7 +175,7 @@ class Passing {
 
   private enter({ member, requestType }: Route, bytes: Uint8Array): Uint8Array {
     const { namespace } = this.parts;
-    const enter = namespace.length === 0 ? undefined : borderOf<unknown, unknown>(member).enter;
+    const enter = namespace.length === 0 ? undefined : prefixMappingFor<unknown, unknown>(member).addPrefix;
     if (enter === undefined) return bytes;
     try {
       const request = enter(decode(requestType, bytes), namespace);
@@ -188,7 +188,7 @@ class Passing {
 
   private leave({ member, responseType }: Route, bytes: Uint8Array): Uint8Array {
     const { namespace } = this.parts;
-    const leave = namespace.length === 0 ? undefined : borderOf<unknown, unknown>(member).leave;
+    const leave = namespace.length === 0 ? undefined : prefixMappingFor<unknown, unknown>(member).stripPrefix;
     if (leave === undefined) return bytes;
     const response = decodeMessage(responseType, bytes);
     leave(response, namespace);
@@ -221,10 +221,10 @@ function decode<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
 function keysWritten(path: string, bytes: Uint8Array): readonly Interval[] | "anything" {
   switch (path) {
     case kv.put.path:
-      return [intervalOf(decode(rpc.PutRequest, bytes).key, new Uint8Array())];
+      return [rangeToInterval(decode(rpc.PutRequest, bytes).key, new Uint8Array())];
     case kv.deleteRange.path: {
       const { key, rangeEnd } = decode(rpc.DeleteRangeRequest, bytes);
-      return [intervalOf(key, rangeEnd)];
+      return [rangeToInterval(key, rangeEnd)];
     }
     case kv.txn.path:
       return writtenBy(decode(rpc.TxnRequest, bytes));
@@ -235,8 +235,8 @@ function keysWritten(path: string, bytes: Uint8Array): readonly Interval[] | "an
 const headerTag = 0x0a;
 
 /** Reads the revision from an encoded KV response, whose first field is always the header. */
-function revisionIn(answer: Uint8Array): number {
-  if (answer[0] !== headerTag) return 0;
-  const reader = new BinaryReader(answer.subarray(1));
+function readRevision(response: Uint8Array): number {
+  if (response[0] !== headerTag) return 0;
+  const reader = new BinaryReader(response.subarray(1));
   return Number(rpc.ResponseHeader.decode(reader, reader.uint32()).revision);
 }

@@ -7,11 +7,11 @@ import { after } from "../base/timers.js";
 import { type CallContext, type Duplex, Encoded } from "../server/api/types.js";
 import type { Counter } from "../server/metrics/instruments.js";
 import { abortErrorOr, WakeUp } from "../server/replica/waiting.js";
-import { everyWatcher } from "../server/watch/stream.js";
-import { wireFormOf } from "../server/watch/watcher.js";
-import { type Caller, callerOf, metadataOf, unavailable } from "./callers.js";
-import { type Batch, type Shape, shapeOf } from "./feed.js";
-import { type Feeds, type News, Subscription } from "./feeds.js";
+import { allWatchersId } from "../server/watch/stream.js";
+import { encodeEventsCached } from "../server/watch/watcher.js";
+import { type Caller, getCaller, getForwardableMetadata, unavailable } from "./callers.js";
+import { type Batch, type Shape, toShape } from "./watch-feed.js";
+import { type Feeds, Subscription, type WatchUpdate } from "./watch-feeds.js";
 import { WatchMemory } from "./watch-memory.js";
 
 export interface WatchOptions {
@@ -26,14 +26,14 @@ export interface WatchOptions {
 
 const tooMany = "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
 /** Maximum queued responses before the stream stops reading requests. */
-const answersMax = 128;
+const queuedResponsesMax = 128;
 /** Maximum time that events are held back while waiting for a revision that all feeds of a stream have reached. */
 const holdMsMax = 250;
 
-type Answer = WatchResponse | Encoded;
+type OutgoingResponse = WatchResponse | Encoded;
 
-export function createWatch(options: WatchOptions): Duplex<WatchRequest, Answer> {
-  return (requests, context) => new ClientStream(options, context).answers(requests);
+export function createWatch(options: WatchOptions): Duplex<WatchRequest, OutgoingResponse> {
+  return (requests, context) => new ClientStream(options, context).responses(requests);
 }
 
 interface Watcher {
@@ -53,7 +53,7 @@ class ClientStream {
   private readonly watchers = new Map<bigint, Watcher>();
   /** Watchers that may have updates, served round-robin. */
   private readonly ready = new Set<Watcher>();
-  private readonly queue: Answer[] = [];
+  private readonly queue: OutgoingResponse[] = [];
   private readonly arrived = new WakeUp();
   private readonly taken = new WakeUp();
   private header: ResponseHeader | undefined;
@@ -68,28 +68,28 @@ class ClientStream {
   constructor(shared: WatchOptions, context: CallContext) {
     this.shared = shared;
     this.context = context;
-    this.caller = callerOf(context);
+    this.caller = getCaller(context);
     this.memory = shared.memoryByConnection.get(context.remote) ?? new WatchMemory();
   }
 
-  async *answers(requests: AsyncIterable<WatchRequest>): AsyncGenerator<Answer> {
+  async *responses(requests: AsyncIterable<WatchRequest>): AsyncGenerator<OutgoingResponse> {
     const { signal, remote } = this.context;
     this.shared.memoryByConnection.set(remote, this.memory);
     this.memory.countStream(1);
     const stopListening = onAbort(signal, () => this.fail(abortErrorOr(signal, status.WatchCanceled)));
     // A client that requires a leader must be able to detect a partition. It then resumes here or on another endpoint.
     const stopMonitoring =
-      metadataOf(this.context)["hasleader"] === "true"
+      getForwardableMetadata(this.context)["hasleader"] === "true"
         ? this.shared.feeds.members.onCutOff(() => this.fail(unavailable("no member is reachable")))
         : undefined;
     this.read(requests).catch((error: unknown) => this.fail(error));
     try {
       for (;;) {
         if (this.queue.length === 0 && this.failure === undefined) this.fill();
-        const answer = this.queue.shift();
-        if (answer !== undefined) {
+        const response = this.queue.shift();
+        if (response !== undefined) {
           this.taken.wake();
-          yield answer;
+          yield response;
         } else if (this.failure === undefined) await this.arrived.wait();
         else throw this.failure.error;
       }
@@ -109,8 +109,8 @@ class ClientStream {
     this.arrived.wake();
   }
 
-  private say(response: Partial<WatchResponse>): void {
-    this.queue.push({ ...blank, ...response });
+  private send(response: Partial<WatchResponse>): void {
+    this.queue.push({ ...emptyResponse, ...response });
     this.arrived.wake();
   }
 
@@ -120,7 +120,7 @@ class ClientStream {
       if (request?.$case === "createRequest") await this.create(request.value);
       else if (request?.$case === "cancelRequest") this.cancel(request.value.watchId);
       else if (request?.$case === "progressRequest") await this.requestProgress();
-      while (!this.isOver && (this.queue.length >= answersMax || this.isProgressDue)) await this.taken.wait();
+      while (!this.isOver && (this.queue.length >= queuedResponsesMax || this.isProgressDue)) await this.taken.wait();
       if (this.isOver) return;
     }
   }
@@ -128,13 +128,13 @@ class ClientStream {
   private async create(request: WatchCreateRequest): Promise<void> {
     const { feeds, enter } = this.shared;
     const { caller } = this;
-    const shape = shapeOf(enter(request));
+    const shape = toShape(enter(request));
     // Check the memory limit here as well as below, because `feeds.check` opens a feed.
     if (!this.memory.fits(shape)) return this.refuse(tooMany);
-    const answer = await feeds.check(shape, caller, request.startRevision);
-    const { header } = answer;
+    const response = await feeds.check(shape, caller, request.startRevision);
+    const { header } = response;
     this.header = header;
-    if (answer.canceled) return this.say(answer);
+    if (response.canceled) return this.send(response);
     if (request.startRevision < -1n) {
       // Old members accept such a watch, and the SDK uses it to verify their progress notifications. Rejecting it shows the SDK that the
       // proxy's notifications need no verification.
@@ -144,12 +144,12 @@ class ClientStream {
     const start = request.startRevision < 0n ? 1 : Number(request.startRevision);
     const mayShare = start === 0 || start > revision || (await feeds.mayShare(shape, caller, start));
     if (this.isOver) return;
-    const cancelReason = this.refusalOf(request.watchId, shape);
+    const cancelReason = this.rejectionReason(request.watchId, shape);
     if (cancelReason !== undefined) return this.refuse(cancelReason);
     const watcher = this.add(request.watchId === 0n ? this.freeId() : request.watchId, shape);
     const { progressNotify } = request;
-    const onNews = (): void => this.wake(watcher);
-    this.say({ header, watchId: watcher.id, created: true });
+    const onUpdate = (): void => this.wake(watcher);
+    this.send({ header, watchId: watcher.id, created: true });
     watcher.subscription = new Subscription(feeds, {
       shape,
       caller,
@@ -159,19 +159,19 @@ class ClientStream {
       mayShare,
       servesClient: true,
       memory: this.memory,
-      onNews,
+      onUpdate,
     });
-    onNews();
+    onUpdate();
   }
 
-  private refusalOf(id: bigint, shape: Shape): string | undefined {
-    if (id === everyWatcher || (id !== 0n && this.watchers.has(id))) return watchCancelReason.duplicateId;
+  private rejectionReason(id: bigint, shape: Shape): string | undefined {
+    if (id === allWatchersId || (id !== 0n && this.watchers.has(id))) return watchCancelReason.duplicateId;
     return this.memory.fits(shape) ? undefined : tooMany;
   }
 
   private refuse(cancelReason: string): void {
     const header = this.header ?? this.shared.feeds.members.header ?? ResponseHeader.create();
-    this.say({ header, watchId: everyWatcher, created: true, canceled: true, cancelReason });
+    this.send({ header, watchId: allWatchersId, created: true, canceled: true, cancelReason });
   }
 
   /** Returns the next id, skipping ids that the client chose. Generated ids are never reused. */
@@ -181,7 +181,7 @@ class ClientStream {
   }
 
   private add(id: bigint, shape: Shape): Watcher {
-    const watcher = { id, shape, idField: fieldsOf({ watchId: id }), subscription: undefined };
+    const watcher = { id, shape, idField: encodeFields({ watchId: id }), subscription: undefined };
     this.watchers.set(id, watcher);
     this.memory.countWatcher(shape, 1);
     return watcher;
@@ -200,7 +200,7 @@ class ClientStream {
     const headers = [this.header, watcher.subscription?.feed.header, this.shared.feeds.members.header];
     const header = headers.reduce((one, other) => ((other?.revision ?? 0n) > (one?.revision ?? 0n) ? other : one));
     this.remove(watcher);
-    this.say({ header, watchId, canceled: true });
+    this.send({ header, watchId, canceled: true });
   }
 
   private wake(watcher: Watcher): void {
@@ -221,13 +221,13 @@ class ClientStream {
     if (feeds.size === 0) return;
     if (feeds.size > 1) this.holdAbove(this.highest);
     const timer = after(holdMsMax, () => this.holdAbove(Infinity));
-    const answered = await Promise.all([...feeds].map((feed) => feed.progress()));
+    const responded = await Promise.all([...feeds].map((feed) => feed.progress()));
     timer.cancel();
     const subscriptions = this.subscriptions();
     const revision = subscriptions.reduce((lowest, { feed }) => Math.min(lowest, feed.through), Infinity);
-    const isTrue = subscriptions.length > 0 && revision >= this.highest && !answered.includes(false);
-    this.isProgressDue = isTrue;
-    this.holdAbove(isTrue ? revision : Infinity);
+    const canReport = subscriptions.length > 0 && revision >= this.highest && !responded.includes(false);
+    this.isProgressDue = canReport;
+    this.holdAbove(canReport ? revision : Infinity);
   }
 
   private holdAbove(revision: number): void {
@@ -240,37 +240,37 @@ class ClientStream {
   private fill(): void {
     for (const watcher of this.ready) {
       this.ready.delete(watcher);
-      const news = watcher.subscription?.take(this.limit);
-      if (news !== undefined) return this.tell(watcher, news);
+      const update = watcher.subscription?.take(this.limit);
+      if (update !== undefined) return this.deliver(watcher, update);
     }
     if (!this.isProgressDue) return;
     const revision = this.limit;
     const subscriptions = this.subscriptions();
     const header = headerAt(subscriptions[0]?.feed.header, revision);
     const isReached = subscriptions.every((subscription) => subscription.hasReached(revision));
-    if (isReached && subscriptions.length > 0) this.say({ header, watchId: everyWatcher });
+    if (isReached && subscriptions.length > 0) this.send({ header, watchId: allWatchersId });
     this.isProgressDue = false;
     this.holdAbove(Infinity);
     this.taken.wake();
   }
 
-  private tell(watcher: Watcher, news: News): void {
+  private deliver(watcher: Watcher, update: WatchUpdate): void {
     const { id: watchId, subscription } = watcher;
-    switch (news.kind) {
+    switch (update.kind) {
       case "events":
-        this.highest = Math.max(this.highest, news.batches.at(-1)?.last ?? 0);
-        this.queueEvents(watcher, news.batches, news.header);
+        this.highest = Math.max(this.highest, update.batches.at(-1)?.last ?? 0);
+        this.queueEvents(watcher, update.batches, update.header);
         this.ready.add(watcher);
         return;
       case "progress":
-        this.highest = Math.max(this.highest, news.revision);
-        return this.say({ header: headerAt(news.header, news.revision), watchId });
+        this.highest = Math.max(this.highest, update.revision);
+        return this.send({ header: headerAt(update.header, update.revision), watchId });
       case "compacted":
         subscription?.close();
         watcher.subscription = undefined;
-        return this.say({ ...news.response, watchId });
+        return this.send({ ...update.response, watchId });
       case "failed":
-        return this.fail(news.error);
+        return this.fail(update.error);
     }
   }
 
@@ -278,10 +278,10 @@ class ClientStream {
   private queueEvents({ idField }: Watcher, batches: readonly Batch[], header: ResponseHeader | undefined): void {
     const head = headerField(header);
     for (const batch of batches) {
-      if (!told.has(batch)) told.add(batch);
+      if (!delivered.has(batch)) delivered.add(batch);
       else for (const { length } of batch.parts) this.shared.sharedEvents.inc(length);
     }
-    const parts = batches.length === 1 ? (batches[0]?.parts.map(wireFormOf) ?? []) : [joined(batches)];
+    const parts = batches.length === 1 ? (batches[0]?.parts.map(encodeEventsCached) ?? []) : [concatBatches(batches)];
     for (const [at, events] of parts.entries()) {
       this.queue.push(
         new Encoded(at < parts.length - 1 ? [head, idField, fragmentField, events] : [head, idField, events]),
@@ -294,31 +294,31 @@ class ClientStream {
 let lastJoined: { readonly batches: readonly Batch[]; readonly bytes: Uint8Array } | undefined;
 
 /** Concatenates batches. Each chunk of a long message becomes a separate HTTP/2 frame, which costs the client more than its bytes do. */
-function joined(batches: readonly Batch[]): Uint8Array {
+function concatBatches(batches: readonly Batch[]): Uint8Array {
   const known = lastJoined?.batches;
   if (
     lastJoined === undefined ||
     known?.length !== batches.length ||
     known.some((batch, at) => batch !== batches[at])
   ) {
-    lastJoined = { batches, bytes: Buffer.concat(batches.flatMap(({ parts }) => parts.map(wireFormOf))) };
+    lastJoined = { batches, bytes: Buffer.concat(batches.flatMap(({ parts }) => parts.map(encodeEventsCached))) };
   }
   return lastJoined.bytes;
 }
 
-const blank = WatchResponse.create();
-const fragmentField = fieldsOf({ fragment: true });
+const emptyResponse = WatchResponse.create();
+const fragmentField = encodeFields({ fragment: true });
 const headerFields = new WeakMap<ResponseHeader, Uint8Array>();
 /** Batches that have been sent to at least one client. */
-const told = new WeakSet<Batch>();
+const delivered = new WeakSet<Batch>();
 
-function fieldsOf(fields: Partial<WatchResponse>): Uint8Array {
-  return Uint8Array.from(encoded((writer) => WatchResponse.encode({ ...blank, ...fields }, writer)));
+function encodeFields(fields: Partial<WatchResponse>): Uint8Array {
+  return Uint8Array.from(encoded((writer) => WatchResponse.encode({ ...emptyResponse, ...fields }, writer)));
 }
 
 function headerField(header: ResponseHeader = ResponseHeader.create()): Uint8Array {
   let field = headerFields.get(header);
-  if (field === undefined) headerFields.set(header, (field = fieldsOf({ header })));
+  if (field === undefined) headerFields.set(header, (field = encodeFields({ header })));
   return field;
 }
 

@@ -1,22 +1,22 @@
 /** Opens the client ports, which serve gRPC, the JSON gateway and plain HTTP. */
 import type { Socket } from "node:net";
-import { serverVersion, storageVersionIn, versionForClients } from "../base/versions.js";
+import { serverVersion, storageVersionFor, versionForClients } from "../base/versions.js";
 import type { Services } from "./api/types.js";
 import type { ServerConfig } from "./config/config.js";
-import { LazyGateway } from "./gateway/lazy-gateway.js";
 import { methodTable } from "./grpc/methods.js";
 import { createRpcServer, type RpcServer } from "./grpc/server.js";
 import { type AccessRules, createHttpHandler, type HttpHandlerOptions } from "./http/handler.js";
 import type { HttpHealth } from "./http/health-checks.js";
 import { createHttpServer, type Http2Request, serveOverHttp2 } from "./http/server.js";
+import { LazyGateway } from "./json-gateway/lazy-gateway.js";
 import { clientRequests, openListeners } from "./listen/listen.js";
 import type { Member } from "./member/member.js";
-import { portSecurityOf } from "./member/security.js";
+import { clientListenerTls } from "./member/tls-setup.js";
 import type { Metrics } from "./metrics/definitions.js";
 import type { FileReserve } from "./runtime/file-reserve.js";
 import type { Logger } from "./runtime/logger.js";
 import type { Admission } from "./tls/acceptor.js";
-import { certificateNameOf } from "./tls/names.js";
+import { getClientCommonName } from "./tls/names.js";
 
 /** At shutdown, calls in flight get this long plus two election timeouts to finish, which equals the request timeout. */
 const drainBaseMs = 5000;
@@ -47,7 +47,7 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
   const { config, reserve } = options;
   const isSplit = config.listenClientHttpUrls.length > 0;
   const rpc = createRpc(options, isSplit ? undefined : (request) => serveOverHttp2(handler, request));
-  const gateway = config.jsonGateway ? gatewayTo(rpc, options) : undefined;
+  const gateway = config.jsonGateway ? createGateway(rpc, options) : undefined;
   const handler = createHttpHandler({
     ...httpOptions(options, "all"),
     gateway: gateway && ((request, response) => gateway.request(request, response)),
@@ -68,7 +68,7 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
   const listeners = await openListeners(
     requests.map((request) => (request.http1 === metrics ? request : { ...request, hold: true })),
     {
-      ...portSecurityOf(options.admission, options.logger),
+      ...clientListenerTls(options.admission, options.logger),
       reusePort: config.socketReusePort,
       admit: (socket) => reserve.client(socket),
     },
@@ -113,18 +113,18 @@ function createRpc(
     isElecting: () => member.replica.isElecting(),
     isLearner: () => member.replica.status().learner,
     isPaused: () => member.replica.status().paused === true,
-    onOther,
+    onHttpRequest: onOther,
     onFatal,
   });
 }
 
-function gatewayTo(rpc: RpcServer, { config, logger, member }: ClientPortsOptions): LazyGateway {
+function createGateway(rpc: RpcServer, { config, logger, member }: ClientPortsOptions): LazyGateway {
   return new LazyGateway({
     rpc,
     access: accessRules(config),
     logger: logger.in("gateway"),
-    isNamed: ({ socket }) =>
-      config.clientCertAuth && member.replica.state.auth().enabled && certificateNameOf(socket) !== undefined,
+    hasCertificateName: ({ socket }) =>
+      config.clientCertAuth && member.replica.state.auth().enabled && getClientCommonName(socket) !== undefined,
   });
 }
 
@@ -137,11 +137,11 @@ function httpOptions(
   paths: HttpHandlerOptions["paths"],
 ): HttpHandlerOptions {
   return {
-    health: healthOf(member),
+    health: createHealthSource(member),
     metrics,
     versions: {
       server: serverVersion,
-      storage: () => storageVersionIn(member.replica.state.clusterVersion()),
+      storage: () => storageVersionFor(member.replica.state.clusterVersion()),
       cluster: () => versionForClients(member.replica.state.clusterVersion()),
     },
     access: accessRules(config),
@@ -152,7 +152,7 @@ function httpOptions(
   };
 }
 
-function healthOf({ replica }: Member): HttpHealth {
+function createHealthSource({ replica }: Member): HttpHealth {
   return {
     alarms: () => replica.state.alarms().map(({ type }) => type),
     hasLeader: () => replica.hasLeader(),

@@ -26,7 +26,7 @@ type Writer = (line: string) => void;
 export function openLog(config: LogConfig, standard: StandardOutputs): OpenLog {
   let { level } = config;
   const usual = level === "debug" ? "info" : level;
-  const writers = config.outputs.map((output) => writerOf(output, config, standard));
+  const writers = config.outputs.map((output) => createWriter(output, config, standard));
   const write = (line: string): void => writers.forEach((writer) => writer(line));
   return {
     logger: createLogger({ level: () => level, format: config.format, write, now: () => new Date() }, "main"),
@@ -37,7 +37,7 @@ export function openLog(config: LogConfig, standard: StandardOutputs): OpenLog {
   };
 }
 
-function writerOf(output: LogOutput, { rotation }: LogConfig, { stdout, stderr }: StandardOutputs): Writer {
+function createWriter(output: LogOutput, { rotation }: LogConfig, { stdout, stderr }: StandardOutputs): Writer {
   switch (output.kind) {
     case "stderr":
       return (line) => void stderr.write(line);
@@ -117,12 +117,12 @@ export class LogFile {
 
   private async cleanUp({ backupsMax, ageDaysMax, compress }: LogRotation): Promise<void> {
     const { path, now } = this.options;
-    const backups = await backupsOf(path);
+    const backups = await listBackups(path);
     const oldestMs = ageDaysMax === 0 ? -Infinity : now().getTime() - ageDaysMax * msPerDay;
-    const keeps = ({ atMs }: Backup, place: number): boolean =>
-      (backupsMax === 0 || place < backupsMax) && atMs >= oldestMs;
-    for (const [place, backup] of backups.entries()) {
-      if (!keeps(backup, place)) await rm(backup.path, { force: true });
+    const shouldKeep = ({ atMs }: Backup, index: number): boolean =>
+      (backupsMax === 0 || index < backupsMax) && atMs >= oldestMs;
+    for (const [index, backup] of backups.entries()) {
+      if (!shouldKeep(backup, index)) await rm(backup.path, { force: true });
       else if (compress && !backup.path.endsWith(".gz")) await compressFile(backup.path);
     }
   }
@@ -140,7 +140,7 @@ function backupName(path: string, time: string): string {
 }
 
 /** Lists the rotated files of a log, newest first. */
-async function backupsOf(path: string): Promise<readonly Backup[]> {
+async function listBackups(path: string): Promise<readonly Backup[]> {
   const directory = dirname(path);
   const [before = "", after = ""] = backupName(path, "\n").split("\n");
   const start = join(directory, before.slice(before.lastIndexOf("/") + 1));

@@ -1,18 +1,18 @@
 /** Entry point of `litecd`: prints the help or version, or runs a member, a development cluster or a proxy until shutdown. */
 import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
-import { decodeText } from "../base/text.js";
+import { decodeText } from "../base/text-encoding.js";
 import { litecdVersion } from "../base/versions.js";
-import { adviceOn, readyText } from "./config/advice.js";
 import type { LogConfig, ServerConfig } from "./config/config.js";
 import { type DevConfig, memberEnvironment } from "./config/dev.js";
 import { type ParsedConfig, parseConfig } from "./config/parse.js";
+import { readyText, startupHint } from "./config/startup-hints.js";
 import type { DevProgram } from "./dev/run.js";
 import { type OpenLog, openLog } from "./log-output.js";
 import { createLogger, type Logger } from "./runtime/logger.js";
-import { boundNewSpace } from "./runtime/new-space.js";
-import { growOldSpaceWithBuffers } from "./runtime/old-space.js";
-import { defaultHost, readerGone, type StandardOutput, tellServiceManager } from "./runtime/process.js";
+import { brokenPipeSignal, defaultHost, notifySystemd, type StandardOutput } from "./runtime/process.js";
+import { boundNewSpace } from "./runtime/v8-new-space.js";
+import { growOldSpaceWithBuffers } from "./runtime/v8-old-space.js";
 
 /** The parts of `process` that the program uses. */
 export interface World {
@@ -52,15 +52,15 @@ interface StartedServer {
 const exitFatal = 70;
 const exitFailed = 1;
 /** Exit code when stdout or stderr is closed. Shells report SIGPIPE with this code. */
-const exitUnread = 141;
+const exitBrokenPipe = 141;
 
 /** Loads the server lazily, so that help, version and config errors are printed without delay. */
 const loadServer = (): Promise<Program> => import("./index.js");
 
 /** Runs the program. Resolves after printing help, the version or an error, or when the member has stopped. */
 export async function main(world: World, load: () => Promise<Program> = loadServer): Promise<void> {
-  const unread = readerGone([world.stdout, world.stderr]);
-  unread.addEventListener("abort", () => (world.exitCode = exitUnread), { once: true });
+  const unread = brokenPipeSignal([world.stdout, world.stderr]);
+  unread.addEventListener("abort", () => (world.exitCode = exitBrokenPipe), { once: true });
   const [, , first, ...words] = world.argv;
   if (first === "gateway" || first === "grpc-proxy") return proxy(world, { name: first, words, unread });
   const parsed = parseConfig({
@@ -76,10 +76,10 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
       world.stdout.write(parsed.text);
       return;
     case "error":
-      await refuse(world, parsed);
+      await reportConfigError(world, parsed);
       return;
     case "dev":
-      await develop(world, parsed.dev, unread);
+      await runDevCluster(world, parsed.dev, unread);
       return;
     case "config": {
       const log = tryOpenLog(world, parsed.config.log);
@@ -95,7 +95,7 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
 }
 
 /** Reports a config error as the last line: plain text for an invalid command line, otherwise a log line, as in etcd. */
-async function refuse(
+async function reportConfigError(
   world: World,
   { message, exitCode, warnings }: ParsedConfig & { readonly kind: "error" },
 ): Promise<void> {
@@ -103,13 +103,13 @@ async function refuse(
   const logger = defaultLogger(world, formatWithoutConfig(world));
   for (const warning of warnings) logger.warn(warning.message, warning.fields);
   if (exitCode === 2) world.stderr.write(`litecd: ${message}\n`);
-  else logger.error("failed to verify flags", { error: message, ...(await hintOn(message)) });
+  else logger.error("failed to verify flags", { error: message, ...(await hintField(message)) });
 }
 
 /** Returns the `hint` log field for an error message, if there is a hint. */
-async function hintOn(message: string): Promise<{ readonly hint?: string }> {
-  const { remedyFor } = await import("./config/bootstrap-checks.js");
-  const hint = remedyFor(message);
+async function hintField(message: string): Promise<{ readonly hint?: string }> {
+  const { findBootstrapHint } = await import("./config/bootstrap-checks.js");
+  const hint = findBootstrapHint(message);
   return hint === undefined ? {} : { hint };
 }
 
@@ -126,7 +126,7 @@ function formatWithoutConfig({ argv, env, stderr }: World): LogConfig["format"] 
 }
 
 /** Whether plain text may be written to stderr: it is a terminal, and does not carry a JSON log that a program may be parsing. */
-function showsText({ stderr }: World, { log }: ServerConfig): boolean {
+function allowsPlainText({ stderr }: World, { log }: ServerConfig): boolean {
   return stderr.isTTY === true && (log.format !== "json" || log.outputs.every(({ kind }) => kind === "file"));
 }
 
@@ -149,29 +149,29 @@ interface Start {
 }
 
 async function runMember(world: World, { config, logger, load, unread }: Start): Promise<void> {
-  const onFatal = endOnBugs(world, logger, "fatal error; exiting immediately");
-  const signal = untilTold(world, unread, ({ name }) => logger.info("received a signal", { signal: name }));
+  const onFatal = exitOnUncaughtErrors(world, logger, "fatal error; exiting immediately");
+  const signal = shutdownSignal(world, unread, ({ name }) => logger.info("received a signal", { signal: name }));
   logger.info("starting litecd", { version: litecdVersion, name: config.name, "data-dir": config.dataDir });
   try {
     const program = await load();
     const server = await program.startServer({ config, logger, onFatal, signal });
     world.send?.("ready");
-    await tellServiceManager("ready", { env: world.env, logger });
-    if (showsText(world, config)) world.stderr.write(readyText(config));
+    await notifySystemd("ready", { env: world.env, logger });
+    if (allowsPlainText(world, config)) world.stderr.write(readyText(config));
     const why = await Promise.race([aborted(signal), server.removed.then(() => "removed" as const)]);
     if (why === "removed") await warnOfRemoval(logger, config);
-    await Promise.all([tellServiceManager("stopping", { env: world.env, logger }), server.close()]);
+    await Promise.all([notifySystemd("stopping", { env: world.env, logger }), server.close()]);
   } catch (error) {
     // An aborted start is not a failure.
     if (!signal.aborted || error !== signal.reason) {
       if (isRemoval(error)) await warnOfRemoval(logger, config);
       else await reportFailure(world, { config, logger }, error);
-      world.exit(exitCodeOf(error));
+      world.exit(exitCodeFor(error));
       return;
     }
   }
   logger.info("member stopped");
-  world.exit(unread.aborted ? exitUnread : 0);
+  world.exit(unread.aborted ? exitBrokenPipe : 0);
 }
 
 /** Logs the error. The hint follows as plain text where that is allowed, and is a field of the log line otherwise. */
@@ -180,31 +180,31 @@ async function reportFailure(
   { config, logger }: Pick<Start, "config" | "logger">,
   error: unknown,
 ): Promise<void> {
-  const text = explain(error);
-  const advice = adviceOn(error, config);
-  const hint = advice === "" || showsText(world, config) ? await hintOn(text) : { hint: advice.trim() };
+  const text = formatError(error);
+  const advice = startupHint(error, config);
+  const hint = advice === "" || allowsPlainText(world, config) ? await hintField(text) : { hint: advice.trim() };
   logger.error("member stopped with an error", { error: text, ...hint });
-  if (showsText(world, config)) world.stderr.write(advice);
+  if (allowsPlainText(world, config)) world.stderr.write(advice);
 }
 
 /** Runs the members of a development cluster (dev/run.ts). */
-async function develop(world: World, config: DevConfig, unread: AbortSignal): Promise<void> {
+async function runDevCluster(world: World, config: DevConfig, unread: AbortSignal): Promise<void> {
   const { runDev } = await import("./dev/run.js");
   const [node = "", ...file] = world.argv.slice(0, 2);
   const { command, args } = world.program ?? { command: node, args: file };
-  const signal = untilTold(world, unread, () => undefined);
+  const signal = shutdownSignal(world, unread, () => undefined);
   try {
     await runDev({
       config,
       program: { command, args, env: memberEnvironment(world.env) },
-      say: (text) => void world.stdout.write(text),
+      print: (text) => void world.stdout.write(text),
       report: (line) => void world.stderr.write(`${line}\n`),
-      told: aborted(signal).then(() => undefined),
+      shutdown: aborted(signal).then(() => undefined),
     });
-    if (unread.aborted) world.exit(exitUnread);
+    if (unread.aborted) world.exit(exitBrokenPipe);
     else world.exit(signal.aborted ? 0 : exitFailed);
   } catch (error) {
-    world.stderr.write(`litecd: ${explain(error)}\n`);
+    world.stderr.write(`litecd: ${formatError(error)}\n`);
     world.exit(exitFailed);
   }
 }
@@ -222,20 +222,22 @@ async function proxy(world: World, { name, words, unread }: ProxyStart): Promise
   const run = (logger: Logger, shownWords: readonly string[]) => {
     hasRun = true;
     logger.info("Running: ", { args: ["litecd", name, ...shownWords], version: litecdVersion });
-    const onFatal = endOnBugs(world, logger, "fatal error; exiting immediately");
-    const signal = untilTold(world, unread, (received) => logger.info("received a signal", { signal: received.name }));
-    return { told: aborted(signal), onFatal };
+    const onFatal = exitOnUncaughtErrors(world, logger, "fatal error; exiting immediately");
+    const signal = shutdownSignal(world, unread, (received) =>
+      logger.info("received a signal", { signal: received.name }),
+    );
+    return { shutdown: aborted(signal), onFatal };
   };
   const code = await runProxy(name, words, { env: world.env, stdout: world.stdout, stderr: world.stderr, run });
-  if (hasRun) world.exit(unread.aborted ? exitUnread : code);
+  if (hasRun) world.exit(unread.aborted ? exitBrokenPipe : code);
   else if (!unread.aborted) world.exitCode = code;
 }
 
 /** Exits on any uncaught error, since in-memory state cannot be trusted after a bug. Returns the handler, for other fatal errors. */
-function endOnBugs(world: World, logger: Logger, message: string): (error: unknown) => void {
+function exitOnUncaughtErrors(world: World, logger: Logger, message: string): (error: unknown) => void {
   const onFatal = (error: unknown): void => {
     const evidence = error instanceof InvariantError ? error.details : {};
-    logger.error(message, { ...evidence, error: explain(error) });
+    logger.error(message, { ...evidence, error: formatError(error) });
     world.exit(exitFatal);
   };
   world.on("uncaughtException", onFatal);
@@ -257,7 +259,7 @@ const signals: readonly Signal[] = [
  * Returns a signal that aborts on SIGTERM or SIGINT, when stdout or stderr is closed, or when the parent's IPC channel disconnects, so that
  * `--dev` members do not outlive their parent. A second SIGTERM or SIGINT exits immediately.
  */
-function untilTold(world: World, unread: AbortSignal, onSignal: (signal: Signal) => void): AbortSignal {
+function shutdownSignal(world: World, unread: AbortSignal, onSignal: (signal: Signal) => void): AbortSignal {
   const controller = new AbortController();
   for (const signal of signals) {
     world.on(signal.name, () => {
@@ -282,7 +284,7 @@ function aborted(signal: AbortSignal): Promise<"aborted"> {
 /** Uses etcd's messages, because users search for them. */
 async function warnOfRemoval(logger: Logger, { dataDir }: ServerConfig): Promise<void> {
   const error = "the member has been permanently removed from the cluster";
-  logger.warn("server error", { error, ...(await hintOn(error)) });
+  logger.warn("server error", { error, ...(await hintField(error)) });
   logger.warn("data-dir used by this member must be removed", { "data-dir": dataDir });
 }
 
@@ -291,14 +293,14 @@ function isRemoval(error: unknown): boolean {
 }
 
 /** Returns the error's own exit code, if it has one. An invariant violation is fatal. */
-function exitCodeOf(error: unknown): number {
+function exitCodeFor(error: unknown): number {
   const { exitCode } = error as { exitCode?: unknown };
   if (typeof exitCode === "number") return exitCode;
   return error instanceof InvariantError ? exitFatal : exitFailed;
 }
 
 /** Formats an error: only the message for an expected error (one with a code or a reason), and the stack trace otherwise. */
-function explain(error: unknown): string {
+function formatError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const expected = "reason" in error || "code" in error;
   return expected ? error.message : (error.stack ?? error.message);

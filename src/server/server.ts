@@ -15,11 +15,11 @@ import { assertSocketPathFits } from "./listen/port.js";
 import { publish } from "./member/assemble.js";
 import { type Authentication, openAuthentication } from "./member/authentication.js";
 import { ClusterVersion, versionRefusal } from "./member/cluster-version.js";
-import { SpaceWatch } from "./member/disk-space.js";
-import { type AppliedListener, disksOf, type Member, MemberRemoved, openMember } from "./member/member.js";
+import { assertUsable } from "./member/directory-checks.js";
+import { SpaceMonitor } from "./member/disk-space.js";
+import { type AppliedListener, type Member, MemberRemoved, openMember, storageDirectories } from "./member/member.js";
 import { countCalls, readMetricsFrom } from "./member/metrics.js";
-import { openSecurity, type Security } from "./member/security.js";
-import { assertUsable } from "./member/usable-directories.js";
+import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/calls.js";
 import { createMetrics, type Metrics } from "./metrics/definitions.js";
 import { observeReads } from "./metrics/replica.js";
@@ -70,23 +70,23 @@ export async function startServerWith(given: StartOptions, durable: DurableMode)
   const { config, logger, signal = new AbortController().signal } = options;
   assertUsable(config);
   const metrics = createMetrics();
-  for (const url of listenUrlsOf(config)) assertSocketPathFits(url);
+  for (const url of allListenUrls(config)) assertSocketPathFits(url);
   const security = await openSecurity(config, logger);
   const authentication = await openAuthentication(config, logger);
-  const space = spaceWatchOf(options, metrics);
-  const follower = allOf(authentication.follower, space);
+  const space = createSpaceMonitor(options, metrics);
+  const follower = combineListeners(authentication.follower, space);
   const tracing = await openTracing(config.tracing, {
     clock: systemClock,
     random: systemRandom,
     logger: logger.in("tracing"),
   });
   const onBatch = tracing === undefined ? undefined : (batch: AppliedBatch) => tracing.batchApplied(batch);
-  const reserve = reserveOf(logger, metrics);
+  const reserve = createFileReserve(logger, metrics);
   const member = await openMember({ ...options, metrics, durable, signal, security, reserve, follower, onBatch });
   try {
     signal.throwIfAborted();
     const ports = await openPorts({ ...options, security, reserve, authentication, metrics, tracing }, member);
-    const version = clusterVersionOf(options, member);
+    const version = createClusterVersion(options, member);
     try {
       await space.watchDisks(member.replica);
       member.start();
@@ -111,19 +111,19 @@ export async function startServerWith(given: StartOptions, durable: DurableMode)
   }
 }
 
-function listenUrlsOf(config: ServerConfig): readonly string[] {
+function allListenUrls(config: ServerConfig): readonly string[] {
   const { listenPeerUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls } = config;
   return [...listenPeerUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
 }
 
 /** Creates the file descriptor reserve. A burst of excess connections is logged only once. */
-function reserveOf(logger: Logger, metrics: Metrics): FileReserve {
+function createFileReserve(logger: Logger, metrics: Metrics): FileReserve {
   return fileReserve({
     onExcess: () => metrics.excessConnections.inc(),
-    onFull: ({ openFilesMax, kept }) =>
+    onFull: ({ openFilesMax, reserved }) =>
       logger.in("listen").warn("too many connections for the open file limit; refusing new connections", {
         "open-files-max": openFilesMax,
-        "kept-for-the-member": kept,
+        "kept-for-the-member": reserved,
       }),
   });
 }
@@ -180,12 +180,12 @@ async function publishMember(
   });
 }
 
-function clusterVersionOf({ config, logger, onFatal }: StartOptions, member: Member): ClusterVersion {
+function createClusterVersion({ config, logger, onFatal }: StartOptions, member: Member): ClusterVersion {
   return new ClusterVersion({
     ...member,
     logger: logger.in("cluster-version"),
     memberVersion,
-    foundingMs: config.electionTimeoutMs,
+    bootstrapWaitMs: config.electionTimeoutMs,
     downgradeCheckMs: config.downgradeCheckIntervalMs,
     onVersion: (version) => {
       const refusal = versionRefusal(memberVersion, version);
@@ -195,8 +195,8 @@ function clusterVersionOf({ config, logger, onFatal }: StartOptions, member: Mem
 }
 
 /** A member without fsync needs no ballast: its data may be lost anyway. */
-function spaceWatchOf({ config, logger, onFatal }: StartOptions, metrics: Metrics): SpaceWatch {
-  return new SpaceWatch({
+function createSpaceMonitor({ config, logger, onFatal }: StartOptions, metrics: Metrics): SpaceMonitor {
+  return new SpaceMonitor({
     clock: systemClock,
     logger: logger.in("space"),
     onFatal,
@@ -206,11 +206,11 @@ function spaceWatchOf({ config, logger, onFatal }: StartOptions, metrics: Metric
       metrics.diskNeededBytes.labels({ dir }).set(space.neededBytes);
     },
     defragBytesMin: config.bootstrapDefragBytes,
-    dirs: config.unsafeNoFsync ? [] : disksOf(config),
+    dirs: config.unsafeNoFsync ? [] : storageDirectories(config),
   });
 }
 
-function allOf(...followers: readonly AppliedListener[]): AppliedListener {
+function combineListeners(...followers: readonly AppliedListener[]): AppliedListener {
   return {
     applied: (batch) => followers.forEach((follower) => follower.applied(batch)),
     restored: () => followers.forEach((follower) => follower.restored()),
@@ -222,7 +222,7 @@ interface RunningParts {
   readonly ports: ClientPorts;
   readonly version: ClusterVersion;
   readonly authentication: Authentication;
-  readonly space: SpaceWatch;
+  readonly space: SpaceMonitor;
   readonly tracing: Tracing | undefined;
 }
 

@@ -1,7 +1,7 @@
 /** Parsing and formatting of Go durations. */
 
 import { describe, expect, it } from "vitest";
-import { formatDuration, parseDuration } from "../../src/base/go.js";
+import { formatDuration, parseDuration } from "../../src/base/go-formats.js";
 import { fc } from "../support/fast-check.js";
 
 describe("parseDuration", () => {

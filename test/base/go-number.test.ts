@@ -1,6 +1,6 @@
 /** Integers and booleans in Go's syntax, with Go's error texts. */
 import { describe, expect, it } from "vitest";
-import { InputError, parseBoolean, parseInteger } from "../../src/base/go.js";
+import { InputError, parseBoolean, parseInteger } from "../../src/base/go-formats.js";
 
 const goLiteral = { base: 0, sign: "signed" } as const;
 

@@ -1,14 +1,14 @@
 /** Go string literals, and strings that represent arbitrary bytes. */
 
 import { describe, expect, it } from "vitest";
-import { bytesOf, byteText, goQuote, leadingLiteral, unquote } from "../../src/base/go.js";
+import { byteText, byteTextToBytes, goQuote, leadingLiteral, unquote } from "../../src/base/go-formats.js";
 import { fc } from "../support/fast-check.js";
 
 describe("bytes stored in a string", () => {
   it("round-trip for arbitrary input", () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
-        expect([...bytesOf(byteText(bytes))]).toEqual([...bytes]);
+        expect([...byteTextToBytes(byteText(bytes))]).toEqual([...bytes]);
       }),
     );
   });
@@ -30,7 +30,7 @@ describe("a Go string literal", () => {
   });
 
   it("may contain bytes that are not valid UTF-8", () => {
-    expect([...bytesOf(unquote('"\\xff\\x00\\377"') ?? "")]).toEqual([0xff, 0, 0xff]);
+    expect([...byteTextToBytes(unquote('"\\xff\\x00\\377"') ?? "")]).toEqual([0xff, 0, 0xff]);
   });
 
   it.each([
@@ -74,7 +74,7 @@ describe("%q", () => {
   it("round-trips arbitrary bytes through unquote", () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
-        expect([...bytesOf(unquote(goQuote(bytes)) ?? "not a literal")]).toEqual([...bytes]);
+        expect([...byteTextToBytes(unquote(goQuote(bytes)) ?? "not a literal")]).toEqual([...bytes]);
       }),
     );
   });

@@ -1,7 +1,7 @@
 /** Key intervals as defined by `key` and `range_end`. */
 
 import { describe, expect, it } from "vitest";
-import { contains, intervalOf, isEmpty, isSingleKey, keyBytes, keyText, prefixEnd } from "../../src/base/keys.js";
+import { contains, isEmpty, isSingleKey, keyBytes, keyText, prefixEnd, rangeToInterval } from "../../src/base/keys.js";
 import { fc } from "../support/fast-check.js";
 
 const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
@@ -9,7 +9,7 @@ const anyKey = fc.uint8Array({ maxLength: 4 });
 
 describe("an interval", () => {
   it("with an empty range end contains only the key", () => {
-    const interval = intervalOf(bytes(1, 2), bytes());
+    const interval = rangeToInterval(bytes(1, 2), bytes());
     expect(isSingleKey(interval)).toBe(true);
     expect(contains(interval, keyText(bytes(1, 2)))).toBe(true);
     expect(contains(interval, keyText(bytes(1, 2, 0)))).toBe(false);
@@ -17,23 +17,23 @@ describe("an interval", () => {
   });
 
   it("with a range end of one zero byte contains the key and all greater keys", () => {
-    const interval = intervalOf(bytes(7), bytes(0));
+    const interval = rangeToInterval(bytes(7), bytes(0));
     expect(contains(interval, keyText(bytes(255, 255)))).toBe(true);
     expect(contains(interval, keyText(bytes(6, 255)))).toBe(false);
     expect(isEmpty(interval)).toBe(false);
   });
 
   it("treats two zero bytes as an ordinary range end", () => {
-    const interval = intervalOf(bytes(0), bytes(0, 0));
+    const interval = rangeToInterval(bytes(0), bytes(0, 0));
     expect(contains(interval, keyText(bytes(0)))).toBe(true);
     expect(contains(interval, keyText(bytes(1)))).toBe(false);
-    expect(isEmpty(intervalOf(bytes(1), bytes(0, 0)))).toBe(true);
+    expect(isEmpty(rangeToInterval(bytes(1), bytes(0, 0)))).toBe(true);
   });
 
   it("is empty when the range end is not greater than the key", () => {
-    expect(isEmpty(intervalOf(bytes(5), bytes(5)))).toBe(true);
-    expect(isEmpty(intervalOf(bytes(5), bytes(4)))).toBe(true);
-    expect(isEmpty(intervalOf(bytes(5), bytes(5, 0)))).toBe(false);
+    expect(isEmpty(rangeToInterval(bytes(5), bytes(5)))).toBe(true);
+    expect(isEmpty(rangeToInterval(bytes(5), bytes(4)))).toBe(true);
+    expect(isEmpty(rangeToInterval(bytes(5), bytes(5, 0)))).toBe(false);
   });
 
   it("compares keys bytewise, with a prefix sorting first", () => {
@@ -41,7 +41,7 @@ describe("an interval", () => {
       fc.property(anyKey, anyKey, anyKey, (key, end, probe) => {
         fc.pre(end.length > 1);
         const inside = Buffer.compare(key, probe) <= 0 && Buffer.compare(probe, end) < 0;
-        expect(contains(intervalOf(key, end), keyText(probe))).toBe(inside);
+        expect(contains(rangeToInterval(key, end), keyText(probe))).toBe(inside);
       }),
     );
   });
@@ -62,7 +62,7 @@ describe("a prefix", () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 3 }), anyKey, (prefix, probe) => {
         const starts = Buffer.compare(probe.subarray(0, prefix.length), prefix) === 0;
-        expect(contains(intervalOf(prefix, prefixEnd(prefix)), keyText(probe))).toBe(starts);
+        expect(contains(rangeToInterval(prefix, prefixEnd(prefix)), keyText(probe))).toBe(starts);
       }),
     );
   });

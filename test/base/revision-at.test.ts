@@ -3,7 +3,7 @@ import { expect, it, vi } from "vitest";
 import { findRevision } from "../../src/base/revision-at.js";
 import type { Calls } from "../../src/client/calls/call.js";
 import { silent } from "../../src/client/options.js";
-import { revisionAt } from "../../src/client/times.js";
+import { revisionAt } from "../../src/client/revision-times.js";
 
 const past = { time: new Date(100_250), isWholeSecond: false };
 const format = (time: Date): string => `${time.getTime()}`;

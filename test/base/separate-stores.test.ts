@@ -2,7 +2,7 @@
 import { expect, it } from "vitest";
 import { proveSeparate, type StoreCalls } from "../../src/base/separate-stores.js";
 
-interface Shown {
+interface EndpointState {
   readonly id?: bigint;
   readonly revision?: bigint;
   readonly index?: bigint;
@@ -11,7 +11,7 @@ interface Shown {
 }
 
 /** A fake endpoint that returns one state per sample and then repeats the last state. */
-function endpoint(...states: readonly Shown[]): StoreCalls {
+function endpoint(...states: readonly EndpointState[]): StoreCalls {
   let sample = -1;
   const now = () => {
     const {

@@ -2,13 +2,13 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { decodeText } from "../../src/base/text.js";
+import { checkCertificateFiles } from "../../src/admin/connection/certificate-files.js";
+import { decodeText } from "../../src/base/text-encoding.js";
 import { TlsIdentity } from "../../src/client/transport/tls.js";
-import { checkCertificateFiles } from "../../src/explore/connection/certificate-files.js";
 import { Credentials } from "../../src/server/tls/open.js";
 import { RevocationList } from "../../src/server/tls/revocation.js";
-import { logTo, plainTls } from "../server/tls/material.js";
-import { Authority, type Issued } from "../support/certificates.js";
+import { logTo, plainTls } from "../server/tls/tls-fixtures.js";
+import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import { markedEncodings } from "../support/text-encodings.js";
 
 const text = "näme: 名\r\n🙂\r\n";
@@ -27,18 +27,18 @@ describe("a text file", () => {
 });
 
 describe("PEM", () => {
-  let authority: Authority;
-  let issued: Issued;
+  let testCa: TestCa;
+  let issued: IssuedCertificate;
   beforeAll(async () => {
-    authority = await Authority.create("windows");
-    issued = await authority.issue({ algorithm: "RSA" });
+    testCa = await TestCa.create("windows");
+    issued = await testCa.issue({ algorithm: "RSA" });
   });
-  afterAll(() => authority.remove());
+  afterAll(() => testCa.remove());
 
   /** Writes the certificate, key and CA files in the given encoding. */
   function rewritten(encode: (pem: string) => Buffer) {
     const write = (name: string, pem: string): string => {
-      const path = join(authority.directory, name);
+      const path = join(testCa.directory, name);
       writeFileSync(path, encode(pem));
       return path;
     };
@@ -46,7 +46,7 @@ describe("PEM", () => {
       write,
       cert: write("w.crt", issued.cert),
       key: write("w.key", issued.key),
-      ca: write("w.ca", authority.ca),
+      ca: write("w.ca", testCa.ca),
     };
   }
 
@@ -57,8 +57,8 @@ describe("PEM", () => {
     const caFile = { flag: "--trusted-ca-file", path: ca };
     // Throws if it cannot parse the certificate or key.
     const credentials = new Credentials({ pair, ca: caFile, protocol: plainTls.protocol }, logTo(lines)).current();
-    expect(String(credentials.ca)).toBe(authority.ca);
-    const crl = write("w.crl", await authority.revocationList([issued]));
+    expect(String(credentials.ca)).toBe(testCa.ca);
+    const crl = write("w.crl", await testCa.revocationList([issued]));
     const list = new RevocationList({ flag: "--client-crl-file", path: crl }, logTo(lines));
     expect(list.problem([])).toBeUndefined();
     expect(lines).toEqual([]);
@@ -67,8 +67,8 @@ describe("PEM", () => {
   it.each(markedEncodings)("in %s is accepted by a client", async (_name, encode) => {
     const { cert, key, ca } = rewritten(encode);
     const files = { ca: { file: ca }, cert: { file: cert }, key: { file: key } };
-    const { own } = await new TlsIdentity(files, () => undefined).material();
-    expect(own?.serialNumber.toLowerCase()).toContain(issued.serial.toLowerCase());
+    const { clientCert } = await new TlsIdentity(files, () => undefined).material();
+    expect(clientCert?.serialNumber.toLowerCase()).toContain(issued.serial.toLowerCase());
     expect(() => checkCertificateFiles({ cacert: ca, cert, key }, new Map())).not.toThrow();
   });
 });

@@ -1,6 +1,6 @@
 /** Decoding of text streams in the encodings that editors and shells produce, with arbitrary chunk boundaries. */
 import { describe, expect, it } from "vitest";
-import { utf8Chunks } from "../../src/base/text.js";
+import { utf8Chunks } from "../../src/base/text-encoding.js";
 
 const mark = "\ufeff";
 const text = "get é\r\n€ 😀\n";

@@ -4,7 +4,7 @@ import {
   memberVersion,
   parseMinor,
   serverVersion,
-  storageVersionIn,
+  storageVersionFor,
   versionForClients,
   versionFromClient,
 } from "../../src/base/versions.js";
@@ -41,5 +41,5 @@ it("maps an undefined version to undefined", () => {
 
 it("reports the cluster version as the storage version, capped at this server's version", () => {
   const agreed = [undefined, memberVersionAt(-1), memberVersionAt(0), memberVersionAt(1)];
-  expect(agreed.map(storageVersionIn)).toEqual(["3.7.0", "3.6.0", "3.7.0", "3.7.0"]);
+  expect(agreed.map(storageVersionFor)).toEqual(["3.7.0", "3.6.0", "3.7.0", "3.7.0"]);
 });

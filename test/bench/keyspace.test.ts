@@ -3,10 +3,10 @@ import { describe, expect, it } from "vitest";
 import type { Call } from "../../bench/connection.js";
 import {
   comparingPuts,
-  fillings,
+  fillCalls,
   gets,
-  keyOf,
   mixed,
+  nthKey,
   prefixes,
   puts,
   randomNumbers,
@@ -27,7 +27,7 @@ function bodyOf({ message }: Call): Buffer {
 
 describe("keys", () => {
   it("are spread over 5 000 prefixes, with consecutive keys under different prefixes", () => {
-    expect([0, 1, prefixes, 9_999_999].map(keyOf)).toEqual([
+    expect([0, 1, prefixes, 9_999_999].map(nthKey)).toEqual([
       "/registry/pods/ns-00000/pod-000000000",
       "/registry/pods/ns-00001/pod-000000001",
       "/registry/pods/ns-00000/pod-000005000",
@@ -54,8 +54,8 @@ describe("calls", () => {
     const get = gets(numbers(7, 123_456), { serializable: true, valueBytes: 200 });
     for (const n of [7, 123_456]) {
       const written = PutRequest.decode(bodyOf(put()));
-      expect([text(written.key), written.value.length]).toEqual([keyOf(n), 200]);
-      expect(RangeRequest.decode(bodyOf(get()))).toMatchObject({ key: Buffer.from(keyOf(n)), serializable: true });
+      expect([text(written.key), written.value.length]).toEqual([nthKey(n), 200]);
+      expect(RangeRequest.decode(bodyOf(get()))).toMatchObject({ key: Buffer.from(nthKey(n)), serializable: true });
     }
   });
 
@@ -63,7 +63,7 @@ describe("calls", () => {
     const call = ranges(numbers(4_995), { count: 5, valueBytes: 200 })();
     const { key, rangeEnd } = RangeRequest.decode(bodyOf(call));
     expect([text(key), text(rangeEnd)]).toEqual(["/registry/pods/ns-04995/pod-", "/registry/pods/ns-05000/pod-"]);
-    expect(call.answerBytesMin).toBe(1_000 * 200);
+    expect(call.responseBytesMin).toBe(1_000 * 200);
   });
 
   it("compare and put one key", () => {
@@ -74,7 +74,7 @@ describe("calls", () => {
     const keys = requests.map((request) =>
       request === undefined || !("key" in request.value) ? undefined : request.value.key,
     );
-    expect([compare[0]?.key, ...keys].map(text)).toEqual(Array(3).fill(keyOf(654_321)));
+    expect([compare[0]?.key, ...keys].map(text)).toEqual(Array(3).fill(nthKey(654_321)));
   });
 
   it("renew a lease", () => {
@@ -89,7 +89,7 @@ describe("calls", () => {
   });
 
   it("fill a store with each key once", () => {
-    const next = fillings(prefixes, 100, 200);
+    const next = fillCalls(prefixes, 100, 200);
     const keys = new Set<string>();
     let transactions = 0;
     for (let call = next(); call !== undefined; call = next(), transactions++) {
@@ -98,10 +98,10 @@ describe("calls", () => {
       }
     }
     expect([transactions, keys.size]).toEqual([50, prefixes]);
-    expect(keys).toEqual(new Set(Array.from({ length: prefixes }, (_, n) => keyOf(n))));
+    expect(keys).toEqual(new Set(Array.from({ length: prefixes }, (_, n) => nthKey(n))));
   });
 
   it("reject a key count that is not a multiple of the transaction size", () => {
-    expect(() => fillings(150, 100, 200)).toThrow("150 keys is not a multiple of the transaction size 100");
+    expect(() => fillCalls(150, 100, 200)).toThrow("150 keys is not a multiple of the transaction size 100");
   });
 });

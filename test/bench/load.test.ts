@@ -5,13 +5,13 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { Call } from "../../bench/connection.js";
 import { load, openConnections, SteadyLoad, sendAll } from "../../bench/load.js";
 
-const call: Call = { path: "/some.Service/Call", message: Buffer.alloc(20_000), answerBytesMin: 6, writes: true };
+const call: Call = { path: "/some.Service/Call", message: Buffer.alloc(20_000), responseBytesMin: 6, writes: true };
 const small: Call = { ...call, message: Buffer.alloc(10) };
 const few = { connections: 2, streams: 3 };
 
 let server: Http2Server;
 let endpoint: string;
-let answer: (stream: ServerHttp2Stream) => void;
+let onRequest: (stream: ServerHttp2Stream) => void;
 let connections = 0;
 let received = 0;
 
@@ -25,7 +25,7 @@ function respond(stream: ServerHttp2Stream, bytes = 6, status = 0): void {
 
 beforeEach(async () => {
   [connections, received] = [0, 0];
-  answer = respond;
+  onRequest = respond;
   server = createServer();
   server.on("session", () => {
     connections += 1;
@@ -36,7 +36,7 @@ beforeEach(async () => {
     stream.on("data", (chunk: Buffer) => {
       received += chunk.length;
     });
-    stream.on("end", () => answer(stream));
+    stream.on("end", () => onRequest(stream));
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   endpoint = `127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -49,20 +49,20 @@ describe("a load", () => {
 
   it("keeps the configured number of calls in flight, and measures only after the warm-up", async () => {
     const held: ServerHttp2Stream[] = [];
-    answer = (stream) => {
+    onRequest = (stream) => {
       held.push(stream);
       if (held.length === 6) for (const each of held.splice(0)) setTimeout(() => respond(each), 2);
     };
-    let asked = 0;
-    const askedThen: number[] = [];
+    let sent = 0;
+    const sentSamples: number[] = [];
     const next = (): Call => {
-      asked += 1;
+      sent += 1;
       return call;
     };
-    const look = (): void => void askedThen.push(asked);
-    const summary = await load({ ...options, endpoint, next, onWarm: look, onEnd: look });
+    const sample = (): void => void sentSamples.push(sent);
+    const summary = await load({ ...options, endpoint, next, onWarm: sample, onEnd: sample });
     expect(connections).toBe(2);
-    const [warm = 0, end = 0] = askedThen;
+    const [warm = 0, end = 0] = sentSamples;
     expect(summary).toMatchObject({ calls: end - warm, writes: end - 6 });
     expect(summary.medianMs).toBeGreaterThan(1);
     expect(summary.percentile99Ms).toBeGreaterThanOrEqual(summary.medianMs);
@@ -72,14 +72,14 @@ describe("a load", () => {
     ["is too short", 5, 0],
     ["has an error", 6, 14],
   ])("fails when a response %s", async (_, bytes, status) => {
-    answer = (stream) => respond(stream, bytes, status);
+    onRequest = (stream) => respond(stream, bytes, status);
     await expect(load({ ...options, endpoint })).rejects.toThrow(`returned ${bytes} bytes and`);
   });
 
   it("fails when the server disconnects", async () => {
     server.on("connection", (socket: Socket) => {
       // Node 22 aborts if a session is destroyed while it delivers received data (nodejs/node#64850).
-      answer = () => void setImmediate(() => socket.destroy());
+      onRequest = () => void setImmediate(() => socket.destroy());
     });
     await expect(load({ ...options, endpoint })).rejects.toThrow(
       /the peer ended the connection|closed the connection|ECONNRESET/,
@@ -108,18 +108,18 @@ describe("a steady load", () => {
   it("measures latency from each call's scheduled time", async () => {
     const held: ServerHttp2Stream[] = [];
     const enough = new Promise<void>((resolve) => {
-      answer = (stream) => {
+      onRequest = (stream) => {
         held.push(stream);
         if (held.length === 20) resolve();
       };
     });
-    const answerThem = (): void => {
-      answer = respond;
+    const respondToHeld = (): void => {
+      onRequest = respond;
       for (const stream of held) respond(stream);
     };
     const steady = await SteadyLoad.start({ endpoint, next: () => small, perSecond: 200 });
     try {
-      const latencies = await steady.latenciesDuring(enough.then(answerThem));
+      const latencies = await steady.latenciesDuring(enough.then(respondToHeld));
       expect(latencies.length).toBeGreaterThanOrEqual(19);
       // The first call waited until all the others were due.
       expect(Math.max(...latencies)).toBeGreaterThanOrEqual(18 * 5);

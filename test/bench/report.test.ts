@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, it, vi } from "vitest";
-import { bench } from "../../bench/chapters.js";
-import { demandRoom } from "../../bench/large/room.js";
-import { diskBytes, memoryOf, processorTimeUs } from "../../bench/processes.js";
-import { median, percentile, table, where } from "../../bench/report.js";
+import { bench } from "../../bench/benchmarks.js";
+import { requireDiskSpace } from "../../bench/large/disk-space.js";
+import { cpuTimeUs, diskBytes, memoryUsage } from "../../bench/processes.js";
+import { formatRunInfo, median, percentile, table } from "../../bench/report.js";
 import { litecdOnRuntimes } from "../../bench/runtimes.js";
 import { setting, UsageError } from "../../bench/settings.js";
 import { litecd } from "../support/member.js";
@@ -29,7 +29,7 @@ describe("the report", () => {
 
   it("states the date, machine and versions", () => {
     const date = new Date("2026-11-22T10:00:00Z");
-    expect(where({ date, machine: "2 x CPU, 8 GiB", versions: "Node 20" })).toBe(
+    expect(formatRunInfo({ date, machine: "2 x CPU, 8 GiB", versions: "Node 20" })).toBe(
       "Measured on 2026-11-22: 2 x CPU, 8 GiB; Node 20.",
     );
   });
@@ -53,8 +53,8 @@ describe("input validation", () => {
   });
 
   it("rejects an unknown benchmark name", async () => {
-    for (const words of [["largest"], ["large", "cluster"], ["toString"]]) {
-      await expect(bench(words)).rejects.toThrow(`unknown benchmark ${words.join(" ")}: omit the name, or use one of`);
+    for (const args of [["largest"], ["large", "cluster"], ["toString"]]) {
+      await expect(bench(args)).rejects.toThrow(`unknown benchmark ${args.join(" ")}: omit the name, or use one of`);
     }
   });
 
@@ -64,8 +64,8 @@ describe("input validation", () => {
   });
 
   it("rejects a run that does not fit on the disk", async () => {
-    await expect(demandRoom("a store", 1e18)).rejects.toThrow(/^a store needs 1000000005 GB in /);
-    await expect(demandRoom("a store", -1e18)).resolves.toBeUndefined();
+    await expect(requireDiskSpace("a store", 1e18)).rejects.toThrow(/^a store needs 1000000005 GB in /);
+    await expect(requireDiskSpace("a store", -1e18)).resolves.toBeUndefined();
   });
 });
 
@@ -88,16 +88,16 @@ describe("runtimes", () => {
 
 describe("process statistics", () => {
   it("report CPU time", () => {
-    const before = processorTimeUs([process.pid]);
+    const before = cpuTimeUs([process.pid]);
     const until = process.cpuUsage().user + 100_000;
     while (process.cpuUsage().user < until);
-    const usedUs = processorTimeUs([process.pid]) - before;
+    const usedUs = cpuTimeUs([process.pid]) - before;
     expect(usedUs).toBeGreaterThanOrEqual(80_000);
-    expect(processorTimeUs([process.pid, process.pid])).toBeGreaterThanOrEqual(2 * (before + usedUs));
+    expect(cpuTimeUs([process.pid, process.pid])).toBeGreaterThanOrEqual(2 * (before + usedUs));
   });
 
   it("report memory", () => {
-    const { residentMebibytes, anonymousMebibytes } = memoryOf(process.pid);
+    const { residentMebibytes, anonymousMebibytes } = memoryUsage(process.pid);
     expect(residentMebibytes / (process.memoryUsage.rss() / 2 ** 20)).toBeCloseTo(1, 0);
     expect(anonymousMebibytes).toBeLessThan(residentMebibytes);
   });

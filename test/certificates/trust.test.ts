@@ -10,8 +10,13 @@ import { createClient } from "../../src/client/index.js";
 import { RefusalLog, type Secured, TlsAcceptor } from "../../src/server/tls/acceptor.js";
 import type { Captured } from "../cli/captured.js";
 import { etcdctl } from "../cli/etcdctl.js";
-import { logTo, opened, plainTls, showing } from "../server/tls/material.js";
-import { Authority, type AuthorityLimits, type CertificateOptions, type Issued } from "../support/certificates.js";
+import { identityFromFiles, logTo, openTestTls, plainTls } from "../server/tls/tls-fixtures.js";
+import {
+  type CaConstraints,
+  type CertificateOptions,
+  type IssuedCertificate,
+  TestCa,
+} from "../support/certificates.js";
 import { type GrpcStub, startGrpcStub } from "../support/grpc-stub.js";
 import { etcdIn, Member } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
@@ -25,17 +30,17 @@ interface Case {
   readonly what: string;
   /** Whether Go trusts the certificate, or the only role in which it does. */
   readonly trusted: boolean | Role;
-  make(role: Role): Promise<{ readonly shown: Issued; readonly ca: string }>;
+  make(role: Role): Promise<{ readonly presented: IssuedCertificate; readonly ca: string }>;
 }
 
-let root: Authority;
-let stranger: Authority;
+let root: TestCa;
+let untrustedCa: TestCa;
 beforeAll(async () => {
-  [root, stranger] = await Promise.all([Authority.create("root"), Authority.create("untrusted")]);
+  [root, untrustedCa] = await Promise.all([TestCa.create("root"), TestCa.create("untrusted")]);
 });
 afterAll(() => {
   root.remove();
-  stranger.remove();
+  untrustedCa.remove();
 });
 
 const expired = { from: -48, until: -24 };
@@ -53,18 +58,18 @@ async function namesOfAllowedTest(): Promise<X509.Extension> {
 
 /** A certificate issued by the root CA. */
 function plain(what: string, trusted: Case["trusted"], options: (role: Role) => CertificateOptions): Case {
-  return { what, trusted, make: async (role) => ({ shown: await root.issue(options(role)), ca: root.caFile }) };
+  return { what, trusted, make: async (role) => ({ presented: await root.issue(options(role)), ca: root.caFile }) };
 }
 
 /** A certificate with anyExtendedKeyUsage, issued by an intermediate CA with the given constraints. */
-function below(
+function fromIntermediate(
   what: string,
   trusted: boolean,
-  limits: (role: Role) => AuthorityLimits | Promise<AuthorityLimits>,
+  limits: (role: Role) => CaConstraints | Promise<CaConstraints>,
 ): Case {
   const make: Case["make"] = async (role) => {
-    const middle = await root.intermediate("middle", await limits(role));
-    return { shown: await middle.issue({ usages: ["any"] }), ca: root.caFile };
+    const intermediate = await root.intermediate("middle", await limits(role));
+    return { presented: await intermediate.issue({ usages: ["any"] }), ca: root.caFile };
   };
   return { what: `with anyExtendedKeyUsage, from a CA ${what}`, trusted, make };
 }
@@ -72,17 +77,17 @@ function below(
 /** A certificate issued by an intermediate CA that is trusted without its root. */
 function anchored(what: string, options: CertificateOptions): Case {
   const make: Case["make"] = async () => {
-    const middle = await root.intermediate("middle");
-    return { shown: await middle.issue(options), ca: middle.caFile };
+    const intermediate = await root.intermediate("middle");
+    return { presented: await intermediate.issue(options), ca: intermediate.caFile };
   };
   return { what: `${what}, from a CA that is trusted without its root`, trusted: true, make };
 }
 
 /** A certificate that is itself in the CA file. */
-function itself(what: string, trusted: Case["trusted"], options: CertificateOptions): Case {
+function selfTrusted(what: string, trusted: Case["trusted"], options: CertificateOptions): Case {
   const make: Case["make"] = async () => {
-    const shown = await root.issue(options);
-    return { shown, ca: shown.certFile };
+    const presented = await root.issue(options);
+    return { presented, ca: presented.certFile };
   };
   return { what: `that is itself in the CA file${what}`, trusted, make };
 }
@@ -101,47 +106,50 @@ const cases: readonly Case[] = [
   })),
   anchored("for both roles", {}),
   anchored("with anyExtendedKeyUsage", { usages: ["any"] }),
-  itself("", true, {}),
-  itself(", with anyExtendedKeyUsage", true, { usages: ["any"] }),
-  itself(", expired", false, { validHours: expired }),
-  itself(", for another host", "client", { names: ["IP:192.0.2.1"] }),
+  selfTrusted("", true, {}),
+  selfTrusted(", with anyExtendedKeyUsage", true, { usages: ["any"] }),
+  selfTrusted(", expired", false, { validHours: expired }),
+  selfTrusted(", for another host", "client", { names: ["IP:192.0.2.1"] }),
   {
     what: "from the root CA, when only an intermediate CA is trusted",
     trusted: false,
-    make: async () => ({ shown: await root.issue(), ca: (await root.intermediate("other")).caFile }),
+    make: async () => ({ presented: await root.issue(), ca: (await root.intermediate("other")).caFile }),
   },
   {
     what: "with anyExtendedKeyUsage, from an untrusted CA",
     trusted: false,
-    make: async () => ({ shown: await stranger.issue({ usages: ["any"] }), ca: root.caFile }),
+    make: async () => ({ presented: await untrustedCa.issue({ usages: ["any"] }), ca: root.caFile }),
   },
   {
     what: "with anyExtendedKeyUsage, from a chain that exceeds a path length constraint",
     trusted: false,
     make: async () => {
-      const middle = await root.intermediate("middle", { intermediatesMax: 0 });
-      return { shown: await (await middle.intermediate("lower")).issue({ usages: ["any"] }), ca: root.caFile };
+      const intermediate = await root.intermediate("middle", { intermediatesMax: 0 });
+      return {
+        presented: await (await intermediate.intermediate("lower")).issue({ usages: ["any"] }),
+        ca: root.caFile,
+      };
     },
   },
-  below("that also has anyExtendedKeyUsage", true, () => ({ usages: ["any"] })),
-  below("for the opposite role", false, (role) => ({ usages: [otherThan[role]] })),
-  below("that has expired", false, () => ({ validHours: expired })),
-  below("that is constrained to other names", false, async () => ({ more: [await namesOfAllowedTest()] })),
+  fromIntermediate("that also has anyExtendedKeyUsage", true, () => ({ usages: ["any"] })),
+  fromIntermediate("for the opposite role", false, (role) => ({ usages: [otherThan[role]] })),
+  fromIntermediate("that has expired", false, () => ({ validHours: expired })),
+  fromIntermediate("that is constrained to other names", false, async () => ({ more: [await namesOfAllowedTest()] })),
 ];
 
 const isTrusted = ({ trusted }: Case, role: Role): boolean => trusted === true || trusted === role;
 
 interface Attempt {
   readonly ca: string;
-  readonly shown?: Issued;
+  readonly presented?: IssuedCertificate;
   /** Whether the put should succeed. If not, the timeout is short, because etcdctl retries until it expires. */
-  readonly isTaken: boolean;
+  readonly isAccepted: boolean;
 }
 
 /** Runs a put with the real etcdctl. */
-function put(endpoint: string, { ca, shown, isTaken }: Attempt): Promise<Captured> {
-  const identity = shown === undefined ? [] : ["--cert", shown.certFile, "--key", shown.keyFile];
-  const deadline = isTaken ? "15s" : "3s";
+function put(endpoint: string, { ca, presented, isAccepted }: Attempt): Promise<Captured> {
+  const identity = presented === undefined ? [] : ["--cert", presented.certFile, "--key", presented.keyFile];
+  const deadline = isAccepted ? "15s" : "3s";
   return etcdctl([
     "put",
     "k",
@@ -171,40 +179,40 @@ function outcome(socket: TLSSocket): Promise<string> {
 
 describe.each(cases)("a certificate $what", (given) => {
   describe(`is ${isTrusted(given, "server") ? "accepted" : "rejected"} as a server certificate`, () => {
-    let shown: Issued;
+    let presented: IssuedCertificate;
     let ca: string;
     let stub: GrpcStub;
     beforeAll(async () => {
-      ({ shown, ca } = await given.make("server"));
-      stub = await startGrpcStub({ tls: { cert: shown.cert, key: shown.key } });
+      ({ presented, ca } = await given.make("server"));
+      stub = await startGrpcStub({ tls: { cert: presented.cert, key: presented.key } });
     });
     afterAll(() => stub[Symbol.asyncDispose]());
 
     it("by the SDK", async () => {
       await using client = createClient({ endpoints: stub.endpoint, tls: { ca: { file: ca } }, timeoutMs: 15_000 });
-      const asked = client.get("x").then(
+      const response = client.get("x").then(
         () => "trusted",
         (error: unknown) => String(error),
       );
-      expect(await asked).toMatch(
+      expect(await response).toMatch(
         isTrusted(given, "server") ? /^trusted$/ : /TLS: (?:the server|its issuer)'s certificate/,
       );
       expect(stub.headers.length > 0).toBe(isTrusted(given, "server"));
     });
 
     it("by a connecting peer", async () => {
-      const { dialer } = await opened({ ...plainTls, trustedCaFile: ca });
+      const { dialer } = await openTestTls({ ...plainTls, trustedCaFile: ca });
       const port = Number(new URL(stub.endpoint).port);
       const secured = dialer.secure(connectTcp(port, "127.0.0.1"), "127.0.0.1");
       // The HTTP/2 preface, to which the server responds with its SETTINGS.
       secured.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0");
-      const said = await outcome(secured);
-      if (isTrusted(given, "server")) expect(said).toBe("trusted");
-      else expect(said).toMatch(/certificate|altnames|path length/);
+      const result = await outcome(secured);
+      if (isTrusted(given, "server")) expect(result).toBe("trusted");
+      else expect(result).toMatch(/certificate|altnames|path length/);
     });
 
     it("by etcdctl", async () => {
-      const { exitCode, stderr } = await put(stub.endpoint, { ca, isTaken: isTrusted(given, "server") });
+      const { exitCode, stderr } = await put(stub.endpoint, { ca, isAccepted: isTrusted(given, "server") });
       if (isTrusted(given, "server")) expect({ exitCode, stderr }).toEqual({ exitCode: 0, stderr: "" });
       else expect(stderr).toMatch(/x509: |tls: /);
     });
@@ -212,9 +220,9 @@ describe.each(cases)("a certificate $what", (given) => {
 
   describe(`is ${isTrusted(given, "client") ? "accepted" : "rejected"} as a client certificate`, () => {
     it("by litecd's listeners", async () => {
-      const { shown, ca } = await given.make("client");
-      const identity = showing(await root.issue());
-      const { admission } = await opened({
+      const { presented, ca } = await given.make("client");
+      const identity = identityFromFiles(await root.issue());
+      const { admission } = await openTestTls({
         ...plainTls,
         identity,
         requireCertificate: true,
@@ -224,19 +232,25 @@ describe.each(cases)("a certificate $what", (given) => {
       if (admission === undefined) throw new Error("expected TLS to be enabled");
       const lines: string[] = [];
       const complaints = new RefusalLog(logTo(lines));
-      const acceptor = new TlsAcceptor({ admission, protocols: [], endpoint: "client", complaints, onSecured });
+      const acceptor = new TlsAcceptor({
+        admission,
+        protocols: [],
+        endpoint: "client",
+        refusalLog: complaints,
+        onSecured,
+      });
       const port = createServer((socket) => acceptor.accept(socket));
       await new Promise<void>((resolve) => void port.listen(0, "127.0.0.1", resolve));
       const { port: number } = port.address() as AddressInfo;
-      const said = await outcome(
-        connect({ port: number, host: "127.0.0.1", ca: root.ca, cert: shown.cert, key: shown.key }),
+      const result = await outcome(
+        connect({ port: number, host: "127.0.0.1", ca: root.ca, cert: presented.cert, key: presented.key }),
       );
       await new Promise((resolve) => void port.close(resolve));
-      expect(said === "trusted").toBe(isTrusted(given, "client"));
+      expect(result === "trusted").toBe(isTrusted(given, "client"));
     });
 
     it("by etcd", async () => {
-      const { shown, ca } = await given.make("client");
+      const { presented, ca } = await given.make("client");
       const server = await root.issue();
       const member = await Member.create(
         etcdIn(realEtcdDirectory),
@@ -251,9 +265,9 @@ describe.each(cases)("a certificate $what", (given) => {
       );
       try {
         await member.start();
-        const isTaken = isTrusted(given, "client");
-        const { exitCode } = await put(`https://${member.endpoint}`, { ca: root.caFile, shown, isTaken });
-        expect(exitCode).toBe(isTaken ? 0 : 1);
+        const isAccepted = isTrusted(given, "client");
+        const { exitCode } = await put(`https://${member.endpoint}`, { ca: root.caFile, presented, isAccepted });
+        expect(exitCode).toBe(isAccepted ? 0 : 1);
       } finally {
         await member.dispose();
       }
@@ -262,7 +276,7 @@ describe.each(cases)("a certificate $what", (given) => {
 });
 
 it("sends nothing to an untrusted server, even data written before the handshake", async () => {
-  const { cert, key } = await stranger.issue();
+  const { cert, key } = await untrustedCa.issue();
   const received: string[] = [];
   let closed = 0;
   const server = createSecureServer({ cert, key }, (socket) => {
@@ -273,7 +287,7 @@ it("sends nothing to an untrusted server, even data written before the handshake
   await new Promise<void>((resolve) => void server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
   for (const maxVersion of ["TLSv1.2", "TLSv1.3"] as const) {
-    const { dialer } = await opened({
+    const { dialer } = await openTestTls({
       ...plainTls,
       trustedCaFile: root.caFile,
       protocol: { ...plainTls.protocol, maxVersion },
@@ -283,7 +297,7 @@ it("sends nothing to an untrusted server, even data written before the handshake
     expect(await outcome(secured)).toMatch(/issuer|first certificate/);
   }
   // Control: a trusted server does receive the data.
-  const trusting = (await opened({ ...plainTls, trustedCaFile: stranger.caFile })).dialer;
+  const trusting = (await openTestTls({ ...plainTls, trustedCaFile: untrustedCa.caFile })).dialer;
   const secured = trusting.secure(connectTcp(port, "127.0.0.1"), "127.0.0.1");
   secured.write("hello");
   await expect.poll(() => received).toEqual(["hello"]);

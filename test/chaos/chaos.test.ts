@@ -22,46 +22,46 @@ const minutes = isNightly ? 10 : 0.5;
 const seed = seedOr(1);
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 /** `Links` reads this file to find out which process opened a connection. */
-const missing = existsSync("/proc/net/tcp") ? undefined : "the links between members need Linux";
-const verdictMsMax = 120_000;
+const skipReason = existsSync("/proc/net/tcp") ? undefined : "the links between members need Linux";
+const verificationMsMax = 120_000;
 /** Slow-disk faults need a C compiler. CI has one; elsewhere they are skipped if it is missing. Not used with etcd. */
 const slowDisk =
   program === litecd && (process.env["CI"] === "true" || spawnSync(compiler, ["--version"]).status === 0);
 
 /** JSON replacer for bigint and Infinity. */
-function plain(_: string, value: unknown): unknown {
+function jsonReplacer(_: string, value: unknown): unknown {
   if (typeof value === "bigint") return value.toString();
   return value === Infinity ? "never" : value;
 }
 
-async function keep(report: ChaosReport, size: number): Promise<string> {
+async function saveReport(report: ChaosReport, size: number): Promise<string> {
   const path = join(tmpdir(), `litecd-chaos-${size}-${seed}.json`);
-  await writeFile(path, JSON.stringify({ ...report, tally: Object.fromEntries(report.tally) }, plain));
+  await writeFile(path, JSON.stringify({ ...report, tally: Object.fromEntries(report.tally) }, jsonReplacer));
   return path;
 }
 
-describe.skipIf(missing !== undefined)("a cluster under member and network faults", () => {
+describe.skipIf(skipReason !== undefined)("a cluster under member and network faults", () => {
   const forMs = (minutes * 60_000) / 2;
   it.each([3, 5])(
     `upholds every guarantee with %i members (${minutes} minutes in total)`,
     async (size) => {
       const report = await runChaos({ program, size, seed, forMs, slowDisk, proxies: isProxied });
-      const { wrong, evidence, tally, revision } = report;
-      const again = repeatCommand("test/chaos/chaos");
+      const { violations, evidence, tally, revision } = report;
+      const reproduce = repeatCommand("test/chaos/chaos");
       console.log(
         `${size} members: ${[...tally].map(([kind, count]) => `${count} ${kind}`).join(", ")}; ${evidence.operations.length} operations, ` +
-          `${revision} revisions, ${evidence.sessions.length} watches, ${evidence.leases.length} leases; ${again}`,
+          `${revision} revisions, ${evidence.sessions.length} watches, ${evidence.leases.length} leases; ${reproduce}`,
       );
-      if (wrong.length > 0) {
-        const kept = await keep(report, size);
+      if (violations.length > 0) {
+        const reportPath = await saveReport(report, size);
         throw new Error(
-          `${wrong.length} violations:\n${wrong.slice(0, 12).join("\n")}\nTo reproduce: ${again}\nFull report: ${kept}`,
+          `${violations.length} violations:\n${violations.slice(0, 12).join("\n")}\nTo reproduce: ${reproduce}\nFull report: ${reportPath}`,
         );
       }
       // An empty store has revision 1.
       expect(revision).toBeGreaterThan(1);
       expect(evidence.leases.length).toBeGreaterThan(0);
     },
-    forMs + verdictMsMax,
+    forMs + verificationMsMax,
   );
 });

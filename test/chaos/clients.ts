@@ -16,9 +16,9 @@ import {
   type Result,
   type Step,
   writes,
-} from "../check/wing-gong-model.js";
+} from "../checkers/wing-gong-model.js";
 import type { KeyState } from "../crash/history.js";
-import type { Dice } from "../crash/plan.js";
+import type { SeededRandom } from "../crash/plan.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 
 /** Prefix of the keys that only these clients write. */
@@ -27,7 +27,7 @@ const keyCount = 10;
 const callTimeoutMs = 2_000;
 
 /** A serializable read, or a read at an explicit revision. */
-export interface PastRead {
+export interface SerializableRead {
   readonly member: string;
   readonly key: string;
   /** The revision at which the result must be correct. */
@@ -36,87 +36,90 @@ export interface PastRead {
 }
 
 /** State shared by all clients: the recorded operations and the stop flag. */
-export interface Stage {
+export interface RunState {
   readonly operations: Operation[];
   /** Writes that the SDK reported as not applied. */
-  readonly denied: Request[];
-  readonly pastReads: PastRead[];
+  readonly notApplied: Request[];
+  readonly serializableReads: SerializableRead[];
   stopped: boolean;
 }
 
 /** A client's connection to the cluster. */
-export interface Access {
+export interface Connection {
   /** Names the members that it connects to, for the report. */
   readonly name: string;
   perform(request: Request): Promise<Response>;
   /** Reconnects after a failure, which is faster than waiting for the old connection's backoff. */
-  renew(): void;
+  reconnect(): void;
   close(): Promise<void> | void;
 }
 
 interface ClientOptions {
   readonly name: string;
-  readonly dice: Dice;
-  readonly access: Access;
-  readonly stage: Stage;
+  readonly dice: SeededRandom;
+  readonly connection: Connection;
+  readonly runState: RunState;
 }
 
-/** Sends random requests until `stage.stopped` is set. */
-export async function keepAsking({ name, dice, access, stage }: ClientOptions): Promise<void> {
-  const requests = new Requests(name, dice);
-  while (!stage.stopped) {
+/** Sends random requests until `runState.stopped` is set. */
+export async function runKvClient({ name, dice, connection, runState }: ClientOptions): Promise<void> {
+  const requests = new RequestGenerator(name, dice);
+  while (!runState.stopped) {
     const request = requests.next();
     const calledAt = performance.now();
     try {
-      const response = await access.perform(request);
-      stage.operations.push({ client: name, calledAt, returnedAt: performance.now(), request, response });
+      const response = await connection.perform(request);
+      runState.operations.push({ client: name, calledAt, returnedAt: performance.now(), request, response });
       requests.learn(response);
     } catch (error) {
-      if (!isAnswer(error)) throw error;
-      if (isEtcdError(error) && error.outcome === "not-applied") stage.denied.push(request);
-      else if (writes(request)) stage.operations.push({ client: name, calledAt, returnedAt: Infinity, request });
-      access.renew();
+      if (!isRpcError(error)) throw error;
+      if (isEtcdError(error) && error.outcome === "not-applied") runState.notApplied.push(request);
+      else if (writes(request)) runState.operations.push({ client: name, calledAt, returnedAt: Infinity, request });
+      connection.reconnect();
       await delay(20 + dice.below(80));
     }
     await delay(5 + dice.below(15));
   }
-  await access.close();
+  await connection.close();
 }
 
 /** True for server and network errors. Any other error is a bug in the test. */
-function isAnswer(error: unknown): boolean {
+function isRpcError(error: unknown): boolean {
   return error instanceof Error && "code" in error;
 }
 
-/** Sends serializable reads of single keys, at current and past revisions, until `stage.stopped` is set. */
-export async function keepLookingBack(access: RawAccess, { dice, stage }: { dice: Dice; stage: Stage }): Promise<void> {
+/** Sends serializable reads of single keys, at current and past revisions, until `runState.stopped` is set. */
+export async function runSerializableReader(
+  connection: RawConnection,
+  { dice, runState }: { dice: SeededRandom; runState: RunState },
+): Promise<void> {
   let newest = 1;
-  while (!stage.stopped) {
+  while (!runState.stopped) {
     const key = `${ownPrefix}k${dice.below(keyCount)}`;
     const revision = dice.below(2) === 0 ? 0 : Math.max(1, newest - dice.below(50));
     try {
-      const read = await access.readPast(key, revision);
+      const read = await connection.readSerializable(key, revision);
       newest = Math.max(newest, read.revision);
-      stage.pastReads.push(read);
+      runState.serializableReads.push(read);
     } catch (error) {
       // Reads at a compacted revision, or at one that this member has not reached yet, are expected to fail.
-      if (!isAnswer(error)) throw error;
-      access.renew();
+      if (!isRpcError(error)) throw error;
+      connection.reconnect();
       await delay(50);
     }
     await delay(10 + dice.below(40));
   }
-  access.close();
+  connection.close();
 }
 
 /** Generates one client's random requests. Tracks each key's last seen revision for compare-and-swap. */
-class Requests {
+class RequestGenerator {
   readonly #name: string;
-  readonly #dice: Dice;
+  readonly #dice: SeededRandom;
   readonly #seen = new Map<string, number>();
   #sequence = 0;
 
-  constructor(name: string, dice: Dice) {
+  constructor(name: string, dice: SeededRandom) {
     this.#name = name;
     this.#dice = dice;
   }
@@ -155,7 +158,7 @@ class Requests {
 }
 
 /** A connection to one member through the raw gRPC client. */
-export class RawAccess implements Access {
+export class RawConnection implements Connection {
   readonly name: string;
   readonly #endpoint: string;
   #client: RawClient;
@@ -166,7 +169,7 @@ export class RawAccess implements Access {
     this.#client = rawClient(endpoint);
   }
 
-  renew(): void {
+  reconnect(): void {
     this.#client.close();
     this.#client = rawClient(this.#endpoint);
   }
@@ -176,11 +179,11 @@ export class RawAccess implements Access {
   }
 
   /** Reads a key at a revision, or at the member's current revision if `revision` is 0. */
-  async readPast(key: string, revision: number): Promise<PastRead> {
+  async readSerializable(key: string, revision: number): Promise<SerializableRead> {
     const request = { key: encode(key), revision: BigInt(revision), serializable: true };
     const { header, kvs } = await this.#client.range(request, { timeoutMs: callTimeoutMs });
     const at = revision === 0 ? Number(header?.revision) : revision;
-    return { member: this.name, key, revision: at, found: kvs[0] && stateOf(kvs[0]) };
+    return { member: this.name, key, revision: at, found: kvs[0] && toKeyState(kvs[0]) };
   }
 
   async perform(request: Request): Promise<Response> {
@@ -190,19 +193,19 @@ export class RawAccess implements Access {
     switch (only.kind) {
       case "get": {
         const { header, kvs } = await this.#client.range({ key: encode(only.key) }, extras);
-        return answer(header, { kind: "get", found: kvs[0] && stateOf(kvs[0]) });
+        return toResponse(header, { kind: "get", found: kvs[0] && toKeyState(kvs[0]) });
       }
       case "list": {
         const { header, kvs } = await this.#client.range(prefixRange(only.prefix), extras);
-        return answer(header, { kind: "list", found: kvs.map((kv) => [decode(kv.key), stateOf(kv)]) });
+        return toResponse(header, { kind: "list", found: kvs.map((kv) => [decode(kv.key), toKeyState(kv)]) });
       }
       case "put": {
         const { header } = await this.#client.put({ key: encode(only.key), value: encode(only.value) }, extras);
-        return answer(header, { kind: "put" });
+        return toResponse(header, { kind: "put" });
       }
       case "delete": {
         const { header, deleted } = await this.#client.deleteRange({ key: encode(only.key) }, extras);
-        return answer(header, { kind: "delete", deleted: Number(deleted) });
+        return toResponse(header, { kind: "delete", deleted: Number(deleted) });
       }
     }
   }
@@ -214,9 +217,9 @@ export class RawAccess implements Access {
       result: Compare_CompareResult.EQUAL,
       targetUnion: { $case: "modRevision" as const, value: BigInt(modRevision) },
     }));
-    const request = { compare, success: steps.map(operationOf), failure: otherwise.map(operationOf) };
+    const request = { compare, success: steps.map(toRequestOp), failure: otherwise.map(toRequestOp) };
     const { header, succeeded, responses } = await this.#client.txn(request, { timeoutMs: callTimeoutMs });
-    return { revision: Number(header?.revision), succeeded, results: responses.map(resultOf) };
+    return { revision: Number(header?.revision), succeeded, results: responses.map(toResult) };
   }
 }
 
@@ -233,7 +236,7 @@ export function prefixRange(prefix: string): { key: Uint8Array; rangeEnd: Uint8A
   return { key: encode(prefix), rangeEnd };
 }
 
-export function stateOf({ value, createRevision, modRevision, version }: KeyValue): KeyState {
+export function toKeyState({ value, createRevision, modRevision, version }: KeyValue): KeyState {
   return {
     value: decode(value),
     createRevision: Number(createRevision),
@@ -242,15 +245,15 @@ export function stateOf({ value, createRevision, modRevision, version }: KeyValu
   };
 }
 
-function answer(header: { readonly revision: bigint } | undefined, result: Result): Response {
+function toResponse(header: { readonly revision: bigint } | undefined, result: Result): Response {
   return { revision: Number(header?.revision), succeeded: true, results: [result] };
 }
 
-function operationOf(one: Step): RequestOp {
+function toRequestOp(one: Step): RequestOp {
   switch (one.kind) {
     case "get":
     case "list":
-      return { request: { $case: "requestRange", value: rangeOf(one) } };
+      return { request: { $case: "requestRange", value: toRangeRequest(one) } };
     case "put": {
       const flags = { lease: 0n, prevKv: false, ignoreValue: false, ignoreLease: false };
       return {
@@ -264,16 +267,16 @@ function operationOf(one: Step): RequestOp {
   }
 }
 
-function rangeOf(one: Extract<Step, { kind: "get" | "list" }>): RangeRequest {
+function toRangeRequest(one: Extract<Step, { kind: "get" | "list" }>): RangeRequest {
   const range = one.kind === "get" ? { key: encode(one.key) } : prefixRange(one.prefix);
   return RangeRequest.fromPartial(range);
 }
 
-function resultOf({ response }: ResponseOp): Result {
+function toResult({ response }: ResponseOp): Result {
   switch (response?.$case) {
     case "responseRange": {
       const [kv] = response.value.kvs;
-      return { kind: "get", found: kv && stateOf(kv) };
+      return { kind: "get", found: kv && toKeyState(kv) };
     }
     case "responseDeleteRange":
       return { kind: "delete", deleted: Number(response.value.deleted) };

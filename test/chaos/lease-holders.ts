@@ -1,8 +1,8 @@
 /** Lease clients of the chaos run. Each grants a lease, attaches keys, renews it at random members, then revokes it or lets it expire. */
 import { setTimeout as delay } from "node:timers/promises";
-import type { Dice } from "../crash/plan.js";
+import type { SeededRandom } from "../crash/plan.js";
 import { type KeepAliveStream, type RawClient, rawClient } from "../support/raw-client.js";
-import type { Stage } from "./clients.js";
+import type { RunState } from "./clients.js";
 
 /** Leased keys start with this prefix, followed by the lease ID in decimal. */
 export const leasePrefix = "lease/";
@@ -16,15 +16,15 @@ export interface HeldLease {
   /** When the successful grant request was sent. */
   readonly grantedMs: number;
   /** The send time and the returned TTL of each successful renewal. */
-  readonly renewals: { readonly askedMs: number; readonly ttlSeconds: number }[];
+  readonly renewals: { readonly sentMs: number; readonly ttlSeconds: number }[];
   /** When the revoke request was sent. */
   revokedMs: number | undefined;
 }
 
 interface HolderOptions {
   readonly endpoints: readonly string[];
-  readonly dice: Dice;
-  readonly stage: Stage;
+  readonly dice: SeededRandom;
+  readonly runState: RunState;
   /** Receives the record of each lease. */
   readonly leases: HeldLease[];
 }
@@ -33,10 +33,10 @@ const callTimeoutMs = 2_000;
 const renewalWaitMs = 1_000;
 const encoder = new TextEncoder();
 
-/** Holds one lease after another until `stage.stopped` is set. */
-export async function keepHolding(options: HolderOptions): Promise<void> {
-  const { endpoints, dice, stage, leases } = options;
-  while (!stage.stopped) {
+/** Holds one lease after another until `runState.stopped` is set. */
+export async function runLeaseHolder(options: HolderOptions): Promise<void> {
+  const { endpoints, dice, runState, leases } = options;
+  while (!runState.stopped) {
     const client = rawClient(endpoints[dice.below(endpoints.length)] ?? "");
     try {
       const lease = await grant(client, dice);
@@ -56,7 +56,7 @@ export async function keepHolding(options: HolderOptions): Promise<void> {
   }
 }
 
-async function grant(client: RawClient, dice: Dice): Promise<HeldLease> {
+async function grant(client: RawClient, dice: SeededRandom): Promise<HeldLease> {
   const ttlSeconds = 2 + dice.below(3);
   const grantedMs = performance.now();
   const id = BigInt(1 + dice.below(2 ** 31));
@@ -74,13 +74,13 @@ async function attach(client: RawClient, { id }: HeldLease): Promise<void> {
 }
 
 /** Renews the lease at random members for a few seconds, or until a member reports it as expired. */
-async function renew(lease: HeldLease, { endpoints, dice, stage }: HolderOptions): Promise<void> {
+async function renew(lease: HeldLease, { endpoints, dice, runState }: HolderOptions): Promise<void> {
   const untilMs = performance.now() + dice.below(6_000);
-  while (performance.now() < untilMs && !stage.stopped) {
+  while (performance.now() < untilMs && !runState.stopped) {
     const client = rawClient(endpoints[dice.below(endpoints.length)] ?? "");
     const stream = client.leaseKeepAlive();
     try {
-      for (let round = 0; round < 4 && performance.now() < untilMs && !stage.stopped; round++) {
+      for (let round = 0; round < 4 && performance.now() < untilMs && !runState.stopped; round++) {
         if (!(await renewOnce(lease, stream))) return;
         await delay(100 + dice.below(600));
       }
@@ -95,10 +95,10 @@ async function renew(lease: HeldLease, { endpoints, dice, stage }: HolderOptions
 
 /** Returns false if the lease has expired. Rejects if no response arrives in time. */
 async function renewOnce(lease: HeldLease, stream: KeepAliveStream): Promise<boolean> {
-  const askedMs = performance.now();
+  const sentMs = performance.now();
   stream.send({ ID: lease.id });
   const { TTL } = await stream.next(renewalWaitMs);
   if (TTL <= 0n) return false;
-  lease.renewals.push({ askedMs, ttlSeconds: Number(TTL) });
+  lease.renewals.push({ sentMs, ttlSeconds: Number(TTL) });
   return true;
 }

@@ -20,13 +20,13 @@ class Echo {
     return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
   }
 
-  async dial(address: string): Promise<Heard> {
+  async dial(address: string): Promise<Receiver> {
     const { hostname, port } = new URL(address.includes("://") ? address : `http://${address}`);
     const socket = connect(Number(port), hostname);
     this.#sockets.push(socket);
-    const heard = new Heard(socket);
+    const receiver = new Receiver(socket);
     await once(socket, "connect");
-    return heard;
+    return receiver;
   }
 
   async dispose(): Promise<void> {
@@ -37,17 +37,17 @@ class Echo {
 }
 
 /** A client socket and the text that it has received so far. */
-class Heard {
+class Receiver {
   text = "";
   closed = false;
   readonly socket: Socket;
   /** Resolves when the connection closes for any reason. */
-  readonly over: Promise<void>;
+  readonly whenClosed: Promise<void>;
 
   constructor(socket: Socket) {
     this.socket = socket;
     socket.on("error", () => undefined);
-    this.over = new Promise((resolve) => {
+    this.whenClosed = new Promise((resolve) => {
       socket.on("close", () => {
         this.closed = true;
         resolve();
@@ -58,7 +58,7 @@ class Heard {
     });
   }
 
-  async hears(text: string): Promise<void> {
+  async receives(text: string): Promise<void> {
     while (this.text !== text) await once(this.socket, "data");
   }
 }
@@ -75,17 +75,17 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
   it("identifies the connecting process and blocks one direction without losing data", async () => {
     const end = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
     end.socket.write("a");
-    await end.hears("a");
+    await end.receives("a");
     echo.links.set("m1", "me", { blocked: true });
-    const told = once(echo.server, "connection");
+    const accepted = once(echo.server, "connection");
     const other = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
-    const [heardThere] = (await told) as [Socket];
+    const [serverSocket] = (await accepted) as [Socket];
     other.socket.write("b");
     // The data reaches the server. Only the return direction is blocked.
-    await once(heardThere, "data");
+    await once(serverSocket, "data");
     expect(other.text).toBe("");
     echo.links.heal();
-    await other.hears("b");
+    await other.receives("b");
   });
 
   it("does not affect other pairs", async () => {
@@ -93,7 +93,7 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     echo.links.setBoth(clients, "m1", { blocked: true });
     const end = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
     end.socket.write("a");
-    await end.hears("a");
+    await end.receives("a");
   });
 
   it("delays data in both directions", async () => {
@@ -101,7 +101,7 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     echo.links.setBoth(clients, "m1", { delayMs: 60 });
     const startedMs = performance.now();
     end.socket.write("a");
-    await end.hears("a");
+    await end.receives("a");
     expect(performance.now() - startedMs).toBeGreaterThanOrEqual(118);
   });
 
@@ -113,37 +113,37 @@ describe.skipIf(!existsSync("/proc/net/tcp"))("links between members", () => {
     end.socket.write(text);
     await once(end.socket, "data");
     expect(end.text.length).toBeLessThan(text.length);
-    await end.hears(text);
+    await end.receives(text);
     expect(performance.now() - startedMs).toBeGreaterThanOrEqual(200);
   });
 
   it("does not propagate a close while the link is blocked", async () => {
-    const told = once(echo.server, "connection");
+    const accepted = once(echo.server, "connection");
     const end = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
-    const [there] = (await told) as [Socket];
+    const [serverSocket] = (await accepted) as [Socket];
     echo.links.setBoth("m1", "me", { blocked: true });
-    there.destroy();
+    serverSocket.destroy();
     end.socket.write("a");
-    await once(there, "close");
+    await once(serverSocket, "close");
     expect(end.closed).toBe(false);
     echo.links.heal();
-    await end.over;
+    await end.whenClosed;
   });
 
   it("resets the connections of a pair", async () => {
     const end = await echo.dial(await echo.links.inFrontOfPeers(target, "m1"));
     end.socket.write("a");
-    await end.hears("a");
+    await end.receives("a");
     echo.links.reset("m1", "somebody else");
     expect(end.closed).toBe(false);
     echo.links.reset("me", "m1");
-    await end.over;
+    await end.whenClosed;
   });
 
   it("closes connections from unknown processes", async () => {
     const strict = new Links(() => new Map());
     const end = await echo.dial(await strict.inFrontOfPeers(target, "m1"));
-    await end.over;
+    await end.whenClosed;
     await strict.dispose();
   });
 });

@@ -1,15 +1,15 @@
 /** Applies the faults of a plan to a cluster, and heals them again. */
 import { setTimeout as delay } from "node:timers/promises";
-import type { Dice } from "../crash/plan.js";
+import type { SeededRandom } from "../crash/plan.js";
 import type { Cluster } from "../support/cluster.js";
-import { leaderOf } from "../support/leader.js";
+import { findLeader } from "../support/leader.js";
 import { clients, type Links } from "../support/links.js";
 import type { Member } from "../support/member.js";
 import { rawClient } from "../support/raw-client.js";
 import type { SlowDisk } from "../support/slow-disk.js";
 import { type Fault, Plan, type PlanStep, type Target } from "./plan.js";
 
-export interface Battlefield {
+export interface NemesisContext {
   readonly cluster: Cluster;
   readonly links: Links;
   /** Undefined if the disk cannot be slowed for this server program. */
@@ -21,36 +21,36 @@ export interface Battlefield {
 /** The number of injected faults of each kind. */
 export type Tally = Map<Fault["kind"], number>;
 
-const upkeepTimeoutMs = 3_000;
+const maintenanceTimeoutMs = 3_000;
 
 export class Nemesis {
   readonly tally: Tally = new Map();
   /** A timestamped log of the faults, for the failure report. */
   readonly journal: string[] = [];
-  readonly #field: Battlefield;
-  readonly #dice: Dice;
+  readonly #context: NemesisContext;
+  readonly #dice: SeededRandom;
   readonly #dead = new Set<Member>();
   readonly #paused = new Set<Member>();
   readonly #slowed = new Set<number>();
 
-  constructor(field: Battlefield, dice: Dice) {
-    this.#field = field;
+  constructor(context: NemesisContext, dice: SeededRandom) {
+    this.#context = context;
     this.#dice = dice;
   }
 
   /** Runs plan steps until `untilMs`. When it resolves, all faults are healed and every member is running. */
-  async rage(untilMs: number): Promise<void> {
-    const { cluster, disk } = this.#field;
+  async run(untilMs: number): Promise<void> {
+    const { cluster, disk } = this.#context;
     const plan = new Plan(this.#dice, { size: cluster.members.length, slowDisk: disk !== undefined });
     while (performance.now() < untilMs) await this.#perform(plan.next());
   }
 
   async #perform({ faults, holdMs, restMs }: PlanStep): Promise<void> {
-    const leader = await leaderOf(this.#field.cluster);
+    const leader = await findLeader(this.#context.cluster);
     for (const fault of faults) {
       this.journal.push(`${Math.round(performance.now())} ${JSON.stringify(fault)} leader ${leader?.name}`);
       this.tally.set(fault.kind, (this.tally.get(fault.kind) ?? 0) + 1);
-      await this.#strike(fault, (target) => this.#resolve(target, leader));
+      await this.#inject(fault, (target) => this.#resolve(target, leader));
     }
     await delay(holdMs);
     await this.heal();
@@ -58,12 +58,12 @@ export class Nemesis {
   }
 
   #resolve(target: Target, leader: Member | undefined): Member {
-    const { cluster } = this.#field;
+    const { cluster } = this.#context;
     return target === "leader" ? (leader ?? cluster.member(1)) : cluster.member(target + 1);
   }
 
-  async #strike(fault: Fault, at: (target: Target) => Member): Promise<void> {
-    const { links, cluster } = this.#field;
+  async #inject(fault: Fault, at: (target: Target) => Member): Promise<void> {
+    const { links, cluster } = this.#context;
     switch (fault.kind) {
       case "kill":
         await Promise.all(fault.members.map((target) => this.#kill(at(target))));
@@ -101,13 +101,13 @@ export class Nemesis {
       case "moveLeader":
       case "compact":
       case "defragment":
-        await this.#upkeep(fault, at);
+        await this.#maintain(fault, at);
         return;
     }
   }
 
   async heal(): Promise<void> {
-    const { links, disk } = this.#field;
+    const { links, disk } = this.#context;
     links.heal();
     for (const pid of this.#slowed) await disk?.delay(pid, 0);
     this.#slowed.clear();
@@ -132,33 +132,33 @@ export class Nemesis {
   }
 
   #isolate({ name }: Member, direction: "in" | "out" | "both"): void {
-    for (const { name: other } of this.#field.cluster.members) {
-      if (direction !== "in") this.#field.links.set(name, other, { blocked: true });
-      if (direction !== "out") this.#field.links.set(other, name, { blocked: true });
+    for (const { name: other } of this.#context.cluster.members) {
+      if (direction !== "in") this.#context.links.set(name, other, { blocked: true });
+      if (direction !== "out") this.#context.links.set(other, name, { blocked: true });
     }
   }
 
-  #cutOff(member: Member, friends: ReadonlySet<Member>): void {
-    for (const other of this.#field.cluster.members) {
-      if (!friends.has(other)) this.#field.links.setBoth(member.name, other.name, { blocked: true });
+  #cutOff(member: Member, sameSide: ReadonlySet<Member>): void {
+    for (const other of this.#context.cluster.members) {
+      if (!sameSide.has(other)) this.#context.links.setBoth(member.name, other.name, { blocked: true });
     }
   }
 
   async #slow(pid: number | undefined, delayMs: number): Promise<void> {
     if (pid === undefined) return;
     this.#slowed.add(pid);
-    await this.#field.disk?.delay(pid, delayMs);
+    await this.#context.disk?.delay(pid, delayMs);
   }
 
   /** Sends a maintenance request, which may fail because of other faults. */
-  async #upkeep(
+  async #maintain(
     fault: Extract<Fault, { kind: "moveLeader" | "compact" | "defragment" }>,
     at: (target: Target) => Member,
   ): Promise<void> {
-    const { cluster, compactable } = this.#field;
-    const asked = fault.kind === "defragment" ? at(fault.member) : at("leader");
-    const client = rawClient(asked.endpoint);
-    const extras = { timeoutMs: upkeepTimeoutMs };
+    const { cluster, compactable } = this.#context;
+    const recipient = fault.kind === "defragment" ? at(fault.member) : at("leader");
+    const client = rawClient(recipient.endpoint);
+    const extras = { timeoutMs: maintenanceTimeoutMs };
     try {
       switch (fault.kind) {
         case "moveLeader": {

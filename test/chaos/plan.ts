@@ -1,5 +1,5 @@
 /** The seeded plan of a chaos run: which faults are combined, how long they last, and how long the cluster rests afterwards. */
-import type { Dice } from "../crash/plan.js";
+import type { SeededRandom } from "../crash/plan.js";
 
 /** A zero-based member index, or whichever member leads when the fault is injected. */
 export type Target = number | "leader";
@@ -40,14 +40,14 @@ export interface PlanOptions {
 
 /** Generates plan steps. The same seed and options produce the same steps. */
 export class Plan {
-  readonly #dice: Dice;
+  readonly #dice: SeededRandom;
   readonly #kinds: readonly (() => Fault)[];
   /** Fault kinds not yet drawn in this round. Drawing without replacement lets even a short run cover all kinds. */
   #deck: (() => Fault)[] = [];
 
-  constructor(dice: Dice, options: PlanOptions) {
+  constructor(dice: SeededRandom, options: PlanOptions) {
     this.#dice = dice;
-    this.#kinds = kindsOf(dice, options);
+    this.#kinds = faultGenerators(dice, options);
   }
 
   next(): PlanStep {
@@ -65,7 +65,7 @@ export class Plan {
   }
 }
 
-function kindsOf(dice: Dice, { size, slowDisk }: PlanOptions): (() => Fault)[] {
+function faultGenerators(dice: SeededRandom, { size, slowDisk }: PlanOptions): (() => Fault)[] {
   const any = (): number => dice.below(size);
   const target = (): Target => (dice.below(2) === 0 ? "leader" : any());
   const kinds: (() => Fault)[] = [
@@ -74,7 +74,7 @@ function kindsOf(dice: Dice, { size, slowDisk }: PlanOptions): (() => Fault)[] {
     () => ({ kind: "pause", member: target() }),
     () => planCut(dice, size),
     () => ({ kind: "isolate", member: target(), direction: (["in", "out", "both"] as const)[dice.below(3)] ?? "both" }),
-    () => ({ kind: "split", minority: someOf(dice, { size, count: 1 + dice.below(Math.floor(size / 2)) }) }),
+    () => ({ kind: "split", minority: pickMembers(dice, { size, count: 1 + dice.below(Math.floor(size / 2)) }) }),
     () => ({ kind: "blackHole", member: target() }),
     () => ({ kind: "reset", member: target() }),
     () => ({ kind: "slowLinks", delayMs: 5 + dice.below(120) }),
@@ -87,17 +87,17 @@ function kindsOf(dice: Dice, { size, slowDisk }: PlanOptions): (() => Fault)[] {
 }
 
 /** Usually picks a minority, and sometimes all members. */
-function planGroup(dice: Dice, size: number): number[] {
+function planGroup(dice: SeededRandom, size: number): number[] {
   const count = dice.below(3) === 0 ? size : 1 + dice.below(Math.floor(size / 2));
-  return someOf(dice, { size, count });
+  return pickMembers(dice, { size, count });
 }
 
-function planCut(dice: Dice, size: number): Fault {
-  const [from = 0, to = 1] = someOf(dice, { size, count: 2 });
+function planCut(dice: SeededRandom, size: number): Fault {
+  const [from = 0, to = 1] = pickMembers(dice, { size, count: 2 });
   return { kind: "cutOneWay", from: dice.below(2) === 0 ? "leader" : from, to };
 }
 
-function someOf(dice: Dice, { size, count }: { size: number; count: number }): number[] {
+function pickMembers(dice: SeededRandom, { size, count }: { size: number; count: number }): number[] {
   const left = Array.from({ length: size }, (_, number) => number);
   return Array.from({ length: count }, () => left.splice(dice.below(left.length), 1)[0] ?? 0);
 }

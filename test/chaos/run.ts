@@ -1,21 +1,21 @@
 /** One chaos run: starts a cluster behind breakable links, runs the clients and the nemesis, then verifies the history. */
 import { setTimeout as delay } from "node:timers/promises";
 import { compareKeys, type KeyState, replay } from "../crash/history.js";
-import { Dice } from "../crash/plan.js";
+import { SeededRandom } from "../crash/plan.js";
 import { Cluster } from "../support/cluster.js";
-import { Front } from "../support/front.js";
-import { leaderOf } from "../support/leader.js";
+import { findLeader } from "../support/leader.js";
 import { Links } from "../support/links.js";
 import type { Member, Program } from "../support/member.js";
+import { ProxyProcess } from "../support/proxy-process.js";
 import { rawClient } from "../support/raw-client.js";
 import { SlowDisk } from "../support/slow-disk.js";
-import { Chronicle } from "./chronicle.js";
-import { keepAsking, keepLookingBack, RawAccess, type Stage, stateOf } from "./clients.js";
-import { type HeldLease, keepHolding, leasePrefix } from "./lease-holders.js";
+import { RawConnection, type RunState, runKvClient, runSerializableReader, toKeyState } from "./clients.js";
+import { type HeldLease, leasePrefix, runLeaseHolder } from "./lease-holders.js";
 import { Nemesis, type Tally } from "./nemesis.js";
-import { SdkAccess } from "./sdk-access.js";
+import { SdkConnection } from "./sdk-connection.js";
+import { StoreHistory } from "./store-history.js";
 import { type Evidence, verify } from "./verify.js";
-import { keepWatching, Recorder, type WatchSession, type WatchStage } from "./watchers.js";
+import { Recorder, runRandomWatches, type WatchContext, type WatchSession } from "./watchers.js";
 
 export interface ChaosRun {
   readonly program: Program;
@@ -31,7 +31,7 @@ export interface ChaosRun {
 
 export interface ChaosReport {
   /** Descriptions of the violated guarantees. Empty if the run passed. */
-  readonly wrong: readonly string[];
+  readonly violations: readonly string[];
   readonly evidence: Evidence;
   readonly journal: readonly string[];
   readonly tally: Tally;
@@ -50,18 +50,18 @@ const leaseEndMsMax = 15_000;
 export async function runChaos(run: ChaosRun): Promise<ChaosReport> {
   const disk = run.slowDisk ? await SlowDisk.create() : undefined;
   const members: Member[] = [];
-  const proxies: Front[] = [];
+  const proxies: ProxyProcess[] = [];
   const links = new Links(() => new Map(members.map(({ pid, name }) => [pid ?? 0, name])));
   try {
     await using cluster = await Cluster.create({
       program: disk === undefined ? run.program : disk.wrap(run.program),
       size: run.size,
       flags: run.flags ?? [],
-      between: (listenPeerUrl, name) => links.inFrontOfPeers(listenPeerUrl, name),
+      peerProxy: (listenPeerUrl, name) => links.inFrontOfPeers(listenPeerUrl, name),
     });
     members.push(...cluster.members);
     await Promise.all(members.map((member) => member.start()));
-    return await new Chaos(run, { cluster, links, disk, proxies }).happen();
+    return await new Chaos(run, { cluster, links, disk, proxies }).execute();
   } finally {
     await Promise.all(proxies.map((proxy) => proxy.end("SIGKILL")));
     await links.dispose();
@@ -69,92 +69,93 @@ export async function runChaos(run: ChaosRun): Promise<ChaosReport> {
   }
 }
 
-interface World {
+interface Environment {
   readonly cluster: Cluster;
   readonly links: Links;
   readonly disk: SlowDisk | undefined;
-  readonly proxies: Front[];
+  readonly proxies: ProxyProcess[];
 }
 
-interface Place {
+interface NamedEndpoint {
   readonly name: string;
   readonly endpoint: string;
 }
 
 class Chaos {
   readonly #run: ChaosRun;
-  readonly #world: World;
-  readonly #dice: Dice;
+  readonly #environment: Environment;
+  readonly #dice: SeededRandom;
   readonly #nemesis: Nemesis;
   readonly #recorders: Recorder[] = [];
   readonly #recorded: WatchSession[] = [];
   readonly #sessions: WatchSession[] = [];
   readonly #leases: HeldLease[] = [];
-  readonly #stage: Stage = { operations: [], denied: [], pastReads: [], stopped: false };
+  readonly #runState: RunState = { operations: [], notApplied: [], serializableReads: [], stopped: false };
   /** The revision that the recorders must receive before they stop. */
   #lastRevision = Infinity;
 
-  constructor(run: ChaosRun, world: World) {
+  constructor(run: ChaosRun, environment: Environment) {
     this.#run = run;
-    this.#world = world;
-    this.#dice = new Dice(run.seed);
+    this.#environment = environment;
+    this.#dice = new SeededRandom(run.seed);
     const compactable = (): number => Math.min(...this.#recorders.map(({ next }) => next)) - 20;
-    this.#nemesis = new Nemesis({ ...world, compactable }, this.#nextDice());
+    this.#nemesis = new Nemesis({ ...environment, compactable }, this.#nextDice());
   }
 
-  async happen(): Promise<ChaosReport> {
-    const places = await this.#places();
-    const recording = this.#record(places);
-    const traffic = Promise.all([this.#ask(places), this.#watch(places), this.#hold(places)]);
+  async execute(): Promise<ChaosReport> {
+    const targets = await this.#targets();
+    const recording = this.#record(targets);
+    const traffic = Promise.all([this.#runKvClients(targets), this.#watch(targets), this.#hold(targets)]);
     // If a client throws, end the run immediately instead of waiting for the nemesis.
     const untilMs = performance.now() + this.#run.forMs;
-    await Promise.race([Promise.all([this.#nemesis.rage(untilMs), this.#killProxies(untilMs)]), traffic]);
+    await Promise.race([Promise.all([this.#nemesis.run(untilMs), this.#killProxies(untilMs)]), traffic]);
     await this.#nemesis.heal();
-    const wrong = await this.#recovery();
-    this.#stage.stopped = true;
+    const violations = await this.#recovery();
+    this.#runState.stopped = true;
     await traffic;
-    wrong.push(...(await this.#end()));
+    violations.push(...(await this.#end()));
     await recording;
     const extent = await this.#extent();
-    const finals = await this.#readMembers(wrong);
+    const finals = await this.#readMembers(violations);
     // Verification blocks the event loop, which stalls the links, so no requests may be sent after this point.
-    const chronicle = new Chronicle(this.#recorded, extent);
+    const history = new StoreHistory(this.#recorded, extent);
     const evidence = {
-      operations: this.#stage.operations,
-      denied: this.#stage.denied,
-      pastReads: this.#stage.pastReads,
+      operations: this.#runState.operations,
+      notApplied: this.#runState.notApplied,
+      serializableReads: this.#runState.serializableReads,
       stopped: true,
       sessions: [...this.#recorded, ...this.#sessions],
       leases: this.#leases,
     };
-    wrong.push(...verify(evidence, chronicle));
-    const expected = replay(chronicle.revisions());
-    for (const { who, keys } of finals) wrong.push(...compareKeys(expected, keys).map((line) => `${who}: ${line}`));
+    violations.push(...verify(evidence, history));
+    const expected = replay(history.revisions());
+    for (const { who, keys } of finals)
+      violations.push(...compareKeys(expected, keys).map((line) => `${who}: ${line}`));
     const { journal, tally } = this.#nemesis;
-    return { wrong, evidence, journal, tally, revision: chronicle.revision };
+    return { violations, evidence, journal, tally, revision: history.revision };
   }
 
   /** Each client has its own PRNG. Otherwise a delay in one client would change the choices of all the others. */
-  #nextDice(): Dice {
-    return new Dice(this.#dice.below(2 ** 31));
+  #nextDice(): SeededRandom {
+    return new SeededRandom(this.#dice.below(2 ** 31));
   }
 
-  async #places(): Promise<Place[]> {
-    const { cluster, links, proxies } = this.#world;
-    const places = await Promise.all(
+  async #targets(): Promise<NamedEndpoint[]> {
+    const { cluster, links, proxies } = this.#environment;
+    const targets = await Promise.all(
       cluster.members.map(async ({ name, endpoint }) => ({
         name,
         endpoint: await links.inFrontOfClients(endpoint, name),
       })),
     );
-    if (this.#run.proxies !== true) return places;
-    const flags = [`--endpoints=${places.map(({ endpoint }) => endpoint).join(",")}`];
-    while (proxies.length < proxyCount) proxies.push(await Front.start("grpc-proxy", flags));
+    if (this.#run.proxies !== true) return targets;
+    const flags = [`--endpoints=${targets.map(({ endpoint }) => endpoint).join(",")}`];
+    while (proxies.length < proxyCount) proxies.push(await ProxyProcess.start("grpc-proxy", flags));
     return proxies.map(({ endpoint }, at) => ({ name: `proxy${at + 1}`, endpoint }));
   }
 
   async #killProxies(untilMs: number): Promise<void> {
-    const { proxies } = this.#world;
+    const { proxies } = this.#environment;
     if (proxies.length === 0) return;
     const dice = this.#nextDice();
     for (; performance.now() < untilMs; await delay(1_000 + dice.below(5_000))) {
@@ -164,62 +165,67 @@ class Chaos {
     }
   }
 
-  #record(places: readonly Place[]): Promise<unknown> {
-    const context = this.#watchStage(this.#recorded);
-    this.#recorders.push(...places.map((place) => new Recorder(place, context)));
+  #record(targets: readonly NamedEndpoint[]): Promise<unknown> {
+    const context = this.#watchContext(this.#recorded);
+    this.#recorders.push(...targets.map((target) => new Recorder(target, context)));
     return Promise.all(this.#recorders.map((recorder) => recorder.record(() => this.#lastRevision)));
   }
 
-  async #ask(places: readonly Place[]): Promise<void> {
-    const perMember = places.length > 3 ? 1 : 2;
-    const raw = places.flatMap(({ name, endpoint }) =>
-      Array.from({ length: perMember }, () => new RawAccess(name, endpoint)),
+  async #runKvClients(targets: readonly NamedEndpoint[]): Promise<void> {
+    const perMember = targets.length > 3 ? 1 : 2;
+    const raw = targets.flatMap(({ name, endpoint }) =>
+      Array.from({ length: perMember }, () => new RawConnection(name, endpoint)),
     );
-    const sdk = Array.from({ length: sdkCount }, () => new SdkAccess(places.map(({ endpoint }) => endpoint)));
-    const asking = [...raw, ...sdk].map((access, number) =>
-      keepAsking({ name: `c${number}@${access.name}`, dice: this.#nextDice(), access, stage: this.#stage }),
+    const sdk = Array.from({ length: sdkCount }, () => new SdkConnection(targets.map(({ endpoint }) => endpoint)));
+    const kvClients = [...raw, ...sdk].map((connection, number) =>
+      runKvClient({
+        name: `c${number}@${connection.name}`,
+        dice: this.#nextDice(),
+        connection,
+        runState: this.#runState,
+      }),
     );
-    const looking = places.map(({ name, endpoint }) =>
-      keepLookingBack(new RawAccess(name, endpoint), { dice: this.#nextDice(), stage: this.#stage }),
+    const readers = targets.map(({ name, endpoint }) =>
+      runSerializableReader(new RawConnection(name, endpoint), { dice: this.#nextDice(), runState: this.#runState }),
     );
-    await Promise.all([...asking, ...looking]);
+    await Promise.all([...kvClients, ...readers]);
   }
 
-  async #watch(places: readonly Place[]): Promise<void> {
+  async #watch(targets: readonly NamedEndpoint[]): Promise<void> {
     const newest = (): number => Math.max(...this.#recorders.map(({ next }) => next - 1));
-    const context = this.#watchStage(this.#sessions);
+    const context = this.#watchContext(this.#sessions);
     const options = Array.from({ length: watcherCount }, () => ({ dice: this.#nextDice(), context, newest }));
-    await Promise.all(options.map((option) => keepWatching(places, option)));
+    await Promise.all(options.map((option) => runRandomWatches(targets, option)));
   }
 
-  async #hold(places: readonly Place[]): Promise<void> {
-    const endpoints = places.map(({ endpoint }) => endpoint);
-    const shared = { stage: this.#stage, leases: this.#leases, endpoints };
-    await Promise.all(Array.from({ length: holderCount }, () => keepHolding({ ...shared, dice: this.#nextDice() })));
+  async #hold(targets: readonly NamedEndpoint[]): Promise<void> {
+    const endpoints = targets.map(({ endpoint }) => endpoint);
+    const shared = { runState: this.#runState, leases: this.#leases, endpoints };
+    await Promise.all(Array.from({ length: holderCount }, () => runLeaseHolder({ ...shared, dice: this.#nextDice() })));
   }
 
-  #watchStage(sessions: WatchSession[]): WatchStage {
-    return { stage: this.#stage, sessions };
+  #watchContext(sessions: WatchSession[]): WatchContext {
+    return { runState: this.#runState, sessions };
   }
 
   /** Checks that, once all faults are healed, every member serves a linearizable read and a client request succeeds. */
   async #recovery(): Promise<string[]> {
     const healedMs = performance.now();
     const alive = await eventually(settleMsMax, async () => {
-      if ((await leaderOf(this.#world.cluster)) === undefined) return false;
-      await Promise.all(this.#world.cluster.members.map((member) => readAll(member, "linearizable")));
+      if ((await findLeader(this.#environment.cluster)) === undefined) return false;
+      await Promise.all(this.#environment.cluster.members.map((member) => readAll(member, "linearizable")));
       return true;
     });
     if (!alive) return [`the cluster is still unavailable ${settleMsMax} ms after all faults were healed`];
     const acknowledged = await eventually(settleMsMax, async () =>
-      this.#stage.operations.some(({ calledAt, response }) => calledAt > healedMs && response !== undefined),
+      this.#runState.operations.some(({ calledAt, response }) => calledAt > healedMs && response !== undefined),
     );
     return acknowledged ? [] : [`no client got a response within ${settleMsMax} ms after all faults were healed`];
   }
 
   /** Waits for the remaining leases to expire, then sets the last revision for the recorders. */
   async #end(): Promise<string[]> {
-    const first = this.#world.cluster.member(1);
+    const first = this.#environment.cluster.member(1);
     const gone = await eventually(leaseEndMsMax, async () => {
       const { keys } = await readAll(first, "linearizable");
       return ![...keys.keys()].some((key) => key.startsWith(leasePrefix));
@@ -230,13 +236,13 @@ class Chaos {
   }
 
   async #extent(): Promise<{ through: number; compactRevision: number }> {
-    const { compactRevision } = await hashAt(this.#world.cluster.member(1), this.#lastRevision);
+    const { compactRevision } = await hashAt(this.#environment.cluster.member(1), this.#lastRevision);
     return { through: this.#lastRevision, compactRevision };
   }
 
   /** Returns the final keys of each member, and checks that the members' hashes are equal. */
-  async #readMembers(wrong: string[]): Promise<{ who: string; keys: Map<string, KeyState> }[]> {
-    const { members } = this.#world.cluster;
+  async #readMembers(violations: string[]): Promise<{ who: string; keys: Map<string, KeyState> }[]> {
+    const { members } = this.#environment.cluster;
     const finals: { who: string; keys: Map<string, KeyState> }[] = [];
     for (const consistency of ["linearizable", "serializable"] as const) {
       for (const member of members) {
@@ -247,11 +253,11 @@ class Chaos {
     let hashes: string[] = [];
     // A member may still be running a compaction that was just acknowledged.
     const equal = await eventually(settleMsMax, async () => {
-      const answers = await Promise.all(members.map((member) => hashAt(member, this.#lastRevision)));
-      hashes = answers.map(({ hash, compactRevision }) => `${hash} compacted at ${compactRevision}`);
+      const responses = await Promise.all(members.map((member) => hashAt(member, this.#lastRevision)));
+      hashes = responses.map(({ hash, compactRevision }) => `${hash} compacted at ${compactRevision}`);
       return new Set(hashes).size === 1;
     });
-    if (!equal) wrong.push(`the members' hashes differ: ${hashes.join(", ")}`);
+    if (!equal) violations.push(`the members' hashes differ: ${hashes.join(", ")}`);
     return finals;
   }
 }
@@ -274,7 +280,7 @@ async function readAll(
   try {
     const all = { key: Buffer.of(0), rangeEnd: Buffer.of(0), serializable: consistency === "serializable" };
     const { header, kvs } = await client.range(all, { timeoutMs: 3_000 });
-    const keys = kvs.map((kv): [string, KeyState] => [Buffer.from(kv.key).toString(), stateOf(kv)]);
+    const keys = kvs.map((kv): [string, KeyState] => [Buffer.from(kv.key).toString(), toKeyState(kv)]);
     return { revision: Number(header?.revision), keys: new Map(keys) };
   } finally {
     client.close();

@@ -1,16 +1,16 @@
 /** Tests that the chaos run's checks detect injected violations, and that a seed always produces the same plan. */
 import { describe, expect, it } from "vitest";
-import type { WatchedEvent, WatchWish } from "../check/watch-validators.js";
-import type { Operation } from "../check/wing-gong-model.js";
-import { Dice } from "../crash/plan.js";
-import { Chronicle } from "./chronicle.js";
-import type { PastRead } from "./clients.js";
+import type { WatchedEvent, WatchSpec } from "../checkers/watch-validators.js";
+import type { Operation } from "../checkers/wing-gong-model.js";
+import { SeededRandom } from "../crash/plan.js";
+import type { SerializableRead } from "./clients.js";
 import type { HeldLease } from "./lease-holders.js";
 import { Plan } from "./plan.js";
+import { StoreHistory } from "./store-history.js";
 import { type Evidence, verify } from "./verify.js";
 import type { WatchSession } from "./watchers.js";
 
-const everything: WatchWish = {
+const everything: WatchSpec = {
   key: "\0",
   rangeEnd: "\0",
   startRevision: 1,
@@ -25,7 +25,7 @@ function put(revision: number, key: string, value: string, more: Partial<Watched
   return { kind: "put", key, revision, value, ...facts, ...more };
 }
 
-function gone(revision: number, key: string): WatchedEvent {
+function deletion(revision: number, key: string): WatchedEvent {
   const facts = { createRevision: 0, version: 0, value: "", lease: 0n, previous: undefined };
   return { kind: "delete", key, revision, ...facts };
 }
@@ -55,36 +55,36 @@ interface Case extends Partial<Evidence> {
   readonly through?: number;
 }
 
-function wrongOf({ recorded = [truth], through = 3, ...given }: Case): string[] {
-  const chronicle = new Chronicle(recorded, { through, compactRevision: 0 });
-  const nothing = { denied: [], pastReads: [], leases: [], stopped: true };
-  return verify({ operations, sessions: recorded, ...nothing, ...given }, chronicle);
+function findViolations({ recorded = [truth], through = 3, ...given }: Case): string[] {
+  const history = new StoreHistory(recorded, { through, compactRevision: 0 });
+  const nothing = { notApplied: [], serializableReads: [], leases: [], stopped: true };
+  return verify({ operations, sessions: recorded, ...nothing, ...given }, history);
 }
 
 const watchedAs = (...messages: WatchedEvent[][]) => ({ sessions: [session(...messages)] });
 
 describe("verification", () => {
   it("reports nothing for a correct history", () => {
-    const read: PastRead = {
+    const read: SerializableRead = {
       member: "m2",
       key: x,
       revision: 2,
       found: { value: "1", createRevision: 2, modRevision: 2, version: 1 },
     };
-    expect(wrongOf({ pastReads: [read] })).toEqual([]);
+    expect(findViolations({ serializableReads: [read] })).toEqual([]);
   });
 
   it("detects a revision that no recorder received, and recorders that disagree", () => {
-    expect(wrongOf({ through: 4 })).toContainEqual(expect.stringMatching(/no recorder received revision 4/));
-    expect(wrongOf({ through: 2 })).toContainEqual(expect.stringMatching(/the store is at 2/));
+    expect(findViolations({ through: 4 })).toContainEqual(expect.stringMatching(/no recorder received revision 4/));
+    expect(findViolations({ through: 2 })).toContainEqual(expect.stringMatching(/the store is at 2/));
     const other = session([put(2, x, "other")]);
-    expect(wrongOf({ recorded: [truth, other] })).toContainEqual(expect.stringMatching(/reports revision 2 as/));
+    expect(findViolations({ recorded: [truth, other] })).toContainEqual(expect.stringMatching(/reports revision 2 as/));
   });
 
   it("detects a lost write, an invented write, a stale read and a wrong version", () => {
     const more = [...operations, write(4, "3", 4)];
-    expect(wrongOf({ operations: more })).toContainEqual(expect.stringMatching(/^lost/));
-    expect(wrongOf({ operations: operations.slice(0, 1) })).toContainEqual(expect.stringMatching(/^invented/));
+    expect(findViolations({ operations: more })).toContainEqual(expect.stringMatching(/^lost/));
+    expect(findViolations({ operations: operations.slice(0, 1) })).toContainEqual(expect.stringMatching(/^invented/));
     const stale: Operation = {
       client: "d",
       calledAt: 9,
@@ -92,9 +92,9 @@ describe("verification", () => {
       request: { steps: [{ kind: "get", key: x }] },
       response: { revision: 3, succeeded: true, results: [{ kind: "get", found: undefined }] },
     };
-    expect(wrongOf({ operations: [...operations, stale] })).toContainEqual(expect.stringMatching(/^violation/));
+    expect(findViolations({ operations: [...operations, stale] })).toContainEqual(expect.stringMatching(/^violation/));
     const miscounted = session([put(2, x, "1")], [put(3, x, "2", { createRevision: 2, version: 3 })]);
-    expect(wrongOf({ recorded: [miscounted] })).toContainEqual(
+    expect(findViolations({ recorded: [miscounted] })).toContainEqual(
       expect.stringMatching(/the history implies "2 2 3 2 0"/),
     );
   });
@@ -102,26 +102,30 @@ describe("verification", () => {
   it("detects an applied write that was reported as not applied", () => {
     const { request } = write(2, "2");
     const unsure = [write(0, "1", 2), write(2, "2")];
-    expect(wrongOf({ operations: unsure })).toEqual([]);
-    expect(wrongOf({ operations: unsure, denied: [request] })).toContainEqual(expect.stringMatching(/^wrong outcome/));
+    expect(findViolations({ operations: unsure })).toEqual([]);
+    expect(findViolations({ operations: unsure, notApplied: [request] })).toContainEqual(
+      expect.stringMatching(/^wrong outcome/),
+    );
   });
 
   it("detects a wrong result of a historical read", () => {
-    const read: PastRead = { member: "m2", key: x, revision: 2, found: undefined };
-    expect(wrongOf({ pastReads: [read] })).toContainEqual(expect.stringMatching(/^m2 returned chaos\/x at 2/));
+    const read: SerializableRead = { member: "m2", key: x, revision: 2, found: undefined };
+    expect(findViolations({ serializableReads: [read] })).toContainEqual(
+      expect.stringMatching(/^m2 returned chaos\/x at 2/),
+    );
   });
 
   it("detects a watch that skips, repeats or reorders events", () => {
     const [first = [], second = []] = truth.messages.map((one) => (one.kind === "events" ? [...one.events] : []));
-    expect(wrongOf(watchedAs(second))).toContainEqual(expect.stringMatching(/resumable: missing/));
-    expect(wrongOf(watchedAs(first, second, second))).toContainEqual(expect.stringMatching(/atomic|unique/));
-    expect(wrongOf(watchedAs(second, first))).toContainEqual(expect.stringMatching(/ordered/));
+    expect(findViolations(watchedAs(second))).toContainEqual(expect.stringMatching(/resumable: missing/));
+    expect(findViolations(watchedAs(first, second, second))).toContainEqual(expect.stringMatching(/atomic|unique/));
+    expect(findViolations(watchedAs(second, first))).toContainEqual(expect.stringMatching(/ordered/));
   });
 });
 
 /** The keys of lease 7. */
 const key = (number: number): string => `lease/7/${number}`;
-const both = (revision: number): WatchedEvent[] => [gone(revision, key(0)), gone(revision, key(1))];
+const both = (revision: number): WatchedEvent[] => [deletion(revision, key(0)), deletion(revision, key(1))];
 /** Returns puts of other keys, which advance the time. */
 const filler = (...revisions: number[]): WatchedEvent[][] =>
   revisions.map((revision) => [put(revision, `lease/other/${revision}`, "")]);
@@ -136,34 +140,36 @@ describe("verification of leases", () => {
   };
 
   it("reports nothing if a lease lasts for its full TTL", () => {
-    expect(wrongOf(evidence([...filler(3), both(4)], held))).toEqual([]);
+    expect(findViolations(evidence([...filler(3), both(4)], held))).toEqual([]);
   });
 
   it("detects a lease that expires too soon after its grant or its renewal", () => {
-    expect(wrongOf(evidence([both(3)], held))).toContainEqual(expect.stringMatching(/^lease: early/));
-    const renewed = { ...held, renewals: [{ askedMs: 3_900, ttlSeconds: 3 }] };
-    expect(wrongOf(evidence([...filler(3, 4, 5), both(6)], renewed))).toContainEqual(
+    expect(findViolations(evidence([both(3)], held))).toContainEqual(expect.stringMatching(/^lease: early/));
+    const renewed = { ...held, renewals: [{ sentMs: 3_900, ttlSeconds: 3 }] };
+    expect(findViolations(evidence([...filler(3, 4, 5), both(6)], renewed))).toContainEqual(
       expect.stringMatching(/^lease: early/),
     );
-    expect(wrongOf(evidence([...filler(3, 4, 5, 6), both(7)], renewed))).toEqual([]);
+    expect(findViolations(evidence([...filler(3, 4, 5, 6), both(7)], renewed))).toEqual([]);
   });
 
   it("allows the holder to revoke a lease early", () => {
-    expect(wrongOf(evidence([both(3)], { ...held, revokedMs: 2_500 }))).toEqual([]);
+    expect(findViolations(evidence([both(3)], { ...held, revokedMs: 2_500 }))).toEqual([]);
   });
 
   it("detects a renewal of an expired lease, and keys that are not deleted together", () => {
-    const undead = { ...held, renewals: [{ askedMs: 6_000, ttlSeconds: 3 }] };
-    expect(wrongOf(evidence([...filler(3), both(4)], undead))).toContainEqual(expect.stringMatching(/^lease: undead/));
-    const apart = [...filler(3), [gone(4, key(0))], [gone(5, key(1))]];
-    expect(wrongOf(evidence(apart, held))).toContainEqual(
+    const undead = { ...held, renewals: [{ sentMs: 6_000, ttlSeconds: 3 }] };
+    expect(findViolations(evidence([...filler(3), both(4)], undead))).toContainEqual(
+      expect.stringMatching(/^lease: undead/),
+    );
+    const apart = [...filler(3), [deletion(4, key(0))], [deletion(5, key(1))]];
+    expect(findViolations(evidence(apart, held))).toContainEqual(
       expect.stringMatching(/its keys were deleted at revisions 4 and 5/),
     );
   });
 });
 
 const steps = (seed: number, count: number) => {
-  const plan = new Plan(new Dice(seed), { size: 5, slowDisk: true });
+  const plan = new Plan(new SeededRandom(seed), { size: 5, slowDisk: true });
   return Array.from({ length: count }, () => plan.next());
 };
 

@@ -2,10 +2,10 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { type Event, Event_EventType, type KeyValue } from "../../proto/gen/etcd/kv.js";
 import { WatchCreateRequest_FilterType, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
-import type { HistoricalChange, WatchedEvent, WatchWish } from "../check/watch-validators.js";
-import type { Dice } from "../crash/plan.js";
+import type { HistoricalChange, WatchedEvent, WatchSpec } from "../checkers/watch-validators.js";
+import type { SeededRandom } from "../crash/plan.js";
 import { type RawClient, rawClient, type WatchStream } from "../support/raw-client.js";
-import { ownPrefix, type Stage } from "./clients.js";
+import { ownPrefix, type RunState } from "./clients.js";
 
 /** The parts of a watch response that the guarantees apply to. */
 export type WatchMessage =
@@ -15,23 +15,23 @@ export type WatchMessage =
 /** One watch from its creation to its end. */
 export interface WatchSession {
   readonly member: string;
-  readonly wish: WatchWish;
+  readonly wish: WatchSpec;
   readonly createdRevision: number;
   readonly messages: WatchMessage[];
 }
 
 /** The list that collects sessions, and the run state with the stop flag. */
-export interface WatchStage {
-  readonly stage: Stage;
+export interface WatchContext {
+  readonly runState: RunState;
   readonly sessions: WatchSession[];
 }
 
-interface Place {
+interface NamedEndpoint {
   readonly name: string;
   readonly endpoint: string;
 }
 
-const everything: Omit<WatchWish, "startRevision"> = {
+const everything: Omit<WatchSpec, "startRevision"> = {
   key: "\0",
   rangeEnd: "\0",
   puts: true,
@@ -44,53 +44,53 @@ const createdMsMax = 3_000;
 
 /** Watches all keys on one member from revision 1, resuming after every disconnect, until the run stops. */
 export class Recorder {
-  readonly #place: Place;
-  readonly #context: WatchStage;
+  readonly #target: NamedEndpoint;
+  readonly #context: WatchContext;
   /** The first revision that has not been received. */
   next = 1;
 
-  constructor(place: Place, context: WatchStage) {
-    this.#place = place;
+  constructor(target: NamedEndpoint, context: WatchContext) {
+    this.#target = target;
     this.#context = context;
   }
 
   /** `wanted` returns the revision that must be received before recording stops. */
   async record(wanted: () => number): Promise<void> {
-    const over = (): boolean => this.#context.stage.stopped && this.next > wanted();
+    const over = (): boolean => this.#context.runState.stopped && this.next > wanted();
     while (!over()) {
-      const watch = await openWatch(this.#place, { ...everything, startRevision: this.next }, this.#context);
+      const watch = await openWatch(this.#target, { ...everything, startRevision: this.next }, this.#context);
       if (watch === undefined) {
         await delay(retryMs);
         continue;
       }
-      while (!over() && (await watch.listen())) this.next = Math.max(this.next, watch.heardThrough + 1);
+      while (!over() && (await watch.poll())) this.next = Math.max(this.next, watch.receivedThrough + 1);
       watch.close();
     }
   }
 }
 
 /** Opens short-lived watches on random members with random options until the run stops. */
-export async function keepWatching(
-  places: readonly Place[],
-  { dice, context, newest }: { dice: Dice; context: WatchStage; newest: () => number },
+export async function runRandomWatches(
+  targets: readonly NamedEndpoint[],
+  { dice, context, newest }: { dice: SeededRandom; context: WatchContext; newest: () => number },
 ): Promise<void> {
-  while (!context.stage.stopped) {
-    const place = places[dice.below(places.length)];
-    if (place === undefined) throw new Error("there are no endpoints to watch");
-    const watch = await openWatch(place, randomWish(dice, newest()), context);
+  while (!context.runState.stopped) {
+    const target = targets[dice.below(targets.length)];
+    if (target === undefined) throw new Error("there are no endpoints to watch");
+    const watch = await openWatch(target, randomWatchSpec(dice, newest()), context);
     if (watch === undefined) {
       await delay(retryMs);
       continue;
     }
     const untilMs = performance.now() + 300 + dice.below(2_500);
-    while (!context.stage.stopped && performance.now() < untilMs && (await watch.listen())) {
-      if (dice.below(4) === 0) watch.askForProgress();
+    while (!context.runState.stopped && performance.now() < untilMs && (await watch.poll())) {
+      if (dice.below(4) === 0) watch.requestProgress();
     }
     watch.close();
   }
 }
 
-function randomWish(dice: Dice, newest: number): WatchWish {
+function randomWatchSpec(dice: SeededRandom, newest: number): WatchSpec {
   const key = `${ownPrefix}k${dice.below(10)}`;
   const range = dice.below(2) === 0 ? { key, rangeEnd: "" } : { key: ownPrefix, rangeEnd: "chaos0" };
   const offset = dice.below(200) - 100;
@@ -105,14 +105,18 @@ function randomWish(dice: Dice, newest: number): WatchWish {
 }
 
 /** Creates a watch and records its session. Returns undefined if the member does not respond or the revision is compacted. */
-async function openWatch(place: Place, wish: WatchWish, context: WatchStage): Promise<OpenWatch | undefined> {
-  const client = rawClient(place.endpoint);
+async function openWatch(
+  target: NamedEndpoint,
+  wish: WatchSpec,
+  context: WatchContext,
+): Promise<OpenWatch | undefined> {
+  const client = rawClient(target.endpoint);
   const stream = client.watch();
-  stream.send({ requestUnion: { $case: "createRequest", value: requestOf(wish) } });
+  stream.send({ requestUnion: { $case: "createRequest", value: toCreateRequest(wish) } });
   try {
     const created = await stream.next(createdMsMax);
     const createdRevision = Number(created.header?.revision);
-    const session = { member: place.name, wish, createdRevision, messages: [] };
+    const session = { member: target.name, wish, createdRevision, messages: [] };
     if (!created.canceled) context.sessions.push(session);
     if (!created.canceled) return new OpenWatch(client, stream, session);
   } catch {
@@ -128,7 +132,7 @@ class OpenWatch {
   readonly #stream: WatchStream;
   readonly #session: WatchSession;
   /** The revision up to which all events have been received. */
-  heardThrough = 0;
+  receivedThrough = 0;
 
   constructor(client: RawClient, stream: WatchStream, session: WatchSession) {
     this.#client = client;
@@ -137,7 +141,7 @@ class OpenWatch {
   }
 
   /** Waits up to `pollMs` for the next message. Returns false once the watch has ended. */
-  async listen(): Promise<boolean> {
+  async poll(): Promise<boolean> {
     let response: WatchResponse;
     try {
       response = await this.#stream.next(pollMs);
@@ -150,15 +154,15 @@ class OpenWatch {
     if (response.events.length > 0) {
       const events = response.events.map(watchedEvent);
       this.#session.messages.push({ kind: "events", events, atMs: performance.now() });
-      this.heardThrough = Math.max(this.heardThrough, events.at(-1)?.revision ?? 0);
+      this.receivedThrough = Math.max(this.receivedThrough, events.at(-1)?.revision ?? 0);
     } else {
       this.#session.messages.push({ kind: "progress", revision });
-      this.heardThrough = Math.max(this.heardThrough, revision);
+      this.receivedThrough = Math.max(this.receivedThrough, revision);
     }
     return true;
   }
 
-  askForProgress(): void {
+  requestProgress(): void {
     this.#stream.send({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 
@@ -168,7 +172,7 @@ class OpenWatch {
   }
 }
 
-function requestOf({ key, rangeEnd, startRevision, puts, deletes, previousKv }: WatchWish) {
+function toCreateRequest({ key, rangeEnd, startRevision, puts, deletes, previousKv }: WatchSpec) {
   const filters: WatchCreateRequest_FilterType[] = [];
   if (!puts) filters.push(WatchCreateRequest_FilterType.NOPUT);
   if (!deletes) filters.push(WatchCreateRequest_FilterType.NODELETE);
@@ -195,15 +199,15 @@ function watchedEvent({ type, kv, prevKv }: Event): WatchedEvent {
     version: Number(kv.version),
     value: latin1(kv.value),
     lease: kv.lease,
-    previous: prevKv && wordsOfKv(prevKv),
+    previous: prevKv && formatKeyValue(prevKv),
   };
 }
 
-function wordsOfKv({ value, createRevision, modRevision, version, lease }: KeyValue): string {
+function formatKeyValue({ value, createRevision, modRevision, version, lease }: KeyValue): string {
   return `${latin1(value)} ${createRevision} ${modRevision} ${version} ${lease}`;
 }
 
 /** Formats a change in the same way as {@link WatchedEvent.previous}. */
-export function wordsOf({ value, createRevision, revision, version, lease }: HistoricalChange): string {
+export function formatChange({ value, createRevision, revision, version, lease }: HistoricalChange): string {
   return `${value} ${createRevision} ${revision} ${version} ${lease}`;
 }

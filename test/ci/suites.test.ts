@@ -5,7 +5,7 @@ import { expect, it } from "vitest";
 import { suites } from "../suites.js";
 import { onlyServer } from "../support/settings.js";
 
-const filesOf = (suite: string) => suites.find(({ name }) => name === suite)?.files ?? [];
+const suiteFiles = (suite: string) => suites.find(({ name }) => name === suite)?.files ?? [];
 
 /** Whether the file, or a test module that it imports, depends on the server under test. */
 function choosesServer(file: string, seen = new Set(["test/support/settings.ts"])): boolean {
@@ -19,5 +19,5 @@ function choosesServer(file: string, seen = new Set(["test/support/settings.ts"]
 }
 
 it.skipIf(onlyServer !== undefined)("runs the quick tests that are written for both servers against etcd too", () => {
-  expect(filesOf("quick").filter((file) => choosesServer(file))).toEqual(filesOf("quick-on-etcd"));
+  expect(suiteFiles("quick").filter((file) => choosesServer(file))).toEqual(suiteFiles("quick-on-etcd"));
 });

@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
-const madeUp: Readonly<Record<string, string>> = {
+const fixtures: Readonly<Record<string, string>> = {
   "test/good.test.ts": `it("passes", () => {}); it.skip("is left out", () => {});`,
   "test/bad.test.ts": `it("is wrong", () => expect(1).toBe(2)); it("is right", () => {});`,
   "test/moody.test.ts": `let attempts = 0; it("fails once", { ["retry"]: 1 }, () => expect((attempts += 1)).toBe(2));`,
@@ -19,12 +19,12 @@ const madeUp: Readonly<Record<string, string>> = {
   "vitest.config.mjs": `export default { test: { name: process.env.SUITE } };`,
 };
 
-interface Ended {
+interface ProcessResult {
   readonly code: number;
   readonly lines: readonly string[];
 }
 
-function run(cwd: string, args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Ended> {
+function run(cwd: string, args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<ProcessResult> {
   return new Promise((resolve) => {
     const child = execFile(process.execPath, args, { cwd, env: { ...process.env, ...env } }, (_, stdout) =>
       resolve({ code: child.exitCode ?? -1, lines: stdout.trimEnd().split("\n") }),
@@ -34,7 +34,7 @@ function run(cwd: string, args: readonly string[], env: Readonly<Record<string, 
 
 describe("the summary of a test run", () => {
   let folder = "";
-  const summaryOf = async (suite: string, ...files: readonly string[]): Promise<readonly string[]> => {
+  const summarize = async (suite: string, ...files: readonly string[]): Promise<readonly string[]> => {
     await mkdir(join(folder, suite));
     const args = ["run", "--globals", `--reporter=${join(root, ".ci/vitest-report.mjs")}`, ...files];
     const env = { CI_REPORT: join(suite, "report"), SUITE: suite };
@@ -44,7 +44,7 @@ describe("the summary of a test run", () => {
 
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), "litecd-summary-"));
-    for (const [file, text] of Object.entries(madeUp)) {
+    for (const [file, text] of Object.entries(fixtures)) {
       await mkdir(dirname(join(folder, file)), { recursive: true });
       await writeFile(join(folder, file), text);
     }
@@ -53,7 +53,7 @@ describe("the summary of a test run", () => {
   afterAll(() => rm(folder, { recursive: true }));
 
   it("counts every kind of failure with its reason, and lists retried tests", async () => {
-    const [counts, ...lines] = await summaryOf("server");
+    const [counts, ...lines] = await summarize("server");
     expect(counts).toBe("4 5");
     expect(lines.filter((line) => line.startsWith("FLAKY"))).toEqual(["FLAKY test/moody.test.ts > fails once"]);
     expect(
@@ -72,7 +72,7 @@ describe("the summary of a test run", () => {
   });
 
   it("counts a skipped test of the quick suite as failed", async () => {
-    const lines = await summaryOf("quick", "test/good.test.ts");
+    const lines = await summarize("quick", "test/good.test.ts");
     expect(lines[0]).toBe("1 1");
     expect(lines.slice(-2)).toEqual(["FAILED test/good.test.ts > is left out", "the quick suite may skip nothing"]);
   });

@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import { bytesOf, byteText } from "../../src/base/go.js";
-import { exactEnvironment } from "../../src/base/typed-bytes.js";
+import { byteText, byteTextToBytes } from "../../src/base/go-formats.js";
+import { exactEnvironment } from "../../src/base/raw-arguments.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
 import { targets } from "../client/targets.js";
@@ -144,6 +144,6 @@ describe("the environment", () => {
     const env = { PLAIN: "日本", ODD: "k\ufffd" };
     expect(exactEnvironment({ PLAIN: "日本" }, "/nosuch")).toEqual({ PLAIN: "日本" });
     expect(exactEnvironment(env, "/nosuch")).toEqual(env);
-    expect(bytesOf(env.ODD)).toEqual(Buffer.from("k\ufffd"));
+    expect(byteTextToBytes(env.ODD)).toEqual(Buffer.from("k\ufffd"));
   });
 });

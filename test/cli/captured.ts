@@ -1,6 +1,6 @@
 /** Runs litectl in the test process and captures its output. */
 import { vi } from "vitest";
-import { exitCodeOf } from "../../src/cli/program.js";
+import { runCommandLine } from "../../src/cli/program.js";
 
 export interface Captured {
   readonly exitCode: number;
@@ -9,7 +9,7 @@ export interface Captured {
 }
 
 /** Removes the signal listeners that a command added. Commands expect the process to exit, but the test process continues. */
-function forgetSignalsHeardSince(before: ReadonlyMap<string, readonly unknown[]>): void {
+function removeNewSignalListeners(before: ReadonlyMap<string, readonly unknown[]>): void {
   for (const [name, known] of before) {
     for (const listener of process.listeners(name as "SIGINT")) {
       if (!known.includes(listener)) process.off(name, listener);
@@ -18,13 +18,13 @@ function forgetSignalsHeardSince(before: ReadonlyMap<string, readonly unknown[]>
 }
 
 /** Captures what `work` writes to stdout and stderr, as text. */
-export async function listening<T>(work: () => Promise<T>): Promise<{ result: T; stdout: string; stderr: string }> {
-  const { result, stdout, stderr } = await catching(work);
+export async function captureOutput<T>(work: () => Promise<T>): Promise<{ result: T; stdout: string; stderr: string }> {
+  const { result, stdout, stderr } = await captureBytes(work);
   return { result, stdout: stdout.toString(), stderr: stderr.toString() };
 }
 
 /** Captures what `work` writes to stdout and stderr, as bytes. */
-async function catching<T>(work: () => Promise<T>): Promise<{ result: T; stdout: Buffer; stderr: Buffer }> {
+async function captureBytes<T>(work: () => Promise<T>): Promise<{ result: T; stdout: Buffer; stderr: Buffer }> {
   const written = { stdout: [] as Buffer[], stderr: [] as Buffer[] };
   const spies = (["stdout", "stderr"] as const).map((name) =>
     vi.spyOn(process[name], "write").mockImplementation((data, encodingOrDone, done) => {
@@ -52,12 +52,12 @@ export async function litectl(argv: readonly string[], env: Readonly<Record<stri
 export async function litectlBytes(argv: readonly string[], env: Readonly<Record<string, string>>) {
   const before = { ...process.env };
   Object.assign(process.env, { XDG_CONFIG_HOME: "/dev/null" }, env);
-  const heard = new Map((["SIGINT", "SIGTERM"] as const).map((name) => [name, process.listeners(name)]));
+  const signalListeners = new Map((["SIGINT", "SIGTERM"] as const).map((name) => [name, process.listeners(name)]));
   try {
-    const { result: exitCode, ...written } = await catching(() => exitCodeOf(argv));
+    const { result: exitCode, ...written } = await captureBytes(() => runCommandLine(argv));
     return { exitCode, ...written };
   } finally {
-    forgetSignalsHeardSince(heard);
+    removeNewSignalListeners(signalListeners);
     for (const name of Object.keys(process.env)) if (!(name in before)) delete process.env[name];
     Object.assign(process.env, before);
   }

@@ -37,43 +37,43 @@ describe("the command tree", () => {
 });
 
 /** Returns `file` and all its transitive static imports. Packages are listed by name. */
-function eager(file: string, seen = new Set<string>()): Set<string> {
+function staticImports(file: string, seen = new Set<string>()): Set<string> {
   if (seen.has(file)) return seen;
   seen.add(file);
   if (!existsSync(file)) return seen;
   const text = readFileSync(file, "utf8");
   for (const match of text.matchAll(/^(?:import|export) (?!type\b)(?:[^;]*? from )?"([^"]+)";/gms)) {
     const specifier = match[1] ?? "";
-    if (specifier.startsWith(".")) eager(join(dirname(file), specifier.replace(/\.js$/, ".ts")), seen);
+    if (specifier.startsWith(".")) staticImports(join(dirname(file), specifier.replace(/\.js$/, ".ts")), seen);
     else seen.add(specifier);
   }
   return seen;
 }
 
-function packagesOf(file: string): string[] {
-  return [...eager(join(cli, file))].filter((name) => !name.startsWith("/") && !name.startsWith("node:"));
+function importedPackages(file: string): string[] {
+  return [...staticImports(join(cli, file))].filter((name) => !name.startsWith("/") && !name.startsWith("node:"));
 }
 
 describe("startup", () => {
   it("loads no package for version", () => {
-    expect(packagesOf("main.ts")).toEqual([]);
+    expect(importedPackages("main.ts")).toEqual([]);
   });
 
   it.each(["program.ts", ...leaves().map(([path]) => `commands/${path}.ts`)])(
     "loads no package except oclif, and neither the client nor the server, for %s",
     (file) => {
-      const outside = packagesOf(file).filter((name) => !name.startsWith("@oclif/core/"));
+      const outside = importedPackages(file).filter((name) => !name.startsWith("@oclif/core/"));
       expect(outside).toEqual([]);
-      expect([...eager(join(cli, file))].filter((path) => path.includes("/src/client/"))).toEqual([]);
+      expect([...staticImports(join(cli, file))].filter((path) => path.includes("/src/client/"))).toEqual([]);
       // The server would load SQLite.
-      expect([...eager(join(cli, file))].filter((path) => path.includes("/src/server/"))).toEqual([]);
+      expect([...staticImports(join(cli, file))].filter((path) => path.includes("/src/server/"))).toEqual([]);
     },
   );
 
   it("is checked by a scan that detects imports, such as the session's import of the client", () => {
-    expect([...eager(join(cli, "session/session.ts"))].some((path) => path.endsWith("/src/client/index.ts"))).toBe(
-      true,
-    );
-    expect(packagesOf("output/table.ts")).toEqual(["cli-table3"]);
+    expect(
+      [...staticImports(join(cli, "session/session.ts"))].some((path) => path.endsWith("/src/client/index.ts")),
+    ).toBe(true);
+    expect(importedPackages("output/table.ts")).toEqual(["cli-table3"]);
   });
 });

@@ -13,7 +13,7 @@ import { waitedOutMs } from "../support/timing.js";
 import { type Captured, litectl } from "./captured.js";
 
 /** Gives both etcds the same IDs, which derive from the peer URL. A single-member cluster never uses that URL. */
-const twin = [
+const sameIdFlags = [
   "--initial-advertise-peer-urls=http://127.0.0.1:1",
   "--initial-cluster=m1=http://127.0.0.1:1",
   "--bcrypt-cost=4", // fast, insecure password hashing
@@ -31,7 +31,7 @@ beforeAll(async () => {
 afterAll(() => rm(directory, { recursive: true, force: true }));
 
 /** Splits a line at spaces. '' is an empty argument, and DIR is the directory with the test files. */
-function wordsOf(line: string): string[] {
+function splitArgs(line: string): string[] {
   return line.split(" ").map((word) => (word === "''" ? "" : word.replace("DIR", directory)));
 }
 
@@ -52,7 +52,7 @@ function isEndpoints(word: string): boolean {
  * Reduces output to what scripts can rely on: no log lines or usage, and placeholders for times, sizes and addresses. Errors are
  * deduplicated, because 3.5 prints them twice.
  */
-function said({ exitCode, stdout, stderr }: Captured, endpoint = ""): unknown {
+function normalize({ exitCode, stdout, stderr }: Captured, endpoint = ""): unknown {
   const named = (text: string): string =>
     text
       .replace(/^(?:Usage:|NAME:)[^]*/m, "")
@@ -71,7 +71,7 @@ describe("litectl and etcdctl agree on", () => {
   let id: string;
 
   beforeAll(async () => {
-    etcds = [await startRealEtcd({ flags: twin }), await startRealEtcd({ flags: twin })];
+    etcds = [await startRealEtcd({ flags: sameIdFlags }), await startRealEtcd({ flags: sameIdFlags })];
     [id = ""] = (await etcds[0].etcdctl(["member", "list"])).stdout.split(",");
   });
   afterAll(() => Promise.all(etcds.map((etcd) => etcd.stop())));
@@ -80,12 +80,12 @@ describe("litectl and etcdctl agree on", () => {
   async function agreeOn(lines: readonly string[], check = expect.soft): Promise<void> {
     const [theirs, ours] = etcds;
     for (const line of lines) {
-      const at = (etcd: RealEtcd): string[] => wordsOf(line.replaceAll("ID", id).replace("EP", etcd.endpoint));
+      const at = (etcd: RealEtcd): string[] => splitArgs(line.replaceAll("ID", id).replace("EP", etcd.endpoint));
       const expected = real("etcdctl", at(theirs), theirs.endpoint);
       // Both tools write to the same temporary file next to the target.
       if (line.includes("DIR")) await expected;
       const got = await litectl(at(ours), at(ours).some(isEndpoints) ? {} : { ETCDCTL_ENDPOINTS: ours.endpoint });
-      check(said(got, ours.endpoint), line).toEqual(said(await expected, theirs.endpoint));
+      check(normalize(got, ours.endpoint), line).toEqual(normalize(await expected, theirs.endpoint));
     }
   }
 
@@ -290,9 +290,9 @@ describe("litectl utl and etcdutl agree on", () => {
   ])("%s", async (line) => {
     // A failed etcdutl leaves files behind, which must not affect litectl.
     const out = join(directory, "OUT");
-    const expected = said(await real("etcdutl", wordsOf(line)));
+    const expected = normalize(await real("etcdutl", splitArgs(line)));
     await rm(out, { recursive: true, force: true });
-    expect(said(await litectl(["utl", ...wordsOf(line)]))).toEqual(expected);
+    expect(normalize(await litectl(["utl", ...splitArgs(line)]))).toEqual(expected);
     expect(existsSync(out)).toBe(false);
   });
 });

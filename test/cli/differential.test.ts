@@ -6,46 +6,46 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, type Mock, vi } from "vitest";
 import { standardInput } from "../../src/cli/terminal/streams.js";
-import { feed } from "../support/feed.js";
 import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../support/real-etcd.js";
+import { writeStdin } from "../support/write-stdin.js";
 import { litectl } from "./captured.js";
 
-interface Said {
+interface Output {
   readonly exitCode: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 /** A command line, split at spaces ('' is an empty argument), with its stdin and environment variables. */
 type Vector = string | { readonly line: string; readonly stdin?: string; readonly env?: Record<string, string> };
-interface Asked {
+interface Invocation {
   readonly words: readonly string[];
   readonly stdin: string;
   readonly env: Record<string, string>;
 }
 
-function asked(vector: Vector): Asked {
+function toInvocation(vector: Vector): Invocation {
   const { line, stdin = "", env = {} } = typeof vector === "string" ? { line: vector } : vector;
   return { words: line.split(" ").map((word) => (word === "''" ? "" : word)), stdin, env };
 }
 
 /** Gives both etcds the same IDs, which derive from the peer URL. A single-member cluster never uses that URL. */
-const twin = ["--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=m1=http://127.0.0.1:1"];
+const sameIdFlags = ["--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=m1=http://127.0.0.1:1"];
 
 describe("litectl and etcdctl", () => {
   let etcds: readonly [RealEtcd, RealEtcd];
 
   beforeAll(async () => {
-    etcds = [await startRealEtcd({ flags: twin }), await startRealEtcd({ flags: twin })];
+    etcds = [await startRealEtcd({ flags: sameIdFlags }), await startRealEtcd({ flags: sameIdFlags })];
   });
   afterAll(() => Promise.all(etcds.map((etcd) => etcd.stop())));
 
-  async function both(vector: Vector): Promise<{ etcdctl: Said; litectl: Said }> {
-    const line = asked(vector);
+  async function both(vector: Vector): Promise<{ etcdctl: Output; litectl: Output }> {
+    const line = toInvocation(vector);
     const [theirs, ours] = await Promise.all([
-      sayEtcdctl(line, etcds[0].endpoint),
-      sayLitectl(line, etcds[1].endpoint),
+      runEtcdctl(line, etcds[0].endpoint),
+      runLitectl(line, etcds[1].endpoint),
     ]);
-    return { etcdctl: onceSaid(plain(theirs, etcds[0])), litectl: plain(ours, etcds[1]) };
+    return { etcdctl: withoutRepeatedError(normalize(theirs, etcds[0])), litectl: normalize(ours, etcds[1]) };
   }
 
   /** Runs the lines in order, since each depends on the changes of the earlier ones. */
@@ -206,19 +206,19 @@ describe("litectl and etcdctl", () => {
 
   it("use the same environment variables", async () => {
     await agreeOn([
-      having({ ETCDCTL_WRITE_OUT: "fields" }, "get t"),
-      having({ ETCDCTL_WRITE_OUT: "yaml" }, "get t"),
-      having({ ETCDCTL_WRITE_OUT: "" }, "get t"),
-      having({ ETCDCTL_HEX: "1" }, "get t"),
-      having({ ETCDCTL_HEX: "maybe" }),
-      having({ ETCDCTL_COMMAND_TIMEOUT: "abc" }),
-      having({ ETCDCTL_PREFIX: "true" }),
-      having({ ETCDCTL_CERT: "/nowhere/cert" }),
-      having({ ETCDCTL_CACERT: "/nowhere/ca" }),
-      having({ ETCDCTL_USER: "u:p" }),
-      having({ ETCDCTL_INSECURE_TRANSPORT: "no" }, "get t --command-timeout=300ms"),
-      having({ ETCDCTL_WRITE_OUT: "table" }, "lock n -- sh -c true"),
-      having({ ETCDCTL_WRITE_OUT: "yaml" }, "get"),
+      withEnv({ ETCDCTL_WRITE_OUT: "fields" }, "get t"),
+      withEnv({ ETCDCTL_WRITE_OUT: "yaml" }, "get t"),
+      withEnv({ ETCDCTL_WRITE_OUT: "" }, "get t"),
+      withEnv({ ETCDCTL_HEX: "1" }, "get t"),
+      withEnv({ ETCDCTL_HEX: "maybe" }),
+      withEnv({ ETCDCTL_COMMAND_TIMEOUT: "abc" }),
+      withEnv({ ETCDCTL_PREFIX: "true" }),
+      withEnv({ ETCDCTL_CERT: "/nowhere/cert" }),
+      withEnv({ ETCDCTL_CACERT: "/nowhere/ca" }),
+      withEnv({ ETCDCTL_USER: "u:p" }),
+      withEnv({ ETCDCTL_INSECURE_TRANSPORT: "no" }, "get t --command-timeout=300ms"),
+      withEnv({ ETCDCTL_WRITE_OUT: "table" }, "lock n -- sh -c true"),
+      withEnv({ ETCDCTL_WRITE_OUT: "yaml" }, "get"),
     ]);
   });
 
@@ -226,60 +226,60 @@ describe("litectl and etcdctl", () => {
     const lines = ["watch p", "progress", "progress"].map((line) => Buffer.from(line));
     vi.spyOn(standardInput, "line").mockImplementation(async () => {
       const line = lines.shift();
-      if (line === undefined) await vi.waitFor(() => expect(told()).toBe(2), { timeout: 20_000 });
+      if (line === undefined) await vi.waitFor(() => expect(progressCount()).toBe(2), { timeout: 20_000 });
       return line;
     });
-    const said = await litectl(["watch", "-i"], { ETCDCTL_ENDPOINTS: bare(etcds[1].endpoint) });
+    const result = await litectl(["watch", "-i"], { ETCDCTL_ENDPOINTS: bare(etcds[1].endpoint) });
     vi.restoreAllMocks();
-    expect(said).toMatchObject({ exitCode: 3, stdout: expect.stringMatching(/^(?:progress notify: \d+\n){2}$/) });
+    expect(result).toMatchObject({ exitCode: 3, stdout: expect.stringMatching(/^(?:progress notify: \d+\n){2}$/) });
   });
 
   it("differ where 3.7 differs from 3.5, or where litectl differs on purpose", async () => {
     await both("put d 1");
-    const say = async (vector: Vector, etcdctl: Partial<Said>, ours: Partial<Said>): Promise<void> => {
+    const expectOutputs = async (vector: Vector, etcdctl: Partial<Output>, ours: Partial<Output>): Promise<void> => {
       await expect.soft(both(vector), JSON.stringify(vector)).resolves.toMatchObject({ etcdctl, litectl: ours });
     };
     const ids = [/"ClusterID" : \d+\n"MemberID" : \d+\n/, /"ClusterID" : [\da-f]+\n"MemberID" : [\da-f]+\n/] as const;
-    await say(
+    await expectOutputs(
       "get d -w fields --hex",
       { stdout: expect.stringMatching(ids[0]) },
       { stdout: expect.stringMatching(ids[1]) },
     );
-    await say(
+    await expectOutputs(
       "get d -w fields --hex",
       { stdout: expect.stringContaining('"Lease" : 0\n') },
       { stdout: expect.stringContaining('"Lease" : 0000000000000000\n') },
     );
     // 3.5 panics on a lease compare, and every version panics on an unknown operator.
-    await say(
+    await expectOutputs(
       { line: "txn", stdin: 'lease("d") = "0"\n\n\n\n' },
       { exitCode: 2, stdout: "" },
       { exitCode: 0, stdout: "SUCCESS\n" },
     );
-    await say({ line: "txn", stdin: 'ver("d") == "1"\n\n\n\n' }, { exitCode: 2 }, { exitCode: 3 });
+    await expectOutputs({ line: "txn", stdin: 'ver("d") == "1"\n\n\n\n' }, { exitCode: 2 }, { exitCode: 3 });
     // litectl accepts a last line without a newline.
-    await say({ line: "txn", stdin: "\n\nget d" }, { exitCode: 3 }, { exitCode: 0, stdout: "SUCCESS\n" });
+    await expectOutputs({ line: "txn", stdin: "\n\nget d" }, { exitCode: 3 }, { exitCode: 0, stdout: "SUCCESS\n" });
     // etcdctl writes the key before it finds that it cannot print the response.
-    await say(
+    await expectOutputs(
       "put e 1 -w table",
       { exitCode: 4 },
       { exitCode: 4, stderr: "Error: table not supported as output format" },
     );
-    await say("get e", { stdout: "e\n1\n" }, { stdout: "" });
+    await expectOutputs("get e", { stdout: "e\n1\n" }, { stdout: "" });
     await both("del e");
     // In litectl a flag overrides an empty variable; etcdctl 3.5 and 3.7 refuse to run.
-    await say(
+    await expectOutputs(
       { line: "get d -w simple", env: { ETCDCTL_WRITE_OUT: "" } },
       { exitCode: 1, stdout: "" },
       { exitCode: 0, stdout: "d\n1\n" },
     );
-    await say(
+    await expectOutputs(
       "version",
       { stdout: expect.stringContaining("API version: 3.5\n") },
       { stdout: expect.stringContaining("API version: 3.7\n") },
     );
-    await say("get d --max-recv-bytes=0", { exitCode: 1 }, { exitCode: 0, stdout: "d\n1\n" });
-    await say(
+    await expectOutputs("get d --max-recv-bytes=0", { exitCode: 1 }, { exitCode: 0, stdout: "d\n1\n" });
+    await expectOutputs(
       "get d --min-mod-rev=9 --max-mod-rev=3",
       { exitCode: 1 },
       { exitCode: 4, stderr: "Error: getMinModRev(=9) > getMaxModRev(=3)" },
@@ -287,18 +287,18 @@ describe("litectl and etcdctl", () => {
   });
 });
 
-function sayEtcdctl({ words, stdin, env }: Asked, endpoint: string): Promise<Said> {
+function runEtcdctl({ words, stdin, env }: Invocation, endpoint: string): Promise<Output> {
   const options = { env: { PATH: process.env["PATH"], ETCDCTL_ENDPOINTS: bare(endpoint), ...env }, timeout: 20_000 };
   return new Promise((resolve) => {
     const program = join(realEtcdDirectory, "etcdctl");
     const child = execFile(program, withEndpoint(words, options.env), options, (error, stdout, stderr) => {
       resolve({ exitCode: typeof error?.code === "number" ? error.code : error === null ? 0 : -1, stdout, stderr });
     });
-    feed(child, stdin);
+    writeStdin(child, stdin);
   });
 }
 
-async function sayLitectl({ words, stdin, env }: Asked, endpoint: string): Promise<Said> {
+async function runLitectl({ words, stdin, env }: Invocation, endpoint: string): Promise<Output> {
   const variables = { ETCDCTL_ENDPOINTS: bare(endpoint), ...env };
   let rest = Buffer.from(stdin);
   vi.spyOn(standardInput, "line").mockImplementation(() => {
@@ -324,12 +324,12 @@ function inEachFormat(lines: readonly string[]): readonly string[] {
   return ["simple", "fields", "json", "protobuf"].flatMap((format) => lines.map((line) => `${line} -w ${format}`));
 }
 
-function having(env: Record<string, string>, line = "get t -w json"): Vector {
+function withEnv(env: Record<string, string>, line = "get t -w json"): Vector {
   return { line, env };
 }
 
 /** Returns the number of progress notifications in the captured stdout. */
-function told(): number {
+function progressCount(): number {
   const { mock } = Reflect.get(process.stdout, "write") as Mock<(text: unknown) => boolean>;
   return mock.calls.filter(([text]) => String(text).startsWith("progress notify: ")).length;
 }
@@ -346,7 +346,7 @@ function withEndpoint(words: readonly string[], variables: Record<string, string
 }
 
 /** Removes output that scripts cannot rely on or that always differs: log lines, usage, addresses and the final newline. */
-function plain({ exitCode, stdout, stderr }: Said, etcd: RealEtcd): Said {
+function normalize({ exitCode, stdout, stderr }: Output, etcd: RealEtcd): Output {
   const anywhere = (text: string): string => text.replaceAll(bare(etcd.endpoint), "<EP>");
   const lines = stderr.split("\n").filter((line) => !/^\{"level":"(?:warn|info)"/.test(line));
   const usage = lines.findIndex((line) => /^(?:Usage:|NAME:)/.test(line));
@@ -355,7 +355,7 @@ function plain({ exitCode, stdout, stderr }: Said, etcd: RealEtcd): Said {
 }
 
 /** 3.5 prints usage errors twice, and the usage on stdout in between. */
-function onceSaid({ exitCode, stdout, stderr }: Said): Said {
+function withoutRepeatedError({ exitCode, stdout, stderr }: Output): Output {
   const [, once = stderr] = /^(Error: .*?)(?:\n+\1)?$/su.exec(stderr) ?? [];
   const isHint = once.includes("Run 'etcdctl --help' for usage.\n");
   const hint = "Run 'etcdctl --help' for usage.";

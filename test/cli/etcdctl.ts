@@ -1,8 +1,8 @@
 /** Runs the real etcdctl, for tests that compare litectl with it. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { feed } from "../support/feed.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { writeStdin } from "../support/write-stdin.js";
 import type { Captured } from "./captured.js";
 
 /** Runs etcdctl with only PATH and `env` in its environment. Rejects only if it cannot be started or is killed by a signal. */
@@ -16,12 +16,12 @@ export function etcdctl(
       if (error !== null && typeof error.code !== "number") return reject(error);
       resolve({ exitCode: typeof error?.code === "number" ? error.code : 0, stdout, stderr });
     });
-    feed(child, input);
+    writeStdin(child, input);
   });
 }
 
 /** Removes log lines from stderr, since scripts do not rely on them in either program. */
-export function words({ exitCode, stdout, stderr }: Captured): Captured {
+export function withoutLogs({ exitCode, stdout, stderr }: Captured): Captured {
   const lines = stderr.split("\n").filter((line) => !line.startsWith('{"level"') && !line.startsWith("stty: "));
   return { exitCode, stdout, stderr: lines.join("\n") };
 }

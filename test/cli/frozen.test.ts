@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Config } from "@oclif/core/config";
 import { describe, expect, it } from "vitest";
-import { formatDuration } from "../../src/base/go.js";
+import { formatDuration } from "../../src/base/go-formats.js";
 import { acceptedFlags, type Group, type Leaf, type Root } from "../../src/cli/command-line/command-nodes.js";
 import {
   contextFlags,
@@ -17,9 +17,9 @@ import {
   globalFlags,
 } from "../../src/cli/command-line/flags.js";
 import { commandTree } from "../../src/cli/command-tree.js";
-import { printerOf, ResultPrinter } from "../../src/cli/output/formats.js";
+import { loadPrinter, ResultPrinter } from "../../src/cli/output/formats.js";
 import type { ResultKind } from "../../src/cli/output/results.js";
-import { exitCodeOf } from "../../src/cli/program.js";
+import { runCommandLine } from "../../src/cli/program.js";
 import { utlGlobalFlags } from "../../src/cli/utl-command.js";
 import { samples } from "./output/samples.js";
 
@@ -40,18 +40,18 @@ interface Tables {
   readonly globals: FlagTable;
 }
 
-async function tablesOf(leaf: Leaf): Promise<Tables> {
+async function loadFlagTables(leaf: Leaf): Promise<Tables> {
   const { default: CommandClass } = await leaf.load();
-  return new CommandClass([], config, { tree: commandTree, exitCodeOf }) as unknown as Tables;
+  return new CommandClass([], config, { tree: commandTree, runCommandLine }) as unknown as Tables;
 }
 
 function flagLine([name, flag]: [string, Flag]): string {
   const short = flag.short === undefined ? "" : `, -${flag.short}`;
   const sign = flag.kind === "integer" && flag.sign === "unsigned" ? "unsigned " : "";
-  return `  --${name}${short}  ${sign}${flag.kind}, ${initialOf(flag)}: ${flag.summary}`;
+  return `  --${name}${short}  ${sign}${flag.kind}, ${formatDefault(flag)}: ${flag.summary}`;
 }
 
-function initialOf(flag: Flag): string {
+function formatDefault(flag: Flag): string {
   if (flag.kind === "duration") return formatDuration(flag.initial);
   return flag.kind === "list" || flag.kind === "string" ? JSON.stringify(flag.initial) : String(flag.initial);
 }
@@ -71,7 +71,7 @@ describe("the flags", () => {
   it("match the snapshot of names, short forms, types, defaults and descriptions", async () => {
     const sections = [section("litectl", globalFlags), section("litectl utl", utlGlobalFlags)];
     for (const [path, leaf] of leaves()) {
-      const { tables } = await tablesOf(leaf);
+      const { tables } = await loadFlagTables(leaf);
       sections.push(section(`litectl ${path.join(" ")}`, { ...tables.group, ...tables.own }));
     }
     await expect(`${sections.join("\n\n")}\n`).toMatchFileSnapshot("expected/flags.txt");
@@ -79,7 +79,7 @@ describe("the flags", () => {
 
   it("are the same for every command if they are global, and within a group if they belong to the group", async () => {
     for (const [path, leaf] of leaves()) {
-      const { globals, tables } = await tablesOf(leaf);
+      const { globals, tables } = await loadFlagTables(leaf);
       expect(globals, path.join(" ")).toBe(path[0] === "utl" ? utlGlobalFlags : globalFlags);
       expect(tables.group ?? {}, path.join(" ")).toEqual(path[0] === "endpoint" ? endpointGroupFlags : {});
     }
@@ -89,7 +89,7 @@ describe("the flags", () => {
   it("offered by completion match those that each command parses, except for the context flags", async () => {
     for (const [path, leaf] of leaves()) {
       const { default: CommandClass } = await leaf.load();
-      const { globals, tables } = await tablesOf(leaf);
+      const { globals, tables } = await loadFlagTables(leaf);
       const parsed = { ...globals, ...tables.group, ...tables.own };
       expect(syntax(acceptedFlags(commandTree, path, CommandClass)), path.join(" ")).toEqual(syntax(parsed));
     }
@@ -97,22 +97,22 @@ describe("the flags", () => {
 });
 
 /** Returns the result kinds named in a command's source file, or in the file of the command that it extends. */
-function kindsOf(file: string): ResultKind[] {
+function resultKinds(file: string): ResultKind[] {
   const source = readFileSync(file, "utf8");
   const [, base] = /^import \w+(?:, \{[^}]*\})? from "(\.\.\/[^"]+)\.js";/m.exec(source) ?? [];
-  if (base !== undefined) return kindsOf(`${join(dirname(file), base)}.ts`);
+  if (base !== undefined) return resultKinds(`${join(dirname(file), base)}.ts`);
   const named = [...source.matchAll(/\bkind: "(\w+)"|\b(?:connect|printer|sessionConfig)\("(\w+)"\)/g)];
   const kinds = named.map(([, printed, announced]) => (printed ?? announced) as ResultKind);
   return [...new Set(kinds)].filter((kind) => Object.hasOwn(samples, kind));
 }
 
 async function sampleText(kind: ResultKind): Promise<string> {
-  const printer = new ResultPrinter("json", await printerOf("json"), { hex: false });
+  const printer = new ResultPrinter("json", await loadPrinter("json"), { hex: false });
   return String(printer.print(samples[kind]));
 }
 
 /** Returns the JSON with types in place of values. Works on the text, so that no number is rounded. */
-function shapeOf(json: string): string {
+function jsonShape(json: string): string {
   const kinds = json.replace(/("(?:[^"\\]|\\.)*")(:?)|-?\d+(?:\.\d+)?|\b(?:true|false)\b/g, (value, quoted, colon) => {
     if (colon === ":") return `${quoted}: `;
     if (quoted !== undefined) return "string";
@@ -132,13 +132,13 @@ describe("-w json", () => {
   it("matches the snapshot of field names, field order and value types for each command", async () => {
     const commands = leaves().map(([path]) => ({
       name: path.join(" "),
-      kinds: kindsOf(`${join(sources, ...path)}.ts`),
+      kinds: resultKinds(`${join(sources, ...path)}.ts`),
     }));
     const parts: string[] = [];
     for (const kind of Object.keys(samples) as ResultKind[]) {
       const printing = commands.filter(({ kinds }) => kinds.includes(kind)).map(({ name }) => name);
       expect(printing, `no command prints ${kind}`).not.toEqual([]);
-      parts.push(`${printing.join(", ")}:\n${shapeOf(await sampleText(kind))}`);
+      parts.push(`${printing.join(", ")}:\n${jsonShape(await sampleText(kind))}`);
     }
     const silent = commands.filter(({ kinds }) => kinds.length === 0).map(({ name }) => name);
     parts.push(`plain text, whatever the format:\n${silent.map((name) => `  ${name}`).join("\n")}`);
@@ -158,9 +158,9 @@ describe("-w json", () => {
   });
 
   it("gets a different shape if the field order or a type changes", () => {
-    expect(shapeOf('{"a":1,"b":["x"]}')).not.toBe(shapeOf('{"b":["x"],"a":1}'));
-    expect(shapeOf('{"a":1}')).not.toBe(shapeOf('{"a":"1"}'));
-    expect(shapeOf('{"ID":18446744073709551615,"s":"a\\"1,{","e":[],"t":true}\n')).toBe(
+    expect(jsonShape('{"a":1,"b":["x"]}')).not.toBe(jsonShape('{"b":["x"],"a":1}'));
+    expect(jsonShape('{"a":1}')).not.toBe(jsonShape('{"a":"1"}'));
+    expect(jsonShape('{"ID":18446744073709551615,"s":"a\\"1,{","e":[],"t":true}\n')).toBe(
       '{\n  "ID": integer,\n  "s": string,\n  "e": [],\n  "t": boolean\n}',
     );
   });

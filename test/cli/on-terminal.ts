@@ -1,7 +1,7 @@
 /** Runs a program on a pseudo-terminal, types input, and reports the terminal's final state. Uses Python, because Node has no PTY API. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { feed } from "../support/feed.js";
+import { writeStdin } from "../support/write-stdin.js";
 
 const run = promisify(execFile);
 
@@ -53,6 +53,6 @@ export async function onTerminal(
 ): Promise<TerminalRun> {
   const running = run("python3", ["-c", script], { timeout: 90_000 });
   const all = { PATH: process.env["PATH"], TERM: "xterm", LANG: "C.UTF-8", ...env };
-  feed(running.child, JSON.stringify({ argv, env: all, typings }));
+  writeStdin(running.child, JSON.stringify({ argv, env: all, typings }));
   return JSON.parse((await running).stdout) as TerminalRun;
 }

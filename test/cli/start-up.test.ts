@@ -88,12 +88,12 @@ describe("starting litectl", () => {
 });
 
 /** The parts of `process` that `bin/compile-cache.js` reads. */
-interface Surroundings {
+interface ProcessInfo {
   readonly env: Readonly<Record<string, string>>;
   readonly getuid: (() => number) | undefined;
 }
 const { cacheDirectory } = createRequire(import.meta.url)("../../bin/compile-cache.js") as {
-  cacheDirectory: (surroundings: Surroundings) => string | undefined;
+  cacheDirectory: (processInfo: ProcessInfo) => string | undefined;
 };
 
 describe("the compile cache", () => {

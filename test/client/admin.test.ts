@@ -31,54 +31,54 @@ onTargets("admin", (target) => {
 
   it("adds a voter, which counts towards the quorum immediately", async () => {
     await using lone = await target.start();
-    await using there = createClient({ endpoints: lone.endpoint });
-    expect(await there.cluster.add(peer(1))).toMatchObject({ peerUrls: peer(1), learner: false });
-    expect(await there.cluster.members({ consistency: "serializable" })).toHaveLength(2);
-    const put = there.put("no-quorum", "1", { timeoutMs: 400 });
+    await using localClient = createClient({ endpoints: lone.endpoint });
+    expect(await localClient.cluster.add(peer(1))).toMatchObject({ peerUrls: peer(1), learner: false });
+    expect(await localClient.cluster.members({ consistency: "serializable" })).toHaveLength(2);
+    const put = localClient.put("no-quorum", "1", { timeoutMs: 400 });
     await expect(put).rejects.toMatchObject({ name: "EtcdError" });
   });
 
   it("reports and disarms the alarm of a member that has no space left", async () => {
     await using full = await target.start({ flags: ["--quota-backend-bytes=2097152"] });
-    await using there = createClient({ endpoints: full.endpoint });
+    await using localClient = createClient({ endpoints: full.endpoint });
     const value = "x".repeat(1024 * 1024);
     const fill = async (): Promise<void> => {
-      for (let index = 0; index < 20; index++) await there.put(`fill/${index}`, value);
+      for (let index = 0; index < 20; index++) await localClient.put(`fill/${index}`, value);
     };
     await expect(fill()).rejects.toMatchObject({ code: "NoSpace", outcome: "unknown", retryable: false });
-    const { header } = await there.maintenance.status();
+    const { header } = await localClient.maintenance.status();
     const alarm = { memberId: header.memberId, alarm: "nospace" as const };
-    expect(await there.maintenance.alarms()).toEqual([alarm]);
+    expect(await localClient.maintenance.alarms()).toEqual([alarm]);
     const other = { memberId: header.memberId, alarm: "corrupt" as const };
-    expect(await there.maintenance.disarm([other, alarm])).toEqual([alarm]);
-    expect(await there.maintenance.alarms()).toEqual([]);
+    expect(await localClient.maintenance.disarm([other, alarm])).toEqual([alarm]);
+    expect(await localClient.maintenance.alarms()).toEqual([]);
   });
 
   it("never reports a write that exceeds the quota as not applied", async () => {
-    const overfill = async (): Promise<{ readonly kept: number; readonly written: number }> => {
+    const overfill = async (): Promise<{ readonly stored: number; readonly written: number }> => {
       await using full = await target.start({ flags: ["--quota-backend-bytes=2097152"] });
-      await using there = createClient({ endpoints: full.endpoint });
+      await using localClient = createClient({ endpoints: full.endpoint });
       const value = "x".repeat(200_000);
       // Sent concurrently, so etcd accepts them before the quota is exceeded and applies some of them afterwards.
       const writes = Array.from({ length: 150 }, (_, index) => {
         const key = `fill/${index}`;
-        return index % 2 === 0 ? there.put(key, value) : there.txn({ then: [op.put(key, value)] });
+        return index % 2 === 0 ? localClient.put(key, value) : localClient.txn({ then: [op.put(key, value)] });
       });
-      const grants = Array.from({ length: 5 }, () => there.leases.grant(60, { keepAlive: false }));
+      const grants = Array.from({ length: 5 }, () => localClient.leases.grant(60, { keepAlive: false }));
       const results = await Promise.allSettled<unknown>([...writes, ...grants]);
       const refused = results.flatMap((result) => (result.status === "rejected" ? [result.reason as unknown] : []));
       for (const error of refused) expect(error).toMatchObject({ code: "NoSpace", outcome: "unknown", attempts: 1 });
-      const { kvs } = await there.list({ prefix: "fill/" });
+      const { kvs } = await localClient.list({ prefix: "fill/" });
       expect(kvs.every(({ version }) => version === 1)).toBe(true);
       const written = results.slice(0, writes.length).filter(({ status }) => status === "fulfilled").length;
-      return { kept: kvs.length, written };
+      return { stored: kvs.length, written };
     };
     let found = await overfill();
     // litecd returns success for every write that it applied. etcd fails some applied writes, unless it detects the new size before
     // accepting them.
-    if (target.name !== "etcd") return expect(found.kept).toBe(found.written);
-    for (let tries = 1; tries < 15 && found.kept === found.written; tries++) found = await overfill();
-    expect(found.kept).toBeGreaterThan(found.written);
+    if (target.name !== "etcd") return expect(found.stored).toBe(found.written);
+    for (let tries = 1; tries < 15 && found.stored === found.written; tries++) found = await overfill();
+    expect(found.stored).toBeGreaterThan(found.written);
   });
 
   it("hashes the whole database and the keys of a revision", async () => {

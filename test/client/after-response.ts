@@ -6,9 +6,9 @@ import { Calls } from "../../src/client/calls/call.js";
 export function afterResponse(name: string, action: () => Promise<unknown>): Disposable {
   // oxlint-disable-next-line typescript/unbound-method -- it is called with the right `this`
   const { unary } = Calls.prototype;
-  const spy = vi.spyOn(Calls.prototype, "unary").mockImplementation(async function (this: Calls, ...given) {
-    const response = await unary.apply(this, given);
-    if (given[0].path.endsWith(`/${name}`)) {
+  const spy = vi.spyOn(Calls.prototype, "unary").mockImplementation(async function (this: Calls, ...args) {
+    const response = await unary.apply(this, args);
+    if (args[0].path.endsWith(`/${name}`)) {
       spy.mockRestore();
       await action();
     }

@@ -1,6 +1,6 @@
 /** Users, roles and permissions: granting and revoking access for every form of key range. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import { keyRangeOf } from "../../src/client/auth.js";
+import { toKeyRange } from "../../src/client/auth.js";
 import { createClient, type EtcdClient, type KeyRange } from "../../src/client/index.js";
 import { wireRange } from "../../src/client/ranges.js";
 import type { RealEtcd } from "../support/real-etcd.js";
@@ -19,12 +19,12 @@ const ranges: readonly KeyRange[] = [
 
 describe("the key range of a permission", () => {
   it("is decoded to the form in which it was granted", () => {
-    expect(ranges.map((range) => keyRangeOf(wireRange(range)))).toEqual(ranges);
+    expect(ranges.map((range) => toKeyRange(wireRange(range)))).toEqual(ranges);
   });
 
   it("round-trips to the same bytes, even if two forms describe the range", () => {
     for (const range of [...ranges, { prefix: "" }, { from: "" }, { from: "a", to: "b" }]) {
-      expect(wireRange(keyRangeOf(wireRange(range)))).toEqual(wireRange(range));
+      expect(wireRange(toKeyRange(wireRange(range)))).toEqual(wireRange(range));
     }
   });
 });

@@ -2,18 +2,18 @@
 /* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 
 import { beforeEach, describe, expect, it } from "vitest";
-import { contains, intervalOf, keyText } from "../../src/base/keys.js";
+import { intervalIn } from "../../src/admin/keys/ranges.js";
+import { contains, keyText, rangeToInterval } from "../../src/base/keys.js";
 import { createCache } from "../../src/client/cache/index.js";
 import { stm } from "../../src/client/concurrency/index.js";
 import { cmp, createClient, type EtcdClient, type KeyRange, op } from "../../src/client/index.js";
 import { mirror } from "../../src/client/mirror/index.js";
 import { rangeInside, wireRange } from "../../src/client/ranges.js";
-import { intervalIn } from "../../src/explore/keys/ranges.js";
 import { fc } from "../support/fast-check.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { seedOr } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
-import { take } from "./watching.js";
+import { take } from "./watch-events.js";
 
 const keys = ["lob", "log/2024", "log/2025", "log/2026", "loh"];
 const middle = { prefix: "log/", from: "log/2025", to: "log/2026" };
@@ -44,8 +44,8 @@ describe("a range with several fields", () => {
         (to === undefined || key.compare(to) < 0);
       const wire = wireRange(range);
       const inside = rangeInside(namespace, wire);
-      expect(contains(intervalOf(wire.key, wire.rangeEnd), keyText(key))).toBe(expected);
-      expect(contains(intervalOf(inside.key, inside.rangeEnd), keyText(Buffer.concat([namespace, key])))).toBe(
+      expect(contains(rangeToInterval(wire.key, wire.rangeEnd), keyText(key))).toBe(expected);
+      expect(contains(rangeToInterval(inside.key, inside.rangeEnd), keyText(Buffer.concat([namespace, key])))).toBe(
         expected,
       );
       expect(contains(intervalIn(range), keyText(key))).toBe(expected);

@@ -40,7 +40,7 @@ async function write(client: EtcdClient, below: Below): Promise<bigint> {
 }
 
 /** Injects a random fault: a disconnect, delayed responses or a compaction. */
-async function disturb(proxy: TcpProxy, direct: EtcdClient, below: Below): Promise<void> {
+async function injectFault(proxy: TcpProxy, direct: EtcdClient, below: Below): Promise<void> {
   switch (below(12)) {
     case 0:
       return proxy.cut();
@@ -68,7 +68,7 @@ async function disturb(proxy: TcpProxy, direct: EtcdClient, below: Below): Promi
 }
 
 /** Returns the keys at `revision`, or undefined if that revision is compacted. */
-async function truth(direct: EtcdClient, revision: bigint): Promise<KeyValue<string>[] | undefined> {
+async function listAtRevision(direct: EtcdClient, revision: bigint): Promise<KeyValue<string>[] | undefined> {
   try {
     return (await direct.list({ prefix }, { revision })).kvs;
   } catch (error) {
@@ -83,7 +83,7 @@ class Replay {
   revision = 0n;
   resyncs = 0;
 
-  take({ revision, events, resync }: CacheBatch<string>): void {
+  apply({ revision, events, resync }: CacheBatch<string>): void {
     expect(revision).toBeGreaterThan(this.revision);
     this.revision = revision;
     if (resync) this.resyncs++;
@@ -104,7 +104,7 @@ class Replay {
 async function checkRead(cache: Cache<string>, direct: EtcdClient, strength: "weak" | "strong"): Promise<boolean> {
   const consistency = strength === "strong" ? "linearizable" : "serializable";
   const { revision, kvs } = await cache.list({ prefix }, { consistency });
-  const expected = await truth(direct, revision);
+  const expected = await listAtRevision(direct, revision);
   if (expected === undefined) return false;
   expect(kvs).toEqual(expected);
   return true;
@@ -142,12 +142,12 @@ onTargets("cache model", (target) => {
       await using cache = await createCache(client, { prefix });
       const replay = new Replay();
       const replaying = (async () => {
-        for await (const batch of cache.watch(undefined, { initial: "state" })) replay.take(batch);
+        for await (const batch of cache.watch(undefined, { initial: "state" })) replay.apply(batch);
       })();
       let checked = 0;
       for (let round = 0; round < rounds; round++) {
         await write(direct, below);
-        await disturb(proxy, direct, below);
+        await injectFault(proxy, direct, below);
         const strength = below(2) === 0 ? "strong" : "weak";
         // A linearizable read would block forever while responses are held back.
         if (strength === "strong") {

@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from "vitest";
 import { contains } from "../../src/base/keys.js";
-import { byteKey, checked, covers, firstKey, rangeInterval, SortedMap } from "../../src/client/cache/content.js";
+import { byteKey, covers, firstKey, rangeInterval, SortedMap, validateRange } from "../../src/client/cache/content.js";
 import type { KeyRange } from "../../src/client/index.js";
 import { fc } from "../support/fast-check.js";
 
@@ -30,10 +30,10 @@ describe("cache keys and ranges", () => {
 
   it("accepts only keys and ranges", () => {
     for (const range of ["k", { all: true }, { prefix: "k" }, { from: "k" }] as const)
-      expect(checked(range)).toBe(range);
-    expect(checked(new Uint16Array([1]) as never)).toEqual(Uint8Array.of(1, 0));
+      expect(validateRange(range)).toBe(range);
+    expect(validateRange(new Uint16Array([1]) as never)).toEqual(Uint8Array.of(1, 0));
     for (const nothing of [{ all: false }, {}, undefined, null, 1]) {
-      expect(() => checked(nothing as never)).toThrow(TypeError);
+      expect(() => validateRange(nothing as never)).toThrow(TypeError);
     }
   });
 

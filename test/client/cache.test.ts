@@ -70,10 +70,10 @@ onTargets("cache", (target) => {
     expect((await cache.get("own/1", read))?.value).toBe("mine");
     const future = { ...read, minRevision: header.revision + 1_000n, timeoutMs: 100 };
     await expect(cache.get("own/1", future)).rejects.toMatchObject({ code: "TimedOut", retryable: true });
-    const giveUp = new AbortController();
-    const given = cache.get("own/1", { ...future, timeoutMs: 5_000, signal: giveUp.signal });
-    giveUp.abort(new Error("no more"));
-    await expect(given).rejects.toMatchObject({ code: "Aborted", cause: { message: "no more" } });
+    const controller = new AbortController();
+    const pending = cache.get("own/1", { ...future, timeoutMs: 5_000, signal: controller.signal });
+    controller.abort(new Error("no more"));
+    await expect(pending).rejects.toMatchObject({ code: "Aborted", cause: { message: "no more" } });
   });
 
   it("lists subranges in byte order, and rejects keys outside its range", async () => {
@@ -128,7 +128,7 @@ onTargets("cache", (target) => {
     await using cache = await createCache(client, { prefix: "slow/" });
     await live(cache);
     const slow = cache.watch(undefined, { highWaterMark: 3 })[Symbol.asyncIterator]();
-    const patient = cache.watch()[Symbol.asyncIterator]();
+    const unlimited = cache.watch()[Symbol.asyncIterator]();
     for (let index = 0; index < 6; index++) await direct.put("slow/x", String(index));
     await cache.catchUp();
     const values: unknown[] = [];
@@ -142,7 +142,7 @@ onTargets("cache", (target) => {
     expect(failure).toMatchObject({ code: "SlowConsumer", resumeRevision: cache.revision - 2n });
     expect(values).toHaveLength(3);
     for (let index = 0; index < 6; index++) {
-      expect((await patient.next()).value).toMatchObject({ events: [{ kv: { value: String(index) } }] });
+      expect((await unlimited.next()).value).toMatchObject({ events: [{ kv: { value: String(index) } }] });
     }
   });
 
@@ -205,12 +205,12 @@ onTargets("cache", (target) => {
     proxy.admit("all");
     const step = await changes.next();
     expect(step.value).toMatchObject({ resync: true, revision: last.header.revision });
-    const told = (step.value as CacheBatch<string>).events.map((event) =>
+    const summaries = (step.value as CacheBatch<string>).events.map((event) =>
       event.type === "put"
         ? `put ${event.kv.key} ${event.created ? "created" : "changed"} ${event.previous?.value ?? "-"}`
         : `delete ${event.key} ${event.previous?.value ?? "-"} ${event.modRevision === last.header.revision}`,
     );
-    expect(told).toEqual([
+    expect(summaries).toEqual([
       "delete gap/gone 1 true",
       "put gap/changed changed 1",
       "put gap/new created -",
@@ -262,8 +262,8 @@ onTargets("cache", (target) => {
   });
 
   it("reports disconnected if the server is unreachable during a reload", async () => {
-    const gone = new CompactedError({ compactRevision: 2n, resumeRevision: 1n }, {});
-    const tear = (): Promise<never> => Promise.reject(gone);
+    const compactedError = new CompactedError({ compactRevision: 2n, resumeRevision: 1n }, {});
+    const failCompacted = (): Promise<never> => Promise.reject(compactedError);
     let isFirst = true;
     const watch: EtcdClient["watch"] = (range, options) => {
       const real = client.watch(range, options);
@@ -271,10 +271,10 @@ onTargets("cache", (target) => {
       isFirst = false;
       proxy.admit("refuse");
       proxy.cut();
-      return Object.assign(real, { [Symbol.asyncIterator]: () => ({ next: tear }) });
+      return Object.assign(real, { [Symbol.asyncIterator]: () => ({ next: failCompacted }) });
     };
-    const torn = Object.assign(Object.create(client) as EtcdClient, { watch });
-    await using cache = await createCache(torn, { prefix: "again/" });
+    const compactedClient = Object.assign(Object.create(client) as EtcdClient, { watch });
+    await using cache = await createCache(compactedClient, { prefix: "again/" });
     await expect.poll(() => cache.state).toBe("disconnected");
     proxy.admit("all");
     await expect.poll(() => cache.state, { timeout: 10_000 }).toBe("live");
@@ -298,11 +298,11 @@ onTargets("cache", (target) => {
   });
 
   it("closes when its client closes, its signal is aborted or close() is called", async () => {
-    const giveUp = new AbortController();
-    const signalled = await createCache(client, { prefix: "end/" }, { signal: giveUp.signal });
+    const controller = new AbortController();
+    const signalled = await createCache(client, { prefix: "end/" }, { signal: controller.signal });
     const closed = await createCache(client, { prefix: "end/" });
     const orphan = await createCache(client, { prefix: "end/" });
-    giveUp.abort();
+    controller.abort();
     await closed.close();
     const waiting = orphan.watch()[Symbol.asyncIterator]().next();
     await client.close();

@@ -10,7 +10,7 @@ import {
 import { WatchTransport } from "../support/watch-transport.js";
 
 /** A transport that counts open connections. A connection is not ready until `ready()` has resolved. */
-class Counting implements Transport {
+class CountingTransport implements Transport {
   open = 0;
   readonly service = new WatchTransport();
   private readonly refusing: string | undefined;
@@ -41,11 +41,11 @@ class Counting implements Transport {
 }
 
 /** Waits for `count` microtasks. */
-async function turns(count: number): Promise<void> {
-  for (let turn = 0; turn < count; turn++) await Promise.resolve();
+async function awaitMicrotasks(count: number): Promise<void> {
+  for (let index = 0; index < count; index++) await Promise.resolve();
 }
 
-const works: Record<string, (client: EtcdClient) => Promise<unknown>> = {
+const operations: Record<string, (client: EtcdClient) => Promise<unknown>> = {
   "a read": (client) => client.get("a", { signal: new AbortController().signal }),
   "a read without a signal": (client) => client.get("a"),
   "a write": (client) => client.put("a", "1"),
@@ -56,35 +56,35 @@ const works: Record<string, (client: EtcdClient) => Promise<unknown>> = {
 };
 
 /** More microtasks than any of the operations needs to start waiting for a response. */
-const turnsMax = 40;
+const microtasksMax = 40;
 
-describe.each(Object.entries(works))("with %s in flight", (_name, work) => {
+describe.each(Object.entries(operations))("with %s in flight", (_name, operation) => {
   it.each([1, 2])("leaks no connection when a client with %i endpoints closes at any point", async (count) => {
-    for (let moment = 0; moment < turnsMax; moment++) {
-      const transport = new Counting();
+    for (let microtasks = 0; microtasks < microtasksMax; microtasks++) {
+      const transport = new CountingTransport();
       const client = createClient({ endpoints: ["one:1", "two:2"].slice(0, count), transport });
-      const settled = work(client).catch(() => {});
-      await turns(moment);
+      const settled = operation(client).catch(() => {});
+      await awaitMicrotasks(microtasks);
       await client.close();
       await settled;
-      await turns(100);
-      expect(transport.open, `after ${moment} microtasks`).toBe(0);
+      await awaitMicrotasks(100);
+      expect(transport.open, `after ${microtasks} microtasks`).toBe(0);
     }
   });
 
   it.each([undefined, "one:1"])(
     "leaks no connection when an endpoint is removed at any point (refusing endpoint: %s)",
-    async (who) => {
-      for (let moment = 0; moment < turnsMax; moment++) {
-        const transport = new Counting(who);
+    async (refusingEndpoint) => {
+      for (let microtasks = 0; microtasks < microtasksMax; microtasks++) {
+        const transport = new CountingTransport(refusingEndpoint);
         const client = createClient({ endpoints: "one:1", transport });
-        const settled = work(client).catch(() => {});
-        await turns(moment);
+        const settled = operation(client).catch(() => {});
+        await awaitMicrotasks(microtasks);
         client.setEndpoints("two:2");
         await settled;
         await client.close();
-        await turns(100);
-        expect(transport.open, `after ${moment} microtasks`).toBe(0);
+        await awaitMicrotasks(100);
+        expect(transport.open, `after ${microtasks} microtasks`).toBe(0);
       }
     },
   );

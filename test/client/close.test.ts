@@ -16,7 +16,7 @@ import { WatchTransport } from "../support/watch-transport.js";
 
 const clients: EtcdClient[] = [];
 
-function connected(transport: Transport): EtcdClient {
+function createTrackedClient(transport: Transport): EtcdClient {
   const client = createClient({ endpoints: "one:1", transport });
   clients.push(client);
   return client;
@@ -31,7 +31,7 @@ function cancelled(): TransportError {
 }
 
 /** A transport that accepts calls and never responds. */
-class Mute implements Transport {
+class UnresponsiveTransport implements Transport {
   readonly calls: WireCall[] = [];
 
   connect(): Connection {
@@ -57,8 +57,8 @@ class Mute implements Transport {
 
 describe("a watch from the current revision", () => {
   it("closes immediately while its revision read is pending, and cancels the read once no watch needs it", async () => {
-    const transport = new Mute();
-    const client = connected(transport);
+    const transport = new UnresponsiveTransport();
+    const client = createTrackedClient(transport);
     const watches = [client.watch("a"), client.watch("b")];
     await expect.poll(() => transport.calls.length).toBe(1);
     await watches[0]?.close();
@@ -70,7 +70,7 @@ describe("a watch from the current revision", () => {
   it("starts even if an earlier watch that shares its revision read is closed", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
-    const client = connected(service);
+    const client = createTrackedClient(service);
     const first = client.watch("a");
     const second = client.watch("b");
     await first.close();
@@ -80,7 +80,7 @@ describe("a watch from the current revision", () => {
   it("starts even if it is created in the same tick in which another watch is closed", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
-    const client = connected(service);
+    const client = createTrackedClient(service);
     const first = client.watch("a");
     const closed = first.close();
     const second = client.watch("b");
@@ -91,69 +91,69 @@ describe("a watch from the current revision", () => {
   it("rejects a pending requestProgress with ClientClosed when the client closes", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
-    const client = connected(service);
+    const client = createTrackedClient(service);
     const watch = client.watch("a", { from: 3 });
     await watch.started;
     const progress = watch.requestProgress();
-    const told = expect(progress).rejects.toMatchObject({ code: "ClientClosed" });
+    const rejection = expect(progress).rejects.toMatchObject({ code: "ClientClosed" });
     await client.close();
-    await told;
+    await rejection;
   });
 });
 
 /** Resolves with "pending" if the promise takes longer than half a second. */
-async function soon<T>(promise: Promise<T>): Promise<T | "pending"> {
+async function orPending<T>(promise: Promise<T>): Promise<T | "pending"> {
   return Promise.race([promise, new Promise<"pending">((resolve) => setTimeout(resolve, 500, "pending"))]);
 }
 
-function opened(): { client: EtcdClient; service: WatchTransport } {
+function createFixture(): { client: EtcdClient; service: WatchTransport } {
   const service = new WatchTransport();
   service.onCreate = (stream, _, index) => stream.confirm(index);
-  return { client: connected(service), service };
+  return { client: createTrackedClient(service), service };
 }
 
 describe("calling return() on an iterator while next() is pending", () => {
   it("ends a watch iterator, and a new iterator receives later events", async () => {
-    const { client, service } = opened();
+    const { client, service } = createFixture();
     const watch = client.watch("k", { from: 11 });
     await watch.started;
-    const left = watch[Symbol.asyncIterator]();
-    const waiting = left.next();
-    await left.return?.();
-    expect(await soon(waiting)).toEqual({ done: true, value: undefined });
+    const iterator = watch[Symbol.asyncIterator]();
+    const waiting = iterator.next();
+    await iterator.return?.();
+    expect(await orPending(waiting)).toEqual({ done: true, value: undefined });
     const [stream] = service.streams;
     stream?.event(stream.creates[0]?.watchId ?? 0n, 11n);
-    expect(await soon(watch[Symbol.asyncIterator]().next())).toMatchObject({ value: { revision: 11n } });
+    expect(await orPending(watch[Symbol.asyncIterator]().next())).toMatchObject({ value: { revision: 11n } });
   });
 
   it("ends a follow iterator and closes its watch", async () => {
-    const { client, service } = opened();
-    const left = client.follow("k")[Symbol.asyncIterator]();
-    expect(await left.next()).toMatchObject({ value: { kind: "snapshot" } });
-    const waiting = left.next();
+    const { client, service } = createFixture();
+    const iterator = client.follow("k")[Symbol.asyncIterator]();
+    expect(await iterator.next()).toMatchObject({ value: { kind: "snapshot" } });
+    const waiting = iterator.next();
     await expect.poll(() => service.streams[0]?.creates.length).toBe(1);
-    expect(await soon(Promise.resolve(left.return?.()))).toEqual({ done: true, value: undefined });
-    expect(await soon(waiting)).toEqual({ done: true, value: undefined });
-    expect(await soon(left.next())).toEqual({ done: true, value: undefined });
+    expect(await orPending(Promise.resolve(iterator.return?.()))).toEqual({ done: true, value: undefined });
+    expect(await orPending(waiting)).toEqual({ done: true, value: undefined });
+    expect(await orPending(iterator.next())).toEqual({ done: true, value: undefined });
     await expect.poll(() => service.open.length).toBe(0);
   });
 
   it("ends a follow iterator while it reads the first snapshot", async () => {
-    const transport = new Mute();
-    const left = connected(transport).follow("k")[Symbol.asyncIterator]();
-    const waiting = left.next();
+    const transport = new UnresponsiveTransport();
+    const iterator = createTrackedClient(transport).follow("k")[Symbol.asyncIterator]();
+    const waiting = iterator.next();
     await expect.poll(() => transport.calls.length).toBe(1);
-    expect(await soon(Promise.resolve(left.return?.()))).toEqual({ done: true, value: undefined });
-    expect(await soon(waiting)).toEqual({ done: true, value: undefined });
+    expect(await orPending(Promise.resolve(iterator.return?.()))).toEqual({ done: true, value: undefined });
+    expect(await orPending(waiting)).toEqual({ done: true, value: undefined });
   });
 
   it("ends a cache iterator", async () => {
-    const { client } = opened();
+    const { client } = createFixture();
     await using cache = await createCache(client, "k");
-    const left = cache.watch()[Symbol.asyncIterator]();
-    const waiting = left.next();
-    expect(await soon(Promise.resolve(left.return?.()))).toEqual({ done: true, value: undefined });
-    expect(await soon(waiting)).toEqual({ done: true, value: undefined });
+    const iterator = cache.watch()[Symbol.asyncIterator]();
+    const waiting = iterator.next();
+    expect(await orPending(Promise.resolve(iterator.return?.()))).toEqual({ done: true, value: undefined });
+    expect(await orPending(waiting)).toEqual({ done: true, value: undefined });
   });
 });
 
@@ -161,12 +161,12 @@ describe("a cache", () => {
   it("stops sending progress requests once the wait for a revision has timed out", async () => {
     const service = new WatchTransport();
     service.onCreate = (stream, _, index) => stream.confirm(index);
-    let questions = 0;
+    let progressRequests = 0;
     service.onProgress = (stream) => {
-      questions++;
+      progressRequests++;
       stream.send({ watchId: -1n });
     };
-    await using cache = await createCache(connected(service), "k");
+    await using cache = await createCache(createTrackedClient(service), "k");
     const future = cache.get("k", { consistency: "serializable", minRevision: 1_000n, timeoutMs: 50 });
     await expect(future).rejects.toMatchObject({ code: "TimedOut" });
     let before = -1;
@@ -174,8 +174,8 @@ describe("a cache", () => {
     await expect
       .poll(
         () => {
-          const still = questions === before;
-          before = questions;
+          const still = progressRequests === before;
+          before = progressRequests;
           return still;
         },
         { interval: 200 },
@@ -208,7 +208,7 @@ describe("a lease", () => {
       },
       close: () => {},
     };
-    const client = connected({ connect: () => connection });
+    const client = createTrackedClient({ connect: () => connection });
     const lease = client.leases.grant(60);
     await expect.poll(() => grant !== undefined).toBe(true);
     grant?.(undefined);
@@ -222,13 +222,13 @@ describe("a lease", () => {
 describe("a scan whose stream stalls", () => {
   it("waits for its full timeout, even if that exceeds the maximum timer delay", async () => {
     const transport = new StoreTransport({ always: { hangAfter: 1 } });
-    const client = connected(transport);
+    const client = createTrackedClient(transport);
     for (let number = 0; number < 40; number++) await client.put(`k/${number}`, "");
     const stop = new AbortController();
     const scan = client.scan({ prefix: "k/" }, { timeoutMs: 2 ** 32, signal: stop.signal }).pages();
     const pages = scan[Symbol.asyncIterator]();
     for (let page = 0; page < 2; page++) await pages.next();
-    expect(await soon(pages.next())).toBe("pending");
+    expect(await orPending(pages.next())).toBe("pending");
     expect(transport.requests.filter(({ name }) => name === "RangeStream")).toHaveLength(1);
     stop.abort();
   });

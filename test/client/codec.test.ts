@@ -75,7 +75,7 @@ describe("a value that cannot be decoded", () => {
     expect(failure).toBeInstanceOf(DecodeError);
     expect(failure).toMatchObject({ code: "Decode", key: "ports/b", modRevision: header.revision });
     expect(isEtcdError(failure, "Decode")).toBe(true);
-    expect(textsOf(failure)).not.toContain("secret");
+    expect(messagesWithCauses(failure)).not.toContain("secret");
     await client.close();
   });
 
@@ -113,11 +113,11 @@ describe("a codec", () => {
   it("receives a copy of the bytes unless it sets borrows", async () => {
     const client = storeClient();
     await client.put("k", "value");
-    const given: Uint8Array[] = [];
-    const keeping: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => (given.push(value), value) };
+    const received: Uint8Array[] = [];
+    const keeping: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => (received.push(value), value) };
     await client.as(keeping).get("k");
     await client.as({ ...keeping, borrows: true }).get("k");
-    const [own, borrowed] = given;
+    const [own, borrowed] = received;
     expect(own?.buffer.byteLength).toBe(5);
     expect(borrowed?.buffer.byteLength).toBeGreaterThan(5);
     await client.close();
@@ -165,6 +165,6 @@ function thrownBy(act: () => unknown): unknown {
 }
 
 /** Returns the messages of an error and its causes. */
-function textsOf(error: unknown): string {
-  return error instanceof Error ? `${error.message} ${textsOf(error.cause)}` : "";
+function messagesWithCauses(error: unknown): string {
+  return error instanceof Error ? `${error.message} ${messagesWithCauses(error.cause)}` : "";
 }

@@ -8,19 +8,19 @@ import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets, withServer } from "./on-targets.js";
 
 const sockets: Socket[] = [];
-const mute = createServer((socket) => void sockets.push(socket.on("error", () => {})));
+const unresponsiveServer = createServer((socket) => void sockets.push(socket.on("error", () => {})));
 let silent: string;
 beforeAll(async () => {
-  await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
-  silent = `http://127.0.0.1:${(mute.address() as AddressInfo).port}`;
+  await new Promise<void>((resolve) => unresponsiveServer.listen(0, "127.0.0.1", resolve));
+  silent = `http://127.0.0.1:${(unresponsiveServer.address() as AddressInfo).port}`;
 });
 afterAll(async () => {
   for (const socket of sockets) socket.destroy();
-  await new Promise((resolve) => mute.close(resolve));
+  await new Promise((resolve) => unresponsiveServer.close(resolve));
 });
 
 /** These timeouts exceed the test timeout, so a call that waits for the unresponsive endpoint fails the test. */
-const patient = { timeoutMs: 120_000, connectTimeoutMs: 120_000 };
+const longTimeouts = { timeoutMs: 120_000, connectTimeoutMs: 120_000 };
 
 onTargets("an unresponsive endpoint", (target) => {
   let server: RealEtcd;
@@ -29,7 +29,7 @@ onTargets("an unresponsive endpoint", (target) => {
   it.each(["leader-writes", "spread", "pinned", "nearest"] as const)(
     "blocks no call with routing %s",
     async (routing) => {
-      await using client = createClient({ endpoints: [silent, server.endpoint], routing, ...patient });
+      await using client = createClient({ endpoints: [silent, server.endpoint], routing, ...longTimeouts });
       await client.put("a", routing);
       expect((await client.get("a"))?.value).toBe(routing);
       await using watch = client.watch("a");
@@ -41,7 +41,12 @@ onTargets("an unresponsive endpoint", (target) => {
 
   it("does not block a login", async () => {
     const auth = { username: "root", password: "root" };
-    await using client = createClient({ endpoints: [silent, server.endpoint], routing: "pinned", auth, ...patient });
+    await using client = createClient({
+      endpoints: [silent, server.endpoint],
+      routing: "pinned",
+      auth,
+      ...longTimeouts,
+    });
     expect(await client.get("nothing")).toBeUndefined();
   });
 });
@@ -51,7 +56,11 @@ it("sends a call to only one endpoint, even if the other connects shortly afterw
   await using quick = await startGrpcStub();
   await using proxy = await startTcpProxy(late.endpoint);
   proxy.flow({ replies: "hold" });
-  await using client = createClient({ endpoints: [proxy.endpoint, quick.endpoint], routing: "pinned", ...patient });
+  await using client = createClient({
+    endpoints: [proxy.endpoint, quick.endpoint],
+    routing: "pinned",
+    ...longTimeouts,
+  });
   const events = client.status();
   await client.raw.kv.put({ key: Uint8Array.of(1) });
   proxy.flow({ replies: "pass" });

@@ -7,7 +7,7 @@ import { Credentials, type PasswordLogin } from "../../src/client/transport/cred
 const password = { username: "root", password: "secret" };
 
 /** A fake login function whose calls stay pending until the test grants or rejects them. */
-class Logins {
+class FakeLogins {
   readonly names: string[] = [];
   private readonly waiting: { resolve: (token: string) => void; reject: (error: unknown) => void }[] = [];
 
@@ -27,27 +27,27 @@ class Logins {
   }
 }
 
-function refusal(code: "AuthFailed" | "AuthNotEnabled"): EtcdError {
+function loginError(code: "AuthFailed" | "AuthNotEnabled"): EtcdError {
   return new EtcdError(code, { code, grpcStatus: 3, outcome: "not-applied" });
 }
 
 /** Returns the token as a promise, even if it is available synchronously. */
-async function tokenOf(credentials: Credentials): Promise<string | undefined> {
+async function getToken(credentials: Credentials): Promise<string | undefined> {
   return await credentials.token();
 }
 
-const nobodyLogsIn: PasswordLogin = () => Promise.reject(new Error("unexpected login"));
+const unexpectedLogin: PasswordLogin = () => Promise.reject(new Error("unexpected login"));
 
 /** Waits until `times` logins have started. A login starts asynchronously, after the password is resolved. */
-async function asked(logins: Logins, times: number): Promise<void> {
+async function waitForLogins(logins: FakeLogins, times: number): Promise<void> {
   await expect.poll(() => logins.names.length).toBe(times);
 }
 
-async function holding(token: string): Promise<{ logins: Logins; credentials: Credentials }> {
-  const logins = new Logins();
+async function loggedInWith(token: string): Promise<{ logins: FakeLogins; credentials: Credentials }> {
+  const logins = new FakeLogins();
   const credentials = new Credentials(password, logins.login);
   const first = credentials.token();
-  await asked(logins, 1);
+  await waitForLogins(logins, 1);
   logins.grant(token);
   await first;
   return { logins, credentials };
@@ -55,10 +55,10 @@ async function holding(token: string): Promise<{ logins: Logins; credentials: Cr
 
 describe("a token whose request got no response", () => {
   it("is replaced once for 50 calls, and the new token is not replaced again immediately", async () => {
-    const { logins, credentials } = await holding("abc.50");
+    const { logins, credentials } = await loggedInWith("abc.50");
     for (let call = 0; call < 50; call++) void credentials.renew("abc.50");
-    const next = tokenOf(credentials);
-    await asked(logins, 2);
+    const next = getToken(credentials);
+    await waitForLogins(logins, 2);
     logins.grant("def.7");
     expect(await next).toBe("def.7");
     await credentials.renew("def.7");
@@ -66,10 +66,10 @@ describe("a token whose request got no response", () => {
   });
 
   it("stays in use while the login hangs, and after it has failed", async () => {
-    const { logins, credentials } = await holding("abc.50");
+    const { logins, credentials } = await loggedInWith("abc.50");
     void credentials.renew("abc.50");
-    expect(await tokenOf(credentials)).toBe("abc.50");
-    logins.refuse(refusal("AuthFailed"));
+    expect(await getToken(credentials)).toBe("abc.50");
+    logins.refuse(loginError("AuthFailed"));
     await new Promise(setImmediate);
     await credentials.renew("abc.50");
     expect(credentials.token()).toBe("abc.50");
@@ -77,7 +77,7 @@ describe("a token whose request got no response", () => {
   });
 
   it("is kept if it is a JWT, which has no Raft index", async () => {
-    const { logins, credentials } = await holding("head.claims.signature");
+    const { logins, credentials } = await loggedInWith("head.claims.signature");
     await credentials.renew("head.claims.signature");
     expect(logins.names).toHaveLength(1);
   });
@@ -85,11 +85,11 @@ describe("a token whose request got no response", () => {
 
 describe("a token from a password login", () => {
   it("is fetched on first use, once for 50 concurrent callers", async () => {
-    const logins = new Logins();
+    const logins = new FakeLogins();
     const credentials = new Credentials(password, logins.login);
     expect(logins.names).toEqual([]);
-    const waiting = Array.from({ length: 50 }, () => tokenOf(credentials));
-    await asked(logins, 1);
+    const waiting = Array.from({ length: 50 }, () => getToken(credentials));
+    await waitForLogins(logins, 1);
     logins.grant("t1");
     expect(new Set(await Promise.all(waiting))).toEqual(new Set(["t1"]));
     expect(credentials.token()).toBe("t1");
@@ -97,54 +97,54 @@ describe("a token from a password login", () => {
   });
 
   it("is replaced once when 50 calls report it as rejected, before or after the new login", async () => {
-    const logins = new Logins();
+    const logins = new FakeLogins();
     const credentials = new Credentials(password, logins.login);
     const first = credentials.token();
-    await asked(logins, 1);
+    await waitForLogins(logins, 1);
     logins.grant("t1");
     await first;
     const replaced: Promise<string | undefined>[] = [];
     for (let call = 0; call < 25; call++) {
       credentials.drop("t1");
-      replaced.push(tokenOf(credentials));
+      replaced.push(getToken(credentials));
     }
-    await asked(logins, 2);
+    await waitForLogins(logins, 2);
     logins.grant("t2");
     await replaced[0];
     for (let call = 0; call < 25; call++) {
       credentials.drop("t1");
-      replaced.push(tokenOf(credentials));
+      replaced.push(getToken(credentials));
     }
     expect(new Set(await Promise.all(replaced))).toEqual(new Set(["t2"]));
     expect(logins.names).toHaveLength(2);
   });
 
   it("is fetched again by the next call after a failed login", async () => {
-    const logins = new Logins();
+    const logins = new FakeLogins();
     const credentials = new Credentials(password, logins.login);
-    const waiting = [tokenOf(credentials), tokenOf(credentials)];
+    const waiting = [getToken(credentials), getToken(credentials)];
     const refused = Promise.allSettled(waiting);
-    await asked(logins, 1);
-    logins.refuse(refusal("AuthFailed"));
+    await waitForLogins(logins, 1);
+    logins.refuse(loginError("AuthFailed"));
     expect((await refused).map(({ status }) => status)).toEqual(["rejected", "rejected"]);
     const again = credentials.token();
-    await asked(logins, 2);
+    await waitForLogins(logins, 2);
     logins.grant("t2");
     expect(await again).toBe("t2");
   });
 
   it("is undefined while auth is disabled, and is fetched once auth is enabled", async () => {
-    const logins = new Logins();
+    const logins = new FakeLogins();
     const credentials = new Credentials(password, logins.login);
     const first = credentials.token();
-    await asked(logins, 1);
-    logins.refuse(refusal("AuthNotEnabled"));
+    await waitForLogins(logins, 1);
+    logins.refuse(loginError("AuthNotEnabled"));
     expect(await first).toBeUndefined();
     expect(credentials.token()).toBeUndefined();
     expect(logins.names).toHaveLength(1);
     credentials.drop(undefined);
     const second = credentials.token();
-    await asked(logins, 2);
+    await waitForLogins(logins, 2);
     logins.grant("t1");
     expect(await second).toBe("t1");
   });
@@ -168,13 +168,13 @@ describe("credential providers", () => {
 
   it("uses a token provider without a login, and cannot refresh a fixed token", async () => {
     const tokens = ["a", "b"];
-    const changing = new Credentials({ token: () => tokens.shift() ?? "" }, nobodyLogsIn);
+    const changing = new Credentials({ token: () => tokens.shift() ?? "" }, unexpectedLogin);
     expect(await changing.token()).toBe("a");
     changing.drop("a");
     expect(await changing.token()).toBe("b");
     expect(changing.canRefresh).toBe(true);
-    expect(new Credentials({ token: "fixed" }, nobodyLogsIn).canRefresh).toBe(false);
-    expect(new Credentials(undefined, nobodyLogsIn).token()).toBeUndefined();
+    expect(new Credentials({ token: "fixed" }, unexpectedLogin).canRefresh).toBe(false);
+    expect(new Credentials(undefined, unexpectedLogin).token()).toBeUndefined();
   });
 
   it("reports a provider that throws as CredentialsFailed", async () => {
@@ -190,7 +190,7 @@ describe("credential providers", () => {
 
   it("does not include the password in a login error", async () => {
     const credentials = new Credentials({ username: "root", password: "hunter2" }, () =>
-      Promise.reject(refusal("AuthFailed")),
+      Promise.reject(loginError("AuthFailed")),
     );
     const error = await Promise.resolve(credentials.token()).catch((cause: unknown) => cause);
     expect(inspect(error, { depth: 10, showHidden: true })).not.toContain("hunter2");

@@ -33,7 +33,7 @@ async function startGreeter(name: string): Promise<Greeter> {
   };
   server.addService(
     { name: definition },
-    { name: (_call: unknown, answer: (e: null, text: string) => void) => answer(null, name) },
+    { name: (_call: unknown, callback: (e: null, text: string) => void) => callback(null, name) },
   );
   const port = await new Promise<number>((resolve, reject) => {
     server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) => {
@@ -50,7 +50,7 @@ async function startGreeter(name: string): Promise<Greeter> {
   };
 }
 
-function ask(client: Client): Promise<string> {
+function callGreeter(client: Client): Promise<string> {
   return new Promise((resolve, reject) => {
     client.makeUnaryRequest(method.path, asBuffer, asText, "who", { deadline: Date.now() + 10_000 }, (error, text) => {
       if (error === null) resolve(text ?? "");
@@ -60,9 +60,9 @@ function ask(client: Client): Promise<string> {
 }
 
 /** Makes several calls and returns the names of the servers that responded. */
-async function answering(client: Client): Promise<string[]> {
+async function respondingServers(client: Client): Promise<string[]> {
   const names = new Set<string>();
-  for (let call = 0; call < 12; call++) names.add(await ask(client));
+  for (let call = 0; call < 12; call++) names.add(await callGreeter(client));
   return [...names].toSorted();
 }
 
@@ -114,8 +114,8 @@ onTargets("discovery", (target) => {
   it("yields all endpoints initially and after every change, and skips invalid entries", async () => {
     await client.put("told/noise", "not an endpoint");
     await client.put("told/number", "7");
-    const giveUp = new AbortController();
-    const found = endpoints(client, "told", { signal: giveUp.signal });
+    const controller = new AbortController();
+    const found = endpoints(client, "told", { signal: controller.signal });
     expect(await next(found)).toEqual([]);
     // The format that a Go program writes for an endpoint without metadata.
     await client.put("told/go", '{"Op":0,"Addr":"go:1","Metadata":null}');
@@ -130,7 +130,7 @@ onTargets("discovery", (target) => {
     expect(await next(found)).toEqual(both.slice(0, 1));
     await client.put("told/go", "broken");
     expect(await next(found)).toEqual([]);
-    giveUp.abort(new Error("enough"));
+    controller.abort(new Error("enough"));
     await expect(found.next()).rejects.toMatchObject({ code: "Aborted" });
   });
 
@@ -153,11 +153,11 @@ onTargets("discovery", (target) => {
     const first: ServiceRegistration = await register(client, "greeter", one.addr);
     const caller = new Client("etcd:///greeter", credentials.createInsecure(), config);
     try {
-      expect(await answering(caller)).toEqual(["one"]);
+      expect(await respondingServers(caller)).toEqual(["one"]);
       await using second = await register(client, "greeter", two.addr);
-      await expect.poll(() => answering(caller)).toEqual(["one", "two"]);
+      await expect.poll(() => respondingServers(caller)).toEqual(["one", "two"]);
       await first[Symbol.asyncDispose]();
-      await expect.poll(() => answering(caller)).toEqual(["two"]);
+      await expect.poll(() => respondingServers(caller)).toEqual(["two"]);
       expect(second.signal.aborted).toBe(false);
     } finally {
       caller.close();
@@ -168,10 +168,10 @@ onTargets("discovery", (target) => {
     registerEtcdResolver(client, { scheme: "etcd-test" });
     const caller = new Client("etcd-test:///nowhere", credentials.createInsecure());
     try {
-      await expect(ask(caller)).rejects.toMatchObject({ code: 14 });
+      await expect(callGreeter(caller)).rejects.toMatchObject({ code: 14 });
       await using greeter = await startGreeter("late");
       await using registration = await register(client, "nowhere", greeter.addr);
-      await expect.poll(() => ask(caller).catch(() => undefined)).toBe("late");
+      await expect.poll(() => callGreeter(caller).catch(() => undefined)).toBe("late");
       expect(registration.key).toBe(`nowhere/${greeter.addr}`);
     } finally {
       caller.close();
@@ -188,7 +188,7 @@ onTargets("discovery", (target) => {
     };
     registerEtcdResolver(spied, { scheme: "etcd-spied" });
     const caller = new Client("etcd-spied:///anything", credentials.createInsecure());
-    await expect(ask(caller)).rejects.toMatchObject({ code: 14 });
+    await expect(callGreeter(caller)).rejects.toMatchObject({ code: 14 });
     expect(followed.map((signal) => signal?.aborted)).toEqual([false]);
     caller.close();
     await expect.poll(() => followed.map((signal) => signal?.aborted)).toEqual([true]);
@@ -198,9 +198,9 @@ onTargets("discovery", (target) => {
     const own = createClient({ endpoints: server.endpoint });
     registerEtcdResolver(own, { scheme: "etcd-own" });
     const caller = new Client("etcd-own:///anything", credentials.createInsecure());
-    await expect(ask(caller)).rejects.toMatchObject({ code: 14 });
+    await expect(callGreeter(caller)).rejects.toMatchObject({ code: 14 });
     await own.close();
-    await expect.poll(() => ask(caller).catch(String)).toContain("failed to watch the endpoints of");
+    await expect.poll(() => callGreeter(caller).catch(String)).toContain("failed to watch the endpoints of");
     caller.close();
   });
 });

@@ -26,11 +26,11 @@ describe("setEndpoints", () => {
     cluster.add("b");
     client.setEndpoints("b");
     await client.get("k");
-    expect(cluster.member("b").asked).toEqual(["Range"]);
+    expect(cluster.member("b").calls).toEqual(["Range"]);
     expect(cluster.closed).toEqual([]);
     await slow;
     expect(cluster.closed).toEqual(["a"]);
-    expect(cluster.member("a").asked).toEqual(["Range", "Put"]);
+    expect(cluster.member("a").calls).toEqual(["Range", "Put"]);
   });
 
   it("keeps the connections to endpoints that remain in the list", async () => {
@@ -198,19 +198,19 @@ onTargets("endpoints", (target) => {
     const directory = await mkdtemp(join(tmpdir(), "litecd-socket-"));
     const path = join(directory, "etcd.sock");
     const { hostname, port } = new URL(server.endpoint);
-    const door = createServer((socket) => {
+    const unixProxy = createServer((socket) => {
       const inner = connect(Number(port), hostname);
       for (const one of [socket, inner]) one.on("error", () => one.destroy());
       socket.pipe(inner).pipe(socket);
       socket.on("close", () => inner.destroy());
     });
-    await new Promise<void>((resolve) => door.listen(path, resolve));
+    await new Promise<void>((resolve) => unixProxy.listen(path, resolve));
     for (const endpoint of [`unix:${path}`, `unix://${path}`]) {
       await using client = createClient({ endpoints: endpoint });
       await client.put("socket", endpoint);
       expect((await client.get("socket"))?.value).toBe(endpoint);
     }
-    await new Promise((resolve) => door.close(resolve));
+    await new Promise((resolve) => unixProxy.close(resolve));
     await rm(directory, { recursive: true });
   });
 

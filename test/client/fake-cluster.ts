@@ -22,7 +22,7 @@ export interface FakeMember {
   hints: boolean;
   revision: bigint;
   /** Names of the methods called on this member, except Status. */
-  readonly asked: string[];
+  readonly calls: string[];
   statusCount: number;
   /** Errors with which the next calls fail, in order. */
   readonly failures: TransportError[];
@@ -42,7 +42,7 @@ export class FakeCluster implements Transport {
     names.forEach((name, index) => this.add(name, { memberId: BigInt(index + 1) }));
   }
 
-  add(name: string, facts: Partial<FakeMember> = {}): FakeMember {
+  add(name: string, overrides: Partial<FakeMember> = {}): FakeMember {
     const member: FakeMember = {
       memberId: BigInt(this.members.size + 1),
       clusterId: 7n,
@@ -51,10 +51,10 @@ export class FakeCluster implements Transport {
       delayMs: 0,
       hints: false,
       revision: 10n,
-      asked: [],
+      calls: [],
       statusCount: 0,
       failures: [],
-      ...facts,
+      ...overrides,
     };
     this.members.set(name, member);
     return member;
@@ -67,7 +67,7 @@ export class FakeCluster implements Transport {
   }
 
   /** Reports a disconnect followed by a reconnect on every connection to the endpoint. */
-  blink(endpoint: string): void {
+  reconnect(endpoint: string): void {
     for (const { settings } of this.connections.filter((connection) => connection.endpoint === endpoint)) {
       for (const type of ["disconnected", "connected"] as const) settings.onConnection?.({ type, endpoint });
     }
@@ -87,7 +87,7 @@ export class FakeCluster implements Transport {
         if (!ready) settings.onConnection?.({ type: "connected", endpoint });
         ready = true;
       },
-      unary: (method, request) => this.answer(endpoint, method, request),
+      unary: (method, request) => this.respond(endpoint, method, request),
       serverStream: () => noStream(),
       duplex: <Req, Res>(): Duplex<Req, Res> => noStream(),
       close: () => {
@@ -98,11 +98,11 @@ export class FakeCluster implements Transport {
     };
   }
 
-  private async answer<Req, Res>(endpoint: string, method: Method<Req, Res>, _request: Req): Promise<Res> {
+  private async respond<Req, Res>(endpoint: string, method: Method<Req, Res>, _request: Req): Promise<Res> {
     const member = this.member(endpoint);
     const name = method.path.slice(method.path.lastIndexOf("/") + 1);
     if (name === "Status") member.statusCount++;
-    else member.asked.push(name);
+    else member.calls.push(name);
     if (member.delayMs > 0) await new Promise((resolve) => setTimeout(resolve, member.delayMs));
     if (!member.up) throw new TransportError("connection reset", { grpcStatus: Code.UNAVAILABLE, sent: true });
     const failure = name === "Status" ? undefined : member.failures.shift();

@@ -100,17 +100,17 @@ class FakeStream<Req, Res> implements Duplex<Req, Res> {
   private readonly cluster: FakeKeepAlive;
   private readonly endpoint: FakeEndpoint;
   private readonly method: Method<Req, Res>;
-  private readonly answers: Res[] = [];
-  private over: TransportError | "end" | undefined;
+  private readonly responses: Res[] = [];
+  private endReason: TransportError | "end" | undefined;
   private wake: () => void = () => {};
 
   constructor(cluster: FakeKeepAlive, endpoint: FakeEndpoint, method: Method<Req, Res>) {
     this.cluster = cluster;
     this.endpoint = endpoint;
     this.method = method;
-    if (endpoint.mode === "ending") this.over = "end";
+    if (endpoint.mode === "ending") this.endReason = "end";
     if (endpoint.mode === "no leader") {
-      this.over = new TransportError("etcdserver: no leader", { grpcStatus: Code.UNAVAILABLE, sent: true });
+      this.endReason = new TransportError("etcdserver: no leader", { grpcStatus: Code.UNAVAILABLE, sent: true });
     }
   }
 
@@ -121,8 +121,8 @@ class FakeStream<Req, Res> implements Duplex<Req, Res> {
     const header = this.cluster.header(this.endpoint);
     const reply = LeaseKeepAliveResponse.fromPartial({ header, ID: id, TTL: this.cluster.ttlSeconds });
     const arrive = (): void => {
-      if (this.over !== undefined) return;
-      this.answers.push(this.method.decode(LeaseKeepAliveResponse.encode(reply).finish()));
+      if (this.endReason !== undefined) return;
+      this.responses.push(this.method.decode(LeaseKeepAliveResponse.encode(reply).finish()));
       this.wake();
     };
     if (this.cluster.delayMs === 0) arrive();
@@ -130,21 +130,21 @@ class FakeStream<Req, Res> implements Duplex<Req, Res> {
   }
 
   end(): void {
-    this.over ??= "end";
+    this.endReason ??= "end";
     this.wake();
   }
 
   cancel(): void {
-    this.over ??= new TransportError("cancelled", { grpcStatus: Code.CANCELLED, sent: true });
+    this.endReason ??= new TransportError("cancelled", { grpcStatus: Code.CANCELLED, sent: true });
     this.wake();
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Res> {
     for (;;) {
-      const answer = this.answers.shift();
-      if (answer !== undefined) yield answer;
-      else if (this.over === "end") return;
-      else if (this.over !== undefined) throw this.over;
+      const response = this.responses.shift();
+      if (response !== undefined) yield response;
+      else if (this.endReason === "end") return;
+      else if (this.endReason !== undefined) throw this.endReason;
       else
         await new Promise<void>((resolve) => {
           this.wake = resolve;

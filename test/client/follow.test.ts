@@ -35,39 +35,44 @@ function sourceWith(failures: (EtcdError | undefined)[]): Source {
   return { scan, watch };
 }
 
-function failed(facts: { code: "ConnectFailed" | "ClientClosed" | "PermissionDenied"; retryable: boolean }): EtcdError {
-  return new EtcdError("no", { grpcStatus: 14, outcome: "not-applied", ...facts });
+function makeError(fields: {
+  code: "ConnectFailed" | "ClientClosed" | "PermissionDenied";
+  retryable: boolean;
+}): EtcdError {
+  return new EtcdError("no", { grpcStatus: 14, outcome: "not-applied", ...fields });
 }
 
-const away = failed({ code: "ConnectFailed", retryable: true });
+const unreachable = makeError({ code: "ConnectFailed", retryable: true });
 
 describe("a follow that reloads after a compaction", () => {
   it("retries while the servers are unreachable, as its watch does", async () => {
-    const steps = startFollow(sourceWith([undefined, away, away, undefined]), "k", {})[Symbol.asyncIterator]();
+    const steps = startFollow(sourceWith([undefined, unreachable, unreachable, undefined]), "k", {})[
+      Symbol.asyncIterator
+    ]();
     expect((await steps.next()).value).toMatchObject({ kind: "snapshot", resync: false });
     expect((await steps.next()).value).toMatchObject({ kind: "snapshot", resync: true, revision: 11n });
   });
 
   it("throws the last error after maxDisconnectedMs", async () => {
-    const source = sourceWith([undefined, away, away, undefined]);
+    const source = sourceWith([undefined, unreachable, unreachable, undefined]);
     const steps = startFollow(source, "k", { maxDisconnectedMs: 0 })[Symbol.asyncIterator]();
     await steps.next();
-    await expect(steps.next()).rejects.toBe(away);
+    await expect(steps.next()).rejects.toBe(unreachable);
   });
 
   it("throws a non-retryable error, but ends without an error if its client is closed", async () => {
-    const refused = failed({ code: "PermissionDenied", retryable: false });
+    const refused = makeError({ code: "PermissionDenied", retryable: false });
     const refusing = startFollow(sourceWith([undefined, refused]), "k", {})[Symbol.asyncIterator]();
     await refusing.next();
     await expect(refusing.next()).rejects.toBe(refused);
-    const closed = failed({ code: "ClientClosed", retryable: false });
+    const closed = makeError({ code: "ClientClosed", retryable: false });
     const closing = startFollow(sourceWith([undefined, closed]), "k", {})[Symbol.asyncIterator]();
     await closing.next();
     expect(await closing.next()).toMatchObject({ done: true });
   });
 
   it("fails immediately if the first snapshot cannot be read", async () => {
-    const steps = startFollow(sourceWith([away]), "k", {})[Symbol.asyncIterator]();
-    await expect(steps.next()).rejects.toBe(away);
+    const steps = startFollow(sourceWith([unreachable]), "k", {})[Symbol.asyncIterator]();
+    await expect(steps.next()).rejects.toBe(unreachable);
   });
 });

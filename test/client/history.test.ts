@@ -4,15 +4,15 @@ import { type Change, createClient, type EtcdClient, json } from "../../src/clie
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets, withServer } from "./on-targets.js";
 
-function inShort(change: Change<unknown>): string {
+function summarize(change: Change<unknown>): string {
   if (change.type === "compacted") return `compacted at ${change.revision}`;
   if (change.type === "delete") return `deleted at ${change.modRevision}`;
   return `${change.created ? "created" : "changed"} at ${change.kv.modRevision}: ${String(change.kv.value)}`;
 }
 
-async function historyOf(client: Pick<EtcdClient, "history">, key: string): Promise<string[]> {
+async function readHistory(client: Pick<EtcdClient, "history">, key: string): Promise<string[]> {
   const changes: string[] = [];
-  for await (const change of client.history(key)) changes.push(inShort(change));
+  for await (const change of client.history(key)) changes.push(summarize(change));
   return changes;
 }
 
@@ -26,7 +26,7 @@ onTargets("history", (target) => {
     const first = await put("history/a", "1");
     await put("history/ab", "another");
     const second = await put("history/a", "2");
-    expect(await historyOf(client, "history/a")).toEqual([`created at ${first}: 1`, `changed at ${second}: 2`]);
+    expect(await readHistory(client, "history/a")).toEqual([`created at ${first}: 1`, `changed at ${second}: 2`]);
   });
 
   it("ends for a deleted key and for a key that never existed", async () => {
@@ -34,13 +34,13 @@ onTargets("history", (target) => {
     const deleted = (await client.delete("history/gone")).header.revision;
     const again = await put("history/gone", "2");
     const last = (await client.delete("history/gone")).header.revision;
-    expect(await historyOf(client, "history/gone")).toEqual([
+    expect(await readHistory(client, "history/gone")).toEqual([
       `created at ${created}: 1`,
       `deleted at ${deleted}`,
       `created at ${again}: 2`,
       `deleted at ${last}`,
     ]);
-    expect(await historyOf(client, "history/never")).toEqual([]);
+    expect(await readHistory(client, "history/never")).toEqual([]);
   });
 
   it("applies the client's codec and namespace", async () => {
@@ -56,7 +56,7 @@ onTargets("history", (target) => {
     await put("history/left", "1");
     await put("history/left", "2");
     for await (const change of client.history("history/left")) {
-      expect(inShort(change)).toMatch(/^created/);
+      expect(summarize(change)).toMatch(/^created/);
       break;
     }
     const signal = AbortSignal.abort();
@@ -80,17 +80,17 @@ onTargets("history", (target) => {
   it("reports the compaction revision, then starts with the key's state at that revision", async () => {
     await put("history/cut", "1");
     const second = await put("history/cut", "2");
-    const cut = await put("history/other", "x");
+    const compactRevision = await put("history/other", "x");
     const third = await put("history/cut", "3");
-    await client.compact(cut);
-    const compacted = `compacted at ${cut}`;
-    expect(await historyOf(client, "history/cut")).toEqual([
+    await client.compact(compactRevision);
+    const compacted = `compacted at ${compactRevision}`;
+    expect(await readHistory(client, "history/cut")).toEqual([
       compacted,
       `changed at ${second}: 2`,
       `changed at ${third}: 3`,
     ]);
-    expect(await historyOf(client, "history/never")).toEqual([compacted]);
+    expect(await readHistory(client, "history/never")).toEqual([compacted]);
     await client.compact(third);
-    expect(await historyOf(client, "history/cut")).toEqual([`compacted at ${third}`, `changed at ${third}: 3`]);
+    expect(await readHistory(client, "history/cut")).toEqual([`compacted at ${third}`, `changed at ${third}: 3`]);
   });
 });

@@ -6,7 +6,7 @@ import { FakeKeepAlive } from "./fake-keepalive.js";
 
 const clients: EtcdClient[] = [];
 
-function connected(transport: FakeKeepAlive): EtcdClient {
+function createTrackedClient(transport: FakeKeepAlive): EtcdClient {
   const client = createClient({
     endpoints: [...transport.endpoints.keys()],
     transport,
@@ -25,7 +25,7 @@ describe("a lost lease", () => {
   it("reports the endpoint that failed", async () => {
     vi.useFakeTimers();
     const transport = new FakeKeepAlive(["one:1"]);
-    const lease = await connected(transport).leases.grant(9);
+    const lease = await createTrackedClient(transport).leases.grant(9);
     transport.at("one:1").mode = "refuses";
     await vi.advanceTimersByTimeAsync(9_500);
     expect(lease.signal.reason).toMatchObject({ reason: "unreachable", cause: { endpoint: "one:1" } });
@@ -34,7 +34,7 @@ describe("a lost lease", () => {
   it("reports a renewal timeout if the server stopped responding", async () => {
     vi.useFakeTimers();
     const transport = new FakeKeepAlive(["one:1"]);
-    const lease = await connected(transport).leases.grant(9);
+    const lease = await createTrackedClient(transport).leases.grant(9);
     transport.at("one:1").mode = "silent";
     await vi.advanceTimersByTimeAsync(9_500);
     const { cause } = lease.signal.reason as { cause?: unknown };
@@ -42,10 +42,10 @@ describe("a lost lease", () => {
   });
 });
 
-async function revoking(error: TransportError): Promise<{ lease: Lease; failure: unknown }> {
+async function revokeWithError(error: TransportError): Promise<{ lease: Lease; failure: unknown }> {
   const transport = new FakeKeepAlive(["one:1"]);
   transport.revocation = error;
-  const lease = await connected(transport).leases.grant(60);
+  const lease = await createTrackedClient(transport).leases.grant(60);
   try {
     await lease.revoke();
   } catch (failure) {
@@ -57,14 +57,14 @@ async function revoking(error: TransportError): Promise<{ lease: Lease; failure:
 describe("a failed revocation", () => {
   it("marks the lease as lost if the error is LeaseNotFound", async () => {
     const { code: grpcStatus, message } = status.LeaseNotFound;
-    const { lease, failure } = await revoking(new TransportError(message, { grpcStatus, sent: true }));
+    const { lease, failure } = await revokeWithError(new TransportError(message, { grpcStatus, sent: true }));
     expect(failure).toMatchObject({ code: "LeaseNotFound" });
     expect(lease.state).toBe("lost");
     expect(lease.signal.reason).toMatchObject({ reason: "revoked" });
   });
 
   it("marks the lease as suspect until the next renewal if the response was lost", async () => {
-    const { lease, failure } = await revoking(
+    const { lease, failure } = await revokeWithError(
       new TransportError("Connection dropped", { grpcStatus: Code.UNAVAILABLE, sent: true }),
     );
     expect(failure).toMatchObject({ outcome: "unknown" });
@@ -73,7 +73,7 @@ describe("a failed revocation", () => {
   });
 
   it("leaves the lease held if the request was never sent", async () => {
-    const { lease } = await revoking(
+    const { lease } = await revokeWithError(
       new TransportError("trying to send message larger than max", {
         grpcStatus: Code.RESOURCE_EXHAUSTED,
         sent: false,
@@ -89,21 +89,21 @@ describe("renewals of a lease with a TTL of 40 days", () => {
     const transport = new FakeKeepAlive(["one:1"]);
     // Exceeds the maximum delay of `setTimeout`.
     transport.ttlSeconds = 40n * 24n * 3_600n;
-    const answers = connected(transport).raw.lease.keepAlive(5n)[Symbol.asyncIterator]();
-    expect(await answers.next()).toMatchObject({ done: false });
-    const second = answers.next();
+    const responses = createTrackedClient(transport).raw.lease.keepAlive(5n)[Symbol.asyncIterator]();
+    expect(await responses.next()).toMatchObject({ done: false });
+    const second = responses.next();
     await vi.advanceTimersByTimeAsync(15 * 24 * 3_600_000);
     expect(await second).toMatchObject({ done: false, value: { TTL: transport.ttlSeconds } });
-    await answers.return?.();
+    await responses.return?.();
   });
 });
 
 describe("a leader change", () => {
   it("is published once", async () => {
-    const told: unknown[] = [];
-    using _ = observe("litecd:leader", (change) => told.push(change));
-    const client = connected(new FakeKeepAlive(["one:1", "two:2"]));
+    const changes: unknown[] = [];
+    using _ = observe("litecd:leader", (change) => changes.push(change));
+    const client = createTrackedClient(new FakeKeepAlive(["one:1", "two:2"]));
     await client.ready();
-    expect(told).toEqual([{ memberId: 1n, term: 2n }]);
+    expect(changes).toEqual([{ memberId: 1n, term: 2n }]);
   });
 });

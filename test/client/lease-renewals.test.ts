@@ -8,7 +8,7 @@ let client: EtcdClient;
 /** Simulated time for which the process was suspended. The client's clock is ahead of the timers by this amount. */
 let suspendedMs: number;
 
-function begin(names: readonly string[]): void {
+function setUp(names: readonly string[]): void {
   cluster = new FakeKeepAlive(names);
   suspendedMs = 0;
   const clock = { now: () => performance.now() + suspendedMs };
@@ -31,7 +31,7 @@ afterEach(async () => {
 
 describe("renewals of a lease", () => {
   it("are sent at a third of the TTL, one at a time, on one stream", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     const lease = await grant();
     await vi.advanceTimersByTimeAsync(2_999);
     expect(cluster.at("a").renewals).toEqual([]);
@@ -44,7 +44,7 @@ describe("renewals of a lease", () => {
   });
 
   it("count from their send time, so without responses the lease is lost once, one TTL after the last confirmed renewal", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     const lease = await grant();
     let losses = 0;
     lease.signal.addEventListener("abort", () => losses++);
@@ -66,7 +66,7 @@ describe("renewals of a lease", () => {
 
   it("fail over from an endpoint that does not respond, ends the stream, refuses connections or has no leader", async () => {
     for (const mode of ["silent", "ending", "refuses", "no leader"] as const) {
-      begin(["a", "b"]);
+      setUp(["a", "b"]);
       const lease = await grant();
       await vi.advanceTimersByTimeAsync(3_000);
       expect(cluster.at("a").renewals).toHaveLength(1);
@@ -79,7 +79,7 @@ describe("renewals of a lease", () => {
   });
 
   it("extend their timeout when every endpoint is slow, so that delayed responses keep the lease alive", async () => {
-    begin(["a", "b"]);
+    setUp(["a", "b"]);
     cluster.ttlSeconds = 60n;
     const lease = await grant();
     cluster.delayMs = 7_000;
@@ -88,7 +88,7 @@ describe("renewals of a lease", () => {
   });
 
   it("back off when the server keeps ending the stream without an error", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     cluster.at("a").mode = "ending";
     const lease = await grant();
     await vi.advanceTimersByTimeAsync(2_000);
@@ -100,7 +100,7 @@ describe("renewals of a lease", () => {
   });
 
   it("do not wait for a new leader after the leader fails", async () => {
-    begin(["a", "b", "c"]);
+    setUp(["a", "b", "c"]);
     const lease = await grant();
     await vi.advanceTimersByTimeAsync(3_000);
     cluster.at("a").mode = "refuses";
@@ -114,7 +114,7 @@ describe("renewals of a lease", () => {
   });
 
   it("go to the leader and follow a leader change", async () => {
-    begin(["a", "b", "c"]);
+    setUp(["a", "b", "c"]);
     cluster.leader = 2n;
     await grant();
     await vi.advanceTimersByTimeAsync(9_000);
@@ -133,7 +133,7 @@ describe("renewals of a lease", () => {
   });
 
   it("share one stream, even if two handles refer to the same lease", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     const leases = await Promise.all([grant(5n), grant(6n), grant(7n)]);
     const attaching = client.leases.attach(5n);
     await vi.advanceTimersByTimeAsync(0);
@@ -145,7 +145,7 @@ describe("renewals of a lease", () => {
   });
 
   it("stop when the lease is released, and use a new stream for the next lease", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     const first = await grant(5n);
     await vi.advanceTimersByTimeAsync(3_000);
     first.release();
@@ -159,7 +159,7 @@ describe("renewals of a lease", () => {
   });
 
   it("are not sent early for a TTL of centuries", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     cluster.ttlSeconds = 9_000_000_000n;
     const lease = await grant();
     await vi.advanceTimersByTimeAsync(60_000);
@@ -170,7 +170,7 @@ describe("renewals of a lease", () => {
 
 describe("a suspended process", () => {
   it("treats its lease as suspect until the next renewal if it was suspended for more than a third of the TTL", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     cluster.ttlSeconds = 30n;
     const lease = await grant();
     cluster.at("a").mode = "silent";
@@ -186,7 +186,7 @@ describe("a suspended process", () => {
   });
 
   it("treats its lease as lost if it was suspended for longer than the TTL", async () => {
-    begin(["a"]);
+    setUp(["a"]);
     const lease = await grant();
     suspendedMs = 9_000;
     expect(lease).toMatchObject({ state: "lost", remainingMs: 0 });

@@ -14,7 +14,7 @@ async function contents(side: Side, prefix: string): Promise<Record<string, stri
 }
 
 /** Runs a mirror until a progress report satisfies `wanted`, and returns that report. */
-async function until(
+async function runUntil(
   progress: AsyncIterable<MirrorProgress>,
   wanted: (progress: MirrorProgress) => boolean,
 ): Promise<MirrorProgress> {
@@ -23,7 +23,7 @@ async function until(
 }
 
 /** Runs a mirror in copy mode and returns its last progress report. */
-async function copied(from: EtcdClient, to: EtcdClient, options: MirrorOptions): Promise<MirrorProgress | undefined> {
+async function runCopy(from: EtcdClient, to: EtcdClient, options: MirrorOptions): Promise<MirrorProgress | undefined> {
   let last: MirrorProgress | undefined;
   for await (const step of mirror(from, to, { ...options, mode: "copy" })) last = step;
   return last;
@@ -52,17 +52,17 @@ onTargets("mirror", (target) => {
     await Promise.all(Array.from({ length: 300 }, (_, index) => from.put(`base/${index}`, `v${index}`)));
     await to.put("base/surplus", "kept");
     const original = await contents(from, "base/");
-    expect(await copied(from, to, { prefix: "base/" })).toMatchObject({ puts: 300, deletes: 0, unchanged: 0 });
+    expect(await runCopy(from, to, { prefix: "base/" })).toMatchObject({ puts: 300, deletes: 0, unchanged: 0 });
     expect(await contents(to, "base/")).toEqual({ ...original, "base/surplus": "kept" });
     await from.put("base/7", "changed");
     await from.delete("base/8");
-    expect(await copied(from, to, { prefix: "base/" })).toMatchObject({ puts: 1, deletes: 0, unchanged: 298 });
-    const deleting = await copied(from, to, { prefix: "base/", extraKeys: "delete" });
+    expect(await runCopy(from, to, { prefix: "base/" })).toMatchObject({ puts: 1, deletes: 0, unchanged: 298 });
+    const deleting = await runCopy(from, to, { prefix: "base/", extraKeys: "delete" });
     expect(deleting).toMatchObject({ phase: "follow", puts: 0, deletes: 2, unchanged: 299 });
     expect(await contents(to, "base/")).toEqual(await contents(from, "base/"));
-    await copied(from, to, { prefix: "base/", toPrefix: "other/" });
+    await runCopy(from, to, { prefix: "base/", toPrefix: "other/" });
     expect((await to.get("other/7"))?.value).toBe("changed");
-    await copied(from, to, { prefix: "base/", toPrefix: "" });
+    await runCopy(from, to, { prefix: "base/", toPrefix: "" });
     expect((await to.get("7"))?.value).toBe("changed");
   });
 
@@ -71,7 +71,7 @@ onTargets("mirror", (target) => {
     await using seen = to.watch({ prefix: "there/" });
     await seen.started;
     const last = { key: "there/last", value: "x" };
-    const running = until(mirror(from, to, { prefix: "follow/", toPrefix: "there/" }), ({ puts }) => puts === 5);
+    const running = runUntil(mirror(from, to, { prefix: "follow/", toPrefix: "there/" }), ({ puts }) => puts === 5);
     await expect.poll(async () => (await to.get("there/0"))?.value).toBe("0");
     await from.txn({ then: [op.put("follow/a", "1"), op.put("follow/b", "1"), op.delete("follow/0")] });
     await from.put("follow/a", "2");
@@ -106,31 +106,31 @@ onTargets("mirror", (target) => {
   it("starts at the given revision without copying earlier keys", async () => {
     await from.put("since/old", "1");
     const { header } = await from.put("since/new", "1");
-    await until(mirror(from, to, { prefix: "since/", since: header.revision }), ({ puts }) => puts === 1);
+    await runUntil(mirror(from, to, { prefix: "since/", since: header.revision }), ({ puts }) => puts === 1);
     expect(await contents(to, "since/")).toEqual({ "since/new": "1" });
   });
 
   it("resumes from its checkpoint, both during and after the initial copy", async () => {
     await Promise.all(Array.from({ length: 40 }, (_, index) => from.put(`resume/${index}`, "1")));
     const options = { prefix: "resume/", checkpoint: "at-resume", txnOpsMax: 10 };
-    const first = await until(mirror(from, to, options), () => true);
+    const first = await runUntil(mirror(from, to, options), () => true);
     expect(first).toMatchObject({ phase: "base", resumeRevision: undefined });
     expect(first.puts).toBeLessThan(40);
-    const second = await until(mirror(from, to, options), ({ phase }) => phase === "follow");
+    const second = await runUntil(mirror(from, to, options), ({ phase }) => phase === "follow");
     expect(first.puts + second.puts).toBe(40);
     expect(second.unchanged).toBe(0);
     await from.delete("resume/0");
     await from.put("resume/1", "2");
-    const third = await until(mirror(from, to, options), ({ puts, deletes }) => puts + deletes === 2);
+    const third = await runUntil(mirror(from, to, options), ({ puts, deletes }) => puts + deletes === 2);
     expect(third).toMatchObject({ puts: 1, deletes: 1, unchanged: 0 });
     expect(await contents(to, "resume/")).toEqual(await contents(from, "resume/"));
   });
 
   it("rejects another mirror's checkpoint and an invalid checkpoint", async () => {
-    await copied(from, to, { prefix: "base/", checkpoint: "at-base" });
-    await expect(copied(from, to, { prefix: "resume/", checkpoint: "at-base" })).rejects.toThrow(TypeError);
+    await runCopy(from, to, { prefix: "base/", checkpoint: "at-base" });
+    await expect(runCopy(from, to, { prefix: "resume/", checkpoint: "at-base" })).rejects.toThrow(TypeError);
     await to.put("at-nothing", "something else");
-    await expect(copied(from, to, { prefix: "base/", checkpoint: "at-nothing" })).rejects.toThrow(
+    await expect(runCopy(from, to, { prefix: "base/", checkpoint: "at-nothing" })).rejects.toThrow(
       "does not contain a valid checkpoint",
     );
   });
@@ -155,7 +155,7 @@ onTargets("mirror", (target) => {
     await using through = createClient({ endpoints: proxy.endpoint, timeoutMs });
     await from.put("lost/0", "0");
     let written = 0;
-    const running = until(mirror(from, through, { prefix: "lost/", checkpoint: "at-lost" }), ({ phase, puts }) => {
+    const running = runUntil(mirror(from, through, { prefix: "lost/", checkpoint: "at-lost" }), ({ phase, puts }) => {
       if (phase === "follow") written = puts;
       return puts === 13;
     });
@@ -183,7 +183,7 @@ onTargets("mirror", (target) => {
     await using through = createClient({ endpoints: proxy.endpoint });
     await from.put("doubt/0", "0");
     let following = false;
-    const running = until(mirror(from, through, { prefix: "doubt/" }), ({ phase, puts }) => {
+    const running = runUntil(mirror(from, through, { prefix: "doubt/" }), ({ phase, puts }) => {
       following = phase === "follow";
       return puts === 2;
     });
@@ -201,14 +201,14 @@ onTargets("mirror", (target) => {
     await from.put("torn/gone", "1");
     await from.put("torn/kept", "1");
     const options = { prefix: "torn/", checkpoint: "at-torn" };
-    await until(mirror(from, to, options), ({ phase }) => phase === "follow");
+    await runUntil(mirror(from, to, options), ({ phase }) => phase === "follow");
     await from.delete("torn/gone");
     const { header } = await from.put("torn/new", "1");
     await from.compact(header.revision);
-    const stopped = until(mirror(from, to, options), () => false);
+    const stopped = runUntil(mirror(from, to, options), () => false);
     await expect(stopped).rejects.toMatchObject({ code: "Compacted", compactRevision: header.revision });
     const deleting = { ...options, extraKeys: "delete" } as const;
-    expect(await until(mirror(from, to, deleting), ({ phase }) => phase === "follow")).toMatchObject({
+    expect(await runUntil(mirror(from, to, deleting), ({ phase }) => phase === "follow")).toMatchObject({
       puts: 1,
       deletes: 1,
       unchanged: 1,
@@ -219,7 +219,7 @@ onTargets("mirror", (target) => {
   it("splits a revision that exceeds txnOpsMax into several transactions, in order", async () => {
     await from.put("split/0", "0");
     const options = { prefix: "split/", checkpoint: "at-split", txnOpsMax: 5 };
-    const running = until(mirror(from, to, options), ({ puts }) => puts === 11);
+    const running = runUntil(mirror(from, to, options), ({ puts }) => puts === 11);
     await expect.poll(async () => (await to.get("split/0"))?.value).toBe("0");
     const keys = Array.from({ length: 10 }, (_, index) => `split/x${index}`);
     await using seen = to.watch("at-split");
@@ -249,7 +249,7 @@ onTargets("mirror", (target) => {
       client.as({ encode: (v: Uint8Array) => v, decode: (v) => v }),
     );
     await source?.put(key, value, { lease });
-    await copied(from, to, { prefix: "bin/" });
+    await runCopy(from, to, { prefix: "bin/" });
     const copy = await destination?.get(key);
     expect(copy?.value).toEqual(value);
     expect(isText(copy?.value ?? new Uint8Array(0))).toBe(false);
@@ -258,15 +258,15 @@ onTargets("mirror", (target) => {
   });
 
   it("stops when its signal is aborted or its client closes", async () => {
-    const giveUp = new AbortController();
-    const running = until(mirror(from, to, { prefix: "idle/", signal: giveUp.signal }), ({ phase }) => {
-      if (phase === "follow") giveUp.abort(new Error("enough"));
+    const controller = new AbortController();
+    const running = runUntil(mirror(from, to, { prefix: "idle/", signal: controller.signal }), ({ phase }) => {
+      if (phase === "follow") controller.abort(new Error("enough"));
       return false;
     });
     await expect(running).rejects.toMatchObject({ code: "Aborted" });
     const doomed = createClient({ endpoints: servers[0]?.endpoint ?? "" });
     let closing: Promise<void> | undefined;
-    const orphan = until(mirror(doomed, to, { prefix: "idle/" }), ({ phase }) => {
+    const orphan = runUntil(mirror(doomed, to, { prefix: "idle/" }), ({ phase }) => {
       if (phase === "follow") closing ??= doomed.close();
       return false;
     });

@@ -41,23 +41,23 @@ async function registerAndCopy(view: Kv<unknown>): Promise<void> {
   for await (const _ of mirror(view, view, { prefix: "stm", toPrefix: "copy", mode: "copy" }));
 }
 
-onTargets("recipes in a namespace", (stage) => {
+onTargets("recipes in a namespace", (fixture) => {
   it.each(["option", "view", "nested view with a codec"])("work on a client with a namespace %s", async (kind) => {
-    const prefix = `${stage.name()}/`;
+    const prefix = `${fixture.name()}/`;
     const namespace = kind === "option" ? `${prefix}in/` : kind === "view" ? "" : prefix;
-    await using own = createClient({ endpoints: stage.server.endpoint, namespace });
+    await using own = createClient({ endpoints: fixture.server.endpoint, namespace });
     const view =
       kind === "option" ? own : kind === "view" ? own.namespace(`${prefix}in/`) : own.namespace("in/").as(json());
     await coordinate(view);
     await registerAndCopy(view);
-    const { kvs } = await stage.client.namespace(`${prefix}in/`).list({ all: true });
+    const { kvs } = await fixture.client.namespace(`${prefix}in/`).list({ all: true });
     const names = "barrier copy election guarded permits read registered service stm write";
     expect(kvs.map(({ key }) => key.split("/")[0]).join(" ")).toBe(names);
   });
 
   it("identify a lock by its full key when its holders share a lease", async () => {
-    const { client } = stage;
-    const [one, other] = [`${stage.name()}/`, `${stage.name()}/`];
+    const { client } = fixture;
+    const [one, other] = [`${fixture.name()}/`, `${fixture.name()}/`];
     await using lease = await recipes.session(client);
     await recipes.lock(client.namespace(one), "lock", { lease });
     expect(await recipes.tryLock(client.namespace(other), "lock", { lease })).toBeDefined();

@@ -6,11 +6,11 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { reportsProgressEarly } from "../../src/client/watch/checked-progress.js";
-import { Front } from "../support/front.js";
 import { etcdIn } from "../support/member.js";
+import { ProxyProcess } from "../support/proxy-process.js";
 import { type RealEtcd, startRealEtcd } from "../support/real-etcd.js";
 import { cacheDirectory } from "../support/settings.js";
-import { take, watcherCount } from "./watching.js";
+import { take, watcherCount } from "./watch-events.js";
 
 /** Several times the 1,000 revisions that etcd sends per batch. */
 const count = 4_500;
@@ -22,12 +22,12 @@ it("does not trust progress responses from etcd before 3.4.25 and 3.5.8", () => 
 
 describe("an old etcd", () => {
   let server: RealEtcd;
-  let proxy: Front;
+  let proxy: ProxyProcess;
   let direct: EtcdClient;
   let last = 0n;
   beforeAll(async () => {
     server = await startRealEtcd({ program: etcdIn(join(cacheDirectory, "etcd-3.4")) });
-    proxy = await Front.start("grpc-proxy", [`--endpoints=${server.endpoint}`]);
+    proxy = await ProxyProcess.start("grpc-proxy", [`--endpoints=${server.endpoint}`]);
     direct = createClient({ endpoints: server.endpoint });
     for (let at = 0; at < count; at += 100) {
       await Promise.all(Array.from({ length: 100 }, (_, index) => direct.put(`p/${at + index}`, "v")));
@@ -39,8 +39,8 @@ describe("an old etcd", () => {
     await Promise.all([proxy.end("SIGKILL"), server.stop()]);
   });
 
-  describe.each(["directly", "through the proxy"])("%s", (way) => {
-    const connect = (): EtcdClient => createClient({ endpoints: (way === "directly" ? server : proxy).endpoint });
+  describe.each(["directly", "through the proxy"])("%s", (route) => {
+    const connect = (): EtcdClient => createClient({ endpoints: (route === "directly" ? server : proxy).endpoint });
 
     it.each([
       [undefined, count + 1],

@@ -17,10 +17,10 @@ export function onTargets(block: string | Block, tests: (target: SdkTarget) => v
   for (const target of targets) describe(`${name} against ${target.name}`, limits, () => tests(target));
 }
 
-/** Starts one server and a directly connected client for the whole block, and passes both to `take` before the first test. */
+/** Starts one server and a directly connected client for the whole block, and passes both to `onStarted` before the first test. */
 export function withServer(
   target: SdkTarget,
-  take: (started: { readonly server: RealEtcd; readonly client: EtcdClient }) => unknown,
+  onStarted: (started: { readonly server: RealEtcd; readonly client: EtcdClient }) => unknown,
   options: TargetOptions = {},
 ): void {
   let server: RealEtcd | undefined;
@@ -28,7 +28,7 @@ export function withServer(
   beforeAll(async () => {
     server = await target.start(options);
     client = createClient({ endpoints: server.endpoint });
-    take({ server, client });
+    onStarted({ server, client });
   });
   afterAll(async () => {
     await client?.close();
@@ -36,16 +36,16 @@ export function withServer(
   });
 }
 
-/** Creates a fault-injecting TCP proxy and a client behind it for each test, and passes both to `take` before the test. */
+/** Creates a fault-injecting TCP proxy and a client behind it for each test, and passes both to `onStarted` before the test. */
 export function withProxy(
   server: () => RealEtcd,
-  take: (started: { readonly proxy: TcpProxy; readonly client: EtcdClient }) => unknown,
+  onStarted: (started: { readonly proxy: TcpProxy; readonly client: EtcdClient }) => unknown,
   options: Partial<ClientOptions> = {},
 ): void {
   beforeEach(async () => {
     const proxy = await startTcpProxy(server().endpoint);
     const client = createClient({ endpoints: proxy.endpoint, ...options });
-    take({ proxy, client });
+    onStarted({ proxy, client });
     return async () => {
       await client.close();
       await proxy.stop();

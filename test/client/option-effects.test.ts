@@ -42,15 +42,15 @@ describe("a mirror", () => {
   it("writes its checkpoint every checkpointIntervalMs even if nothing changes", async () => {
     await using client = server.client();
     const options = { prefix: "quiet/", toPrefix: "copy/", checkpoint: "position", checkpointIntervalMs: 1 };
-    const giveUp = new AbortController();
-    const running = drained(mirror(client, client, { ...options, signal: giveUp.signal }));
+    const controller = new AbortController();
+    const running = drain(mirror(client, client, { ...options, signal: controller.signal }));
     await expect.poll(async () => (await client.get("position"))?.version ?? 0n).toBeGreaterThan(2n);
-    giveUp.abort();
+    controller.abort();
     await expect(running).rejects.toMatchObject({ code: "Aborted" });
   });
 });
 
-async function drained(progress: AsyncIterable<MirrorProgress>): Promise<void> {
+async function drain(progress: AsyncIterable<MirrorProgress>): Promise<void> {
   for await (const _ of progress) continue;
 }
 

@@ -54,7 +54,7 @@ type Strict<Options> = {
     : never;
 }[keyof Options];
 /** The type of a function's last parameter. */
-type Last<Call extends (...given: never[]) => unknown> =
+type Last<Call extends (...args: never[]) => unknown> =
   Required<Parameters<Call>> extends [...unknown[], infer Options] ? NonNullable<Options> : never;
 
 describe("an option", () => {

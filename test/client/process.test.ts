@@ -15,14 +15,14 @@ import { onTargets, withServer } from "./on-targets.js";
 const run = promisify(execFile);
 let directory: string;
 
-function sourceOf(path: string): string {
+function quotedSourcePath(path: string): string {
   return JSON.stringify(fileURLToPath(new URL(`../../src/client/${path}`, import.meta.url)));
 }
 
 /** Bundle the SDK into a file that the test programs can load with plain Node. */
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "litecd-process-"));
-  const contents = `export * from ${sourceOf("index.ts")}; export * from ${sourceOf("concurrency/index.ts")};`;
+  const contents = `export * from ${quotedSourcePath("index.ts")}; export * from ${quotedSourcePath("concurrency/index.ts")};`;
   const stdin = { contents, resolveDir: directory, loader: "ts" } as const;
   const node = { platform: "node", target: "node20", format: "cjs", logLevel: "error" } as const;
   await build({ ...node, stdin, bundle: true, outfile: join(directory, "sdk.cjs") });
@@ -32,7 +32,7 @@ afterAll(async () => {
 });
 
 /** Writes a script and returns its path. `body` runs in an async function with `createClient`, `lock` and `endpoint` in scope. */
-async function program(name: string, body: string): Promise<string> {
+async function writeProgram(name: string, body: string): Promise<string> {
   const path = join(directory, `${name}.cjs`);
   const head = `const { createClient, lock } = require("./sdk.cjs");\nconst endpoint = process.argv[2];\n`;
   await writeFile(path, `${head}(async () => {${body}})();\n`);
@@ -56,13 +56,13 @@ onTargets("a process", (target) => {
          await client.close();`,
     ],
   ])("exits if its client %s", async (_what, body) => {
-    const path = await program("ends", `${body} console.log("done");`);
+    const path = await writeProgram("ends", `${body} console.log("done");`);
     // If a handle stays open, the timeout kills the process and this rejects.
     expect((await run(process.execPath, [path, server.endpoint], { timeout: 10_000 })).stdout).toBe("done\n");
   });
 
   it("detects its lost lease and lock before acting after it was stopped for longer than the TTL", async () => {
-    const path = await program("stopped", suspended);
+    const path = await writeProgram("stopped", suspended);
     const child = spawn(process.execPath, [path, server.endpoint], { stdio: ["ignore", "pipe", "inherit"] });
     const ended = new Promise((resolve) => child.once("exit", resolve));
     try {

@@ -1,6 +1,6 @@
 /** A prefix passed as a Buffer is never modified, although `Buffer.slice` shares memory. */
 import { describe, expect, it } from "vitest";
-import { rest } from "../../src/client/mirror/destination.js";
+import { remainingRange } from "../../src/client/mirror/destination.js";
 import { wireRange } from "../../src/client/ranges.js";
 
 describe("a prefix that is a Buffer", () => {
@@ -12,7 +12,7 @@ describe("a prefix that is a Buffer", () => {
 
   it("is not modified when a mirror resumes after a key", () => {
     const prefix = Buffer.from("a/");
-    const range = rest(prefix, Buffer.from("a/1"));
+    const range = remainingRange(prefix, Buffer.from("a/1"));
     expect(Object.values(range).map(String)).toEqual(["a/1\0", "97,48"]);
     expect(String(prefix)).toBe("a/");
   });

@@ -11,37 +11,37 @@ import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { type RealEtcd } from "../support/real-etcd.js";
 import { onlyServer } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
-import { take } from "./watching.js";
+import { take } from "./watch-events.js";
 
 interface Service {
   readonly methods: object;
 }
 
-function has(face: object): string[] {
-  return Object.keys(face).toSorted();
+function methodNames(api: object): string[] {
+  return Object.keys(api).toSorted();
 }
 
-function wants({ methods }: Service): string[] {
+function rpcNames({ methods }: Service): string[] {
   return Object.keys(methods);
 }
 
 function unaries(service: Service, streamed: string): string[] {
-  return wants(service).filter((name) => name !== streamed);
+  return rpcNames(service).filter((name) => name !== streamed);
 }
 
 describe("the raw API", () => {
   it("has every RPC of every service", async () => {
     await using client = createClient({ endpoints: "127.0.0.1:1" });
     const { raw } = client;
-    expect(has(raw.kv)).toEqual(wants(rpc.KVDefinition).toSorted());
+    expect(methodNames(raw.kv)).toEqual(rpcNames(rpc.KVDefinition).toSorted());
     const renewals = ["keepAlive", "keepAliveOnce"];
-    expect(has(raw.lease)).toEqual([...renewals, ...unaries(rpc.LeaseDefinition, "leaseKeepAlive")].toSorted());
-    expect(has(raw.cluster)).toEqual(wants(rpc.ClusterDefinition).toSorted());
-    expect(has(raw.maintenance)).toEqual(wants(rpc.MaintenanceDefinition).toSorted());
-    expect(has(raw.auth)).toEqual(wants(rpc.AuthDefinition).toSorted());
-    expect(has(raw.lock)).toEqual(wants(LockDefinition).toSorted());
-    expect(has(raw.election)).toEqual(wants(ElectionDefinition).toSorted());
-    expect(has(raw.health)).toEqual(wants(HealthDefinition).toSorted());
+    expect(methodNames(raw.lease)).toEqual([...renewals, ...unaries(rpc.LeaseDefinition, "leaseKeepAlive")].toSorted());
+    expect(methodNames(raw.cluster)).toEqual(rpcNames(rpc.ClusterDefinition).toSorted());
+    expect(methodNames(raw.maintenance)).toEqual(rpcNames(rpc.MaintenanceDefinition).toSorted());
+    expect(methodNames(raw.auth)).toEqual(rpcNames(rpc.AuthDefinition).toSorted());
+    expect(methodNames(raw.lock)).toEqual(rpcNames(LockDefinition).toSorted());
+    expect(methodNames(raw.election)).toEqual(rpcNames(ElectionDefinition).toSorted());
+    expect(methodNames(raw.health)).toEqual(rpcNames(HealthDefinition).toSorted());
     expect(unaries(rpc.WatchDefinition, "watch")).toEqual([]);
   });
 });
@@ -121,12 +121,12 @@ onTargets("raw", (target) => {
   it("yields every keepalive response and ends when the lease is revoked", async () => {
     const { ID, TTL } = await client.raw.lease.leaseGrant({ TTL: 3n });
     expect(await client.raw.lease.keepAliveOnce(ID)).toMatchObject({ ID, TTL });
-    const answers: bigint[] = [];
-    for await (const answer of client.raw.lease.keepAlive(ID)) {
-      answers.push(answer.TTL);
-      if (answers.length === 2) await client.raw.lease.leaseRevoke({ ID });
+    const ttls: bigint[] = [];
+    for await (const response of client.raw.lease.keepAlive(ID)) {
+      ttls.push(response.TTL);
+      if (ttls.length === 2) await client.raw.lease.leaseRevoke({ ID });
     }
-    expect(answers).toEqual([3n, 3n, 0n]);
+    expect(ttls).toEqual([3n, 3n, 0n]);
     expect((await client.raw.lease.keepAliveOnce(4711n)).TTL).toBe(0n);
   });
 
@@ -136,8 +136,8 @@ onTargets("raw", (target) => {
     const { ID } = await client.raw.lease.leaseGrant({ TTL: 2n });
     const failure = async (): Promise<unknown> => {
       try {
-        for await (const answer of through.raw.lease.keepAlive(ID)) {
-          expect(answer.ID).toBe(ID);
+        for await (const response of through.raw.lease.keepAlive(ID)) {
+          expect(response.ID).toBe(ID);
           proxy.flow({ replies: "swallow" });
         }
       } catch (error) {
@@ -194,13 +194,13 @@ onTargets("raw", (target) => {
   });
 
   it("fails with Unsupported if the server does not implement the method", async () => {
-    const known = (await client.maintenance.status()).version.startsWith("3.5.");
+    const isEtcd35 = (await client.maintenance.status()).version.startsWith("3.5.");
     const read = async (): Promise<void> => {
       for await (const response of client.raw.kv.rangeStream({ key: encode("raw") })) {
         expect(response.rangeResponse?.kvs).toBeDefined();
       }
     };
-    if (known) await expect(read()).rejects.toMatchObject({ code: "Unsupported", grpcStatus: 12 });
+    if (isEtcd35) await expect(read()).rejects.toMatchObject({ code: "Unsupported", grpcStatus: 12 });
     else await read();
   });
 

@@ -7,28 +7,28 @@ import { endpoints, register } from "../../src/client/discovery/index.js";
 import { createClient, type EtcdClient, type LogEntry } from "../../src/client/index.js";
 import { mirror } from "../../src/client/mirror/index.js";
 import { wipe } from "../../src/server/testing/server.js";
-import { Authority, type Issued } from "../support/certificates.js";
+import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { startTlsFront } from "../support/tls-front.js";
+import { startTlsProxy } from "../support/tls-proxy.js";
 import { onTargets, withServer } from "./on-targets.js";
 
-let authority: Authority;
-let stranger: Authority;
+let trustedCa: TestCa;
+let untrustedCa: TestCa;
 let good: SecureContextOptions;
-let own: Issued;
+let clientCert: IssuedCertificate;
 beforeAll(async () => {
-  authority = await Authority.create("house CA");
-  stranger = await Authority.create("some other CA");
-  const { cert, key } = await authority.issue();
-  good = { cert, key, ca: authority.ca };
-  own = await authority.issue();
+  trustedCa = await TestCa.create("house CA");
+  untrustedCa = await TestCa.create("some other CA");
+  const { cert, key } = await trustedCa.issue();
+  good = { cert, key, ca: trustedCa.ca };
+  clientCert = await trustedCa.issue();
 });
 afterAll(() => {
-  authority.remove();
-  stranger.remove();
+  trustedCa.remove();
+  untrustedCa.remove();
 });
 
-interface Refusal {
+interface TlsFault {
   /** The problem with the server's certificate or TLS settings. */
   readonly fault: string;
   readonly present: () => Promise<SecureContextOptions>;
@@ -38,40 +38,40 @@ interface Refusal {
   readonly isLogged: boolean;
 }
 
-const refusals: readonly Refusal[] = [
+const tlsFaults: readonly TlsFault[] = [
   {
     fault: "an expired certificate",
-    present: () => withCertificate(authority.issue({ validHours: { from: -48, until: -24 } })),
+    present: () => withCertificate(trustedCa.issue({ validHours: { from: -48, until: -24 } })),
     text: /has expired/,
     isLogged: true,
   },
   {
     fault: "a certificate from an unknown CA",
-    present: () => withCertificate(stranger.issue()),
+    present: () => withCertificate(untrustedCa.issue()),
     text: /was not issued by a CA in tls\.ca/,
     isLogged: true,
   },
   {
     fault: "a certificate for another name",
-    present: () => withCertificate(authority.issue({ names: ["DNS:old.example"] })),
+    present: () => withCertificate(trustedCa.issue({ names: ["DNS:old.example"] })),
     text: /is not valid for 127\.0\.0\.1/,
     isLogged: true,
   },
   {
     fault: "a server that does not trust the client certificate",
-    present: async () => ({ ...good, ca: stranger.ca }),
+    present: async () => ({ ...good, ca: untrustedCa.ca }),
     text: /may reject the client certificate/,
     isLogged: false,
   },
 ];
 
-async function withCertificate(issued: Promise<Issued>): Promise<SecureContextOptions> {
+async function withCertificate(issued: Promise<IssuedCertificate>): Promise<SecureContextOptions> {
   const { cert, key } = await issued;
   return { ...good, cert, key };
 }
 
 /** Starts every kind of long-running operation. `seen` collects the names of the operations that have received their expected result. */
-class LongWork implements AsyncDisposable {
+class LongRunningOperations implements AsyncDisposable {
   readonly seen = new Set<string>();
   private readonly ending = new AbortController();
   private readonly running: Promise<void>[] = [];
@@ -89,7 +89,7 @@ class LongWork implements AsyncDisposable {
     this.follow("cache", cache.watch(undefined, { signal }), ({ events }) => events.length > 0);
     const registration = await register(client, "svc", "10.0.0.1:1", { ttl: 60, signal });
     registration.signal.addEventListener("abort", () => signal.aborted || this.seen.add("the registration ended"));
-    this.note("lock", () => withLock(client, "mutex", async () => {}, { ttl: 60, signal }));
+    this.track("lock", () => withLock(client, "mutex", async () => {}, { ttl: 60, signal }));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -98,12 +98,12 @@ class LongWork implements AsyncDisposable {
   }
 
   private follow<T>(name: string, source: AsyncIterable<T>, isAwaited: (item: T) => boolean): void {
-    this.note(name, async () => {
+    this.track(name, async () => {
       for await (const item of source) if (isAwaited(item)) return;
     });
   }
 
-  private note(name: string, work: () => Promise<void>): void {
+  private track(name: string, work: () => Promise<void>): void {
     const ended = (error: unknown): unknown => this.ending.signal.aborted || this.seen.add(`${name}: ${String(error)}`);
     this.running.push(
       work()
@@ -119,17 +119,17 @@ onTargets("long-running operations", (target) => {
   withServer(target, (started) => ({ server, client: plain } = started));
   beforeEach(() => wipe(plain));
 
-  it.each(refusals)("survive $fault", async ({ present, text, isLogged }) => {
-    await using front = await startTlsFront(server.endpoint, good);
+  it.each(tlsFaults)("survive $fault", async ({ present, text, isLogged }) => {
+    await using front = await startTlsProxy(server.endpoint, good);
     const logged: LogEntry[] = [];
     await using client = createClient({
       endpoints: front.endpoint,
-      tls: { ca: authority.ca, cert: own.cert, key: own.key },
+      tls: { ca: trustedCa.ca, cert: clientCert.cert, key: clientCert.key },
       retry: { maxMs: 100 },
       log: (entry) => void logged.push(entry),
     });
     const holder = await lock(plain, "mutex");
-    await using work = new LongWork();
+    await using work = new LongRunningOperations();
     await work.begin(client, plain);
     await expect.poll(async () => (await plain.list({ prefix: "mutex/" })).kvs.length).toBe(2);
     const events = client.status();
@@ -151,8 +151,8 @@ onTargets("long-running operations", (target) => {
 });
 
 it("fails immediately if the certificate is rejected on the first connection", async () => {
-  await using front = await startTlsFront("http://127.0.0.1:1", await withCertificate(stranger.issue()));
-  await using client = createClient({ endpoints: front.endpoint, tls: { ca: authority.ca }, timeoutMs: 60_000 });
+  await using front = await startTlsProxy("http://127.0.0.1:1", await withCertificate(untrustedCa.issue()));
+  await using client = createClient({ endpoints: front.endpoint, tls: { ca: trustedCa.ca }, timeoutMs: 60_000 });
   await expect(client.get("x")).rejects.toMatchObject({ code: "ConnectFailed", retryable: false });
   await expect(client.watch("x").started).rejects.toMatchObject({ code: "ConnectFailed" });
 });

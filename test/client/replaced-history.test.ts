@@ -10,10 +10,10 @@ import { mirror } from "../../src/client/mirror/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets } from "./on-targets.js";
-import { follow, keyOf, take } from "./watching.js";
+import { eventKey, follow, take } from "./watch-events.js";
 
 /** Restarts the server with an empty data directory and the same addresses and IDs, while the proxy keeps clients disconnected. */
-async function lose(server: RealEtcd, proxy: TcpProxy): Promise<void> {
+async function wipeAndRestart(server: RealEtcd, proxy: TcpProxy): Promise<void> {
   proxy.admit("refuse");
   await server.kill();
   for (const name of readdirSync(server.dataDir)) rmSync(join(server.dataDir, name), { recursive: true });
@@ -73,7 +73,7 @@ onTargets("a replaced history", (target) => {
     const leading = until({ [Symbol.asyncIterator]: () => leaders }, (leader) => leader?.value === "new");
     const changes = until(cache.watch(), ({ resync }) => resync);
 
-    await lose(server, proxy);
+    await wipeAndRestart(server, proxy);
     await fill("new", count);
     proxy.admit("all");
 
@@ -83,7 +83,7 @@ onTargets("a replaced history", (target) => {
     expect(texts((await cache.list()).kvs)).toEqual(now);
     const snapshot = await following.next();
     expect(snapshot.kind === "snapshot" && snapshot.resync && texts(snapshot.kvs.values())).toEqual(now);
-    expect((await changes).events.map(keyOf).toSorted()).toEqual(["keys/0", "keys/1", "keys/2"]);
+    expect((await changes).events.map(eventKey).toSorted()).toEqual(["keys/0", "keys/1", "keys/2"]);
     await Promise.all([found, leading, cache.close(), following.return()]);
   });
 
@@ -91,12 +91,12 @@ onTargets("a replaced history", (target) => {
     const fillWith = async (letter: string): Promise<void> => {
       for (let index = 0; index < 6; index++) await direct.put("same", letter.repeat(size));
     };
-    await lose(server, proxy);
+    await wipeAndRestart(server, proxy);
     await fillWith("a");
     proxy.admit("all");
     const watch = client.watch("same", { from: 1 });
     expect(await take(watch.events(), 6)).toHaveLength(6);
-    await lose(server, proxy);
+    await wipeAndRestart(server, proxy);
     await fillWith("b");
     proxy.admit("all");
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced", revision: 7n, resumeRevision: 8n });
@@ -104,7 +104,7 @@ onTargets("a replaced history", (target) => {
 
   it.each(["before", "after"])("is detected by a missing delete that was made %s the range was read", async (when) => {
     const backup = async (): Promise<void> => {
-      await lose(server, proxy);
+      await wipeAndRestart(server, proxy);
       for (const key of ["undone/a", "undone/b"]) await direct.put(key, "v");
     };
     await backup();
@@ -129,7 +129,7 @@ onTargets("a replaced history", (target) => {
     await client.put("idle/1", "old");
     const watch = client.watch({ prefix: "idle/" });
     const next = await watch.started;
-    await lose(server, proxy);
+    await wipeAndRestart(server, proxy);
     while ((await direct.put("idle/1", "new")).header.revision < next);
     proxy.admit("all");
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced", resumeRevision: next });
@@ -148,7 +148,7 @@ onTargets("a replaced history", (target) => {
     await expect.poll(async () => (await to.get("keys/0"))?.value).toBe("old 18");
     await direct.put("keys/0", "last");
     await copied;
-    await lose(server, proxy);
+    await wipeAndRestart(server, proxy);
     await fill("new", count);
     proxy.admit("all");
     await expect(untilCopied("new")).rejects.toMatchObject({ code: "HistoryReplaced" });

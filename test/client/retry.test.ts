@@ -14,7 +14,10 @@ import type { Connection, Duplex, Method, Transport, WireCall } from "../../src/
 import { TransportError } from "../../src/client/transport/transport.js";
 
 /** The scripted result of one attempt. */
-type Answer = "ok" | { readonly grpcStatus: number; readonly message: string; readonly sent?: boolean } | "hang";
+type ScriptedResult =
+  | "ok"
+  | { readonly grpcStatus: number; readonly message: string; readonly sent?: boolean }
+  | "hang";
 
 interface Attempt {
   readonly endpoint: string;
@@ -30,13 +33,13 @@ class ScriptedTransport implements Transport {
   readonly connectMs: number[] = [];
   connected = true;
   /** Called on each attempt, before it gets its result. */
-  meanwhile: () => void = () => {};
+  onAttempt: () => void = () => {};
   /** Called whenever the client waits for a connection. */
-  connecting: () => void = () => {};
-  private readonly answers: Answer[];
+  onConnect: () => void = () => {};
+  private readonly script: ScriptedResult[];
 
-  constructor(answers: readonly Answer[]) {
-    this.answers = [...answers];
+  constructor(script: readonly ScriptedResult[]) {
+    this.script = [...script];
   }
 
   connect(endpoint: string): Connection {
@@ -44,27 +47,27 @@ class ScriptedTransport implements Transport {
       isReady: () => this.connected,
       ready: async ({ timeoutMs }) => {
         this.connectMs.push(timeoutMs);
-        this.connecting();
+        this.onConnect();
       },
-      unary: (method, _request, call) => this.answer(endpoint, method, call),
+      unary: (method, _request, call) => this.nextResult(endpoint, method, call),
       serverStream: () => never(),
       duplex: <Req, Res>(): Duplex<Req, Res> => never(),
       close: () => {},
     };
   }
 
-  private async answer<Req, Res>(endpoint: string, method: Method<Req, Res>, call: WireCall): Promise<Res> {
+  private async nextResult<Req, Res>(endpoint: string, method: Method<Req, Res>, call: WireCall): Promise<Res> {
     // The client's own topology probes do not count as attempts.
     if (/\/(Status|MemberList)$/.test(method.path)) return method.decode(Buffer.alloc(0));
     this.attempts.push({ endpoint, path: method.path, metadata: call.metadata, deadlineMs: call.deadlineMs });
-    this.meanwhile();
-    const answer = this.answers.shift() ?? "ok";
-    if (answer === "ok") return method.decode(Buffer.alloc(0));
-    if (answer === "hang") {
+    this.onAttempt();
+    const nextResult = this.script.shift() ?? "ok";
+    if (nextResult === "ok") return method.decode(Buffer.alloc(0));
+    if (nextResult === "hang") {
       await new Promise<void>((resolve) => call.signal?.addEventListener("abort", () => resolve()));
       throw new TransportError("Call cancelled", { grpcStatus: Code.CANCELLED, sent: true });
     }
-    throw new TransportError(answer.message, { grpcStatus: answer.grpcStatus, sent: answer.sent ?? true });
+    throw new TransportError(nextResult.message, { grpcStatus: nextResult.grpcStatus, sent: nextResult.sent ?? true });
   }
 }
 
@@ -72,16 +75,19 @@ function never(): never {
   throw new Error("ScriptedTransport does not support streams");
 }
 
-const refusal = (name: StatusName): Answer => ({ grpcStatus: status[name].code, message: status[name].message });
-const dropped: Answer = { grpcStatus: Code.UNAVAILABLE, message: "Connection dropped" };
+const serverError = (name: StatusName): ScriptedResult => ({
+  grpcStatus: status[name].code,
+  message: status[name].message,
+});
+const dropped: ScriptedResult = { grpcStatus: Code.UNAVAILABLE, message: "Connection dropped" };
 
-function scripted(answers: readonly Answer[], options: Partial<ClientOptions> = {}) {
-  const transport = new ScriptedTransport(answers);
+function scripted(script: readonly ScriptedResult[], options: Partial<ClientOptions> = {}) {
+  const transport = new ScriptedTransport(script);
   const client = createClient({ endpoints: ["a", "b"], routing: "spread", transport, ...options });
   return { transport, client };
 }
 
-async function failureOf(promise: Promise<unknown>): Promise<EtcdError> {
+async function catchError(promise: Promise<unknown>): Promise<EtcdError> {
   return promise.then(
     () => {
       throw new Error("expected the call to fail");
@@ -96,17 +102,17 @@ afterEach(() => {
 });
 
 describe("a write", () => {
-  it.each<[string, Answer]>([
+  it.each<[string, ScriptedResult]>([
     ["it was never sent", { grpcStatus: Code.UNAVAILABLE, message: "No connection established", sent: false }],
-    ["the member had no leader", refusal("NoLeader")],
-    ["the server had too many requests", refusal("TooManyRequests")],
-    ["the member is a learner", refusal("NotSupportedForLearner")],
+    ["the member had no leader", serverError("NoLeader")],
+    ["the server had too many requests", serverError("TooManyRequests")],
+    ["the member is a learner", serverError("NotSupportedForLearner")],
     [
       "the member is an etcd 3.5 learner, which uses another status code",
       { grpcStatus: Code.UNAVAILABLE, message: status.NotSupportedForLearner.message },
     ],
-  ])("is retried if %s", async (_why, answer) => {
-    const { transport, client } = scripted([answer]);
+  ])("is retried if %s", async (_why, nextResult) => {
+    const { transport, client } = scripted([nextResult]);
     await client.put("k", "v");
     expect(transport.attempts).toHaveLength(2);
   });
@@ -123,8 +129,8 @@ describe("a write", () => {
     ["Corrupt"],
     ["NoSpace"],
   ])("is not retried after %s, and its outcome is unknown", async (name) => {
-    const { transport, client } = scripted([refusal(name)]);
-    expect(await failureOf(client.put("k", "v"))).toMatchObject({
+    const { transport, client } = scripted([serverError(name)]);
+    expect(await catchError(client.put("k", "v"))).toMatchObject({
       code: name,
       outcome: "unknown",
       attempts: 1,
@@ -134,7 +140,7 @@ describe("a write", () => {
     expect(transport.attempts).toHaveLength(1);
   });
 
-  it.each<[string, Answer]>([
+  it.each<[string, ScriptedResult]>([
     ["a dropped connection", dropped],
     ["an unexpected CANCELLED", { grpcStatus: Code.CANCELLED, message: "Call cancelled" }],
     ["a premature DEADLINE_EXCEEDED", { grpcStatus: Code.DEADLINE_EXCEEDED, message: "too slow" }],
@@ -144,9 +150,9 @@ describe("a write", () => {
       { grpcStatus: Code.RESOURCE_EXHAUSTED, message: "Bandwidth exhausted" },
     ],
     ["an unrecognized error message", { grpcStatus: Code.UNKNOWN, message: "something else" }],
-  ])("is not retried after %s, and its outcome is unknown", async (_what, answer) => {
-    const { transport, client } = scripted([answer]);
-    expect(await failureOf(client.put("k", "v"))).toMatchObject({ outcome: "unknown", attempts: 1 });
+  ])("is not retried after %s, and its outcome is unknown", async (_what, nextResult) => {
+    const { transport, client } = scripted([nextResult]);
+    expect(await catchError(client.put("k", "v"))).toMatchObject({ outcome: "unknown", attempts: 1 });
     expect(transport.attempts).toHaveLength(1);
   });
 
@@ -159,8 +165,8 @@ describe("a write", () => {
     ["Unhealthy"],
     ["InvalidAuthToken"],
   ])("fails permanently with %s", async (name) => {
-    const { transport, client } = scripted([refusal(name)]);
-    expect(await failureOf(client.put("k", "v"))).toMatchObject({
+    const { transport, client } = scripted([serverError(name)]);
+    expect(await catchError(client.put("k", "v"))).toMatchObject({
       code: name,
       outcome: "not-applied",
       retryable: false,
@@ -169,14 +175,14 @@ describe("a write", () => {
   });
 
   it("is retried after any transient error if the caller marks it as idempotent", async () => {
-    const { transport, client } = scripted([dropped, refusal("LeaderChanged"), refusal("Timeout")]);
+    const { transport, client } = scripted([dropped, serverError("LeaderChanged"), serverError("Timeout")]);
     await client.put("k", "v", { retry: "idempotent" });
     expect(transport.attempts).toHaveLength(4);
   });
 
   it("is not retried after NoSpace, even if it is idempotent", async () => {
-    const { transport, client } = scripted([refusal("NoSpace")]);
-    const failure = await failureOf(client.put("k", "v", { retry: "idempotent" }));
+    const { transport, client } = scripted([serverError("NoSpace")]);
+    const failure = await catchError(client.put("k", "v", { retry: "idempotent" }));
     expect(failure).toMatchObject({ code: "NoSpace", outcome: "unknown", retryable: false });
     expect(transport.attempts).toHaveLength(1);
   });
@@ -188,16 +194,19 @@ describe("a write", () => {
     ["MutexSessionExpired", "unknown"],
     ["Compacted", "unknown"],
   ])("that waits in a lock or election queue and fails with %s has the outcome %s", async (name, outcome) => {
-    const { client } = scripted(Array.from({ length: 200 }, () => refusal(name)));
-    const line = new TextEncoder().encode("lock");
-    expect(await failureOf(client.raw.lock.lock({ name: line, lease: 1n }))).toMatchObject({ code: name, outcome });
-    const campaign = client.raw.election.campaign({ name: line, lease: 1n });
-    expect(await failureOf(campaign)).toMatchObject({ code: name, outcome });
+    const { client } = scripted(Array.from({ length: 200 }, () => serverError(name)));
+    const queueName = new TextEncoder().encode("lock");
+    expect(await catchError(client.raw.lock.lock({ name: queueName, lease: 1n }))).toMatchObject({
+      code: name,
+      outcome,
+    });
+    const campaign = client.raw.election.campaign({ name: queueName, lease: 1n });
+    expect(await catchError(campaign)).toMatchObject({ code: name, outcome });
   });
 
   it("keeps its unknown outcome if a later attempt is rejected", async () => {
-    const { client } = scripted([dropped, refusal("LeaseNotFound")]);
-    expect(await failureOf(client.put("k", "v", { retry: "idempotent" }))).toMatchObject({
+    const { client } = scripted([dropped, serverError("LeaseNotFound")]);
+    expect(await catchError(client.put("k", "v", { retry: "idempotent" }))).toMatchObject({
       code: "LeaseNotFound",
       outcome: "unknown",
       attempts: 2,
@@ -206,10 +215,10 @@ describe("a write", () => {
 
   it("tries the members for at most 600 ms while there is no leader, however long the backoff is", async () => {
     vi.useFakeTimers();
-    const { transport, client } = scripted(Array.from({ length: 200 }, () => refusal("NoLeader")));
+    const { transport, client } = scripted(Array.from({ length: 200 }, () => serverError("NoLeader")));
     const random = vi.spyOn(Math, "random").mockReturnValue(0.99);
     for (let pause = 0; pause < 6; pause++) random.mockReturnValueOnce(0);
-    const failing = failureOf(client.put("k", "v"));
+    const failing = catchError(client.put("k", "v"));
     await vi.advanceTimersByTimeAsync(599);
     const { length } = transport.attempts;
     await vi.advanceTimersByTimeAsync(3);
@@ -224,18 +233,18 @@ describe("a write", () => {
     await client.get("k");
     await client.get("k", { consistency: "serializable" });
     await client.put("k", "v", { requireLeader: false });
-    const asked = transport.attempts.map(({ metadata }) => metadata["hasleader"]);
-    expect(asked).toEqual(["true", "true", undefined, undefined]);
+    const requested = transport.attempts.map(({ metadata }) => metadata["hasleader"]);
+    expect(requested).toEqual(["true", "true", undefined, undefined]);
     expect(transport.attempts[0]?.metadata["client-api-version"]).toBe("3.7");
   });
 });
 
 describe("a server error that has its own error class", () => {
   it("is an instance of that class for every method", async () => {
-    const { client } = scripted([refusal("Compacted"), refusal("Compacted")]);
+    const { client } = scripted([serverError("Compacted"), serverError("Compacted")]);
     const unknown = { message: status.Compacted.message, compactRevision: 0n, resumeRevision: 0n };
     for (const call of [client.compact(1n), client.txn({ then: [op.put("k", "v")] })]) {
-      const error = await failureOf(call);
+      const error = await catchError(call);
       expect(error).toBeInstanceOf(CompactedError);
       expect(error).toMatchObject({ ...unknown, code: "Compacted", outcome: "not-applied", attempts: 1 });
     }
@@ -244,7 +253,7 @@ describe("a server error that has its own error class", () => {
   it("is an instance of that class even if an earlier attempt had an unknown outcome", async () => {
     const lacking = { grpcStatus: Code.UNIMPLEMENTED, message: "unknown method Put" };
     const { client } = scripted([dropped, lacking]);
-    const error = await failureOf(client.put("k", "v", { retry: "idempotent" }));
+    const error = await catchError(client.put("k", "v", { retry: "idempotent" }));
     expect(error).toBeInstanceOf(UnsupportedError);
     expect(error).toMatchObject({ method: "/etcdserverpb.KV/Put", outcome: "unknown" });
   });
@@ -252,8 +261,13 @@ describe("a server error that has its own error class", () => {
 
 describe("a read", () => {
   it("is retried on another endpoint after any transient error", async () => {
-    const passing: Answer[] = [dropped, refusal("LeaderChanged"), refusal("Timeout"), refusal("Stopped")];
-    const { transport, client } = scripted(passing);
+    const transientErrors: ScriptedResult[] = [
+      dropped,
+      serverError("LeaderChanged"),
+      serverError("Timeout"),
+      serverError("Stopped"),
+    ];
+    const { transport, client } = scripted(transientErrors);
     await client.get("k");
     expect(
       transport.attempts
@@ -266,14 +280,14 @@ describe("a read", () => {
 
   it("is not retried if retry is none", async () => {
     const { transport, client } = scripted([dropped]);
-    expect(await failureOf(client.get("k", { retry: "none" }))).toMatchObject({ outcome: "not-applied", attempts: 1 });
+    expect(await catchError(client.get("k", { retry: "none" }))).toMatchObject({ outcome: "not-applied", attempts: 1 });
     expect(transport.attempts).toHaveLength(1);
   });
 
   it("fails at its deadline with the error of each endpoint", async () => {
     vi.useFakeTimers();
     const { client } = scripted(Array.from({ length: 200 }, () => dropped));
-    const failing = failureOf(client.get("k", { timeoutMs: 150 }));
+    const failing = catchError(client.get("k", { timeoutMs: 150 }));
     await vi.advanceTimersByTimeAsync(151);
     const error = await failing;
     expect(error).toMatchObject({ code: "TimedOut", grpcStatus: 4, outcome: "not-applied", retryable: true });
@@ -286,7 +300,7 @@ describe("a read", () => {
       Array.from({ length: 200 }, () => dropped),
       { retry: { maxAttempts: 3 } },
     );
-    expect(await failureOf(client.get("k"))).toMatchObject({ code: "ConnectionLost", attempts: 3 });
+    expect(await catchError(client.get("k"))).toMatchObject({ code: "ConnectionLost", attempts: 3 });
     expect(transport.attempts).toHaveLength(3);
   });
 
@@ -296,7 +310,7 @@ describe("a read", () => {
       Array.from({ length: 300 }, () => dropped),
       { retry: { ...pauses, maxAttempts: 300 }, timeoutMs: 15_000 },
     );
-    expect(await failureOf(client.get("k"))).toMatchObject({ code: "ConnectionLost", attempts: 300 });
+    expect(await catchError(client.get("k"))).toMatchObject({ code: "ConnectionLost", attempts: 300 });
   });
 });
 
@@ -304,13 +318,13 @@ describe("the timeout of a call", () => {
   it("is shared by its attempts, each of which gets the remaining time", async () => {
     let nowMs = 0;
     const { transport, client } = scripted([dropped, dropped, dropped], { clock: { now: () => nowMs } });
-    transport.meanwhile = () => {
+    transport.onAttempt = () => {
       nowMs += 200;
     };
     await client.get("k", { timeoutMs: 1_000 });
     expect(transport.attempts.map(({ deadlineMs }) => deadlineMs)).toEqual([1_000, 800, 600, 400]);
     const late = scripted([dropped, dropped], { clock: { now: () => nowMs } });
-    late.transport.meanwhile = transport.meanwhile;
+    late.transport.onAttempt = transport.onAttempt;
     await expect(late.client.get("k", { timeoutMs: 400 })).rejects.toMatchObject({ code: "TimedOut", attempts: 2 });
   });
 
@@ -324,13 +338,13 @@ describe("the timeout of a call", () => {
 
   it("reports the last attempt's error if it expires while reconnecting", async () => {
     let nowMs = 0;
-    const refused: Answer = { grpcStatus: Code.UNAVAILABLE, message: "connect ECONNREFUSED", sent: false };
+    const refused: ScriptedResult = { grpcStatus: Code.UNAVAILABLE, message: "connect ECONNREFUSED", sent: false };
     const { transport, client } = scripted([refused], { endpoints: "a", clock: { now: () => nowMs } });
     transport.connected = false;
-    transport.connecting = () => {
+    transport.onConnect = () => {
       if (transport.attempts.length > 0) nowMs = 400;
     };
-    const error = await failureOf(client.get("k", { timeoutMs: 400 }));
+    const error = await catchError(client.get("k", { timeoutMs: 400 }));
     expect(error).toMatchObject({ code: "ConnectFailed", outcome: "not-applied" });
     expect(error.message).toContain("a: connect ECONNREFUSED");
   });
@@ -348,7 +362,7 @@ describe("the backoff between attempts", () => {
 });
 
 it("retries a write of a certificate-authenticated user after AuthOldRevision", async () => {
-  const refused = Array.from({ length: 3 }, () => refusal("AuthOldRevision"));
+  const refused = Array.from({ length: 3 }, () => serverError("AuthOldRevision"));
   const { transport, client } = scripted(refused);
   await client.put("k", "v");
   expect(transport.attempts).toHaveLength(4);
@@ -356,18 +370,18 @@ it("retries a write of a certificate-authenticated user after AuthOldRevision", 
 
 describe("a token", () => {
   it("is refreshed only once per call if it is rejected", async () => {
-    let asked = 0;
-    const token = (): string => `t${++asked}`;
-    const refused = [refusal("InvalidAuthToken"), refusal("AuthOldRevision")];
+    let requested = 0;
+    const token = (): string => `t${++requested}`;
+    const refused = [serverError("InvalidAuthToken"), serverError("AuthOldRevision")];
     const { transport, client } = scripted(refused, { auth: { token } });
-    expect(await failureOf(client.put("k", "v"))).toMatchObject({ code: "AuthOldRevision", outcome: "not-applied" });
+    expect(await catchError(client.put("k", "v"))).toMatchObject({ code: "AuthOldRevision", outcome: "not-applied" });
     await client.put("k", "v");
     expect(transport.attempts.map(({ metadata }) => metadata["token"])).toEqual(["t1", "t2", "t2"]);
   });
 
   it("is fetched again after a transient login failure", async () => {
     const login = { username: "u", password: "p" };
-    const { transport, client } = scripted([refusal("Timeout"), "ok", "ok"], { auth: login });
+    const { transport, client } = scripted([serverError("Timeout"), "ok", "ok"], { auth: login });
     await client.put("k", "v");
     expect(transport.attempts.map(({ path }) => path.split("/").at(-1))).toEqual([
       "Authenticate",
@@ -378,9 +392,9 @@ describe("a token", () => {
 
   it("that cannot be refreshed leaves the outcome of an earlier attempt unknown", async () => {
     const login = { username: "u", password: "p" };
-    const answers: Answer[] = ["ok", dropped, refusal("InvalidAuthToken"), refusal("AuthFailed")];
-    const { client } = scripted(answers, { auth: login });
-    expect(await failureOf(client.put("k", "v", { retry: "idempotent" }))).toMatchObject({
+    const script: ScriptedResult[] = ["ok", dropped, serverError("InvalidAuthToken"), serverError("AuthFailed")];
+    const { client } = scripted(script, { auth: login });
+    expect(await catchError(client.put("k", "v", { retry: "idempotent" }))).toMatchObject({
       code: "AuthFailed",
       outcome: "unknown",
     });
@@ -388,7 +402,7 @@ describe("a token", () => {
 
   it("is awaited only until the call's deadline", async () => {
     const { client } = scripted([], { auth: { token: () => new Promise<string>(() => {}) } });
-    expect(await failureOf(client.put("k", "v", { timeoutMs: 50 }))).toMatchObject({
+    expect(await catchError(client.put("k", "v", { timeoutMs: 50 }))).toMatchObject({
       code: "ConnectFailed",
       outcome: "not-applied",
     });

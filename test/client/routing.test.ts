@@ -10,22 +10,22 @@ afterEach(async () => {
   await Promise.all(open.splice(0).map((client) => client.close()));
 });
 
-function clientOf(cluster: FakeCluster, options: Partial<ClientOptions> = {}): EtcdClient {
+function createTrackedClient(cluster: FakeCluster, options: Partial<ClientOptions> = {}): EtcdClient {
   const client = createClient({ endpoints: [...cluster.members.keys()], transport: cluster, ...options });
   open.push(client);
   return client;
 }
 
 const writesAt = (cluster: FakeCluster, name: string): number =>
-  cluster.member(name).asked.filter((method) => method === "Put").length;
+  cluster.member(name).calls.filter((method) => method === "Put").length;
 const readsAt = (cluster: FakeCluster, name: string): number =>
-  cluster.member(name).asked.filter((method) => method === "Range").length;
+  cluster.member(name).calls.filter((method) => method === "Range").length;
 
 describe("leader-writes", () => {
   it("sends every write to the leader, including the first, and balances reads", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.leader = 2n;
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     for (let index = 0; index < 30; index++) {
       await client.put("k", "v");
       await client.get("k");
@@ -45,27 +45,27 @@ describe("leader-writes", () => {
   ])("sends the call to the leader when %s", async (_what, method, call) => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.leader = 3n;
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     for (let index = 0; index < 4; index++) await call(client);
-    expect(cluster.member("c").asked).toEqual(Array.from({ length: 4 }, () => method));
+    expect(cluster.member("c").calls).toEqual(Array.from({ length: 4 }, () => method));
   });
 
   it("treats a read-only transaction as a read", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     const range = { request: { $case: "requestRange" as const, value: { key: Uint8Array.of(1) } } };
     for (let index = 0; index < 6; index++) await client.raw.kv.txn({ success: [range] });
-    expect(["a", "b", "c"].map((name) => cluster.member(name).asked.length)).toEqual([2, 2, 2]);
-    cluster.member("a").failures.push(lost());
-    cluster.member("b").failures.push(lost());
-    cluster.member("c").failures.push(lost());
+    expect(["a", "b", "c"].map((name) => cluster.member(name).calls.length)).toEqual([2, 2, 2]);
+    cluster.member("a").failures.push(connectionReset());
+    cluster.member("b").failures.push(connectionReset());
+    cluster.member("c").failures.push(connectionReset());
     await client.raw.kv.txn({ success: [range] });
   });
 
   it("learns the leader from response headers without a Status call", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     for (const member of cluster.members.values()) member.hints = true;
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     const statuses = cluster.member("a").statusCount;
     cluster.leader = 3n;
@@ -78,7 +78,7 @@ describe("leader-writes", () => {
 
   it("looks up the leader again when a header shows a higher term", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.leader = 3n;
     cluster.term = 3n;
@@ -96,7 +96,7 @@ describe("leader-writes", () => {
     const refused = new TransportError(status.NoLeader.message, { grpcStatus: status.NoLeader.code, sent: true });
     for (const routing of ["leader-writes", "pinned"] as const) {
       const cluster = new FakeCluster(["a", "b"]);
-      const client = clientOf(cluster, { routing });
+      const client = createTrackedClient(cluster, { routing });
       await client.put("k", "v");
       cluster.member("a").failures.push(refused, refused);
       await client.put("k", "v");
@@ -106,12 +106,12 @@ describe("leader-writes", () => {
 
   it("waits for a new leader while the other members still report the failed one", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.member("a").up = false;
-    const asked = cluster.member("b").statusCount;
+    const statusCalls = cluster.member("b").statusCount;
     const put = client.put("k", "v");
-    await expect.poll(() => cluster.member("b").statusCount).toBeGreaterThan(asked + 1);
+    await expect.poll(() => cluster.member("b").statusCount).toBeGreaterThan(statusCalls + 1);
     expect(["b", "c"].map((name) => writesAt(cluster, name))).toEqual([0, 0]);
     cluster.leader = 3n;
     cluster.term = 3n;
@@ -123,31 +123,34 @@ describe("leader-writes", () => {
     const cluster = new FakeCluster(["a", "b"]);
     cluster.leader = 0n;
     let nowMs = 0;
-    const client = clientOf(cluster, { clock: { now: () => nowMs } });
+    const client = createTrackedClient(cluster, { clock: { now: () => nowMs } });
     await client.put("k", "v");
-    const introduced = cluster.member("a").statusCount;
+    const initialStatusCalls = cluster.member("a").statusCount;
     for (const halfSeconds of [1, 2, 3]) {
       nowMs = halfSeconds * 500;
       for (let index = 0; index < 10; index++) await client.put("k", "v");
-      expect(cluster.member("a").statusCount - introduced).toBe(halfSeconds);
+      expect(cluster.member("a").statusCount - initialStatusCalls).toBe(halfSeconds);
     }
   });
 
   it("reports a member without a leader as unhealthy", async () => {
     const cluster = new FakeCluster(["a"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     const { code, message } = status.NoLeader;
     cluster.member("a").failures.push(new TransportError(message, { grpcStatus: code, sent: true }));
     const events = client.status();
     await client.put("k", "v");
-    const told = { type: "unhealthy", endpoint: "a", attempt: 1, cause: { message } };
-    expect([(await events.next()).value, (await events.next()).value]).toMatchObject([{ type: "connected" }, told]);
+    const unhealthy = { type: "unhealthy", endpoint: "a", attempt: 1, cause: { message } };
+    expect([(await events.next()).value, (await events.next()).value]).toMatchObject([
+      { type: "connected" },
+      unhealthy,
+    ]);
   });
 
   it("uses a failed endpoint again after 5 s", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     let nowMs = 0;
-    const client = clientOf(cluster, { routing: "spread", clock: { now: () => nowMs } });
+    const client = createTrackedClient(cluster, { routing: "spread", clock: { now: () => nowMs } });
     cluster.member("a").up = false;
     for (let index = 0; index < 4; index++) await client.get("k");
     cluster.member("a").up = true;
@@ -163,16 +166,16 @@ describe("leader-writes", () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.leader = 99n;
     for (const member of cluster.members.values()) member.hints = true;
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     for (let index = 0; index < 30; index++) await client.put("k", "v");
     expect(["a", "b", "c"].map((name) => writesAt(cluster, name))).toEqual([10, 10, 10]);
-    const asked = ["a", "b", "c"].reduce((sum, name) => sum + cluster.member(name).statusCount, 0);
-    expect(asked).toBeLessThanOrEqual(6);
+    const statusCalls = ["a", "b", "c"].reduce((sum, name) => sum + cluster.member(name).statusCount, 0);
+    expect(statusCalls).toBeLessThanOrEqual(6);
   });
 
   it("uses the other members while the leader is unreachable, and returns to the leader when it recovers", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.member("a").up = false;
     await expect(client.put("k", "v")).resolves.toBeDefined();
@@ -189,7 +192,7 @@ describe("leader-writes", () => {
 
   it("does not treat an endpoint that several members share as the leader", async () => {
     const cluster = new FakeCluster(["proxy", "b"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     for (let index = 0; index < 12; index++) {
       cluster.member("proxy").memberId = [1n, 3n, 4n][index % 3] ?? 1n;
       await client.get("k");
@@ -205,7 +208,7 @@ describe("leader-writes", () => {
 
   it("follows the leader when a new member replaces it at the same endpoint", async () => {
     const cluster = new FakeCluster(["a", "b"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.member("a").memberId = 5n;
     cluster.leader = 5n;
@@ -224,14 +227,14 @@ describe("leader-writes", () => {
 describe("other routing modes", () => {
   it("spread: uses the endpoints round-robin", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster, { routing: "spread" });
+    const client = createTrackedClient(cluster, { routing: "spread" });
     for (let index = 0; index < 6; index++) await client.put("k", "v");
     expect(["a", "b", "c"].map((name) => writesAt(cluster, name))).toEqual([2, 2, 2]);
   });
 
   it("pinned: sends everything to the first working endpoint and does not probe the others", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster, { routing: "pinned" });
+    const client = createTrackedClient(cluster, { routing: "pinned" });
     for (let index = 0; index < 6; index++) await client.put("k", "v");
     expect(writesAt(cluster, "a")).toBe(6);
     expect(cluster.member("b").statusCount).toBe(0);
@@ -245,7 +248,7 @@ describe("other routing modes", () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.member("a").delayMs = 60;
     cluster.member("b").delayMs = 30;
-    const client = clientOf(cluster, { routing: "nearest" });
+    const client = createTrackedClient(cluster, { routing: "nearest" });
     await client.ready();
     for (let index = 0; index < 10; index++) await client.get("k");
     await client.put("k", "v");
@@ -257,14 +260,14 @@ describe("other routing modes", () => {
 describe("a target", () => {
   it("member ID is resolved to an endpoint by probing", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster, { routing: "spread" });
+    const client = createTrackedClient(cluster, { routing: "spread" });
     await client.get("k", { target: { memberId: 3n } });
     expect(readsAt(cluster, "c")).toBe(1);
   });
 
   it("member ID that no endpoint has fails with UnknownMember", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await expect(client.get("k", { target: { memberId: 0xabcn } })).rejects.toMatchObject({
       code: "UnknownMember",
       outcome: "not-applied",
@@ -275,7 +278,7 @@ describe("a target", () => {
   it("member is waited for while an unidentified endpoint is down", async () => {
     const cluster = new FakeCluster(["a", "b"]);
     cluster.member("b").up = false;
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     const get = client.get("k", { target: { memberId: 2n } });
     await expect(client.get("k", { target: { memberId: 2n }, timeoutMs: 100 })).rejects.toMatchObject({
       code: "ConnectFailed",
@@ -289,7 +292,7 @@ describe("a target", () => {
 describe("learners", () => {
   it("are detected from their error response on a client without credentials", async () => {
     const cluster = new FakeCluster(["voter", "learner"]);
-    const client = clientOf(cluster, { routing: "spread" });
+    const client = createTrackedClient(cluster, { routing: "spread" });
     const { code, message } = status.NotSupportedForLearner;
     cluster.member("learner").learner = true;
     // The first read also triggers a MemberList request, which a learner rejects too.
@@ -302,14 +305,14 @@ describe("learners", () => {
   it("are not used while a voter is available", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
     cluster.member("c").learner = true;
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     for (let index = 0; index < 9; index++) await client.get("k", { consistency: "linearizable" });
     expect(readsAt(cluster, "c")).toBe(0);
   });
 
   it("are avoided immediately after they reject a call as a learner", async () => {
     const cluster = new FakeCluster(["a", "b"]);
-    const client = clientOf(cluster, { routing: "pinned" });
+    const client = createTrackedClient(cluster, { routing: "pinned" });
     const { code, message } = status.NotSupportedForLearner;
     cluster.member("a").learner = true;
     cluster.member("a").failures.push(new TransportError(message, { grpcStatus: code, sent: true }));
@@ -322,20 +325,20 @@ describe("learners", () => {
 describe("serializable reads", () => {
   it("stick to one member, and switch if its revision is older than a previous read", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     const read = (): Promise<unknown> => client.get("k", { consistency: "serializable" });
     for (let index = 0; index < 9; index++) await read();
     const counts = ["a", "b", "c"].map((name) => readsAt(cluster, name));
     expect(counts.filter((count) => count > 0)).toEqual([9]);
-    const steady = ["a", "b", "c"][counts.indexOf(9)] ?? "";
-    cluster.member(steady).revision = 9n;
+    const stickyMember = ["a", "b", "c"][counts.indexOf(9)] ?? "";
+    cluster.member(stickyMember).revision = 9n;
     const { header } = await client.list("k", { consistency: "serializable" });
     expect(header.revision).toBe(10n);
   });
 
   it("accept an older revision once all members report it, as after a restore", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     const read = (): Promise<unknown> => client.get("k", { consistency: "serializable" });
     const counted = () => ["a", "b", "c"].reduce((sum, name) => sum + readsAt(cluster, name), 0);
     await read();
@@ -352,7 +355,7 @@ describe("serializable reads", () => {
 
   it("are balanced with spread routing", async () => {
     const cluster = new FakeCluster(["a", "b", "c"]);
-    const client = clientOf(cluster, { routing: "spread" });
+    const client = createTrackedClient(cluster, { routing: "spread" });
     for (let index = 0; index < 9; index++) await client.get("k", { consistency: "serializable" });
     expect(["a", "b", "c"].map((name) => readsAt(cluster, name))).toEqual([3, 3, 3]);
   });
@@ -362,13 +365,13 @@ describe("an endpoint of another cluster", () => {
   it("is outvoted by the majority and receives only Status calls", async () => {
     const cluster = new FakeCluster(["foreign", "b", "c"]);
     cluster.member("foreign").clusterId = 8n;
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     const events = client.status();
     for (let index = 0; index < 9; index++) {
       await client.put("k", "v");
       await client.get("k");
     }
-    expect(cluster.member("foreign").asked).toEqual([]);
+    expect(cluster.member("foreign").calls).toEqual([]);
     const seen: unknown[] = [];
     for await (const event of events) {
       seen.push(event);
@@ -379,7 +382,7 @@ describe("an endpoint of another cluster", () => {
 
   it("that is added later receives no writes, and its responses are discarded", async () => {
     const cluster = new FakeCluster(["a"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.add("foreign", { clusterId: 8n });
     client.setEndpoints(["foreign", "a"]);
@@ -387,7 +390,7 @@ describe("an endpoint of another cluster", () => {
       await client.put("k", "v");
       await client.get("k");
     }
-    expect(cluster.member("foreign").asked.filter((name) => name !== "Range")).toEqual([]);
+    expect(cluster.member("foreign").calls.filter((name) => name !== "Range")).toEqual([]);
     expect(readsAt(cluster, "foreign")).toBeLessThanOrEqual(1);
     expect(writesAt(cluster, "a")).toBe(7);
     client.setEndpoints(["foreign"]);
@@ -398,7 +401,7 @@ describe("an endpoint of another cluster", () => {
 
   it("is detected after a reconnect, before anything is written", async () => {
     const cluster = new FakeCluster(["a"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.member("a").up = false;
     const put = client.put("k", "v").catch((error: unknown) => error);
@@ -411,17 +414,17 @@ describe("an endpoint of another cluster", () => {
 
   it("is detected after the transport reconnects by itself, before anything is written", async () => {
     const cluster = new FakeCluster(["a"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.member("a").clusterId = 8n;
-    cluster.blink("a");
+    cluster.reconnect("a");
     await expect(client.put("k", "v")).rejects.toMatchObject({ code: "WrongCluster", outcome: "not-applied" });
     expect(writesAt(cluster, "a")).toBe(1);
   });
 
   it("that a spread read reaches first does not supply that read's result", async () => {
     const cluster = new FakeCluster(["a"]);
-    const client = clientOf(cluster, { routing: "spread" });
+    const client = createTrackedClient(cluster, { routing: "spread" });
     await client.put("k", "v");
     cluster.add("foreign", { clusterId: 8n });
     client.setEndpoints(["foreign", "a"]);
@@ -431,7 +434,7 @@ describe("an endpoint of another cluster", () => {
 
   it("can be targeted explicitly for a status call, but not for a write", async () => {
     const cluster = new FakeCluster(["a", "b"]);
-    const client = clientOf(cluster);
+    const client = createTrackedClient(cluster);
     await client.put("k", "v");
     cluster.add("foreign", { clusterId: 8n, memberId: 5n });
     const { header } = await client.maintenance.status({ target: { endpoint: "foreign" } });
@@ -444,6 +447,6 @@ describe("an endpoint of another cluster", () => {
   });
 });
 
-function lost(): TransportError {
+function connectionReset(): TransportError {
   return new TransportError("connection reset", { grpcStatus: Code.UNAVAILABLE, sent: true });
 }

@@ -10,18 +10,18 @@ import {
   type ScanOptions,
 } from "../../src/client/index.js";
 import { fc } from "../support/fast-check.js";
-import { StoreTransport, type StreamFate } from "../support/store-transport.js";
+import { StoreTransport, type StreamScript } from "../support/store-transport.js";
 
 const name = (index: number): string => `k/${String(index).padStart(4, "0")}`;
 
-async function filled(count: number, transport: StoreTransport, value = "v"): Promise<EtcdClient> {
+async function createFilledClient(count: number, transport: StoreTransport, value = "v"): Promise<EtcdClient> {
   const client = createClient({ endpoints: "store", transport });
   for (let index = 0; index < count; index++) await client.put(name(index), `${value}${index}`);
   transport.requests.length = 0;
   return client;
 }
 
-async function keysOf(client: EtcdClient, options: ScanOptions = {}): Promise<string[]> {
+async function scanKeys(client: EtcdClient, options: ScanOptions = {}): Promise<string[]> {
   const keys: string[] = [];
   for await (const { key } of client.scan({ prefix: "k/" }, options)) keys.push(key);
   return keys;
@@ -33,15 +33,15 @@ const requestNames = (transport: StoreTransport): string[] => transport.requests
 /** Returns the number of keys that the store counts during a paginated scan, if it reports each key as `countedAs` keys. */
 async function keysCounted(countedAs: bigint): Promise<number> {
   const transport = new StoreTransport({ always: "unimplemented" });
-  await using client = await filled(600, transport);
+  await using client = await createFilledClient(600, transport);
   [transport.countedAs, transport.keysCounted] = [countedAs, 0];
-  await expect(keysOf(client, { pageSize: 3 })).resolves.toHaveLength(600);
+  await expect(scanKeys(client, { pageSize: 3 })).resolves.toHaveLength(600);
   return transport.keysCounted;
 }
 
 describe("a scan", () => {
   it("returns the same keys as list, however its streams fail", async () => {
-    const fate = fc.oneof<fc.Arbitrary<StreamFate>[]>(
+    const fate = fc.oneof<fc.Arbitrary<StreamScript>[]>(
       fc.constantFrom("whole", "unimplemented"),
       fc.nat(4).map((breakAfter) => ({ breakAfter })),
       fc.nat(4).map((endAfter) => ({ endAfter })),
@@ -57,7 +57,7 @@ describe("a scan", () => {
       fc.asyncProperty(plan, async ({ count, first, pageSize, partKeys, keysOnly }) => {
         const transport = new StoreTransport({ first });
         transport.partKeys = partKeys;
-        await using client = await filled(count, transport);
+        await using client = await createFilledClient(count, transport);
         await client.put("l", "outside");
         const listed = await client.list({ prefix: "k/" }, { keysOnly });
         const scanned: KeyValue<string>[] = [];
@@ -99,7 +99,7 @@ describe("a scan", () => {
 
   it("stays at its initial revision during concurrent writes", async () => {
     for (const always of ["whole", "unimplemented"] as const) {
-      await using client = await filled(30, new StoreTransport({ always }));
+      await using client = await createFilledClient(30, new StoreTransport({ always }));
       const revision = (await client.last({ prefix: "k/" }))?.modRevision;
       const seen: string[] = [];
       for await (const page of client.scan({ prefix: "k/" }, { pageSize: 4 }).pages()) {
@@ -115,45 +115,49 @@ describe("a scan", () => {
 
   it("tries RangeStream once on a cluster that does not support it, then paginates", async () => {
     const transport = new StoreTransport({ always: "unimplemented" });
-    await using client = await filled(40, transport);
-    expect(await keysOf(client)).toEqual(names(40));
+    await using client = await createFilledClient(40, transport);
+    expect(await scanKeys(client)).toEqual(names(40));
     expect(requestNames(transport).filter((each) => each === "RangeStream")).toHaveLength(1);
     transport.requests.length = 0;
-    expect(await keysOf(client)).toEqual(names(40));
+    expect(await scanKeys(client)).toEqual(names(40));
     for await (const page of client.as(bytes).scan({ all: true }).pages()) expect(page.kvs).not.toEqual([]);
     expect(requestNames(transport)).not.toContain("RangeStream");
   });
 
   it("tries RangeStream again for another client", async () => {
     const transport = new StoreTransport({ always: "unimplemented" });
-    await using client = await filled(20, transport);
+    await using client = await createFilledClient(20, transport);
     await using other = createClient({ endpoints: "store", transport });
-    const streamsAsked = async (by: EtcdClient): Promise<number> => {
+    const countStreamRequests = async (by: EtcdClient): Promise<number> => {
       transport.requests.length = 0;
-      await keysOf(by);
+      await scanKeys(by);
       return requestNames(transport).filter((each) => each === "RangeStream").length;
     };
-    expect([await streamsAsked(client), await streamsAsked(client), await streamsAsked(other)]).toEqual([1, 0, 1]);
+    expect([
+      await countStreamRequests(client),
+      await countStreamRequests(client),
+      await countStreamRequests(other),
+    ]).toEqual([1, 0, 1]);
   });
 
   it("takes one request if the range fits in a page", async () => {
     const transport = new StoreTransport();
-    await using client = await filled(16, transport);
-    expect(await keysOf(client)).toHaveLength(16);
+    await using client = await createFilledClient(16, transport);
+    expect(await scanKeys(client)).toHaveLength(16);
     expect(requestNames(transport)).toEqual(["Range"]);
   });
 
   it("uses RangeStream after the first page if the server supports it", async () => {
     const transport = new StoreTransport();
-    await using client = await filled(40, transport);
-    await keysOf(client);
+    await using client = await createFilledClient(40, transport);
+    await scanKeys(client);
     expect(requestNames(transport)).toEqual(["Range", "RangeStream"]);
   });
 
   it("yields at most pageSize keys at a time, even if the server streams larger chunks", async () => {
     const transport = new StoreTransport();
     transport.partKeys = 30;
-    await using client = await filled(60, transport);
+    await using client = await createFilledClient(60, transport);
     const sizes: number[] = [];
     for await (const { kvs } of client.scan({ prefix: "k/" }, { pageSize: 8 }).pages()) sizes.push(kvs.length);
     expect(requestNames(transport)).toEqual(["Range", "RangeStream"]);
@@ -163,8 +167,8 @@ describe("a scan", () => {
   it("resumes after the last key if a stream breaks, ends early or stalls", async () => {
     for (const fate of [{ breakAfter: 2 }, { endAfter: 2 }, { hangAfter: 2 }]) {
       const transport = new StoreTransport({ first: [fate] });
-      await using client = await filled(40, transport);
-      expect(await keysOf(client, { timeoutMs: 200 })).toEqual(names(40));
+      await using client = await createFilledClient(40, transport);
+      expect(await scanKeys(client, { timeoutMs: 200 })).toEqual(names(40));
       expect(requestNames(transport)).toEqual(
         ["Range", "RangeStream", "Range", "RangeStream"].slice(0, transport.requests.length),
       );
@@ -175,15 +179,15 @@ describe("a scan", () => {
   it("falls back to pagination after a stream times out", async () => {
     const transport = new StoreTransport({ always: { hangAfter: 1 } });
     transport.partKeys = 5;
-    await using client = await filled(40, transport);
-    expect(await keysOf(client, { timeoutMs: 200, pageSize: 5 })).toEqual(names(40));
+    await using client = await createFilledClient(40, transport);
+    expect(await scanKeys(client, { timeoutMs: 200, pageSize: 5 })).toEqual(names(40));
     expect(requestNames(transport).filter((request) => request === "RangeStream")).toHaveLength(1);
   });
 
   it("requests smaller pages for large values and larger pages for small values", async () => {
     const small = new StoreTransport({ always: "unimplemented" });
-    await using tiny = await filled(700, small);
-    await keysOf(tiny);
+    await using tiny = await createFilledClient(700, small);
+    await scanKeys(tiny);
     const limits = small.requests.flatMap((request) => (request.name === "Range" ? [request.limit] : []));
     expect(limits).toEqual([16, 128, 512, 512].slice(0, limits.length));
 
@@ -192,13 +196,13 @@ describe("a scan", () => {
     const value = "x".repeat(400 * 1024);
     for (let index = 0; index < 24; index++) await heavy.put(name(index), value);
     large.requests.length = 0;
-    await keysOf(heavy);
+    await scanKeys(heavy);
     expect(large.requests.filter((each) => each.name === "Range").map((each) => each.limit)).toEqual([16, 2, 2, 2, 2]);
   });
 
   it("fails with Aborted if its signal is aborted while the stream is stalled", async () => {
     const transport = new StoreTransport({ always: { hangAfter: 1 } });
-    await using client = await filled(40, transport);
+    await using client = await createFilledClient(40, transport);
     const controller = new AbortController();
     const seen: string[] = [];
     const failure = await (async () => {
@@ -213,7 +217,7 @@ describe("a scan", () => {
 
   it("closes its stream when the consumer stops early", async () => {
     const transport = new StoreTransport();
-    await using client = await filled(60, transport);
+    await using client = await createFilledClient(60, transport);
     let count = 0;
     for await (const kv of client.scan({ prefix: "k/" })) if (kv.key && ++count === 25) break;
     expect(transport.streamsOpen).toBe(0);
@@ -221,14 +225,14 @@ describe("a scan", () => {
   });
 
   it("reports the revision of an empty range", async () => {
-    await using client = await filled(1, new StoreTransport());
+    await using client = await createFilledClient(1, new StoreTransport());
     const pages: unknown[] = [];
     for await (const page of client.scan({ prefix: "none/" }).pages()) pages.push(page);
     expect(pages).toEqual([{ revision: 2n, kvs: [] }]);
   });
 
   it("starts a new scan each time it is iterated", async () => {
-    await using client = await filled(3, new StoreTransport());
+    await using client = await createFilledClient(3, new StoreTransport());
     const scan = client.scan({ prefix: "k/" }, { keysOnly: true });
     const read = async (): Promise<number> => {
       let count = 0;

@@ -7,21 +7,21 @@ import { type ClientOptions, createClient, isEtcdError } from "../../src/client/
 import { onTargets, withServer } from "./on-targets.js";
 
 /** Yields every string and byte array reachable through an object's properties, which is more than test runners and `console.dir` print. */
-function* textsIn(value: unknown, seen = new Set<unknown>()): Generator<string> {
+function* reachableStrings(value: unknown, seen = new Set<unknown>()): Generator<string> {
   if (typeof value === "string") yield value;
   if (Object(value) !== value || seen.has(value)) return;
   seen.add(value);
   if (value instanceof Uint8Array) return yield Buffer.from(value).toString("latin1");
-  if (value instanceof Map || value instanceof Set) for (const entry of value) yield* textsIn(entry, seen);
+  if (value instanceof Map || value instanceof Set) for (const entry of value) yield* reachableStrings(entry, seen);
   for (const property of Object.values(Object.getOwnPropertyDescriptors(value as object)))
-    yield* textsIn(property.value, seen);
+    yield* reachableStrings(property.value, seen);
 }
 
 function expectNowhere(secret: string, things: Readonly<Record<string, unknown>>): void {
   for (const [name, thing] of Object.entries(things)) {
     expect(inspect(thing, { depth: 12, showHidden: true }), name).not.toContain(secret);
     expect(
-      [...textsIn(thing)].some((text) => text.includes(secret)),
+      [...reachableStrings(thing)].some((text) => text.includes(secret)),
       name,
     ).toBe(false);
   }
@@ -48,8 +48,8 @@ onTargets("secrets", (target) => {
   it.each(["grpc", "grpc-js"] as const)(
     "are not exposed by objects that hold a stream or a call, with transport %s",
     async (transport) => {
-      const over = transport === "grpc" ? {} : { transport };
-      await using client = createClient({ endpoints, auth: { token: "s3cret-token" }, ...over });
+      const transportOption = transport === "grpc" ? {} : { transport };
+      await using client = createClient({ endpoints, auth: { token: "s3cret-token" }, ...transportOption });
       await client.put("a", "1");
       const watch = client.watch("a");
       await watch.started;

@@ -6,7 +6,7 @@ import { type Connection, type Transport, TransportError } from "../../src/clien
 
 const header = { clusterId: 7n, memberId: 1n, revision: 1n, raftTerm: 2n };
 
-class Store implements Connection {
+class FakeStore implements Connection {
   raftIndex = 10n;
   puts = 0;
   /** etcd 3.4 checks tokens for KV calls only. */
@@ -47,7 +47,7 @@ class Store implements Connection {
   }
 }
 
-function clientOf(stores: Record<string, Store>, options: Partial<ClientOptions> = {}) {
+function clientFor(stores: Record<string, FakeStore>, options: Partial<ClientOptions> = {}) {
   const transport: Transport = { connect: (endpoint) => stores[new URL(endpoint).hostname]! };
   const endpoints = Object.keys(stores).map((name) => `http://${name}:1`);
   return createClient({ ...options, endpoints, transport, auth: { username: "root", password: "pw" } });
@@ -62,10 +62,13 @@ describe("a call to separate stores with authentication", () => {
       vi.spyOn(Math, "random").mockReturnValue(firstEndpoint / 1000);
       for (const checks of [/./, /Put|Range/]) {
         for (const call of ["put", "get"]) {
-          const stores = { a: Object.assign(new Store(), { checks }), b: Object.assign(new Store(), { checks }) };
+          const stores = {
+            a: Object.assign(new FakeStore(), { checks }),
+            b: Object.assign(new FakeStore(), { checks }),
+          };
           stores.b.raftIndex += offset;
           // With this routing, a read does not wait for a Status.
-          await using client = clientOf(stores, call === "get" ? { routing: "spread" } : {});
+          await using client = clientFor(stores, call === "get" ? { routing: "spread" } : {});
           const result = call === "put" ? client.put("key", "value") : client.get("key");
           await expect(result, `${call}, ${checks}`).rejects.toMatchObject({ code: "WrongCluster" });
           for (const store of Object.values(stores)) expect(store).toMatchObject({ puts: 0, foreignReads: 0 });
@@ -76,16 +79,16 @@ describe("a call to separate stores with authentication", () => {
 
   it("is rejected if the client has already logged in", async () => {
     for (const endpoint of ["http://a:1", "http://b:1"]) {
-      const stores = { a: new Store(), b: new Store() };
-      await using client = clientOf(stores);
+      const stores = { a: new FakeStore(), b: new FakeStore() };
+      await using client = clientFor(stores);
       await client.raw.cluster.memberList({}, { target: { endpoint } });
       await expect(client.put("key", "value")).rejects.toMatchObject({ code: "WrongCluster" });
     }
   });
 
   it("is sent if both endpoints lead to the same store", async () => {
-    const store = new Store();
-    await using client = clientOf({ a: store, b: store });
+    const store = new FakeStore();
+    await using client = clientFor({ a: store, b: store });
     await client.put("key", "value");
     expect(store).toMatchObject({ puts: 1, raftIndex: 11n });
   });

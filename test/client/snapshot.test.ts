@@ -96,18 +96,18 @@ onTargets("snapshot", (target) => {
   });
 
   it("is aborted by its signal and leaves no file", async () => {
-    const giveUp = new AbortController();
+    const controller = new AbortController();
     const download = client.maintenance.snapshot({
-      signal: giveUp.signal,
-      onProgress: () => giveUp.abort(new Error("enough")),
+      signal: controller.signal,
+      onProgress: () => controller.abort(new Error("enough")),
     });
     await expect(download.save(join(folder, "db"))).rejects.toMatchObject({ code: "Aborted" });
     expect(readdirSync(folder)).toEqual([]);
   });
 
   it("fails like any other call if it cannot start", async () => {
-    await using nobody = createClient({ endpoints: "127.0.0.1:1", connectTimeoutMs: 200 });
-    const attempt = nobody.maintenance.snapshot({ timeoutMs: 300 }).save(join(folder, "db"));
+    await using unreachable = createClient({ endpoints: "127.0.0.1:1", connectTimeoutMs: 200 });
+    const attempt = unreachable.maintenance.snapshot({ timeoutMs: 300 }).save(join(folder, "db"));
     await expect(attempt).rejects.toMatchObject({ name: "EtcdError", outcome: "not-applied" });
     const missing = client.maintenance.snapshot().save(join(folder, "no", "such", "folder"));
     await expect(missing).rejects.toMatchObject({ code: "ENOENT" });

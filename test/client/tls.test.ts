@@ -4,25 +4,25 @@ import { createServer, Socket } from "node:net";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
 import { createClient, type LogEntry, type TlsOptions } from "../../src/client/index.js";
-import { settingsOf } from "../../src/client/options.js";
-import { parseEndpoint } from "../../src/client/transport/endpoint-forms.js";
+import { resolveSettings } from "../../src/client/options.js";
+import { parseEndpoint } from "../../src/client/transport/endpoint-urls.js";
 import { grpcTransport } from "../../src/client/transport/lazy-grpc.js";
-import { connectorFor } from "../../src/client/transport/socket.js";
-import { Authority, type Issued } from "../support/certificates.js";
+import { connectorFor } from "../../src/client/transport/socket-connector.js";
+import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
 import { hourMs, waitedOutMs } from "../support/timing.js";
 
-let authority: Authority;
-let stranger: Authority;
-let server: Issued;
+let trustedCa: TestCa;
+let untrustedCa: TestCa;
+let server: IssuedCertificate;
 beforeAll(async () => {
-  authority = await Authority.create("house CA");
-  stranger = await Authority.create("some other CA");
-  server = await authority.issue({ commonName: "the server" });
+  trustedCa = await TestCa.create("house CA");
+  untrustedCa = await TestCa.create("some other CA");
+  server = await trustedCa.issue({ commonName: "the server" });
 });
 afterAll(() => {
-  authority.remove();
-  stranger.remove();
+  trustedCa.remove();
+  untrustedCa.remove();
 });
 
 /** Returns the error of a get. The get must fail before its deadline, since a retry cannot fix these failures. */
@@ -49,56 +49,56 @@ describe("a failed handshake names the certificate, the reason and the option", 
     ],
     ["is not valid yet", { from: 24, until: 48 }, /server's certificate \(CN=the server.*is not valid yet/],
   ])("when the server's certificate %s", async (_, validHours, text) => {
-    const { cert, key } = await authority.issue({ commonName: "the server", validHours });
+    const { cert, key } = await trustedCa.issue({ commonName: "the server", validHours });
     await using stub = await startGrpcStub({ tls: { cert, key } });
-    expect((await failure(stub.endpoint, { ca: authority.ca })).message).toMatch(text);
+    expect((await failure(stub.endpoint, { ca: trustedCa.ca })).message).toMatch(text);
   });
 
   it("when its issuer is not trusted", async () => {
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
-    const { message } = await failure(stub.endpoint, { ca: { file: stranger.caFile } });
+    const { message } = await failure(stub.endpoint, { ca: { file: untrustedCa.caFile } });
     expect(message).toContain("(CN=the server, issued by CN=house CA");
-    expect(message).toContain(`was not issued by a CA in tls.ca (${stranger.caFile})`);
+    expect(message).toContain(`was not issued by a CA in tls.ca (${untrustedCa.caFile})`);
     expect((await failure(stub.endpoint, undefined)).message).toContain("Node's root certificates (tls.ca is not set)");
   });
 
   it("when it is for another name", async () => {
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
-    const { message } = await failure(stub.endpoint, { ca: authority.ca, serverName: "db.example" });
+    const { message } = await failure(stub.endpoint, { ca: trustedCa.ca, serverName: "db.example" });
     expect(message).toContain("is not valid for db.example, only for IP Address:127.0.0.1");
     expect(message).toContain("tls.serverName");
   });
 
   it("when the server checks the client certificate after the handshake and closes the connection", async () => {
-    const { cert, key } = await stranger.issue();
-    const demands = {
+    const { cert, key } = await untrustedCa.issue();
+    const serverTls = {
       cert: server.cert,
       key: server.key,
-      ca: authority.ca,
+      ca: trustedCa.ca,
       requestCert: true,
       rejectUnauthorized: true,
     };
-    await using stub = await startGrpcStub({ tls: demands });
-    await using client = createClient({ endpoints: stub.endpoint, tls: { ca: authority.ca, cert, key } });
+    await using stub = await startGrpcStub({ tls: serverTls });
+    await using client = createClient({ endpoints: stub.endpoint, tls: { ca: trustedCa.ca, cert, key } });
     await expect(client.get("x", { timeoutMs: waitedOutMs })).rejects.toMatchObject({
       code: "ConnectFailed",
       message: expect.stringContaining("it may reject the client certificate tls.cert"),
     });
-    await using bare = createClient({ endpoints: stub.endpoint, tls: { ca: authority.ca } });
+    await using bare = createClient({ endpoints: stub.endpoint, tls: { ca: trustedCa.ca } });
     await expect(bare.get("x")).rejects.toThrow("the server requires a client certificate: set tls.cert and tls.key");
   });
 
   it("when the server uses plaintext", async () => {
     await using stub = await startGrpcStub();
-    const { message } = await failure(stub.endpoint.replace("http:", "https:"), { ca: authority.ca });
+    const { message } = await failure(stub.endpoint.replace("http:", "https:"), { ca: trustedCa.ca });
     expect(message).toContain("does not use TLS: use http://");
   });
 
   it("when the server resets the connection before the handshake", async () => {
-    const tls = { ca: { file: authority.caFile } };
+    const tls = { ca: { file: trustedCa.caFile } };
     const url = parseEndpoint("https://127.0.0.1:1", true);
     const socket = new Socket();
-    const opening = connectorFor(url, settingsOf({ endpoints: "https://127.0.0.1:1", tls }))
+    const opening = connectorFor(url, resolveSettings({ endpoints: "https://127.0.0.1:1", tls }))
       .attempt()
       .open(socket);
     // The connection breaks while the files are read.
@@ -118,8 +118,8 @@ describe("invalid TLS options are reported before connecting", () => {
   const nowhere = "https://127.0.0.1:1";
 
   it("a key that does not match the certificate", async () => {
-    const other = await authority.issue();
-    const tls = { ca: authority.ca, cert: { file: server.certFile }, key: { file: other.keyFile } };
+    const other = await trustedCa.issue();
+    const tls = { ca: trustedCa.ca, cert: { file: server.certFile }, key: { file: other.keyFile } };
     const { message } = await failure(nowhere, tls);
     expect(message).toContain(
       `tls.key (${other.keyFile}) is not the key of the certificate in tls.cert (${server.certFile})`,
@@ -127,7 +127,7 @@ describe("invalid TLS options are reported before connecting", () => {
   });
 
   it("a missing file", async () => {
-    const { message } = await failure(nowhere, { ca: { file: join(authority.directory, "gone.pem") } });
+    const { message } = await failure(nowhere, { ca: { file: join(trustedCa.directory, "gone.pem") } });
     expect(message).toMatch(/tls\.ca \(.*gone\.pem\) cannot be read: ENOENT/);
   });
 
@@ -157,20 +157,20 @@ describe("invalid TLS options are reported before connecting", () => {
 });
 
 /** Creates a connection that the test can break repeatedly, to check which client certificate the next handshake presents. */
-async function rotating(reloadIntervalMs: number) {
-  const [certFile, keyFile] = ["rotating.crt", "rotating.key"].map((name) => join(authority.directory, name)) as [
+async function createRotationFixture(reloadIntervalMs: number) {
+  const [certFile, keyFile] = ["rotating.crt", "rotating.key"].map((name) => join(trustedCa.directory, name)) as [
     string,
     string,
   ];
-  const [first, second] = [await authority.issue(), await authority.issue()];
+  const [first, second] = [await trustedCa.issue(), await trustedCa.issue()];
   await writeFile(certFile, first.cert);
   await writeFile(keyFile, first.key);
   const stub = await startGrpcStub({
-    tls: { cert: server.cert, key: server.key, ca: authority.ca, requestCert: true, rejectUnauthorized: true },
+    tls: { cert: server.cert, key: server.key, ca: trustedCa.ca, requestCert: true, rejectUnauthorized: true },
   });
   const entries: LogEntry[] = [];
-  const tls = { ca: authority.ca, cert: { file: certFile }, key: { file: keyFile }, reloadIntervalMs };
-  const settings = settingsOf({ endpoints: stub.endpoint, tls, log: (entry) => void entries.push(entry) });
+  const tls = { ca: trustedCa.ca, cert: { file: certFile }, key: { file: keyFile }, reloadIntervalMs };
+  const settings = resolveSettings({ endpoints: stub.endpoint, tls, log: (entry) => void entries.push(entry) });
   const connection = grpcTransport.connect(stub.endpoint, settings);
   /** Breaks the connection and returns the serial number of the certificate that the next one presents. */
   const reconnect = async (): Promise<string | undefined> => {
@@ -208,30 +208,30 @@ async function put(file: string, text: string): Promise<void> {
 
 describe("rotated certificates", () => {
   it("are used by the next connection, but only once the certificate and key match", async () => {
-    await using world = await rotating(0);
-    const { first, second, entries } = world;
-    expect(await world.reconnect()).toBe(first.serial);
-    await put(world.certFile, second.cert);
-    expect(await world.reconnect()).toBe(first.serial);
-    expect(await world.reconnect()).toBe(first.serial);
+    await using fixture = await createRotationFixture(0);
+    const { first, second, entries } = fixture;
+    expect(await fixture.reconnect()).toBe(first.serial);
+    await put(fixture.certFile, second.cert);
+    expect(await fixture.reconnect()).toBe(first.serial);
+    expect(await fixture.reconnect()).toBe(first.serial);
     expect(entries).toMatchObject([
       { level: "warn", message: expect.stringContaining("is not the key of the certificate") },
     ]);
-    await put(world.keyFile, second.key.slice(0, 100));
-    expect(await world.reconnect()).toBe(first.serial);
-    await put(world.keyFile, second.key);
-    expect(await world.reconnect()).toBe(second.serial);
-    await put(world.certFile, "");
-    expect(await world.reconnect()).toBe(second.serial);
+    await put(fixture.keyFile, second.key.slice(0, 100));
+    expect(await fixture.reconnect()).toBe(first.serial);
+    await put(fixture.keyFile, second.key);
+    expect(await fixture.reconnect()).toBe(second.serial);
+    await put(fixture.certFile, "");
+    expect(await fixture.reconnect()).toBe(second.serial);
   });
 
   it("are not reloaded before reloadIntervalMs has passed", async () => {
-    await using world = await rotating(3_600_000);
-    expect(await world.reconnect()).toBe(world.first.serial);
-    await put(world.certFile, world.second.cert);
-    await put(world.keyFile, world.second.key);
-    expect(await world.reconnect()).toBe(world.first.serial);
-    expect(world.entries).toEqual([]);
+    await using fixture = await createRotationFixture(3_600_000);
+    expect(await fixture.reconnect()).toBe(fixture.first.serial);
+    await put(fixture.certFile, fixture.second.cert);
+    await put(fixture.keyFile, fixture.second.key);
+    expect(await fixture.reconnect()).toBe(fixture.first.serial);
+    expect(fixture.entries).toEqual([]);
   });
 });
 
@@ -240,7 +240,7 @@ describe("insecureSkipVerify", () => {
 
   it("emits one process warning if no logger is configured", async () => {
     const warning = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-    const { cert, key } = await stranger.issue({ names: [] });
+    const { cert, key } = await untrustedCa.issue({ names: [] });
     await using stub = await startGrpcStub({ tls: { cert, key } });
     await using client = createClient({ endpoints: stub.endpoint, tls: { insecureSkipVerify: true } });
     await client.raw.kv.range({ key: new Uint8Array([1]) });
@@ -252,13 +252,13 @@ describe("insecureSkipVerify", () => {
 });
 
 it("treats a connection that the server closes during the handshake as retryable", async () => {
-  const hangUp = createServer((socket) => void socket.once("data", () => socket.destroy()));
-  await new Promise<void>((resolve) => hangUp.listen(0, "127.0.0.1", resolve));
-  const address = hangUp.address();
+  const closingServer = createServer((socket) => void socket.once("data", () => socket.destroy()));
+  await new Promise<void>((resolve) => closingServer.listen(0, "127.0.0.1", resolve));
+  const address = closingServer.address();
   if (address === null || typeof address === "string") throw new Error("the server is not bound to a TCP port");
-  await using client = createClient({ endpoints: `https://127.0.0.1:${address.port}`, tls: { ca: authority.ca } });
+  await using client = createClient({ endpoints: `https://127.0.0.1:${address.port}`, tls: { ca: trustedCa.ca } });
   const error = await client.get("x", { timeoutMs: waitedOutMs }).catch((cause: unknown) => cause);
   expect(error).toMatchObject({ code: "ConnectFailed", retryable: true });
   expect(String(error)).toContain("closed the connection during the handshake");
-  await new Promise((resolve) => hangUp.close(resolve));
+  await new Promise((resolve) => closingServer.close(resolve));
 });

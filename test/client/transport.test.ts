@@ -10,7 +10,7 @@ import { describe, expect, it } from "vitest";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { kvMethods, streamMethods } from "../../src/client/calls/methods.js";
 import type { ClientOptions } from "../../src/client/index.js";
-import { settingsOf } from "../../src/client/options.js";
+import { resolveSettings } from "../../src/client/options.js";
 import { connectGrpcJs } from "../../src/client/transport/grpc-js.js";
 import { grpcJsTransport, grpcTransport } from "../../src/client/transport/lazy-grpc.js";
 import type {
@@ -22,21 +22,21 @@ import type {
 } from "../../src/client/transport/transport.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
-import { startSlowLine } from "../support/slow-line.js";
+import { startSlowLink } from "../support/slow-link.js";
 import { useStallFreeClock } from "../support/timing.js";
 
 const range = kvMethods.range.fromPartial({ key: new Uint8Array([1]) });
 const plainCall: WireCall = { metadata: { "client-api-version": "3.7" }, deadlineMs: 15_000, signal: undefined };
-const patient = { timeoutMs: 15_000, signal: undefined };
+const readyOptions = { timeoutMs: 15_000, signal: undefined };
 
-const late = { name: "TransportError", grpcStatus: 4 };
+const deadlineExceeded = { name: "TransportError", grpcStatus: 4 };
 
 type Open = (endpoint: string, options?: Partial<ClientOptions>, events?: ConnectionEvent[]) => Connection;
 
 /** Returns a function that opens connections with `transport`. The caller must close them. */
 function opener(transport: Transport): Open {
   return (endpoint, options = {}, events = []) => {
-    const settings = settingsOf({ ...options, endpoints: endpoint });
+    const settings = resolveSettings({ ...options, endpoints: endpoint });
     return transport.connect(endpoint, { ...settings, onConnection: (event) => void events.push(event) });
   };
 }
@@ -66,7 +66,7 @@ describe.each([
       expect(performance.now() - startedMs).toBeGreaterThanOrEqual(connectTimeoutMs * 0.8);
       expect(events).toMatchObject([{ type: "failed", endpoint: proxy.endpoint }]);
       proxy.admit("all");
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       expect(connection.isReady()).toBe(true);
       connection.close();
       expect(events.map(({ type }) => type)).toEqual(["failed", "connected", "disconnected"]);
@@ -74,7 +74,7 @@ describe.each([
 
     it("reports the system error if the port is closed", async () => {
       const connection = open("http://127.0.0.1:1");
-      const called = connection.ready(patient).then(() => connection.unary(kvMethods.range, range, plainCall));
+      const called = connection.ready(readyOptions).then(() => connection.unary(kvMethods.range, range, plainCall));
       const failure: TransportError = await called.then(
         () => Promise.reject(new Error("the call succeeded")),
         (error) => error,
@@ -84,9 +84,9 @@ describe.each([
     });
 
     it("stops waiting when its signal is aborted", async () => {
-      const mute = createServer();
-      await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
-      const address = mute.address();
+      const unresponsiveServer = createServer();
+      await new Promise<void>((resolve) => unresponsiveServer.listen(0, "127.0.0.1", resolve));
+      const address = unresponsiveServer.address();
       if (address === null || typeof address === "string") throw new Error("the server is not bound to a TCP port");
       const connection = open(`http://127.0.0.1:${address.port}`);
       const controller = new AbortController();
@@ -94,14 +94,14 @@ describe.each([
       controller.abort();
       await expect(waiting).rejects.toMatchObject({ sent: false, message: "aborted while connecting" });
       connection.close();
-      mute.close();
+      unresponsiveServer.close();
     });
 
     it("works over a unix socket, with the file name as the authority", async () => {
       const directory = mkdtempSync(join(tmpdir(), "litecd-unix-"));
       await using stub = await startGrpcStub({ path: join(directory, "etcd:2379") });
       const connection = open(stub.endpoint);
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       await connection.unary(kvMethods.range, range, plainCall);
       expect(stub.headers[0]?.[":authority"]).toBe("etcd:2379");
       connection.close();
@@ -111,18 +111,18 @@ describe.each([
     it("rejects calls after the connection is closed", async () => {
       await using stub = await startGrpcStub();
       const connection = open(stub.endpoint);
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       connection.close();
       await expect(connection.unary(kvMethods.range, range, plainCall)).rejects.toMatchObject({ sent: false });
-      await expect(connection.ready(patient)).rejects.toMatchObject({ sent: false });
+      await expect(connection.ready(readyOptions)).rejects.toMatchObject({ sent: false });
     });
   });
 
   describe("a call", () => {
     it("sends its metadata and deadline, and can be aborted", async () => {
-      await using stub = await startGrpcStub({ answer: null });
+      await using stub = await startGrpcStub({ response: null });
       const connection = open(stub.endpoint);
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       const controller = new AbortController();
       const metadata = { "client-api-version": "3.7", token: "t.1" };
       const call = connection.unary(kvMethods.range, range, { metadata, deadlineMs: 9_000, signal: controller.signal });
@@ -140,9 +140,9 @@ describe.each([
       const value = Buffer.alloc(5 * 1024 * 1024, "v");
       const kv = { key: new Uint8Array([1]), value };
       const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [kv] })).finish();
-      await using stub = await startGrpcStub({ answer });
+      await using stub = await startGrpcStub({ response: answer });
       const connection = open(stub.endpoint, { requestBytesMax: 100 });
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       const { kvs } = await connection.unary(kvMethods.range, range, plainCall);
       expect(Buffer.compare(Buffer.from(kvs[0]?.value ?? []), value)).toBe(0);
       const put = kvMethods.put.fromPartial({ value: new Uint8Array(101) });
@@ -152,9 +152,9 @@ describe.each([
     });
 
     it("fails if its response cannot be decoded, without breaking the connection", async () => {
-      await using stub = await startGrpcStub({ answer: new Uint8Array([0xff, 0xff, 0xff]) });
+      await using stub = await startGrpcStub({ response: new Uint8Array([0xff, 0xff, 0xff]) });
       const connection = open(stub.endpoint);
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       await expect(connection.unary(kvMethods.range, range, plainCall)).rejects.toMatchObject({
         grpcStatus: 13,
         sent: true,
@@ -168,7 +168,7 @@ describe.each([
   it("decodes at most three messages of a stream ahead of the consumer", async () => {
     await using stub = await startGrpcStub({ streamLength: 50 });
     const connection = open(stub.endpoint);
-    await connection.ready(patient);
+    await connection.ready(readyOptions);
     let decoded = 0;
     const decode = (bytes: Uint8Array): rpc.RangeStreamResponse => {
       decoded += 1;
@@ -191,10 +191,10 @@ describe.each([
     const keepAlive = { timeMs: 150, timeoutMs: 150 };
 
     it("detect a black-holed connection while a call is pending", async () => {
-      await using stub = await startGrpcStub({ answer: null });
+      await using stub = await startGrpcStub({ response: null });
       await using proxy = await startTcpProxy(stub.endpoint);
       const connection = open(proxy.endpoint, { keepAlive });
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       const watch = connection.duplex(streamMethods.watch, { ...plainCall, deadlineMs: undefined });
       const next = watch[Symbol.asyncIterator]().next();
       await expect.poll(() => stub.headers.length).toBe(1);
@@ -207,17 +207,17 @@ describe.each([
       using _ = useStallFreeClock();
       const value = Buffer.alloc(120_000, "v");
       const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
-      await using stub = await startGrpcStub({ answer });
-      await using line = await startSlowLine(stub.endpoint, 250_000);
-      const connection = open(line.endpoint, { keepAlive });
-      await connection.ready(patient);
+      await using stub = await startGrpcStub({ response: answer });
+      await using link = await startSlowLink(stub.endpoint, 250_000);
+      const connection = open(link.endpoint, { keepAlive });
+      await connection.ready(readyOptions);
       const { kvs } = await connection.unary(kvMethods.range, range, plainCall);
       expect(kvs[0]?.value).toHaveLength(value.length);
       const put = kvMethods.range.fromPartial({ key: value });
       await connection.unary(kvMethods.range, put, plainCall);
       const cut = connection.unary(kvMethods.range, range, plainCall);
       await expect.poll(() => stub.headers.length).toBe(3);
-      line.die();
+      link.blackHole();
       await expect(cut).rejects.toMatchObject({ name: "TransportError", grpcStatus: 14 });
       connection.close();
     });
@@ -226,7 +226,7 @@ describe.each([
       await using stub = await startGrpcStub();
       await using proxy = await startTcpProxy(stub.endpoint);
       const connection = open(proxy.endpoint, { keepAlive });
-      await connection.ready(patient);
+      await connection.ready(readyOptions);
       await connection.unary(kvMethods.range, range, plainCall);
       proxy.flow({ requests: "swallow", replies: "swallow" });
       const sinceMs = performance.now();
@@ -244,10 +244,10 @@ it("extends the default deadline of a call while data is flowing, but not once i
   using _ = useStallFreeClock();
   const value = Buffer.alloc(120_000, "v");
   const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
-  await using stub = await startGrpcStub({ answer });
-  await using line = await startSlowLine(stub.endpoint, 250_000);
-  const connection = opener(grpcTransport)(line.endpoint);
-  await connection.ready(patient);
+  await using stub = await startGrpcStub({ response: answer });
+  await using link = await startSlowLink(stub.endpoint, 250_000);
+  const connection = opener(grpcTransport)(link.endpoint);
+  await connection.ready(readyOptions);
   // Each transfer takes about half a second, which exceeds this deadline.
   const call: WireCall = { ...plainCall, deadlineMs: 250, isPatient: true };
   const { kvs } = await connection.unary(kvMethods.range, range, call);
@@ -255,9 +255,11 @@ it("extends the default deadline of a call while data is flowing, but not once i
   await connection.unary(kvMethods.range, kvMethods.range.fromPartial({ key: value }), call);
   // No deadline is sent, so the server cannot end the call either.
   expect(stub.headers.map((headers) => headers["grpc-timeout"])).toEqual([undefined, undefined]);
-  await expect(connection.unary(kvMethods.range, range, { ...call, isPatient: false })).rejects.toMatchObject(late);
-  line.die();
-  await expect(connection.unary(kvMethods.range, range, call)).rejects.toMatchObject(late);
+  await expect(connection.unary(kvMethods.range, range, { ...call, isPatient: false })).rejects.toMatchObject(
+    deadlineExceeded,
+  );
+  link.blackHole();
+  await expect(connection.unary(kvMethods.range, range, call)).rejects.toMatchObject(deadlineExceeded);
   connection.close();
 });
 
@@ -267,7 +269,7 @@ it("fails after connectTimeoutMs with grpc-js even if the attempt was slow to st
   proxy.admit("silent");
   const events: ConnectionEvent[] = [];
   const connectTimeoutMs = 200;
-  const settings = settingsOf({ endpoints: proxy.endpoint, connectTimeoutMs });
+  const settings = resolveSettings({ endpoints: proxy.endpoint, connectTimeoutMs });
   const connection = connectGrpcJs(proxy.endpoint, { ...settings, onConnection: (event) => void events.push(event) });
   const { channel } = connection as unknown as { readonly channel: ReturnType<Client["getChannel"]> };
   const begin = channel.getConnectivityState.bind(channel);
@@ -296,7 +298,7 @@ it("applies grpc-js interceptors to unary calls and streams", async () => {
     });
   };
   const connection = opener(grpcTransport)(stub.endpoint, { interceptors: [spy] });
-  await connection.ready(patient);
+  await connection.ready(readyOptions);
   await connection.unary(kvMethods.range, range, plainCall);
   const request = streamMethods.snapshot.fromPartial({});
   for await (const message of connection.serverStream(streamMethods.snapshot, request, plainCall))
@@ -330,10 +332,10 @@ it("does not load grpc-js when the package is imported", async () => {
     return seen;
   };
   const [entry = ""] = outputs.find(([, output]) => output.entryPoint?.endsWith("src/client/index.ts")) ?? [];
-  const atOnce = [...loadedWith(entry)].flatMap((path) => Object.keys(metafile.outputs[path]?.inputs ?? {}));
-  const ever = outputs.flatMap(([, { inputs }]) => Object.keys(inputs));
-  expect(atOnce.filter(isGrpc)).toEqual([]);
-  expect(ever.filter(isGrpc).length).toBeGreaterThan(10);
+  const eagerModules = [...loadedWith(entry)].flatMap((path) => Object.keys(metafile.outputs[path]?.inputs ?? {}));
+  const allModules = outputs.flatMap(([, { inputs }]) => Object.keys(inputs));
+  expect(eagerModules.filter(isGrpc)).toEqual([]);
+  expect(allModules.filter(isGrpc).length).toBeGreaterThan(10);
 });
 
 function isGrpc(path: string): boolean {

@@ -42,7 +42,7 @@ onTargets("a ttl", (target) => {
     expect(await client.leases.list()).toEqual(before);
   });
 
-  async function leaseOf(key: string): Promise<bigint> {
+  async function getLeaseId(key: string): Promise<bigint> {
     return (await client.get(key))?.lease ?? 0n;
   }
 
@@ -62,41 +62,41 @@ onTargets("a ttl", (target) => {
 
   it("renews a lease before reusing it, and leaves the key's own lease alone if the put fails", async () => {
     await client.put("renewed", "1", { ttl: 600 });
-    const first = await leaseOf("renewed");
+    const first = await getLeaseId("renewed");
     await client.put("renewed", "2", { ttl: 600 });
-    const second = await leaseOf("renewed");
+    const second = await getLeaseId("renewed");
     const leftSeconds = async (id: bigint): Promise<number> => (await client.leases.timeToLive(id))?.ttl ?? 0;
     await expect.poll(() => leftSeconds(second), { timeout: 20_000 }).toBeLessThan(599);
     const before = await leftSeconds(first);
     await expect(client.put("renewed", "3", { ttl: 600, ifAbsent: true })).rejects.toMatchObject({ code: "Conflict" });
     expect(await leftSeconds(second)).toBeLessThan(599);
     await client.put("renewed", "3", { ttl: 600 });
-    expect(await leaseOf("renewed")).toBe(first);
+    expect(await getLeaseId("renewed")).toBe(first);
     expect(await leftSeconds(first)).toBeGreaterThan(before);
   });
 
   it("does not reuse a lease that has a key in another namespace, or that was revoked", async () => {
     const view = client.namespace("own/");
     await view.put("a", "1", { ttl: 600 });
-    const shared = await leaseOf("own/a");
+    const shared = await getLeaseId("own/a");
     await client.put("foreign", "1", { lease: shared });
     await view.put("a", "2", { ttl: 600 });
-    const revoked = await leaseOf("own/a");
+    const revoked = await getLeaseId("own/a");
     await view.put("a", "3", { ttl: 600 });
-    expect(await leaseOf("own/a")).not.toBe(shared);
+    expect(await getLeaseId("own/a")).not.toBe(shared);
     await client.leases.revoke(revoked);
     await view.put("a", "4", { ttl: 600 });
     expect((await view.get("a"))?.value).toBe("4");
-    expect(await leaseOf("foreign")).toBe(shared);
+    expect(await getLeaseId("foreign")).toBe(shared);
   });
 
   it("keeps a key that another client attaches to a spare lease just after that lease was found empty", async () => {
     await client.put("raced/a", "1", { ttl: 600 });
-    const spare = await leaseOf("raced/a");
+    const spare = await getLeaseId("raced/a");
     await client.put("raced/a", "2", { ttl: 600 });
     using _ = afterResponse("LeaseTimeToLive", () => client.put("raced/other", "1", { lease: spare }));
     await expect(client.put("raced/a", "3", { ttl: 600, ifAbsent: true })).rejects.toMatchObject({ code: "Conflict" });
-    expect(await leaseOf("raced/other")).toBe(spare);
+    expect(await getLeaseId("raced/other")).toBe(spare);
   });
 
   it("works in a transaction, and leaks no lease for the branch that does not run", async () => {
@@ -119,7 +119,7 @@ onTargets("a ttl", (target) => {
 });
 
 /** A lost response: the outcome of the request is unknown. */
-const lost = () => new TransportError("Connection dropped", { grpcStatus: 14, sent: true });
+const lostResponse = () => new TransportError("Connection dropped", { grpcStatus: 14, sent: true });
 
 describe("a put with a ttl", () => {
   let cluster: FakeCluster;
@@ -131,17 +131,17 @@ describe("a put with a ttl", () => {
   afterEach(() => client.close());
 
   it("is reported as not applied if its lease could not be granted", async () => {
-    cluster.member("one:1").failures.push(lost());
+    cluster.member("one:1").failures.push(lostResponse());
     const put = client.put("a", "1", { ttl: 60, retry: "none" });
     await expect(put).rejects.toMatchObject({ code: "ConnectionLost", outcome: "not-applied" });
-    expect(cluster.member("one:1").asked).toEqual(["LeaseGrant"]);
+    expect(cluster.member("one:1").calls).toEqual(["LeaseGrant"]);
   });
 
   it("recognizes its lease after a lost grant response, and keeps it if the put's outcome is unknown", async () => {
     const exists = new TransportError("etcdserver: lease already exists", { grpcStatus: 9, sent: true });
-    cluster.member("one:1").failures.push(lost(), exists, lost());
+    cluster.member("one:1").failures.push(lostResponse(), exists, lostResponse());
     await expect(client.put("a", "1", { ttl: 60 })).rejects.toMatchObject({ outcome: "unknown" });
-    expect(cluster.member("one:1").asked).toEqual(["LeaseGrant", "LeaseGrant", "Put"]);
+    expect(cluster.member("one:1").calls).toEqual(["LeaseGrant", "LeaseGrant", "Put"]);
   });
 
   it("is rejected before any grant if it also has a lease or the ttl is not a positive integer", async () => {
@@ -152,6 +152,6 @@ describe("a put with a ttl", () => {
       );
       await expect(client.txn({ then: [op.put("a", "1", { ttl })] })).rejects.toThrow(TypeError);
     }
-    expect(cluster.member("one:1").asked).toEqual([]);
+    expect(cluster.member("one:1").calls).toEqual([]);
   });
 });

@@ -95,7 +95,7 @@ onTargets("transactions", (target) => {
 });
 
 /** Returns two clients of one fake store, and the transport that can lose a write's response. */
-function doubtful(namespace = "") {
+function createFixture(namespace = "") {
   const transport = new StoreTransport();
   const client = createClient({ endpoints: "store", transport, namespace });
   const other = createClient({ endpoints: "store", transport });
@@ -105,7 +105,7 @@ const idempotent = { retry: "idempotent" } as const;
 
 describe("a conditional write whose response is lost", () => {
   it("has an unknown outcome and is not retried unless it is marked as idempotent", async () => {
-    const { transport, client } = doubtful();
+    const { transport, client } = createFixture();
     transport.loseNextWrite = () => Promise.resolve();
     await expect(client.put("k", "v", { ifAbsent: true })).rejects.toMatchObject({
       code: "ConnectionLost",
@@ -115,7 +115,7 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("succeeds if the key's history shows that it was applied", async () => {
-    const { transport, client } = doubtful();
+    const { transport, client } = createFixture();
     transport.loseNextWrite = () => Promise.resolve();
     const created = await client.put("k", "mine", { ifAbsent: true, ...idempotent });
     expect(created.header.revision).toBe(2n);
@@ -126,7 +126,7 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("does not expose the namespace prefix in the recovered result", async () => {
-    const { transport, client } = doubtful("ns/");
+    const { transport, client } = createFixture("ns/");
     const { header } = await client.put("k", "old");
     transport.loseNextWrite = () => Promise.resolve();
     const put = await client.put("k", "new", { ifRevision: header.revision, previous: true, ...idempotent });
@@ -134,7 +134,7 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("fails with Conflict if another client wrote first", async () => {
-    const { transport, client, other } = doubtful();
+    const { transport, client, other } = createFixture();
     const { header } = await client.put("k", "old");
     await other.put("k", "theirs");
     transport.loseNextWrite = () => Promise.resolve();
@@ -143,7 +143,7 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("has an unknown outcome if it is a delete and the key is gone, since another client may have deleted it", async () => {
-    const { transport, client, other } = doubtful();
+    const { transport, client, other } = createFixture();
     const first = await client.put("job", "1");
     transport.loseNextWrite = () => Promise.resolve();
     const mine = client.delete("job", { ifRevision: first.header.revision, ...idempotent });
@@ -156,7 +156,7 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("is reported as not applied if it is a delete and the key still exists", async () => {
-    const { transport, client, other } = doubtful();
+    const { transport, client, other } = createFixture();
     const { header } = await client.put("job", "1");
     await other.put("job", "2");
     transport.loseNextWrite = () => Promise.resolve();
@@ -165,15 +165,15 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("that keeps the value or the lease is not confused with another put that changed it", async () => {
-    const { transport, client, other } = doubtful();
+    const { transport, client, other } = createFixture();
     const { header } = await client.put("k", "old", { lease: 5n });
     await other.put("k", "theirs", { lease: 6n });
     transport.loseNextWrite = () => Promise.resolve();
     const bound = client.bind("k", 6n, { ifRevision: header.revision, ...idempotent });
     await expect(bound).rejects.toMatchObject({ code: "Conflict" });
     transport.loseNextWrite = () => Promise.resolve();
-    const kept = client.put("k", "theirs", { lease: "keep", ifRevision: header.revision, ...idempotent });
-    await expect(kept).rejects.toMatchObject({ code: "Conflict" });
+    const keepLeasePut = client.put("k", "theirs", { lease: "keep", ifRevision: header.revision, ...idempotent });
+    await expect(keepLeasePut).rejects.toMatchObject({ code: "Conflict" });
     transport.loseNextWrite = () => Promise.resolve();
     const revision = header.revision + 1n;
     expect(await client.bind("k", 7n, { ifRevision: revision, ...idempotent })).toMatchObject({
@@ -182,7 +182,7 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("has an unknown outcome if the key's history is inconclusive", async () => {
-    const { transport, client, other } = doubtful();
+    const { transport, client, other } = createFixture();
     transport.loseNextWrite = async () => {
       await other.delete("k");
       await other.put("k", "theirs");
@@ -192,7 +192,7 @@ describe("a conditional write whose response is lost", () => {
   });
 
   it("has an unknown outcome if a nested compare fails that may have succeeded in the first attempt", async () => {
-    const { transport, client } = doubtful();
+    const { transport, client } = createFixture();
     transport.loseNextWrite = () => Promise.resolve();
     const inner = op.txn({ if: [cmp.absent("k")], then: [op.put("k", "v")], else: [op.get("k")] });
     await expect(client.txn({ then: [inner] }, idempotent)).rejects.toMatchObject({ outcome: "unknown" });

@@ -68,7 +68,7 @@ describe("an error", () => {
     onlyTypes((client) =>
       client.get("k").catch((error: unknown) => {
         const codes: readonly EtcdErrorCode[] = ["Compacted", "NoSpace"];
-        const guard: (given: unknown) => given is EtcdError = isEtcdError;
+        const guard: (value: unknown) => value is EtcdError = isEtcdError;
         for (const code of codes) if (isEtcdError(error, code)) expectTypeOf(error).toEqualTypeOf<EtcdError>();
         if (isEtcdError(error, codes.at(0))) expectTypeOf(error).toEqualTypeOf<EtcdError>();
         if (!guard(error)) throw error;

@@ -22,16 +22,16 @@ import { StoreTransport } from "../support/store-transport.js";
 
 let transport: StoreTransport;
 let client: EtcdClient;
-let told: string[];
+let logged: string[];
 beforeEach(() => {
-  told = [];
+  logged = [];
   transport = new StoreTransport();
-  client = createClient({ endpoints: "store", transport, log: ({ message }) => told.push(message) });
+  client = createClient({ endpoints: "store", transport, log: ({ message }) => logged.push(message) });
 });
 afterEach(() => client.close());
 
 /** Bypasses the type checker, to pass options as plain JavaScript could. */
-const untyped = (given: unknown): never => given as never;
+const untyped = (argument: unknown): never => argument as never;
 const withOthers = (options: object, others: object): never => untyped({ ...others, ...options });
 const all = { all: true } as const;
 
@@ -100,17 +100,17 @@ describe("an unknown option", () => {
       await stm(client, (tx) => tx.get("a"), untyped(config));
     }
     const names = ["port", "lock", "region", "host"];
-    expect(told).toEqual(names.map((name) => `put() has no option "${name}": ignoring it`));
+    expect(logged).toEqual(names.map((name) => `put() has no option "${name}": ignoring it`));
     const whole = { ...config, endpoints: "store", transport, timeout: 5, timeoutMs: 5_000 };
-    await createClient(untyped({ ...whole, log: ({ message }: { message: string }) => told.push(message) })).close();
-    expect(told.at(-1)).toBe('createClient() has no option "timeout": ignoring it');
+    await createClient(untyped({ ...whole, log: ({ message }: { message: string }) => logged.push(message) })).close();
+    expect(logged.at(-1)).toBe('createClient() has no option "timeout": ignoring it');
   });
 
   it("is reported with the name of the function that was called", async () => {
-    const given = untyped({ timeout: 5 });
-    await expect(client.cluster.members(given)).rejects.toThrow(/^cluster\.members\(\) has no option "timeout"/);
-    await expect(client.leases.grant(5, given)).rejects.toThrow(/^leases\.grant\(\) has no option "timeout"/);
-    await expect(client.raw.kv.put({}, given)).rejects.toThrow(/^raw\.kv\.put\(\) has no option "timeout"/);
+    const argument = untyped({ timeout: 5 });
+    await expect(client.cluster.members(argument)).rejects.toThrow(/^cluster\.members\(\) has no option "timeout"/);
+    await expect(client.leases.grant(5, argument)).rejects.toThrow(/^leases\.grant\(\) has no option "timeout"/);
+    await expect(client.raw.kv.put({}, argument)).rejects.toThrow(/^raw\.kv\.put\(\) has no option "timeout"/);
   });
 
   it("is rejected if ignoring it would leave a key without its expiry", async () => {
@@ -178,7 +178,7 @@ const conditions: readonly unknown[][] = [
   ...["ifVersion", "expectedRevision", "modRevision", "cas"].map((name) => [{ [name]: 0 }]),
 ];
 
-async function expectRefused(call: Write, cases: readonly unknown[][]): Promise<void> {
+async function expectRejected(call: Write, cases: readonly unknown[][]): Promise<void> {
   for (const rest of cases) {
     const error = await (async () => call(...(rest as never[])))().catch((reason: unknown) => reason);
     expect(error, inspect(rest)).toBeInstanceOf(TypeError);
@@ -189,15 +189,15 @@ async function expectRefused(call: Write, cases: readonly unknown[][]): Promise<
 
 describe("an expiry or condition in the style of another client library", () => {
   it.each(Object.entries({ ...puts, ...otherWrites }))("is rejected by %s", async (_, call) => {
-    await expectRefused(call, [...expiries, ...conditions]);
+    await expectRejected(call, [...expiries, ...conditions]);
   });
 
   it.each(Object.entries(deletes))("is rejected by %s if it is a condition", async (_, call) => {
-    await expectRefused(call, [...conditions, [{ ifAbsent: true }]]);
+    await expectRejected(call, [...conditions, [{ ifAbsent: true }]]);
   });
 
   it.each(Object.entries(puts))("is rejected by %s as an extra argument after the options", async (_, call) => {
-    await expectRefused(call, [
+    await expectRejected(call, [
       [{}, 60],
       [undefined, "NX"],
       [{}, { ttl: 60 }],
@@ -206,7 +206,7 @@ describe("an expiry or condition in the style of another client library", () => 
 
   it("is rejected under etcd's own field names, and if ifAbsent is not a boolean", async () => {
     for (const name of ["put", "op.put"])
-      await expectRefused(puts[name] as Write, [[{ ignoreLease: true }], [{ ignoreValue: true }]]);
+      await expectRejected(puts[name] as Write, [[{ ignoreLease: true }], [{ ignoreValue: true }]]);
     await expect(client.put("a", "1", untyped({ ifAbsent: 1 }))).rejects.toThrow("ifAbsent must be true or false");
     expect(transport.requests).toEqual([]);
   });
@@ -228,8 +228,8 @@ describe("an expiry or condition in the style of another client library", () => 
         return client.raw.kv.txn({ success: [{ request: { $case: "requestTxn", value: { success: [...success] } } }] });
       },
     ];
-    for (const call of calls) await expectRefused(call, [[{ ttl: 60 }], [{ when: [] }]]);
-    await expectRefused(
+    for (const call of calls) await expectRejected(call, [[{ ttl: 60 }], [{ when: [] }]]);
+    await expectRejected(
       write(() => op, "put", "a", "1"),
       [[{ ifAbsent: true }], [{ ifRevision: 3n }]],
     );
@@ -269,9 +269,9 @@ describe("a client", () => {
     [{ endpoints: [undefined] }, ", not undefined (is a variable unset?)"],
     [{ endpoints: 2379 }, ", not a number"],
     [{ endpoints: "store", auth: {} }, "auth must be { username, password } or { token }"],
-  ])("that is created with %j throws a descriptive TypeError", (given, told_) => {
-    expect(() => createClient(untyped(given))).toThrow(TypeError);
-    expect(() => createClient(untyped(given))).toThrow(told_);
+  ])("that is created with %j throws a descriptive TypeError", (argument, expectedMessage) => {
+    expect(() => createClient(untyped(argument))).toThrow(TypeError);
+    expect(() => createClient(untyped(argument))).toThrow(expectedMessage);
   });
 });
 

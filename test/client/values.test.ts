@@ -7,13 +7,13 @@ import { describe, expect, it } from "vitest";
 import { SnapshotResponse } from "../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../src/base/abort.js";
 import { LeaderTracker } from "../../src/client/calls/topology.js";
-import { revisionOf, sizeOf } from "../../src/client/convert.js";
+import { toRevision, toSafeNumber } from "../../src/client/convert.js";
 import { bytes, CompactedError, EtcdError, formatId, isEtcdError, json, utf8 } from "../../src/client/index.js";
 import { Inbox } from "../../src/client/lease/renewals.js";
 import { verifiedSnapshot } from "../../src/client/maintenance.js";
 import { endpointList } from "../../src/client/options.js";
 import { wireRange } from "../../src/client/ranges.js";
-import { parseEndpoint } from "../../src/client/transport/endpoint-forms.js";
+import { parseEndpoint } from "../../src/client/transport/endpoint-urls.js";
 
 const range = (input: Parameters<typeof wireRange>[0]) => {
   const { key, rangeEnd } = wireRange(input);
@@ -65,9 +65,9 @@ describe("values", () => {
   });
 
   it("are converted between bigint, number and hex without losing precision", () => {
-    expect(sizeOf(2n ** 53n - 1n)).toBe(Number.MAX_SAFE_INTEGER);
-    expect(() => sizeOf(2n ** 53n)).toThrow(RangeError);
-    expect([revisionOf(5), revisionOf("5"), revisionOf(5n)]).toEqual([5n, 5n, 5n]);
+    expect(toSafeNumber(2n ** 53n - 1n)).toBe(Number.MAX_SAFE_INTEGER);
+    expect(() => toSafeNumber(2n ** 53n)).toThrow(RangeError);
+    expect([toRevision(5), toRevision("5"), toRevision(5n)]).toEqual([5n, 5n, 5n]);
     expect(formatId(-1n)).toBe("ffffffffffffffff");
     expect(formatId(7_587_822_556_486_125_056n)).toBe("694d5c69c20d4600");
   });
@@ -160,8 +160,8 @@ describe("an abort signal", () => {
       add(...args);
     };
     const called: number[] = [];
-    const undo = Array.from({ length: 100 }, (_, index) => onAbort(signal, () => called.push(index)));
-    undo[0]?.();
+    const unsubscribes = Array.from({ length: 100 }, (_, index) => onAbort(signal, () => called.push(index)));
+    unsubscribes[0]?.();
     controller.abort();
     expect(added).toBe(1);
     expect(called).toHaveLength(99);

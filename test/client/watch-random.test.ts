@@ -19,7 +19,7 @@ import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js"
 import type { RealEtcd } from "../support/real-etcd.js";
 import { isNightly, seedOr } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
-import { keyOf, revisionOf } from "./watching.js";
+import { eventKey, eventRevision } from "./watch-events.js";
 
 const seconds = isNightly ? 30 : 3;
 const seed = seedOr(20_261_122);
@@ -82,16 +82,16 @@ class History {
   }
 }
 
-const changeOf = (event: WatchEvent<string>): Change => ({
-  revision: revisionOf(event),
+const toChange = (event: WatchEvent<string>): Change => ({
+  revision: eventRevision(event),
   type: event.type,
-  key: keyOf(event),
+  key: eventKey(event),
 });
 
 /** The end marker, which is in every range. The writer changes this key repeatedly until all watchers have seen it. */
 const lastKey = "zz";
 
-interface World {
+interface Fixture {
   readonly client: EtcdClient;
   readonly direct: EtcdClient;
   readonly proxies: readonly TcpProxy[];
@@ -100,61 +100,61 @@ interface World {
 }
 
 /** The changes that a watcher saw without a gap, from `from` to `to` inclusive. */
-interface Stretch {
+interface Segment {
   readonly from: bigint;
   to: bigint;
   readonly changes: Change[];
 }
 
 /** Returns the range of all keys from `from` on. */
-const rangeOf = (from: string): KeyRange => ({ from });
+const rangeFrom = (from: string): KeyRange => ({ from });
 
 /** Occasionally pauses the consumer. */
-async function nap(random: () => number): Promise<void> {
+async function maybePause(random: () => number): Promise<void> {
   if (random() < 0.02) await delay(random() * 200);
 }
 
 /** Watches until it sees the end marker. After a compaction, starts a new segment at the compaction revision. */
-async function watcher({ client, random }: World, start: string, options: WatchOptions): Promise<Stretch[]> {
-  const stretches: Stretch[] = [];
+async function watcher({ client, random }: Fixture, start: string, options: WatchOptions): Promise<Segment[]> {
+  const segments: Segment[] = [];
   let from = options.from === undefined ? undefined : BigInt(options.from);
   for (;;) {
-    await using watch = client.watch(rangeOf(start), { ...options, ...(from === undefined ? {} : { from }) });
-    let stretch: Stretch | undefined;
+    await using watch = client.watch(rangeFrom(start), { ...options, ...(from === undefined ? {} : { from }) });
+    let segment: Segment | undefined;
     try {
       for await (const batch of watch) {
-        stretch ??= begin(stretches, await watch.started);
-        const changes = batch.events.map(changeOf);
-        for (const change of changes) stretch.changes.push(change);
-        if (!batch.progress) stretch.to = batch.revision;
+        segment ??= begin(segments, await watch.started);
+        const changes = batch.events.map(toChange);
+        for (const change of changes) segment.changes.push(change);
+        if (!batch.progress) segment.to = batch.revision;
         if (!batch.progress) expect(watch.resumeRevision).toBeGreaterThan(batch.revision);
-        if (changes.some(({ key }) => key === lastKey)) return stretches;
-        await nap(random);
+        if (changes.some(({ key }) => key === lastKey)) return segments;
+        await maybePause(random);
       }
       throw new Error("the watch ended early");
     } catch (error) {
-      const resumable = resumeRevisionOf(error);
+      const resumable = getResumeRevision(error);
       expect(watch.resumeRevision).toBe(resumable);
-      if (stretch !== undefined) stretch.to = resumable - 1n;
-      from = isEtcdError(error, "SlowConsumer") ? resumable : compactRevisionOf(error);
+      if (segment !== undefined) segment.to = resumable - 1n;
+      from = isEtcdError(error, "SlowConsumer") ? resumable : getCompactRevision(error);
       expect(from).toBeGreaterThanOrEqual(resumable);
     }
   }
 }
 
-function begin(stretches: Stretch[], from: bigint): Stretch {
-  const stretch = { from, to: from - 1n, changes: [] };
-  stretches.push(stretch);
-  return stretch;
+function begin(segments: Segment[], from: bigint): Segment {
+  const segment = { from, to: from - 1n, changes: [] };
+  segments.push(segment);
+  return segment;
 }
 
 /** Returns the resume revision of a `CompactedError` or `SlowConsumerError`, and rethrows any other error. */
-function resumeRevisionOf(error: unknown): bigint {
+function getResumeRevision(error: unknown): bigint {
   if (error instanceof CompactedError || error instanceof SlowConsumerError) return error.resumeRevision;
   throw error;
 }
 
-function compactRevisionOf(error: unknown): bigint {
+function getCompactRevision(error: unknown): bigint {
   if (error instanceof CompactedError) return error.compactRevision;
   throw error;
 }
@@ -165,23 +165,23 @@ interface Step {
 }
 
 /** Follows until it sees the end marker. Returns samples of its state, including the final one. */
-async function follower({ client, random }: World, start: string): Promise<Step[]> {
+async function follower({ client, random }: Fixture, start: string): Promise<Step[]> {
   const keys = new Map<string, bigint>();
   const steps: Step[] = [];
-  for await (const step of client.follow(rangeOf(start), { pageSize: 3, highWaterMark: 20 })) {
+  for await (const step of client.follow(rangeFrom(start), { pageSize: 3, highWaterMark: 20 })) {
     if (step.kind === "snapshot") {
       keys.clear();
       for (const [key, kv] of step.kvs) keys.set(key, kv.modRevision);
     } else {
-      for (const { type, key, revision } of step.events.map(changeOf)) {
+      for (const { type, key, revision } of step.events.map(toChange)) {
         if (type === "put") keys.set(key, revision);
         else keys.delete(key);
       }
     }
-    const last = step.kind === "delta" && step.events.some((event) => keyOf(event) === lastKey);
+    const last = step.kind === "delta" && step.events.some((event) => eventKey(event) === lastKey);
     if (last || step.kind === "snapshot" || random() < 0.05) steps.push({ at: step.revision, keys: sorted(keys) });
     if (last) break;
-    await nap(random);
+    await maybePause(random);
   }
   return steps;
 }
@@ -191,7 +191,7 @@ function sorted(keys: ReadonlyMap<string, bigint>): [string, bigint][] {
 }
 
 /** Writes more history than the server sends in one catch-up message, so that disconnects can fall between messages. */
-async function prehistory({ direct, history }: World): Promise<void> {
+async function writeInitialHistory({ direct, history }: Fixture): Promise<void> {
   const keys = Array.from({ length: 2_500 }, (_, index) => `k${index % 10}/old`);
   const written: { revision: bigint; key: string }[] = [];
   while (keys.length > 0) {
@@ -205,7 +205,7 @@ async function prehistory({ direct, history }: World): Promise<void> {
 }
 
 /** Writes random changes, then the end marker until all watchers have seen it. */
-async function writer({ direct, history, random }: World, phase: { over: boolean; done: boolean }): Promise<void> {
+async function writer({ direct, history, random }: Fixture, phase: { over: boolean; done: boolean }): Promise<void> {
   while (!phase.done) {
     const key = `k${Math.floor(random() * 10)}/${Math.floor(random() * 20)}`;
     const choice = phase.over ? "last" : random();
@@ -226,13 +226,16 @@ async function writer({ direct, history, random }: World, phase: { over: boolean
 }
 
 /** Injects and heals one random fault after another. */
-async function trouble({ client, direct, proxies, history, random }: World, phase: { over: boolean }): Promise<void> {
+async function injectFaults(
+  { client, direct, proxies, history, random }: Fixture,
+  phase: { over: boolean },
+): Promise<void> {
   // The first disconnects occur while the watchers catch up.
   for (const proxy of proxies) void proxy.cutAfterReplies(500_000 + random() * 2_000_000);
   while (!phase.over) {
     await delay(20 + random() * 130);
     const proxy = pick(random, proxies);
-    const momentMs = random() * 300;
+    const durationMs = random() * 300;
     switch (pick(random, ["cut", "cutSoon", "refuse", "hold", "compact", "move"] as const)) {
       case "cut":
         proxy.cut();
@@ -243,12 +246,12 @@ async function trouble({ client, direct, proxies, history, random }: World, phas
       case "refuse":
         proxy.admit("refuse");
         proxy.cut();
-        await delay(momentMs);
+        await delay(durationMs);
         proxy.admit("all");
         break;
       case "hold":
         proxy.flow({ replies: "hold" });
-        await delay(momentMs);
+        await delay(durationMs);
         proxy.flow({ replies: "pass" });
         break;
       case "compact":
@@ -275,7 +278,7 @@ function pick<T>(random: () => number, items: readonly T[]): T {
 }
 
 /** Returns a random range start and random options for each watcher. */
-function fleet(random: () => number): { start: string; options: WatchOptions }[] {
+function randomWatchSpecs(random: () => number): { start: string; options: WatchOptions }[] {
   return Array.from({ length: 24 }, (_, index) => ({
     start: `k${Math.floor(random() * 10)}`,
     options: {
@@ -301,21 +304,21 @@ onTargets("watchers under random faults", (target) => {
     await using client = createClient({ endpoints: proxies.map(({ endpoint }) => endpoint) });
     const random = randomFrom(seed);
     const history = new History();
-    const world: World = { client, direct, proxies, history, random };
+    const fixture: Fixture = { client, direct, proxies, history, random };
     const phase = { over: false, done: false };
-    await prehistory(world);
-    const writing = writer(world, phase);
-    const troubling = trouble(world, phase);
-    const crew = fleet(random);
-    const watching = crew.map(({ start, options }) => watcher(world, start, options));
-    const following = Array.from({ length: 4 }, (_, index) => follower(world, `k${index * 2}`));
+    await writeInitialHistory(fixture);
+    const writing = writer(fixture, phase);
+    const faulting = injectFaults(fixture, phase);
+    const specs = randomWatchSpecs(random);
+    const watching = specs.map(({ start, options }) => watcher(fixture, start, options));
+    const following = Array.from({ length: 4 }, (_, index) => follower(fixture, `k${index * 2}`));
     await delay(seconds * 1_000);
     phase.over = true;
-    await troubling;
+    await faulting;
     const [seen, followed] = await Promise.all([Promise.all(watching), Promise.all(following)]);
     phase.done = true;
     await writing;
-    for (const [index, { start, options }] of crew.entries()) {
+    for (const [index, { start, options }] of specs.entries()) {
       for (const { from, to, changes } of seen[index] ?? []) {
         expect(changes, `watcher ${index} from ${from} to ${to}`).toEqual(
           history.between(start, { from, to }, options.only),

@@ -4,20 +4,20 @@ import { ResponseHeader, WatchCreateRequest } from "../../proto/gen/etcd/rpc.js"
 import { Code } from "../../proto/status.js";
 import type { Calls } from "../../src/client/calls/call.js";
 import { createClient, type EtcdClient, EtcdError } from "../../src/client/index.js";
-import { Past } from "../../src/client/watch/past.js";
-import { WatchStream, watchTimings } from "../../src/client/watch/stream.js";
-import type { Watcher } from "../../src/client/watch/watcher.js";
+import { WatchStream, watchTimings } from "../../src/client/watch/reconnecting-stream.js";
+import { ObservedHistory } from "../../src/client/watch/restore-detection.js";
+import type { Watcher } from "../../src/client/watch/watcher-interface.js";
 import { WatchTransport } from "../support/watch-transport.js";
 
 const { tickMs, confirmMs, idleProgressMs, staleMs } = watchTimings;
 const clients: EtcdClient[] = [];
 
 /** A watcher that only records its callbacks. */
-class Notes implements Watcher {
-  readonly said: string[] = [];
+class RecordingWatcher implements Watcher {
+  readonly callbacks: string[] = [];
   readonly range = { key: new Uint8Array(), rangeEnd: new Uint8Array() };
-  readonly past = new Past();
-  isReturning = false;
+  readonly observed = new ObservedHistory();
+  isResuming = false;
   newest = 0n;
   start = 0n;
   wantsProgress = false;
@@ -32,43 +32,43 @@ class Notes implements Watcher {
   }
 
   confirmed(): void {
-    this.said.push("confirmed");
+    this.callbacks.push("confirmed");
   }
 
   receive(): void {
-    this.said.push("received");
+    this.callbacks.push("received");
   }
 
   canceled(): void {
-    this.said.push("canceled");
+    this.callbacks.push("canceled");
   }
 
   detached(): void {
-    this.said.push("detached");
+    this.callbacks.push("detached");
   }
 
-  uprooted(): void {
-    this.said.push("historyReplaced");
+  historyReplaced(): void {
+    this.callbacks.push("historyReplaced");
   }
 
   stale(): void {
-    this.said.push("stale");
+    this.callbacks.push("stale");
   }
 
   failed(): void {
-    this.said.push("failed");
+    this.callbacks.push("failed");
   }
 
-  room(): undefined {
+  waitForCapacity(): undefined {
     return undefined;
   }
 
-  heardOf(revision: bigint): void {
+  observeRevision(revision: bigint): void {
     if (revision > this.newest) this.newest = revision;
   }
 }
 
-function watched(): { service: WatchTransport; watchStream: WatchStream; notes: Notes } {
+function createFixture(): { service: WatchTransport; watchStream: WatchStream; watcher: RecordingWatcher } {
   const service = new WatchTransport();
   const client = createClient({ endpoints: ["one:1", "two:2"], transport: service });
   clients.push(client);
@@ -83,9 +83,9 @@ function watched(): { service: WatchTransport; watchStream: WatchStream; notes: 
     now,
     contradicts: async () => false,
   });
-  const notes = new Notes();
-  watchStream.add(notes);
-  return { service, watchStream, notes };
+  const watcher = new RecordingWatcher();
+  watchStream.add(watcher);
+  return { service, watchStream, watcher };
 }
 
 beforeEach(() => {
@@ -106,7 +106,7 @@ describe("a reopened stream", () => {
     ["waits for a leader before it resumes its watchers", { requireLeader: true }, never, false],
     ["does not wait for a leader if requireLeader is false", { requireLeader: false }, never, true],
     ["resumes on a learner, which rejects the history check", {}, refused, true],
-  ])("%s", async (_name, options, read, goesOn) => {
+  ])("%s", async (_name, options, read, resumes) => {
     const service = new WatchTransport();
     service.onCreate = (stream, _create, index) => stream.confirm(index);
     const client = createClient({ endpoints: "one:1", transport: service });
@@ -114,23 +114,23 @@ describe("a reopened stream", () => {
     const { calls } = client as unknown as { calls: Calls };
     const reads = { now: read, contradicts: read };
     const watchStream = new WatchStream({ calls, options, kind: "shared", timings: watchTimings, ...reads });
-    const notes = new Notes();
-    watchStream.add(notes);
+    const watcher = new RecordingWatcher();
+    watchStream.add(watcher);
     await vi.advanceTimersByTimeAsync(tickMs);
-    expect(notes.said).toEqual(["confirmed"]);
-    notes.isReturning = true;
+    expect(watcher.callbacks).toEqual(["confirmed"]);
+    watcher.isResuming = true;
     service.streams[0]?.break();
     await vi.advanceTimersByTimeAsync(2 * confirmMs);
     expect(service.streams).toHaveLength(2);
-    if (goesOn) expect(notes.said).toEqual(["confirmed", "detached", "confirmed"]);
+    if (resumes) expect(watcher.callbacks).toEqual(["confirmed", "detached", "confirmed"]);
     else expect(service.streams[1]?.creates).toEqual([]);
-    watchStream.remove(notes);
+    watchStream.remove(watcher);
   });
 });
 
 describe("an idle stream", () => {
   it("moves to another endpoint if the server sends nothing, not even progress responses", async () => {
-    const { service, watchStream, notes } = watched();
+    const { service, watchStream, watcher } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     await vi.advanceTimersByTimeAsync(staleMs - tickMs);
     expect(service.streams).toHaveLength(1);
@@ -139,46 +139,46 @@ describe("an idle stream", () => {
     expect(dead?.progressRequests).toBeGreaterThan(1);
     expect(dead?.cancelled).toBe(true);
     expect(next?.endpoint).not.toBe(dead?.endpoint);
-    expect(notes.said).toEqual(["confirmed", "stale", "detached", "confirmed"]);
-    watchStream.remove(notes);
+    expect(watcher.callbacks).toEqual(["confirmed", "stale", "detached", "confirmed"]);
+    watchStream.remove(watcher);
   });
 
   it("stays open and keeps probing while the server responds", async () => {
-    const { service, watchStream, notes } = watched();
+    const { service, watchStream, watcher } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     service.onProgress = (stream) => stream.send({ watchId: -1n });
     await vi.advanceTimersByTimeAsync(22 * idleProgressMs);
     expect(service.streams[0]?.progressRequests).toBeGreaterThan(20);
     expect(service.streams).toHaveLength(1);
-    expect(notes.said).not.toContain("stale");
-    watchStream.remove(notes);
+    expect(watcher.callbacks).not.toContain("stale");
+    watchStream.remove(watcher);
   });
 
   it("is not probed until the store reaches the start revision of its watcher", async () => {
-    const { service, watchStream, notes } = watched();
-    notes.start = 50n;
+    const { service, watchStream, watcher } = createFixture();
+    watcher.start = 50n;
     service.onCreate = (stream, _, index) => stream.confirm(index);
     await vi.advanceTimersByTimeAsync(2 * staleMs);
-    expect(notes.newest).toBe(10n);
+    expect(watcher.newest).toBe(10n);
     expect(service.streams[0]?.progressRequests).toBe(0);
-    expect(notes.said).toEqual(["confirmed"]);
+    expect(watcher.callbacks).toEqual(["confirmed"]);
     service.revision = 60n;
     await vi.advanceTimersByTimeAsync(idleProgressMs + tickMs);
     expect(service.streams[0]?.progressRequests).toBeGreaterThan(0);
-    watchStream.remove(notes);
+    watchStream.remove(watcher);
   });
 
   it("moves to another endpoint if a create request gets no response", async () => {
-    const { service, watchStream, notes } = watched();
+    const { service, watchStream, watcher } = createFixture();
     service.onCreate = (stream, _, index) => {
       if (stream !== service.streams[0]) stream.confirm(index);
     };
     await vi.advanceTimersByTimeAsync(confirmMs - tickMs);
-    expect(notes.said).toEqual([]);
+    expect(watcher.callbacks).toEqual([]);
     await vi.advanceTimersByTimeAsync(3 * tickMs);
-    expect(notes.said).toEqual(["detached", "confirmed"]);
+    expect(watcher.callbacks).toEqual(["detached", "confirmed"]);
     expect(service.streams[1]?.endpoint).not.toBe(service.streams[0]?.endpoint);
-    watchStream.remove(notes);
+    watchStream.remove(watcher);
     await vi.advanceTimersByTimeAsync(0);
     expect(service.open).toEqual([]);
   });

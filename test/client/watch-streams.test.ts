@@ -3,11 +3,11 @@ import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
 import { type ClientOptions, createClient, type EtcdClient, type Watch } from "../../src/client/index.js";
 import { WatchTransport } from "../support/watch-transport.js";
-import { revisionOf, take } from "./watching.js";
+import { eventRevision, take } from "./watch-events.js";
 
 const clients: EtcdClient[] = [];
 
-function connected(options: Partial<ClientOptions> = {}): { service: WatchTransport; client: EtcdClient } {
+function createFixture(options: Partial<ClientOptions> = {}): { service: WatchTransport; client: EtcdClient } {
   const service = new WatchTransport();
   const client = createClient({ endpoints: "one:1", transport: service, ...options });
   clients.push(client);
@@ -25,7 +25,7 @@ const badToken = "rpc error: code = Unauthenticated desc = etcdserver: invalid a
 
 describe("watchers of one client", () => {
   it("share a stream and one revision read, and use more streams above 128 watchers", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     await started(Array.from({ length: 300 }, (_, index) => client.watch(`k${index}`)));
     expect(service.reads).toBe(1);
@@ -33,7 +33,7 @@ describe("watchers of one client", () => {
   });
 
   it("are created concurrently if the server accepts client-chosen IDs", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     const watches = Array.from({ length: 5 }, () => client.watch("k", { from: 3 }));
     await expect.poll(() => service.streams[0]?.creates.length).toBe(1);
     const [stream] = service.streams;
@@ -46,7 +46,7 @@ describe("watchers of one client", () => {
   });
 
   it("are created sequentially if the server assigns its own IDs", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     const watches = [0, 1, 2].map((index) => client.watch(`k${index}`, { from: 3 }));
     const [, second] = watches;
     if (second === undefined) throw new Error("expected three watches");
@@ -60,12 +60,12 @@ describe("watchers of one client", () => {
     }
     stream?.event(1n, 11n);
     const [event] = await take(second.events(), 1);
-    expect(event && revisionOf(event)).toBe(11n);
+    expect(event && eventRevision(event)).toBe(11n);
     expect(stream?.creates.slice(1).map(({ watchId }) => watchId)).toEqual([0n, 0n]);
   });
 
   it("are unaffected if another watcher is rejected, compacted or closed", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, create, index) => {
       if (create.startRevision === 4n)
         stream.send({ watchId: -1n, created: true, canceled: true, cancelReason: denied });
@@ -76,13 +76,14 @@ describe("watchers of one client", () => {
     await started([stays, compacted, closed]);
     await expect(take(refused, 1)).rejects.toMatchObject({ code: "PermissionDenied" });
     const [stream] = service.streams;
-    const idOf = (from: bigint) => stream?.creates.find(({ startRevision }) => startRevision === from)?.watchId ?? 0n;
-    stream?.send({ watchId: idOf(5n), canceled: true, compactRevision: 8n, header: { revision: 0n } });
+    const watchIdFor = (from: bigint) =>
+      stream?.creates.find(({ startRevision }) => startRevision === from)?.watchId ?? 0n;
+    stream?.send({ watchId: watchIdFor(5n), canceled: true, compactRevision: 8n, header: { revision: 0n } });
     await expect(take(compacted, 1)).rejects.toMatchObject({ compactRevision: 8n, resumeRevision: 5n });
     await closed.close();
-    expect(stream?.cancels).toEqual([idOf(6n)]);
-    stream?.event(idOf(6n), 11n);
-    stream?.event(idOf(3n), 12n);
+    expect(stream?.cancels).toEqual([watchIdFor(6n)]);
+    stream?.event(watchIdFor(6n), 11n);
+    stream?.event(watchIdFor(3n), 12n);
     expect(await take(stays.events(), 1)).toMatchObject([{ kv: { modRevision: 12n } }]);
     expect(service.open).toHaveLength(1);
     await stays.close();
@@ -90,7 +91,7 @@ describe("watchers of one client", () => {
   });
 
   it("that are closed before their confirmation are cancelled once it arrives", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     const [stays, leaves] = [client.watch("a", { from: 3 }), client.watch("b", { from: 3 })];
     await expect.poll(() => service.streams[0]?.creates.length).toBe(1);
     const [stream] = service.streams;
@@ -104,7 +105,7 @@ describe("watchers of one client", () => {
   });
 
   it("resume from their own positions on another endpoint when their stream breaks, and drop duplicates", async () => {
-    const { service, client } = connected({ endpoints: ["one:1", "two:2"] });
+    const { service, client } = createFixture({ endpoints: ["one:1", "two:2"] });
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const [first, second] = [client.watch("a", { from: 3 }), client.watch("b", { from: 3 })];
     await started([first, second]);
@@ -118,11 +119,11 @@ describe("watchers of one client", () => {
     expect(next?.creates.map(({ startRevision }) => startRevision)).toEqual([8n, 3n]);
     next?.event(next.creates[0]?.watchId ?? 0n, 7n);
     next?.event(next.creates[0]?.watchId ?? 0n, 9n);
-    expect((await take(first.events(), 2)).map(revisionOf)).toEqual([7n, 9n]);
+    expect((await take(first.events(), 2)).map(eventRevision)).toEqual([7n, 9n]);
   });
 
   it("resume on a lagging member if a linearizable read confirms the revision that they have seen", async () => {
-    const { service, client } = connected({ endpoints: ["one:1", "two:2"] });
+    const { service, client } = createFixture({ endpoints: ["one:1", "two:2"] });
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const watch = client.watch("a", { from: 3 });
     await watch.started;
@@ -137,7 +138,7 @@ describe("watchers of one client", () => {
   });
 
   it("reassemble fragments that are interleaved with messages for other watchers", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const [one, other] = [client.watch("a", { from: 3 }), client.watch("b", { from: 3 })];
     await started([one, other]);
@@ -147,12 +148,12 @@ describe("watchers of one client", () => {
     stream?.event(b, 12n);
     stream?.event(a, 11n);
     const [batch] = await take(one, 1);
-    expect(batch?.events.map(revisionOf)).toEqual([11n, 11n]);
-    expect((await take(other.events(), 1)).map(revisionOf)).toEqual([12n]);
+    expect(batch?.events.map(eventRevision)).toEqual([11n, 11n]);
+    expect((await take(other.events(), 1)).map(eventRevision)).toEqual([12n]);
   });
 
   it("request fragments only after an oversized message, and only for one stream", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const watch = client.watch("a", { from: 3 });
     await watch.started;
@@ -162,11 +163,11 @@ describe("watchers of one client", () => {
     await expect.poll(() => service.streams[2]?.creates.length).toBe(1);
     expect(service.streams.map(({ creates }) => creates[0]?.fragment)).toEqual([false, true, false]);
     service.streams[2]?.event(service.streams[2].creates[0]?.watchId ?? 0n, 11n);
-    expect((await take(watch.events(), 1)).map(revisionOf)).toEqual([11n]);
+    expect((await take(watch.events(), 1)).map(eventRevision)).toEqual([11n]);
   });
 
   it("in namespaces share a stream too, and see only their own keys", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const [outside, inside] = [client.watch("k", { from: 3 }), client.namespace("k").watch({ all: true }, { from: 3 })];
     await started([outside, inside]);
@@ -184,7 +185,7 @@ describe("watchers of one client", () => {
 
 describe("a slow consumer", () => {
   it("moves to a dedicated stream at its current position, while the other watchers stay", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const [slow, quick] = [client.watch("a", { from: 3, highWaterMark: 3 }), client.watch("b", { from: 3 })];
     await started([slow, quick]);
@@ -198,12 +199,12 @@ describe("a slow consumer", () => {
     own?.event(0n, 15n);
     own?.event(0n, 16n);
     stream?.event(b, 16n);
-    expect((await take(quick.events(), 1)).map(revisionOf)).toEqual([16n]);
-    expect((await take(slow.events(), 6)).map(revisionOf)).toEqual([11n, 12n, 13n, 14n, 15n, 16n]);
+    expect((await take(quick.events(), 1)).map(eventRevision)).toEqual([16n]);
+    expect((await take(slow.events(), 6)).map(eventRevision)).toEqual([11n, 12n, 13n, 14n, 15n, 16n]);
   });
 
   it("keeps the stream if it is the only watcher, and applies backpressure", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const slow = client.watch("a", { from: 3, highWaterMark: 3 });
     await slow.started;
@@ -212,7 +213,7 @@ describe("a slow consumer", () => {
     for (let revision = 11n; revision < 31n; revision++) stream?.event(id, revision);
     await expect.poll(() => stream?.waiting).toBeGreaterThan(10);
     expect(service.streams).toHaveLength(1);
-    expect((await take(slow.events(), 20)).map(revisionOf)).toHaveLength(20);
+    expect((await take(slow.events(), 20)).map(eventRevision)).toHaveLength(20);
   });
 });
 
@@ -220,7 +221,7 @@ describe("an expired token", () => {
   const auth = { username: "u", password: "p" };
 
   it("is replaced once on a new stream, while established watchers stay on the old one", async () => {
-    const { service, client } = connected({ auth });
+    const { service, client } = createFixture({ auth });
     service.onCreate = (stream, create, index) => {
       const old = stream.token === "token-1" && create.startRevision === 4n;
       if (old) stream.send({ watchId: -1n, created: true, canceled: true, cancelReason: badToken });
@@ -237,7 +238,7 @@ describe("an expired token", () => {
   });
 
   it("fails the watch if the new token is rejected too", async () => {
-    const { service, client } = connected({ auth });
+    const { service, client } = createFixture({ auth });
     service.onCreate = (stream) => stream.send({ watchId: -1n, created: true, canceled: true, cancelReason: badToken });
     await expect(take(client.watch("b", { from: 4 }), 1)).rejects.toMatchObject({ code: "InvalidAuthToken" });
     expect(service.logins).toBe(2);
@@ -246,7 +247,7 @@ describe("an expired token", () => {
 
 describe("a progress response", () => {
   it("does not advance a watcher that joined after the response was produced", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     const early = client.watch("a", { from: 3 });
     await early.started;
@@ -268,23 +269,23 @@ describe("a progress response", () => {
   });
 
   it("is requested on a dedicated stream if another watcher blocks progress responses", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
-    const asks = client.watch("a", { from: 3 });
-    await asks.started;
+    const requester = client.watch("a", { from: 3 });
+    await requester.started;
     // This watcher starts after the current revision, so the server ignores progress requests until the next write.
     await client.watch("b").started;
     service.onProgress = (stream) => {
       if (stream !== service.streams[0]) stream.send({ watchId: -1n });
     };
-    expect(await asks.requestProgress()).toBe(10n);
+    expect(await requester.requestProgress()).toBe(10n);
     expect(service.streams[1]?.creates.map(({ startRevision }) => startRevision)).toEqual([3n]);
   });
 });
 
 describe("a watch from a future revision", () => {
   it("gets a dedicated stream, so that it does not block the progress of other watchers", async () => {
-    const { service, client } = connected();
+    const { service, client } = createFixture();
     service.onCreate = (stream, _, index) => stream.confirm(index);
     await client.watch("a", { from: 3 }).started;
     await client.watch("b", { from: 1_000 }).started;

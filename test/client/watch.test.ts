@@ -4,7 +4,7 @@ import { createClient, type EtcdClient, SlowConsumerError, type WatchEvent } fro
 import type { TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets, withProxy, withServer } from "./on-targets.js";
-import { keyOf, putMany, revisionOf, revisions, take, watcherCount } from "./watching.js";
+import { eventKey, eventRevision, putMany, revisions, take, watcherCount } from "./watch-events.js";
 
 onTargets("a watch", (target) => {
   let server: RealEtcd;
@@ -42,12 +42,12 @@ onTargets("a watch", (target) => {
     const prefixed = [client.watch({ prefix: "m/" }), client.watch({ from: "m/b" })];
     await Promise.all([...single, ...prefixed].map((watch) => watch.started));
     for (const key of ["c", "a", "b"]) await direct.put(`m/${key}`, "");
-    const got = await Promise.all(single.map(async (watch) => (await take(watch.events(), 1)).map(keyOf)));
+    const got = await Promise.all(single.map(async (watch) => (await take(watch.events(), 1)).map(eventKey)));
     expect(got.flat()).toEqual(["m/a", "m/a", "m/b", "m/b", "m/c", "m/c"]);
     const [all, later] = prefixed;
     if (!all || !later) throw new Error("expected two watches");
-    expect((await take(all.events(), 3)).map(keyOf)).toEqual(["m/c", "m/a", "m/b"]);
-    expect((await take(later.events(), 2)).map(keyOf)).toEqual(["m/c", "m/b"]);
+    expect((await take(all.events(), 3)).map(eventKey)).toEqual(["m/c", "m/a", "m/b"]);
+    expect((await take(later.events(), 2)).map(eventKey)).toEqual(["m/c", "m/b"]);
   });
 
   it("delivers only the event type that its filter selects", async () => {
@@ -57,7 +57,7 @@ onTargets("a watch", (target) => {
     await direct.put("f/a", "1");
     await direct.delete("f/a");
     await direct.put("f/b", "2");
-    expect((await take(puts.events(), 2)).map(keyOf)).toEqual(["f/a", "f/b"]);
+    expect((await take(puts.events(), 2)).map(eventKey)).toEqual(["f/a", "f/b"]);
     expect(await take(deletes.events(), 1)).toMatchObject([{ type: "delete", key: "f/a" }]);
   });
 
@@ -73,8 +73,8 @@ onTargets("a watch", (target) => {
     await using watch = client.watch({ prefix: "loops/" });
     await watch.started;
     for (const key of ["1", "2", "3"]) await direct.put(`loops/${key}`, "");
-    expect((await take(watch.events(), 1)).map(keyOf)).toEqual(["loops/1"]);
-    expect((await take(watch, 2)).flatMap(({ events }) => events.map(keyOf))).toEqual(["loops/2", "loops/3"]);
+    expect((await take(watch.events(), 1)).map(eventKey)).toEqual(["loops/1"]);
+    expect((await take(watch, 2)).flatMap(({ events }) => events.map(eventKey))).toEqual(["loops/2", "loops/3"]);
   });
 
   it("delivers a revision that exceeds the response size limit completely and once", async () => {
@@ -96,7 +96,7 @@ onTargets("a watch", (target) => {
       if (index % 60 === 30) proxy.cut();
       await direct.put(`live/${index}`, "");
     }
-    expect((await reading).map(revisionOf)).toEqual(revisions(first, 300));
+    expect((await reading).map(eventRevision)).toEqual(revisions(first, 300));
   });
 
   it("delivers its event when a hundred watches open and close while connections are cut", async () => {
@@ -105,7 +105,7 @@ onTargets("a watch", (target) => {
     const one = async (index: number): Promise<bigint[]> => {
       await using watch = client.watch("overlap", { from: header.revision });
       if (index % 20 === 7) proxy.cut();
-      return (await take(watch.events(), 1)).map(revisionOf);
+      return (await take(watch.events(), 1)).map(eventRevision);
     };
     const got = await Promise.all(Array.from({ length: 100 }, (_, index) => one(index)));
     expect(got.flat()).toEqual(Array(100).fill(header.revision));
@@ -118,7 +118,7 @@ onTargets("a watch", (target) => {
     await direct.put("restart/1", "");
     await server.restart();
     await direct.put("restart/2", "");
-    expect((await take(watch.events(), 2)).map(revisionOf)).toEqual(revisions(first, 2));
+    expect((await take(watch.events(), 2)).map(eventRevision)).toEqual(revisions(first, 2));
   });
 
   it("resolves requestProgress right after starting, after other writes, and after a disconnect", async () => {
@@ -143,7 +143,7 @@ onTargets("a watch", (target) => {
     if (!(failure instanceof SlowConsumerError)) throw failure;
     await using rest = client.watch({ prefix: "over/" }, { from: failure.resumeRevision });
     const all = [...seen, ...(await take(rest.events(), 20 - seen.length))];
-    expect(all.map(revisionOf)).toEqual(revisions(first, 20));
+    expect(all.map(eventRevision)).toEqual(revisions(first, 20));
   });
 
   it("ends its loops when it is closed, connected or not, and is removed from the server", async () => {

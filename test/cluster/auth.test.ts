@@ -8,7 +8,7 @@ import { type CallExtras, type RawClient, rawClient } from "../support/raw-clien
 const key = Buffer.from("a");
 const perm = { permType: 2 as const, key };
 
-function detailsOf(error: { readonly details: string }): string {
+function errorDetails(error: { readonly details: string }): string {
   return error.details;
 }
 
@@ -39,13 +39,13 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     const { token } = (await clients[at]?.authenticate({ name: user, password })) ?? {};
     const caller = { metadata: { token: token ?? "" } };
     if (isEtcd35) {
-      await expect.poll(() => readers(caller)).not.toContain(status.InvalidAuthToken.message);
+      await expect.poll(() => readOnEachMember(caller)).not.toContain(status.InvalidAuthToken.message);
     }
     return caller;
   }
 
   /** Returns each member's outcome of a serializable read, which involves no other member. */
-  async function readers(caller: CallExtras): Promise<string[]> {
+  async function readOnEachMember(caller: CallExtras): Promise<string[]> {
     const reads = clients.map((client) => client.range({ key, serializable: true }, caller));
     return (await Promise.allSettled(reads)).map((one) =>
       one.status === "fulfilled" ? "ok" : String(one.reason.details),
@@ -55,7 +55,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
   it("a token is immediately valid on every member, whichever member issued it", async () => {
     for (const at of [0, 1, 2]) {
       const alice = await login(at, "alice");
-      expect(await readers(alice)).toEqual(["ok", "ok", "ok"]);
+      expect(await readOnEachMember(alice)).toEqual(["ok", "ok", "ok"]);
       for (const client of clients) await client.put({ key, value: Buffer.from("v") }, alice);
     }
   });
@@ -67,8 +67,8 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
       // The read is linearizable, so this member has applied the change.
       await expect(client.range({ key }, bob)).rejects.toMatchObject({ details: status.InvalidAuthToken.message });
     }
-    expect(await readers(alice)).toEqual(["ok", "ok", "ok"]);
-    expect(await readers(await login(2, "bob", "new"))).toEqual(["ok", "ok", "ok"]);
+    expect(await readOnEachMember(alice)).toEqual(["ok", "ok", "ok"]);
+    expect(await readOnEachMember(await login(2, "bob", "new"))).toEqual(["ok", "ok", "ok"]);
   });
 
   it("revoking and granting a role take effect on every member", async () => {
@@ -80,7 +80,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
       await expect(client.range({ key }, alice)).rejects.toMatchObject(denied);
       await expect(client.put({ key }, alice)).rejects.toMatchObject(denied);
     }
-    expect(await readers(alice)).toEqual(Array.from({ length: 3 }, () => status.PermissionDenied.message));
+    expect(await readOnEachMember(alice)).toEqual(Array.from({ length: 3 }, () => status.PermissionDenied.message));
     await clients[0]?.userGrantRole({ user: "alice", role: "r" }, root);
     for (const client of clients) await client.range({ key }, alice);
   });
@@ -88,16 +88,16 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
   it("membership changes require root on both the leader and the followers", async () => {
     const [root, alice] = [await login(0, "root"), await login(1, "alice")];
     for (const client of clients) {
-      const words: string[] = [];
+      const messages: string[] = [];
       for (const caller of [root, alice, {}]) {
         // Send them one at a time: etcd 3.5 does not respond to some concurrent membership changes.
         for (const change of [client.memberPromote, client.memberUpdate, client.memberRemove]) {
-          const refused = await change({ ID: 1n, peerURLs: ["http://127.0.0.1:1"] }, caller).catch(detailsOf);
-          words.push(typeof refused === "string" ? refused : "succeeded");
+          const refused = await change({ ID: 1n, peerURLs: ["http://127.0.0.1:1"] }, caller).catch(errorDetails);
+          messages.push(typeof refused === "string" ? refused : "succeeded");
         }
       }
       const expected = [status.MemberNotFound, status.PermissionDenied, status.UserEmpty];
-      expect(words).toEqual(expected.flatMap(({ message }) => [message, message, message]));
+      expect(messages).toEqual(expected.flatMap(({ message }) => [message, message, message]));
     }
   });
 
@@ -109,7 +109,7 @@ onClusterTargets("authentication in a cluster", ({ program, flags, isEtcd35 }) =
     await clients[0]?.userGrantRole({ user: "carol", role: "r" }, root);
     await third.start();
     const carol = await login(2, "carol");
-    expect(await readers(carol)).toEqual(["ok", "ok", "ok"]);
+    expect(await readOnEachMember(carol)).toEqual(["ok", "ok", "ok"]);
     // The token was issued before the restart. The other two members did not restart, so they still accept it.
     await clients[0]?.range({ key }, token);
   });

@@ -4,22 +4,22 @@ import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
-import { onOurCluster } from "../support/cluster-targets.js";
+import { onLitecdCluster } from "../support/cluster-targets.js";
 import { freePorts } from "../support/free-ports.js";
 import { rawClient } from "../support/raw-client.js";
 
 /** A running `litecd --dev` process and its output. */
-class Dev {
+class DevProcess {
   out = "";
   err = "";
-  readonly gone: Promise<number | NodeJS.Signals | null>;
+  readonly exited: Promise<number | NodeJS.Signals | null>;
   readonly child: ChildProcess;
 
   constructor(command: string, args: readonly string[]) {
     this.child = spawn(command, args, { stdio: ["ignore", "pipe", "pipe"] });
     this.child.stdout?.on("data", (chunk: Buffer) => (this.out += chunk.toString()));
     this.child.stderr?.on("data", (chunk: Buffer) => (this.err += chunk.toString()));
-    this.gone = new Promise((resolve) => this.child.once("close", (code, signal) => resolve(code ?? signal)));
+    this.exited = new Promise((resolve) => this.child.once("close", (code, signal) => resolve(code ?? signal)));
   }
 
   /** Waits until the cluster is ready. */
@@ -29,12 +29,12 @@ class Dev {
   }
 
   async match(pattern: RegExp): Promise<string> {
-    const look = (): string => {
+    const findMatch = (): string => {
       const found = pattern.exec(this.out)?.[1];
       if (found === undefined) throw new Error(`no match yet in: ${this.out}${this.err}`);
       return found;
     };
-    return vi.waitFor(look, { timeout: 20_000, interval: 20 });
+    return vi.waitFor(findMatch, { timeout: 20_000, interval: 20 });
   }
 
   get pids(): number[] {
@@ -42,24 +42,24 @@ class Dev {
   }
 }
 
-onOurCluster("litecd --dev", ({ program }) => {
+onLitecdCluster("litecd --dev", ({ program }) => {
   let directory: string;
-  const running: Dev[] = [];
+  const running: DevProcess[] = [];
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), "litecd-dev-test-"));
   });
 
   afterEach(async () => {
-    for (const { child, gone } of running.splice(0)) {
+    for (const { child, exited } of running.splice(0)) {
       child.kill("SIGTERM");
-      await gone;
+      await exited;
     }
     rmSync(directory, { recursive: true, force: true });
   });
 
-  function dev(...flags: readonly string[]): Dev {
-    const started = new Dev(program.command, [...program.args, ...flags]);
+  function dev(...flags: readonly string[]): DevProcess {
+    const started = new DevProcess(program.command, [...program.args, ...flags]);
     running.push(started);
     return started;
   }
@@ -76,7 +76,7 @@ onOurCluster("litecd --dev", ({ program }) => {
     expect(pids.map(isRunning)).toEqual([true, true, true]);
     expect(cluster.out.match(/the leader/g)).toHaveLength(1);
     cluster.child.kill("SIGINT");
-    expect(await cluster.gone).toBe(0);
+    expect(await cluster.exited).toBe(0);
     expect(pids.map(isRunning)).toEqual([false, false, false]);
     expect([existsSync(data), cluster.err]).toEqual([false, ""]);
   });
@@ -86,7 +86,7 @@ onOurCluster("litecd --dev", ({ program }) => {
     const endpoints = await first.endpoints();
     await write(endpoints[0], "kept");
     first.child.kill("SIGTERM");
-    expect(await first.gone).toBe(0);
+    expect(await first.exited).toBe(0);
     const second = dev("--dev", "--data-dir", directory);
     expect(await second.endpoints()).toEqual(endpoints);
     expect(await count(endpoints[0])).toBe(1);
@@ -96,7 +96,7 @@ onOurCluster("litecd --dev", ({ program }) => {
     const [port = 0] = await freePorts(1);
     expect(await dev("--dev", `--dev-port=${port}`).endpoints()).toEqual([`127.0.0.1:${port}`]);
     const late = dev("--dev", `--dev-port=${port}`);
-    expect(await late.gone).toBe(1);
+    expect(await late.exited).toBe(1);
     expect(late.err).toMatch(new RegExp(`^litecd: port ${port} is in use, .*: stop that program, or .*--dev-port`));
   });
 
@@ -112,7 +112,7 @@ onOurCluster("litecd --dev", ({ program }) => {
     await vi.waitFor(async () => expect(await count(endpoints[0])).toBe(1), { timeout: 10_000 });
     const data = await cluster.match(/The data is in (\S+)/);
     cluster.child.kill("SIGKILL");
-    await cluster.gone;
+    await cluster.exited;
     await vi.waitFor(() => expect(others.map(isRunning)).toEqual([false, false]), { timeout: 10_000 });
     rmSync(data, { recursive: true, force: true });
   });

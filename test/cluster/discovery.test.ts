@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterEach, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { quickTicks } from "../support/cluster.js";
-import { onOurCluster } from "../support/cluster-targets.js";
+import { onLitecdCluster } from "../support/cluster-targets.js";
 import { startDnsStub } from "../support/dns-stub.js";
 import { freePorts } from "../support/free-ports.js";
 import { etcdIn, Member } from "../support/member.js";
@@ -21,7 +21,7 @@ async function expectOneCluster(members: readonly Member[]): Promise<void> {
   await client.put("found", "each other");
 }
 
-onOurCluster("Member discovery", ({ program, flags: usual }) => {
+onLitecdCluster("Member discovery", ({ program, flags: baseFlags }) => {
   const open: Member[] = [];
 
   afterEach(async () => {
@@ -29,14 +29,18 @@ onOurCluster("Member discovery", ({ program, flags: usual }) => {
   });
 
   /** Creates members with their own directories and ports but no initial cluster. `flags` configure the discovery. */
-  async function strangers(names: readonly string[], flags: readonly string[], runner = program): Promise<Member[]> {
+  async function createMembers(
+    names: readonly string[],
+    flags: readonly string[],
+    runner = program,
+  ): Promise<Member[]> {
     return Promise.all(
       names.map(async (name) => {
         const directory = await mkdtemp(join(tmpdir(), `litecd-discovery-${name}-`));
         const [clientPort = 0, peerPort] = await freePorts(2);
         const peerUrl = `http://127.0.0.1:${peerPort}`;
         const home = { name, directory, clientPort, listenPeerUrl: peerUrl, peerUrl };
-        const member = new Member(runner, { ...home, flags: [...usual, ...quickTicks, ...flags] });
+        const member = new Member(runner, { ...home, flags: [...baseFlags, ...quickTicks, ...flags] });
         open.push(member);
         return member;
       }),
@@ -44,15 +48,15 @@ onOurCluster("Member discovery", ({ program, flags: usual }) => {
   }
 
   // The registry requests are tested against both servers elsewhere. Here a real etcd is the registry for litecd members.
-  const registrar = etcdIn(realEtcdDirectory);
+  const registry = etcdIn(realEtcdDirectory);
 
-  it(`bootstraps a cluster through ${registrar.name}`, async () => {
-    const service = await Member.create(registrar);
+  it(`bootstraps a cluster through ${registry.name}`, async () => {
+    const service = await Member.create(registry);
     open.push(service);
     await service.start();
     await using client = createClient({ endpoints: service.endpoint });
     await client.put("/_etcd/registry/token/_config/size", "2");
-    const members = await strangers(
+    const members = await createMembers(
       ["a", "b"],
       [`--discovery-endpoints=${service.endpoint}`, "--discovery-token=token"],
     );
@@ -64,7 +68,7 @@ onOurCluster("Member discovery", ({ program, flags: usual }) => {
     await using names = await startDnsStub(records);
     const resolver = `import dns from "node:dns"; dns.setServers(["${names.address}"]);`;
     const args = ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...program.args];
-    const members = await strangers(["a", "b"], ["--discovery-srv=x.test"], { ...program, args });
+    const members = await createMembers(["a", "b"], ["--discovery-srv=x.test"], { ...program, args });
     const ports = members.map(({ peerUrl }) => Number(new URL(peerUrl).port));
     records.set(
       "_etcd-server._tcp.x.test",

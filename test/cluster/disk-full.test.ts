@@ -7,7 +7,7 @@ import { afterEach, describe, expect, it, onTestFailed } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
-import { failedLine, fullDisks, pausedEndpoints } from "../../src/cli/advice/failed-line.js";
+import { failedLine, fullDisks, pausedEndpoints } from "../../src/cli/advice/diagnostics.js";
 import { commandTree } from "../../src/cli/command-tree.js";
 import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
@@ -49,13 +49,13 @@ async function start(
   return { small, ballast };
 }
 
-function clientOf({ endpoint }: Member): RawClient {
+function connectTo({ endpoint }: Member): RawClient {
   const client = rawClient(endpoint);
   clients.push(client);
   return client;
 }
 
-async function alarmed(client: RawClient): Promise<readonly bigint[]> {
+async function noSpaceAlarms(client: RawClient): Promise<readonly bigint[]> {
   const { alarms } = await client.alarm({ action: Action.GET });
   return alarms.filter(({ alarm }) => alarm === AlarmType.NOSPACE).map(({ memberID }) => memberID);
 }
@@ -64,7 +64,7 @@ async function alarmed(client: RawClient): Promise<readonly bigint[]> {
  * Sends deletes until the member exits, and returns the codes of those that failed. Deletes add no data, but their long keys are written to
  * the Raft log and soon force it to grow.
  */
-async function writeUntilItEnds(client: RawClient, member: Member): Promise<readonly unknown[]> {
+async function writeUntilExit(client: RawClient, member: Member): Promise<readonly unknown[]> {
   const codes: unknown[] = [];
   const end = new AbortController();
   void member.gone().then(() => end.abort());
@@ -80,24 +80,24 @@ const where = noSmallDisk === undefined ? "on a small disk" : `on a small disk (
 
 const noSpace = { details: status.NoSpace.message };
 
-async function page({ endpoint }: Member, path: string): Promise<string> {
+async function httpGet({ endpoint }: Member, path: string): Promise<string> {
   const response = await fetch(new URL(path, endpoint.includes("://") ? endpoint : `http://${endpoint}`));
   return `${response.status} ${await response.text()}`;
 }
 
 async function shortageAt(member: Member): Promise<DiskShortage | undefined> {
-  return findShortage((await clientOf(member).status()).errors);
+  return findShortage((await connectTo(member).status()).errors);
 }
 
 async function freeBytesMeasured(member: Member): Promise<number> {
-  return Number(/^litecd_disk_free_bytes\S* (\S+)/m.exec(await page(member, "/metrics"))?.[1]);
+  return Number(/^litecd_disk_free_bytes\S* (\S+)/m.exec(await httpGet(member, "/metrics"))?.[1]);
 }
 
 const soon = { timeout: 10_000 };
 
 async function pause(small: Member): Promise<void> {
   disk?.fill(4 * mebibyte);
-  await expect.poll(() => page(small, "/metrics"), soon).toContain("litecd_disk_paused 1");
+  await expect.poll(() => httpGet(small, "/metrics"), soon).toContain("litecd_disk_paused 1");
 }
 
 const allEndpoints = (): string => (cluster?.members ?? []).map(({ endpoint }) => endpoint).join(",");
@@ -112,15 +112,15 @@ function snapshot(endpoints: string, ...args: string[]) {
 
 /** Runs litectl as root and returns its stdout and stderr. */
 function asRoot(endpoints: string, ...args: string[]): string {
-  const words = [...litectl.args, "--endpoints", endpoints, "--user=root:pw", ...args];
-  const { stdout, stderr } = spawnSync(litectl.command, words, { encoding: "utf8" });
+  const argv = [...litectl.args, "--endpoints", endpoints, "--user=root:pw", ...args];
+  const { stdout, stderr } = spawnSync(litectl.command, argv, { encoding: "utf8" });
   return stdout + stderr;
 }
 
 describe.skipIf(noSmallDisk !== undefined)(where, () => {
   it("a single member with a full disk refuses puts, still deletes and compacts, and recovers automatically", async () => {
     const { small, ballast } = await start(1);
-    const client = clientOf(small);
+    const client = connectTo(small);
     await client.put({ key, value });
     disk?.fill(4 * mebibyte);
     await expect.poll(() => shortageAt(small), soon).toMatchObject({ dir: join(small.dataDir, "member") });
@@ -138,15 +138,15 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
         isAnyPaused: false,
         hasAlarm: false,
       });
-    expect(await page(small, "/health")).toMatch(/^503 .*DISK NEARLY FULL/);
-    expect(await page(small, "/readyz")).toMatch(/^200/);
-    expect(await page(small, "/metrics")).toContain("litecd_disk_writes_refused 1");
+    expect(await httpGet(small, "/health")).toMatch(/^503 .*DISK NEARLY FULL/);
+    expect(await httpGet(small, "/readyz")).toMatch(/^200/);
+    expect(await httpGet(small, "/metrics")).toContain("litecd_disk_writes_refused 1");
 
     disk?.fill(0);
     await expect.poll(() => existsSync(ballast), soon).toBe(false);
     const { header } = await client.deleteRange({ key });
     await client.compact({ revision: header?.revision ?? 0n, physical: true });
-    expect(await alarmed(client)).toEqual([]);
+    expect(await noSpaceAlarms(client)).toEqual([]);
 
     disk?.clear();
     await expect.poll(() => shortageAt(small), soon).toBeUndefined();
@@ -155,27 +155,27 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
 
   it("a single member exits when its reserve is used up, and starts again once there is space", async () => {
     const { small } = await start(1);
-    const client = clientOf(small);
+    const client = connectTo(small);
     await client.put({ key, value });
     disk?.fill(0);
     // The outcome of the failed write is unknown to the client.
-    expect((await writeUntilItEnds(client, small))[0]).toBe(Code.UNAVAILABLE);
+    expect((await writeUntilExit(client, small))[0]).toBe(Code.UNAVAILABLE);
     expect(await small.gone()).toBe(70);
     expect(small.log).toContain("free up space on this disk");
     disk?.clear();
     await small.start();
-    expect((await clientOf(small).range({ key })).kvs).toHaveLength(1);
+    expect((await connectTo(small).range({ key })).kvs).toHaveLength(1);
   });
 
   it("a single member does not use up the free space when it stops, and restarts without a ballast", async () => {
     const { small, ballast } = await start(1);
     rmSync(ballast);
-    for (let n = 0; n < 10; n += 1) await clientOf(small).put({ key, value: Buffer.alloc(mebibyte, n) });
+    for (let n = 0; n < 10; n += 1) await connectTo(small).put({ key, value: Buffer.alloc(mebibyte, n) });
     disk?.fill(4 * mebibyte);
     await small.end("SIGTERM");
     expect(disk?.freeBytes).toBeGreaterThan(3 * mebibyte);
     await small.start();
-    expect(await clientOf(small).deleteRange({ key })).toMatchObject({ deleted: 1n });
+    expect(await connectTo(small).deleteRange({ key })).toMatchObject({ deleted: 1n });
   });
 
   it("a single member deletes its ballast to start on a full disk", async () => {
@@ -183,7 +183,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     await small.end("SIGTERM");
     disk?.fill(0);
     await small.start();
-    expect((await clientOf(small).range({ key })).kvs).toEqual([]);
+    expect((await connectTo(small).range({ key })).kvs).toEqual([]);
   });
 
   it("a single member writes, defragments and is backed up on a file system that reports no size", async () => {
@@ -192,8 +192,8 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     disk = new SmallDisk(member.dataDir, 0);
     expect(disk.freeBytes).toBe(0);
     await member.start();
-    await clientOf(member).put({ key, value });
-    await clientOf(member).defragment();
+    await connectTo(member).put({ key, value });
+    await connectTo(member).defragment();
     expect(snapshot(member.endpoint, "agent", "--once", join(member.dataDir, "backups"))).toMatchObject({ status: 0 });
   });
 
@@ -202,7 +202,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     rmSync(ballast);
     disk?.fill(12 * mebibyte);
     await expect.poll(() => freeBytesMeasured(small), soon).toBeLessThan(13 * mebibyte);
-    const client = clientOf(small);
+    const client = connectTo(small);
     const put = (n: number) => client.put({ key, value: Buffer.alloc(mebibyte, n) }).catch(({ details }) => details);
     const refusals = new Set<unknown>();
     while (!refusals.has(noSpace.details)) {
@@ -218,7 +218,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const { small, ballast } = await start(3);
     rmSync(ballast);
     await pause(small);
-    const other = clientOf(cluster?.member(1) ?? small);
+    const other = connectTo(cluster?.member(1) ?? small);
     for (let n = 0; n < 30; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
     disk?.release(12 * mebibyte);
     const pausedAgain = /resumed replication.*paused replication|free up space on this disk/s;
@@ -226,8 +226,8 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     expect(small.log).not.toContain("free up space on this disk");
 
     disk?.clear();
-    await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^200/);
-    expect((await clientOf(small).range({ key, keysOnly: true })).kvs[0]?.version).toBe(30n);
+    await expect.poll(() => httpGet(small, "/readyz"), soon).toMatch(/^200/);
+    expect((await connectTo(small).range({ key, keysOnly: true })).kvs[0]?.version).toBe(30n);
   });
 
   it("a member stays paused while a snapshot does not fit, and accepts a smaller one", async () => {
@@ -239,7 +239,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     for (let n = 0; n < 100; n += 1) await sdk.put("small", `${n}`);
     disk?.release(20 * mebibyte);
     await expect.poll(async () => (await shortageAt(small))?.neededBytes, soon).toBeGreaterThan(30 * mebibyte);
-    await expect(clientOf(small).range({ key })).rejects.toMatchObject({ details: status.NoLeader.message });
+    await expect(connectTo(small).range({ key })).rejects.toMatchObject({ details: status.NoLeader.message });
     const { stdout } = spawnSync(litectl.command, [...litectl.args, "--endpoints", allEndpoints(), "doctor"]);
     expect(String(stdout)).toContain(`The disk of ${small.name} is nearly full`);
     expect(String(stdout)).not.toContain("network");
@@ -254,8 +254,8 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     expect(String(read.stderr)).toContain("is paused because its disk is nearly full");
 
     await sdk.compact((await sdk.delete({ prefix: "big/" })).header.revision, { physical: true });
-    for (const member of others) await clientOf(member).defragment();
-    await expect.poll(() => page(small, "/readyz"), { timeout: 30_000 }).toMatch(/^200/);
+    for (const member of others) await connectTo(member).defragment();
+    await expect.poll(() => httpGet(small, "/readyz"), { timeout: 30_000 }).toMatch(/^200/);
     expect(await shortageAt(small)).toBeUndefined();
   });
 
@@ -277,10 +277,10 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
   it("the leader of three transfers leadership, pauses, rejects clients, restarts and catches up", async () => {
     const { small } = await start(3);
     const members = cluster?.members ?? [];
-    const other = clientOf(members[0] ?? small);
-    const { header, leader } = await clientOf(small).status();
+    const other = connectTo(members[0] ?? small);
+    const { header, leader } = await connectTo(small).status();
     for (const member of members) {
-      const at = clientOf(member);
+      const at = connectTo(member);
       if ((await at.status()).header?.memberId === leader) await at.moveLeader({ targetID: header?.memberId ?? 0n });
     }
     await using sdk = createClient({ endpoints: [small.endpoint, members[0]?.endpoint ?? ""], routing: "pinned" });
@@ -292,13 +292,13 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     await sdk.raw.kv.put({ key: value, value });
 
     disk?.fill(4 * mebibyte);
-    await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^503 .*its disk is nearly full/s);
+    await expect.poll(() => httpGet(small, "/readyz"), soon).toMatch(/^503 .*its disk is nearly full/s);
     expect((await other.status()).leader).not.toBe(header?.memberId);
-    await expect.poll(() => page(small, "/metrics"), soon).toContain("litecd_disk_paused 1");
+    await expect.poll(() => httpGet(small, "/metrics"), soon).toContain("litecd_disk_paused 1");
     await sdk.raw.kv.put({ key, value });
     expect(await event).toBe(1);
     expect((await sdk.raw.kv.range({ key })).kvs).toHaveLength(1);
-    await expect(clientOf(small).range({ key })).rejects.toMatchObject({ details: status.NoLeader.message });
+    await expect(connectTo(small).range({ key })).rejects.toMatchObject({ details: status.NoLeader.message });
 
     await small.stop();
     await small.start();
@@ -306,11 +306,11 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     // Far more than the disk has left.
     for (let n = 0; n < 12; n += 1) await other.put({ key, value: Buffer.alloc(mebibyte, n) });
     await other.put({ key, value: Buffer.from("after") });
-    expect(await alarmed(other)).toEqual([]);
+    expect(await noSpaceAlarms(other)).toEqual([]);
 
     disk?.clear();
-    await expect.poll(() => page(small, "/readyz"), soon).toMatch(/^200/);
-    const { kvs } = await clientOf(small).range({ key });
+    await expect.poll(() => httpGet(small, "/readyz"), soon).toMatch(/^200/);
+    const { kvs } = await connectTo(small).range({ key });
     expect(kvs.map((found) => Buffer.from(found.value).toString())).toEqual(["after"]);
   });
 
@@ -338,7 +338,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
       await etcdctl("put", "k", "v");
       expect(await watchOnce()).toMatch(/^PUT/);
     }
-    const { kvs } = await clientOf(cluster?.member(1) ?? small).range({ key });
+    const { kvs } = await connectTo(cluster?.member(1) ?? small).range({ key });
     expect(kvs[0]?.version).toBe(BigInt(rounds + 1));
 
     await etcdctl("user", "add", "root:pw");
@@ -352,7 +352,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
 
   it("litectl reports the full disk of a paused member that refuses logins and new tokens", async () => {
     const { small } = await start(3);
-    const client = clientOf(small);
+    const client = connectTo(small);
     await client.userAdd({ name: "root", password: "pw" });
     await client.userGrantRole({ user: "root", role: "root" });
     await client.authEnable();

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { vi } from "vitest";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
-export interface Said {
+export interface EtcdctlResult {
   readonly code: number;
   readonly out: string;
   /** The last line of stderr, which is etcdctl's error. Earlier lines are its client's log. */
@@ -12,11 +12,11 @@ export interface Said {
 }
 
 /** Runs etcdctl against the endpoints. Does not reject on a nonzero exit code. */
-export function etcdctl(endpoints: readonly string[], ...args: readonly string[]): Promise<Said> {
-  const words = ["--endpoints", endpoints.join(","), ...args];
+export function etcdctl(endpoints: readonly string[], ...args: readonly string[]): Promise<EtcdctlResult> {
+  const argv = ["--endpoints", endpoints.join(","), ...args];
   const options = { env: { PATH: process.env["PATH"] }, timeout: 30_000 };
   return new Promise((resolve) => {
-    execFile(join(realEtcdDirectory, "etcdctl"), words, options, (error, stdout, stderr) => {
+    execFile(join(realEtcdDirectory, "etcdctl"), argv, options, (error, stdout, stderr) => {
       const problem = stderr.trimEnd().split("\n").at(-1) ?? "";
       resolve({ code: typeof error?.code === "number" ? error.code : error === null ? 0 : 1, out: stdout, problem });
     });
@@ -24,7 +24,7 @@ export function etcdctl(endpoints: readonly string[], ...args: readonly string[]
 }
 
 /** Retries a command until it succeeds and returns its output. The cluster refuses some changes shortly after another. */
-export function etcdctlUntilWell(endpoints: readonly string[], ...args: readonly string[]): Promise<string> {
+export function retryEtcdctl(endpoints: readonly string[], ...args: readonly string[]): Promise<string> {
   const attempt = async (): Promise<string> => {
     const { code, out, problem } = await etcdctl(endpoints, ...args);
     if (code !== 0) throw new Error(`etcdctl ${args.join(" ")}: ${problem}`);

@@ -20,8 +20,8 @@ it.skipIf(!canPreload)("the agent keeps its backup when the member lags behind",
   const follower = cluster.members.find((member) => member !== leader)!;
   const backups = join(leader.dataDir, "backups");
   const agent = (endpoint: string, ...flags: string[]) => {
-    const words = ["--endpoints", endpoint, ...flags, "snapshot", "agent", "--once", "--keep=1", backups];
-    return spawnSync(litectl.command, [...litectl.args, ...words], { encoding: "utf8" });
+    const argv = ["--endpoints", endpoint, ...flags, "snapshot", "agent", "--once", "--keep=1", backups];
+    return spawnSync(litectl.command, [...litectl.args, ...argv], { encoding: "utf8" });
   };
   try {
     await disk.delay(follower.pid!, 60_000);

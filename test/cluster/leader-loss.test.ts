@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { Code, status, type WireStatus } from "../../proto/status.js";
 import { Cluster } from "../support/cluster.js";
-import { type ClusterTarget, onClusterTargets, onOurCluster } from "../support/cluster-targets.js";
+import { type ClusterTarget, onClusterTargets, onLitecdCluster } from "../support/cluster-targets.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import type { StreamEnd, StreamReader } from "../support/stream-reader.js";
 
@@ -18,7 +18,7 @@ const withLeader = { metadata: { hasleader: "true" } };
 interface Row {
   readonly what: string;
   readonly call: (client: RawClient) => Promise<unknown>;
-  readonly ends: WireStatus | "ok";
+  readonly expected: WireStatus | "ok";
   readonly waits: boolean;
 }
 
@@ -29,125 +29,125 @@ const put = { request: { $case: "requestPut" as const, value: { key } } };
 const serializableRange = { request: { $case: "requestRange" as const, value: { key, serializable: true } } };
 
 const rows: readonly Row[] = [
-  { what: "a linearizable range", call: (t) => t.range({ key }), ends: status.Timeout, waits: true },
-  { what: "a serializable range", call: (t) => t.range({ key, serializable: true }), ends: "ok", waits: false },
+  { what: "a linearizable range", call: (t) => t.range({ key }), expected: status.Timeout, waits: true },
+  { what: "a serializable range", call: (t) => t.range({ key, serializable: true }), expected: "ok", waits: false },
   {
     what: "a range that requires a leader",
     call: (t) => t.range({ key }, withLeader),
-    ends: status.NoLeader,
+    expected: status.NoLeader,
     waits: false,
   },
   {
     what: "a put that requires a leader",
     call: (t) => t.put({ key }, withLeader),
-    ends: status.NoLeader,
+    expected: status.NoLeader,
     waits: false,
   },
-  { what: "a put", call: (t) => t.put({ key }), ends: status.ContextDeadlineExceeded, waits: true },
+  { what: "a put", call: (t) => t.put({ key }), expected: status.ContextDeadlineExceeded, waits: true },
   {
     what: "a delete",
     call: (t) => t.deleteRange({ key }),
-    ends: status.ContextDeadlineExceeded,
+    expected: status.ContextDeadlineExceeded,
     waits: true,
   },
   {
     what: "a transaction with a put",
     call: (t) => t.txn({ success: [put] }),
-    ends: status.ContextDeadlineExceeded,
+    expected: status.ContextDeadlineExceeded,
     waits: true,
   },
   {
     what: "a transaction with serializable ranges",
     call: (t) => t.txn({ success: [serializableRange] }),
-    ends: "ok",
+    expected: "ok",
     waits: false,
   },
   {
     what: "a compaction",
     call: (t) => t.compact({ revision: 2n }),
-    ends: status.ContextDeadlineExceeded,
+    expected: status.ContextDeadlineExceeded,
     waits: true,
   },
   {
     what: "a lease grant",
     call: (t) => t.leaseGrant({ TTL: 10n }),
-    ends: status.ContextDeadlineExceeded,
+    expected: status.ContextDeadlineExceeded,
     waits: true,
   },
   {
     what: "a lease revocation",
     call: (t) => t.leaseRevoke({ ID: leaseId }),
-    ends: status.ContextDeadlineExceeded,
+    expected: status.ContextDeadlineExceeded,
     waits: true,
   },
   {
     what: "LeaseTimeToLive",
     call: (t) => t.leaseTimeToLive({ ID: leaseId }),
-    ends: status.NoLeader,
+    expected: status.NoLeader,
     waits: true,
   },
   {
     what: "LeaseTimeToLive with keys",
     call: (t) => t.leaseTimeToLive({ ID: leaseId, keys: true }),
-    ends: status.NoLeader,
+    expected: status.NoLeader,
     waits: true,
   },
   {
     what: "LeaseTimeToLive of an unknown lease",
     call: (t) => t.leaseTimeToLive({ ID: 78n }),
-    ends: status.NoLeader,
+    expected: status.NoLeader,
     waits: true,
   },
-  { what: "listing leases", call: (t) => t.leaseLeases(), ends: "ok", waits: false },
+  { what: "listing leases", call: (t) => t.leaseLeases(), expected: "ok", waits: false },
   {
     what: "a linearizable member list",
     call: (t) => t.memberList({ linearizable: true }),
-    ends: status.Timeout,
+    expected: status.Timeout,
     waits: true,
   },
-  { what: "a local member list", call: (t) => t.memberList({ linearizable: false }), ends: "ok", waits: false },
+  { what: "a local member list", call: (t) => t.memberList({ linearizable: false }), expected: "ok", waits: false },
   {
     what: "adding a member",
     call: (t) => t.memberAdd({ peerURLs: [newcomer] }),
-    ends: status.Unhealthy,
+    expected: status.Unhealthy,
     waits: false,
   },
   {
     what: "adding a learner",
     call: (t) => t.memberAdd({ peerURLs: [newcomer], isLearner: true }),
-    ends: status.Unhealthy,
+    expected: status.Unhealthy,
     waits: false,
   },
-  { what: "removing the survivor", call: removeSelf, ends: status.Unhealthy, waits: false },
-  { what: "promoting", call: (t) => t.memberPromote({ ID: 99n }), ends: status.NoLeader, waits: true },
+  { what: "removing the survivor", call: removeSelf, expected: status.Unhealthy, waits: false },
+  { what: "promoting", call: (t) => t.memberPromote({ ID: 99n }), expected: status.NoLeader, waits: true },
   {
     what: "listing alarms",
     call: (t) => t.alarm({ action: 0, alarm: 0 }),
-    ends: status.ContextDeadlineExceeded,
+    expected: status.ContextDeadlineExceeded,
     waits: true,
   },
-  { what: "a status request", call: (t) => t.status(), ends: "ok", waits: false },
-  { what: "a hash", call: (t) => t.hashKv(), ends: "ok", waits: false },
-  { what: "a defragmentation", call: (t) => t.defragment(), ends: "ok", waits: false },
-  { what: "a snapshot", call: (t) => endOf(t.snapshot()), ends: "ok", waits: false },
-  { what: "moving the leader", call: moveLeaderToSelf, ends: status.NotLeader, waits: false },
+  { what: "a status request", call: (t) => t.status(), expected: "ok", waits: false },
+  { what: "a hash", call: (t) => t.hashKv(), expected: "ok", waits: false },
+  { what: "a defragmentation", call: (t) => t.defragment(), expected: "ok", waits: false },
+  { what: "a snapshot", call: (t) => waitForEnd(t.snapshot()), expected: "ok", waits: false },
+  { what: "moving the leader", call: moveLeaderToSelf, expected: status.NotLeader, waits: false },
   {
     what: "a new keep-alive",
-    call: (t) => firstOf(keepAlive(t, leaseId)),
-    ends: status.NoLeader,
+    call: (t) => firstMessage(keepAlive(t, leaseId)),
+    expected: status.NoLeader,
     waits: true,
   },
   {
     what: "a new keep-alive of an unknown lease",
-    call: (t) => firstOf(keepAlive(t, 78n)),
-    ends: status.NoLeader,
+    call: (t) => firstMessage(keepAlive(t, 78n)),
+    expected: status.NoLeader,
     waits: true,
   },
-  { what: "a new watch", call: (t) => firstOf(watch(t)), ends: "ok", waits: false },
+  { what: "a new watch", call: (t) => firstMessage(watch(t)), expected: "ok", waits: false },
   {
     what: "a new watch that requires a leader",
-    call: (t) => firstOf(watch(t, withLeader)),
-    ends: status.NoLeader,
+    call: (t) => firstMessage(watch(t, withLeader)),
+    expected: status.NoLeader,
     waits: false,
   },
 ];
@@ -180,14 +180,14 @@ class StreamFailed extends Error {
 }
 
 /** Resolves with the first message, or rejects with the stream's error status. */
-async function firstOf(stream: StreamReader<unknown>): Promise<unknown> {
-  const message = await stream.next(streamMsMax).catch(() => endOf(stream));
+async function firstMessage(stream: StreamReader<unknown>): Promise<unknown> {
+  const message = await stream.next(streamMsMax).catch(() => waitForEnd(stream));
   stream.cancel();
   return message;
 }
 
 /** Waits for the stream to end. Rejects unless its status is OK. */
-async function endOf(stream: StreamReader<unknown>): Promise<void> {
+async function waitForEnd(stream: StreamReader<unknown>): Promise<void> {
   const end = await stream.ended(streamMsMax);
   if (end.code !== Code.OK) throw new StreamFailed(end);
 }
@@ -202,12 +202,12 @@ async function moveLeaderToSelf(client: RawClient): Promise<unknown> {
   return client.moveLeader({ targetID: header?.memberId ?? 0n });
 }
 
-interface Ending {
+interface Outcome {
   readonly ended: { readonly code: number; readonly message: string } | "ok";
   readonly seconds: number;
 }
 
-async function measure(work: () => Promise<unknown>): Promise<Ending> {
+async function measure(work: () => Promise<unknown>): Promise<Outcome> {
   const startedMs = performance.now();
   const ended = await work().then(
     () => "ok" as const,
@@ -226,9 +226,9 @@ interface Streams {
 
 class Survivor {
   /** Call outcomes, in order of completion. */
-  readonly endings = new Map<string, Ending>();
+  readonly outcomes = new Map<string, Outcome>();
   /** Outcomes of the streams that require a leader, timed from just before the other members are killed. */
-  readonly streamEndings: Ending[] = [];
+  readonly streamOutcomes: Outcome[] = [];
   streams: Streams | undefined;
   readonly #clients: RawClient[];
   readonly #cluster: Cluster;
@@ -261,16 +261,16 @@ class Survivor {
     const client = this.#clients[at];
     if (client === undefined) throw new Error("no follower");
     this.streams = await openStreams(client);
-    const streamEndings = this.#measureStreams(this.streams);
+    const streamOutcomes = this.#measureStreams(this.streams);
     await Promise.all(this.#cluster.members.filter((_, other) => other !== at).map((member) => member.end("SIGKILL")));
-    await leaderless(client);
-    await Promise.all(rows.map(async ({ what, call }) => this.endings.set(what, await measure(() => call(client)))));
-    await streamEndings;
+    await waitUntilLeaderless(client);
+    await Promise.all(rows.map(async ({ what, call }) => this.outcomes.set(what, await measure(() => call(client)))));
+    await streamOutcomes;
   }
 
   async #measureStreams({ watchingWithLeader, keepingAliveWithLeader }: Streams): Promise<void> {
     const streams = [watchingWithLeader, keepingAliveWithLeader];
-    this.streamEndings.push(...(await Promise.all(streams.map((stream) => measure(() => endOf(stream))))));
+    this.streamOutcomes.push(...(await Promise.all(streams.map((stream) => measure(() => waitForEnd(stream))))));
   }
 }
 
@@ -287,12 +287,12 @@ async function openStreams(client: RawClient): Promise<Streams> {
   return streams;
 }
 
-async function leaderless(client: RawClient): Promise<void> {
-  const look = async (): Promise<void> => {
+async function waitUntilLeaderless(client: RawClient): Promise<void> {
+  const check = async (): Promise<void> => {
     const { leader, errors } = await client.status();
     expect({ leader, errors }).toEqual({ leader: 0n, errors: [status.NoLeader.message] });
   };
-  await vi.waitFor(look, { timeout: 10_000, interval: 20 });
+  await vi.waitFor(check, { timeout: 10_000, interval: 20 });
 }
 
 /** Both targets start concurrently, because most of the time is spent waiting. */
@@ -315,22 +315,22 @@ onClusterTargets("A member without its leader", (target) => {
     await survivor?.dispose();
   });
 
-  for (const { what, ends, waits } of rows) {
-    it(`${what} ${ends === "ok" ? "succeeds" : `fails with ${ends.message}`}`, () => {
-      const ending = survivor.endings.get(what);
-      expect(ending?.ended).toEqual(ends);
-      if (waits) expect(ending?.seconds).toBeGreaterThanOrEqual(timeoutSecondsMin);
+  for (const { what, expected, waits } of rows) {
+    it(`${what} ${expected === "ok" ? "succeeds" : `fails with ${expected.message}`}`, () => {
+      const outcome = survivor.outcomes.get(what);
+      expect(outcome?.ended).toEqual(expected);
+      if (waits) expect(outcome?.seconds).toBeGreaterThanOrEqual(timeoutSecondsMin);
     });
   }
 
   it("completes all calls that do not wait before any call times out", () => {
     const immediate = rows.filter(({ waits }) => !waits).map(({ what }) => what);
-    expect(new Set([...survivor.endings.keys()].slice(0, immediate.length))).toEqual(new Set(immediate));
+    expect(new Set([...survivor.outcomes.keys()].slice(0, immediate.length))).toEqual(new Set(immediate));
   });
 
   it("ends streams that require a leader, but not immediately", () => {
-    expect(survivor.streamEndings).toHaveLength(2);
-    for (const { ended, seconds } of survivor.streamEndings) {
+    expect(survivor.streamOutcomes).toHaveLength(2);
+    for (const { ended, seconds } of survivor.streamOutcomes) {
       expect(ended).toEqual(status.NoLeader);
       expect(seconds).toBeGreaterThan(2.5);
     }
@@ -343,7 +343,7 @@ onClusterTargets("A member without its leader", (target) => {
 });
 
 // An etcd follower has no such phase: it keeps reporting the dead leader until its election timeout.
-onOurCluster("A follower during the election after its leader was killed", ({ program, flags }) => {
+onLitecdCluster("A follower during the election after its leader was killed", ({ program, flags }) => {
   it("serves watches, renewals and writes that require a leader once a new leader is elected", async () => {
     const cluster = await Cluster.start({ program, size: 3, flags: [...flags, "--election-timeout=8000"] });
     const members = cluster.members.map((member) => ({ member, client: rawClient(member.endpoint) }));
@@ -356,13 +356,13 @@ onOurCluster("A follower during the election after its leader was killed", ({ pr
       // The election cannot end while the third member is stopped.
       other.member.signal("SIGSTOP");
       await leader.member.end("SIGKILL");
-      await leaderless(client);
+      await waitUntilLeaderless(client);
       const outcomes = Promise.allSettled([
-        firstOf(watch(client, withLeader)),
-        firstOf(keepAlive(client, leaseId, withLeader)),
+        firstMessage(watch(client, withLeader)),
+        firstMessage(keepAlive(client, leaseId, withLeader)),
         client.put({ key }, withLeader),
       ]);
-      await leaderless(client);
+      await waitUntilLeaderless(client);
       other.member.signal("SIGCONT");
       const served = { status: "fulfilled" };
       expect(await outcomes).toMatchObject([served, served, served]);

@@ -5,14 +5,14 @@ import { Cluster, quickTicks } from "../support/cluster.js";
 import { type ClusterTarget, onClusterTargets } from "../support/cluster-targets.js";
 import type { Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
-import { on } from "./asking.js";
+import { withClient } from "./member-requests.js";
 
 const key = Buffer.from("k");
 
 const served: Readonly<Record<string, (t: RawClient) => Promise<unknown>>> = {
   "a serializable range": (t) => t.range({ key, serializable: true }),
   "a status request": (t) => t.status(),
-  "a snapshot": (t) => outcomeOf(t.snapshot()),
+  "a snapshot": (t) => waitForEnd(t.snapshot()),
 };
 
 const refused: Readonly<Record<string, (t: RawClient) => Promise<unknown>>> = {
@@ -32,8 +32,8 @@ const refused: Readonly<Record<string, (t: RawClient) => Promise<unknown>>> = {
   "moving the leader": (t) => t.moveLeader({ targetID: 1n }),
   AuthStatus: (t) => t.authStatus(),
   "a health check": (t) => t.healthCheck(),
-  "a watch": (t) => firstOf(t.watch(), { requestUnion: { $case: "createRequest", value: { key } } }),
-  "a keep-alive": (t) => firstOf(t.leaseKeepAlive(), { ID: 1n }),
+  "a watch": (t) => firstResponse(t.watch(), { requestUnion: { $case: "createRequest", value: { key } } }),
+  "a keep-alive": (t) => firstResponse(t.leaseKeepAlive(), { ID: 1n }),
 };
 
 const serializableRange = { $case: "requestRange" as const, value: { key, serializable: true } };
@@ -45,7 +45,7 @@ interface Stream<Request> {
   cancel(): void;
 }
 
-async function firstOf<Request>(stream: Stream<Request>, request: Request): Promise<unknown> {
+async function firstResponse<Request>(stream: Stream<Request>, request: Request): Promise<unknown> {
   stream.send(request);
   try {
     return await stream.next();
@@ -56,7 +56,7 @@ async function firstOf<Request>(stream: Stream<Request>, request: Request): Prom
   }
 }
 
-async function outcomeOf(stream: Pick<Stream<never>, "ended">): Promise<void> {
+async function waitForEnd(stream: Pick<Stream<never>, "ended">): Promise<void> {
   const end = await stream.ended();
   if (end.code !== Code.OK) throw Object.assign(new Error("the stream ended"), end);
 }
@@ -67,11 +67,11 @@ async function withLearner({ program, flags }: ClusterTarget): Promise<{ cluster
   try {
     const voter = cluster.member(1);
     const learner = await cluster.prepare("m2");
-    await on(voter, (t) => t.memberAdd({ peerURLs: [learner.peerUrl], isLearner: true }));
+    await withClient(voter, (t) => t.memberAdd({ peerURLs: [learner.peerUrl], isLearner: true }));
     await learner.start();
-    await on(voter, (t) => t.put({ key, value: Buffer.from("v") }));
+    await withClient(voter, (t) => t.put({ key, value: Buffer.from("v") }));
     const caughtUp = async (): Promise<void> => {
-      const { count } = await on(learner, (t) => t.range({ key, serializable: true }));
+      const { count } = await withClient(learner, (t) => t.range({ key, serializable: true }));
       expect(count).toBe(1n);
     };
     await vi.waitFor(caughtUp, { timeout: 10_000 });
@@ -97,14 +97,14 @@ onClusterTargets("A learner", (target) => {
     await cluster?.dispose();
   });
 
-  function ask(call: (t: RawClient) => Promise<unknown>): Promise<unknown> {
+  function callLearner(call: (t: RawClient) => Promise<unknown>): Promise<unknown> {
     if (client === undefined) throw new Error("there is no learner");
     return call(client);
   }
 
   for (const [what, call] of Object.entries(served)) {
     it(`serves ${what}`, async () => {
-      await ask(call);
+      await callLearner(call);
     });
   }
 
@@ -113,15 +113,15 @@ onClusterTargets("A learner", (target) => {
 
   for (const [what, call] of Object.entries(refused)) {
     it(`refuses ${what}`, async () => {
-      await expect(ask(call)).rejects.toMatchObject({ code, details: status.NotSupportedForLearner.message });
+      await expect(callLearner(call)).rejects.toMatchObject({ code, details: status.NotSupportedForLearner.message });
     });
   }
 
   it("reports over HTTP that it is live but not ready", async () => {
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       ["/health?serializable=true", "/version", "/livez"].map((path) => fetch(`http://${learner.endpoint}${path}`)),
     );
-    expect(answers.map((answer) => answer.status)).toEqual([200, 200, 200]);
+    expect(responses.map((response) => response.status)).toEqual([200, 200, 200]);
     const ready = await fetch(`http://${learner.endpoint}/readyz?verbose`);
     expect([ready.status, (await ready.text()).includes("[-]non_learner failed")]).toEqual([503, true]);
   });

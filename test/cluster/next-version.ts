@@ -23,7 +23,7 @@ interface Patch {
 }
 
 /** Returns a patch for schema version N + 1. It adds a column that must be dropped before the older litecd can open the file. */
-function oneMoreStep(name: string, table: string): Patch {
+function addSchemaStep(name: string, table: string): Patch {
   const forward = `ALTER TABLE ${table} ADD COLUMN later TEXT NOT NULL DEFAULT 'new'`;
   const back = `ALTER TABLE ${table} DROP COLUMN later`;
   return {
@@ -34,7 +34,7 @@ function oneMoreStep(name: string, table: string): Patch {
         create: before.create + "; ${forward}",
         steps: [...before.steps, {
           forward: (database) => database.exec("${forward}"),
-          wayBack: { lastWithout: "${memberVersion}", back: (database) => database.exec("${back}") },
+          downMigration: { lastWithout: "${memberVersion}", back: (database) => database.exec("${back}") },
         }],
       };`,
   };
@@ -45,8 +45,8 @@ const patches: Readonly<Record<string, Patch>> = {
     find: `export const memberVersion = "${memberVersion}"`,
     replace: `export const memberVersion = "${memberVersionAt(1)}"`,
   },
-  "src/server/state/schema.ts": oneMoreStep("stateSchema", "lease"),
-  "src/server/raft-log/schema.ts": oneMoreStep("logSchema", "ident"),
+  "src/server/state/schema.ts": addSchemaStep("stateSchema", "lease"),
+  "src/server/raft-log/schema.ts": addSchemaStep("logSchema", "ident"),
 };
 
 /** Builds the next version into a temporary directory, which is deleted on disposal. */
@@ -69,7 +69,7 @@ export async function buildNextVersion(): Promise<Program & AsyncDisposable> {
     target: "node20",
     format: "esm",
     logLevel: "warning",
-    plugins: [patching(applied)],
+    plugins: [patchPlugin(applied)],
   });
   const missed = Object.keys(patches).filter((file) => !applied.has(file));
   if (missed.length > 0) throw new Error(`the server does not contain ${missed.join(", ")}`);
@@ -81,7 +81,7 @@ export async function buildNextVersion(): Promise<Program & AsyncDisposable> {
   return { name: "litecd-next", command: process.execPath, args: [start], [Symbol.asyncDispose]: dispose };
 }
 
-function patching(applied: Set<string>): Plugin {
+function patchPlugin(applied: Set<string>): Plugin {
   return {
     name: "next-version",
     setup: (setup) => {

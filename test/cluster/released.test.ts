@@ -6,13 +6,13 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Moment } from "../../src/client/index.js";
-import { Authority } from "../support/certificates.js";
+import { TestCa } from "../support/certificates.js";
 import { Cluster } from "../support/cluster.js";
-import { timeBetweenWrites } from "../support/instants.js";
 import { litecd, type Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
+import { timeBetweenWrites } from "../support/time-between-writes.js";
 import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
-import { Load, outrun, polling, replace, shortLog, start } from "./rolling.js";
+import { Load, polling, replace, shortLog, start, writePastLogRetention } from "./rolling-upgrade.js";
 
 const area = "Members of a released version and the current version";
 const flags = ["--unsafe-no-fsync", ...shortLog];
@@ -21,7 +21,7 @@ const flags = ["--unsafe-no-fsync", ...shortLog];
  * Log lines that must not appear during an upgrade. They indicate protocol errors, which a reconnect would hide. The pattern has the
  * wording of both the released versions and the current one.
  */
-const alarm =
+const protocolErrorPattern =
   /"level":"error"|turned a member away|rejected a peer connection|pings too often|too many pings|(PROTOCOL|FLOW_CONTROL|FRAME_SIZE|COMPRESSION|INTERNAL)_ERROR|STREAM_CLOSED|YOUR_CALM/;
 /**
  * Hex encoding doubles this size, to just under the 1.5 MiB request limit. With one such value per member, a snapshot exceeds every
@@ -29,15 +29,15 @@ const alarm =
  */
 const largeBytes = 700 * 1024;
 
-/** How members and clients connect. `words` holds the members' flags. */
-interface Wire {
+/** How members and clients connect. `memberFlags` holds the members' flags. */
+interface ConnectionSetup {
   readonly scheme: "http" | "https";
-  readonly words: readonly string[];
+  readonly memberFlags: readonly string[];
   readonly tls?: NonNullable<ClientOptions["tls"]>;
 }
 
 /** A cluster whose members are being replaced, and its clients. */
-interface Scene {
+interface UpgradeFixture {
   readonly members: readonly [Member, Member, Member];
   readonly client: EtcdClient;
   readonly load: Load;
@@ -46,19 +46,19 @@ interface Scene {
 const at = ({ endpoint }: Member) => ({ target: { endpoint } });
 
 /** Returns a mutual-TLS setup in which members and clients share one certificate. */
-async function secured(authority: Authority): Promise<Wire> {
-  const { certFile, keyFile, cert, key } = await authority.issue();
-  const words = ["", "peer-"].flatMap((side) => [
+async function mutualTls(certificateAuthority: TestCa): Promise<ConnectionSetup> {
+  const { certFile, keyFile, cert, key } = await certificateAuthority.issue();
+  const memberFlags = ["", "peer-"].flatMap((side) => [
     `--${side}cert-file=${certFile}`,
     `--${side}key-file=${keyFile}`,
-    `--${side}trusted-ca-file=${authority.caFile}`,
+    `--${side}trusted-ca-file=${certificateAuthority.caFile}`,
     `--${side}client-cert-auth`,
   ]);
-  return { scheme: "https", words, tls: { ca: authority.ca, cert, key } };
+  return { scheme: "https", memberFlags, tls: { ca: certificateAuthority.ca, cert, key } };
 }
 
 /** Transfers leadership to the member, retrying until it is the leader. */
-async function lead({ client }: Scene, member: Member): Promise<void> {
+async function makeLeader({ client }: UpgradeFixture, member: Member): Promise<void> {
   await vi.waitFor(async () => {
     const { header, leader } = await client.maintenance.status(at(member));
     if (leader === header.memberId) return;
@@ -71,10 +71,10 @@ async function lead({ client }: Scene, member: Member): Promise<void> {
  * Stops a member, writes until the others have truncated the entries that it needs, and restarts it as `program`, so that it needs a
  * snapshot. The member is killed, except before a downgrade, which requires a clean shutdown.
  */
-async function missMuch({ members, load }: Scene, member: Member, program: Program): Promise<void> {
+async function restartFromSnapshot({ members, load }: UpgradeFixture, member: Member, program: Program): Promise<void> {
   const isOlder = member.program === litecd && program !== litecd;
   await member.end(isOlder ? "SIGTERM" : "SIGKILL");
-  await outrun(
+  await writePastLogRetention(
     members.filter((other) => other !== member),
     load,
   );
@@ -87,7 +87,7 @@ async function missMuch({ members, load }: Scene, member: Member, program: Progr
  * Checks that writes succeed and reach all watches, that large values and leases replicate from every member, and that all members have the
  * same hash.
  */
-async function expectOneCluster({ members, client, load }: Scene): Promise<void> {
+async function expectOneCluster({ members, client, load }: UpgradeFixture): Promise<void> {
   await load.more(20);
   await load.watched();
   let revision = 0n;
@@ -98,54 +98,58 @@ async function expectOneCluster({ members, client, load }: Scene): Promise<void>
     // A diff of such large values would be unreadable.
     expect(read.map((kv) => kv?.value === value)).toEqual([true, true, true]);
     const lease = await client.leases.grant(60, { ...at(member), keepAlive: false });
-    const told = await Promise.all(members.map((each) => client.leases.timeToLive(lease.id, at(each))));
-    expect(told.map((info) => info?.grantedTtl)).toEqual([60, 60, 60]);
+    const responses = await Promise.all(members.map((each) => client.leases.timeToLive(lease.id, at(each))));
+    expect(responses.map((info) => info?.grantedTtl)).toEqual([60, 60, 60]);
     await client.leases.revoke(lease.id, at(member));
   }
   const hashes = await Promise.all(members.map((each) => client.maintenance.hashKv({ ...at(each), revision })));
   expect(new Set(hashes.map(({ hash }) => hash)).size).toBe(1);
-  expect(members.flatMap(({ log }) => log.split("\n").filter((line) => alarm.test(line)))).toEqual([]);
+  expect(members.flatMap(({ log }) => log.split("\n").filter((line) => protocolErrorPattern.test(line)))).toEqual([]);
 }
 
 /** Returns whether revision timestamps are recorded, which requires a cluster without older members. */
-async function isDated({ client, members: [first] }: Scene): Promise<boolean> {
+async function recordsTimestamps({ client, members: [first] }: UpgradeFixture): Promise<boolean> {
   const { header } = await client.put("dated", "x", at(first));
   const options = { ...at(first), retry: "none" } as const;
-  const moments = await client.moments("dated", [header.revision], options).catch((error: unknown) => {
+  const timestamps = await client.moments("dated", [header.revision], options).catch((error: unknown) => {
     // 2caef0a resets the stream right after refusing an unknown method, and Node 22.24 then drops the refusal.
     const isRefusalLost =
       process.version.startsWith("v22.") && first.program !== litecd && String(error).includes("reset with NO_ERROR");
     if (!isEtcdError(error, "Unsupported") && !isRefusalLost) throw error;
     return new Map<bigint, Moment>();
   });
-  return moments.get(header.revision)?.time !== undefined;
+  return timestamps.get(header.revision)?.time !== undefined;
 }
 
 /** Replaces the members one by one. Along the way, each version leads the other and sends it a snapshot. */
-async function replaceAll(scene: Scene, program: Program): Promise<void> {
-  const [first, second, last] = scene.members;
+async function replaceAll(fixture: UpgradeFixture, program: Program): Promise<void> {
+  const [first, second, last] = fixture.members;
   // Stop the leader, so that a member that has not been replaced yet takes over.
-  await lead(scene, first);
-  await missMuch(scene, first, program);
-  await expectOneCluster(scene);
+  await makeLeader(fixture, first);
+  await restartFromSnapshot(fixture, first, program);
+  await expectOneCluster(fixture);
 
   await replace(second, program);
-  await lead(scene, first);
-  await expectOneCluster(scene);
-  await missMuch(scene, last, last.program);
-  await lead(scene, last);
-  await expectOneCluster(scene);
+  await makeLeader(fixture, first);
+  await expectOneCluster(fixture);
+  await restartFromSnapshot(fixture, last, last.program);
+  await makeLeader(fixture, last);
+  await expectOneCluster(fixture);
 
   await replace(last, program);
-  await expectOneCluster(scene);
+  await expectOneCluster(fixture);
 }
 
 /** Waits until every member reports this storage version, which follows the cluster version, and this downgrade target. */
-async function untilTold({ members, client }: Scene, version: string, downgradeTo?: string): Promise<void> {
+async function waitForStorageVersion(
+  { members, client }: UpgradeFixture,
+  version: string,
+  downgradeTo?: string,
+): Promise<void> {
   await vi.waitFor(async () => {
-    const told = await Promise.all(members.map((member) => client.maintenance.status(at(member))));
+    const responses = await Promise.all(members.map((member) => client.maintenance.status(at(member))));
     const wanted = members.map(() => [version, downgradeTo]);
-    expect(told.map((status) => [status.storageVersion, status.downgradeTo])).toEqual(wanted);
+    expect(responses.map((status) => [status.storageVersion, status.downgradeTo])).toEqual(wanted);
   }, polling);
 }
 
@@ -166,47 +170,56 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
   `${area}: %s`,
   (_name, commit) => {
     let released: Program & AsyncDisposable;
-    let authority: Authority;
+    let certificateAuthority: TestCa;
 
     beforeAll(async () => {
-      authority = await Authority.create("cluster");
+      certificateAuthority = await TestCa.create("cluster");
       released = await buildReleasedVersion(commit);
     }, 300_000);
 
     afterAll(async () => {
-      authority.remove();
+      certificateAuthority.remove();
       await released?.[Symbol.asyncDispose]();
     });
 
     it.each(
-      nightlyOrFirst<[string, () => Wire | Promise<Wire>]>([
-        ["in plaintext", (): Wire => ({ scheme: "http", words: [] })],
-        ["over TLS", () => secured(authority)],
+      nightlyOrFirst<[string, () => ConnectionSetup | Promise<ConnectionSetup>]>([
+        ["in plaintext", (): ConnectionSetup => ({ scheme: "http", memberFlags: [] })],
+        ["over TLS", () => mutualTls(certificateAuthority)],
       ]),
-    )("form one cluster %s through a rolling upgrade and rollback", { timeout: 600_000 }, async (_, wire) => {
-      const { scheme, words, tls } = await wire();
-      await using cluster = await Cluster.create({ program: released, size: 3, scheme, flags: [...flags, ...words] });
+    )("form one cluster %s through a rolling upgrade and rollback", { timeout: 600_000 }, async (_, createSetup) => {
+      const { scheme, memberFlags, tls } = await createSetup();
+      await using cluster = await Cluster.create({
+        program: released,
+        size: 3,
+        scheme,
+        flags: [...flags, ...memberFlags],
+      });
       await Promise.all(cluster.members.map(start));
       const options = { endpoints: cluster.endpoints, timeoutMs: polling.timeout, ...(tls && { tls }) };
       await using client = createClient(options);
       await using load = new Load(options, "idempotent");
-      const scene: Scene = { members: [cluster.member(1), cluster.member(2), cluster.member(3)], client, load };
-      await expectOneCluster(scene);
-      await untilTold(scene, "3.7.0");
-      expect(await isDated(scene)).toBe(false);
-      await replaceAll(scene, litecd);
-      await untilTold(scene, "3.7.0");
-      expect(await isDated(scene)).toBe(true);
+      const fixture: UpgradeFixture = {
+        members: [cluster.member(1), cluster.member(2), cluster.member(3)],
+        client,
+        load,
+      };
+      await expectOneCluster(fixture);
+      await waitForStorageVersion(fixture, "3.7.0");
+      expect(await recordsTimestamps(fixture)).toBe(false);
+      await replaceAll(fixture, litecd);
+      await waitForStorageVersion(fixture, "3.7.0");
+      expect(await recordsTimestamps(fixture)).toBe(true);
 
-      const [, second] = scene.members;
+      const [, second] = fixture.members;
       await second.end("SIGTERM");
       // The released version refuses either the file or the cluster version, whichever it checks first. Both messages name the fix.
       await expectRefused(second, released, /litectl downgrade enable/);
       await start(second);
       expect(await client.maintenance.downgrade.enable("3.6")).toBe("3.7");
-      await untilTold(scene, "3.6.0", "3.6.0");
-      await replaceAll(scene, released);
-      await untilTold(scene, "3.7.0");
+      await waitForStorageVersion(fixture, "3.6.0", "3.6.0");
+      await replaceAll(fixture, released);
+      await waitForStorageVersion(fixture, "3.7.0");
       await load.more(20);
       await load.end();
     });
@@ -221,12 +234,12 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
       last.program = released;
       await start(last);
       await using load = new Load({ endpoints: cluster.endpoints }, "idempotent");
-      const scene: Scene = { members: [first, second, last], client, load };
-      await expectOneCluster(scene);
-      await untilTold({ ...scene, members: [first, second, second] }, "3.6.0");
+      const fixture: UpgradeFixture = { members: [first, second, last], client, load };
+      await expectOneCluster(fixture);
+      await waitForStorageVersion({ ...fixture, members: [first, second, second] }, "3.6.0");
 
       await replace(last, litecd);
-      await untilTold(scene, "3.7.0");
+      await waitForStorageVersion(fixture, "3.7.0");
       const outdated = await cluster.prepare("m4");
       // A cluster refuses new members until all its members have been connected for a few seconds.
       await vi.waitFor(() => client.cluster.add([outdated.peerUrl]), polling);
@@ -263,18 +276,22 @@ describe.runIf(hasReleasedCommits && isNightly)(`${area}: members that record wh
     const options = { endpoints: cluster.endpoints, timeoutMs: polling.timeout };
     await using client = createClient(options);
     await using load = new Load(options, "idempotent");
-    const scene: Scene = { members: [cluster.member(1), cluster.member(2), cluster.member(3)], client, load };
+    const fixture: UpgradeFixture = {
+      members: [cluster.member(1), cluster.member(2), cluster.member(3)],
+      client,
+      load,
+    };
     const noted: [Date, string][] = [];
     for (const program of [litecd, released, litecd]) {
-      await replaceAll(scene, program);
-      expect(await isDated(scene)).toBe(true);
+      await replaceAll(fixture, program);
+      expect(await recordsTimestamps(fixture)).toBe(true);
       if (program === released) continue;
       const value = `before ${noted.length}`;
       await client.put("deployed", value);
       noted.push([await timeBetweenWrites(), value]);
       await client.put("deployed", "after");
     }
-    for (const member of scene.members) {
+    for (const member of fixture.members) {
       for (const [time, value] of noted)
         expect((await client.get("deployed", { ...at(member), at: time }))?.value).toBe(value);
     }

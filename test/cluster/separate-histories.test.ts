@@ -10,16 +10,16 @@ import { promisify } from "node:util";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
 import { restoreSnapshot } from "../../src/server/offline/restore.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
-import { onOurCluster } from "../support/cluster-targets.js";
+import { onLitecdCluster } from "../support/cluster-targets.js";
 import { litectl, Member } from "../support/member.js";
-import { leaderAmong, on } from "./asking.js";
+import { leaderAmong, withClient } from "./member-requests.js";
 
 const force = ["--force-new-cluster"];
 const mismatch = "the members started from different data";
 const key = Buffer.from("key");
 
-onOurCluster("Separate histories", ({ program, flags: usual }) => {
-  const flags = [...usual, ...quickTicks, "--strict-reconfig-check=false"];
+onLitecdCluster("Separate histories", ({ program, flags: baseFlags }) => {
+  const flags = [...baseFlags, ...quickTicks, "--strict-reconfig-check=false"];
   const open: Cluster[] = [];
   afterEach(() => Promise.all(open.splice(0).map((cluster) => cluster.dispose())));
 
@@ -36,7 +36,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
   }
 
   async function saveSnapshot(path: string, value: string): Promise<void> {
-    await using source = await Member.create(program, usual);
+    await using source = await Member.create(program, baseFlags);
     await source.start();
     await put(source, value);
     await promisify(execFile)(litectl.command, [
@@ -80,7 +80,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       for (const origin of ["empty", "snapshot-rev2-"]) {
         if (origin !== "empty") await restore(cluster, odd, "b");
         odd.launch();
-        await Promise.all([logged(odd, mismatch), logged(first, `has origin ${origin}`)]);
+        await Promise.all([waitForLog(odd, mismatch), waitForLog(first, `has origin ${origin}`)]);
         expect(odd.log).toContain("restore every member from the same snapshot");
         expect(await get(second)).toBe("a");
         await odd.stop();
@@ -104,7 +104,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       // Only the member with the origin responds to the joiner.
       cluster.member(2).signal("SIGSTOP");
       joiner.launch();
-      await logged(joiner, "connected to peer");
+      await waitForLog(joiner, "connected to peer");
       cluster.member(2).signal("SIGCONT");
       await joiner.ready();
       expect(await get(joiner)).toBe("a");
@@ -124,13 +124,13 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       // With both members down, only the record that the flag was used protects the cluster.
       await Promise.all([first.stop(), second.stop()]);
       first.launch(force);
-      await logged(first, "ignoring --force-new-cluster");
+      await waitForLog(first, "ignoring --force-new-cluster");
       await Promise.all([second.start(), first.ready()]);
       expect(await memberCount(first)).toBe(2);
       expect(first.log + second.log).not.toContain("is ignored");
       await Promise.all([first.stop(), second.stop()]);
       first.launch();
-      await logged(first, "failed to connect to peer");
+      await waitForLog(first, "failed to connect to peer");
       await first.stop();
       await first.start(force);
       expect(await memberCount(first)).toBe(1);
@@ -169,7 +169,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       const late = await cluster.prepare("m4");
       const { member } = await add(leader, late, { isLearner: true });
       await late.start();
-      await vi.waitFor(() => on(leader, (t) => t.memberPromote({ ID: member?.ID ?? 0n })), { timeout: 15_000 });
+      await vi.waitFor(() => withClient(leader, (t) => t.memberPromote({ ID: member?.ID ?? 0n })), { timeout: 15_000 });
       first.launch(force);
       expect(await first.gone()).toBe(2);
       expect(first.log).toContain("m4 (http");
@@ -178,7 +178,7 @@ onOurCluster("Separate histories", ({ program, flags: usual }) => {
       for (const record of ['{"origin":"empty"}', "{}"]) {
         await writeFile(originFile(late), record);
         late.launch();
-        await logged(late, "--force-new-cluster has split the cluster");
+        await waitForLog(late, "--force-new-cluster has split the cluster");
         await late.stop();
       }
       expect(first.log).not.toContain("connected to peer");
@@ -206,22 +206,22 @@ function originFile(member: Member): string {
 }
 
 function add(to: Member, { peerUrl }: Member, { isLearner = false } = {}) {
-  const call = () => on(to, (t) => t.memberAdd({ peerURLs: [peerUrl], isLearner }));
+  const call = () => withClient(to, (t) => t.memberAdd({ peerURLs: [peerUrl], isLearner }));
   return vi.waitFor(call, { timeout: 15_000, interval: 100 });
 }
 
 async function put(member: Member, value: string): Promise<void> {
-  await on(member, (t) => t.put({ key, value: Buffer.from(value) }));
+  await withClient(member, (t) => t.put({ key, value: Buffer.from(value) }));
 }
 
 async function get(member: Member): Promise<string> {
-  return Buffer.from((await on(member, (t) => t.range({ key }))).kvs[0]?.value ?? []).toString();
+  return Buffer.from((await withClient(member, (t) => t.range({ key }))).kvs[0]?.value ?? []).toString();
 }
 
 async function memberCount(member: Member): Promise<number> {
-  return (await on(member, (t) => t.memberList())).members.length;
+  return (await withClient(member, (t) => t.memberList())).members.length;
 }
 
-async function logged(member: Member, words: string): Promise<void> {
-  await vi.waitFor(() => expect(member.log).toContain(words), { timeout: 15_000, interval: 20 });
+async function waitForLog(member: Member, text: string): Promise<void> {
+  await vi.waitFor(() => expect(member.log).toContain(text), { timeout: 15_000, interval: 20 });
 }

@@ -7,8 +7,8 @@ import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
-import { Front } from "../support/front.js";
 import { litectl, type Member } from "../support/member.js";
+import { ProxyProcess } from "../support/proxy-process.js";
 
 const refused = { code: "WrongCluster", outcome: "not-applied", message: expect.stringContaining("separate stores") };
 const failure = { failed: true, output: expect.stringContaining("separate stores") };
@@ -53,7 +53,7 @@ onClusterTargets("Separate stores", ({ program, flags }) => {
 
   it("are reported by a gRPC proxy", async () => {
     await startAlone();
-    await using proxy = await Front.start("grpc-proxy", [`--endpoints=${cluster.endpoints.join()}`]);
+    await using proxy = await ProxyProcess.start("grpc-proxy", [`--endpoints=${cluster.endpoints.join()}`]);
     await expect.poll(() => proxy.log).toMatch(/"level":"error".*separate stores/);
   });
 

@@ -10,7 +10,7 @@ import { StateStore } from "../../src/server/state/store.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member } from "../support/member.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
-import { on } from "./asking.js";
+import { withClient } from "./member-requests.js";
 
 const mebibyte = 1024 * 1024;
 const storeMebibytes = 60;
@@ -28,7 +28,7 @@ function smallDisk(member: Member, mebibytes: number): SmallDisk {
 }
 
 /** Starts one member with a 60 MiB store and 45 MiB of free disk space. */
-async function crowded(): Promise<{ cluster: Cluster; member: Member; client: EtcdClient; disk: SmallDisk }> {
+async function startWithLowSpace(): Promise<{ cluster: Cluster; member: Member; client: EtcdClient; disk: SmallDisk }> {
   const cluster = await Cluster.create({ program: litecd, size: 1, flags: [] });
   cleanUps.push(() => cluster.dispose());
   const member = cluster.member(1);
@@ -56,15 +56,15 @@ async function whileWriting(client: EtcdClient, work: () => Promise<void>): Prom
 
 async function addLearner(cluster: Cluster): Promise<Member> {
   const learner = await cluster.prepare("m2");
-  await on(cluster.member(1), (t) => t.memberAdd({ peerURLs: [learner.peerUrl], isLearner: true }));
+  await withClient(cluster.member(1), (t) => t.memberAdd({ peerURLs: [learner.peerUrl], isLearner: true }));
   return learner;
 }
 
-const revisionAt = async (member: Member) => (await on(member, (t) => t.status())).header?.revision;
+const revisionAt = async (member: Member) => (await withClient(member, (t) => t.status())).header?.revision;
 
 describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (needs root)", () => {
   it("is backed up and gains a learner while writes continue", async () => {
-    const { cluster, member, client } = await crowded();
+    const { cluster, member, client } = await startWithLowSpace();
     const file = join(member.directory, "backup.db");
     const learner = await addLearner(cluster);
     const revision = await whileWriting(client, async () => {
@@ -78,7 +78,7 @@ describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (
   });
 
   it("cancels the snapshot of a slow reader before the WAL fills the disk, and frees the space", async () => {
-    const { member, client, disk } = await crowded();
+    const { member, client, disk } = await startWithLowSpace();
     await using reader = createClient({ endpoints: member.endpoint });
     const parts = reader.maintenance.snapshot()[Symbol.asyncIterator]();
     await parts.next();
@@ -99,7 +99,7 @@ describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (
   });
 
   it("is refused by a learner whose disk is too small, until there is space", async () => {
-    const { cluster, member } = await crowded();
+    const { cluster, member } = await startWithLowSpace();
     const learner = await addLearner(cluster);
     const disk = smallDisk(learner, 200);
     disk.fill(40 * mebibyte);
@@ -115,7 +115,7 @@ describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (
 
 describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", () => {
   it("is recovered by deleting, compacting and defragmenting", async () => {
-    const { client, disk } = await crowded();
+    const { client, disk } = await startWithLowSpace();
     disk.fill(15 * mebibyte);
     await expect.poll(() => client.put("small", "v").then(() => "written", String)).toContain("space");
     const { header } = await client.delete({ prefix: "large/" });

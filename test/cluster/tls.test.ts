@@ -4,22 +4,22 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { join } from "node:path";
 import { connect } from "node:tls";
 import { afterAll, afterEach, beforeAll, expect, it, vi } from "vitest";
-import { Authority, type Issued } from "../support/certificates.js";
+import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
-import { onOurCluster } from "../support/cluster-targets.js";
+import { onLitecdCluster } from "../support/cluster-targets.js";
 import { Member } from "../support/member.js";
 import { etcdctl } from "./etcdctl.js";
 
-onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
-  const flags = [...usual, ...quickTicks];
+onLitecdCluster("A cluster with TLS", ({ program, flags: baseFlags }) => {
+  const flags = [...baseFlags, ...quickTicks];
   const open: { dispose(): Promise<void> }[] = [];
-  let clients: Authority;
-  let peers: Authority;
-  let client: Issued;
+  let clients: TestCa;
+  let peers: TestCa;
+  let client: IssuedCertificate;
 
   beforeAll(async () => {
-    clients = await Authority.create("clients");
-    peers = await Authority.create("peers");
+    clients = await TestCa.create("clients");
+    peers = await TestCa.create("peers");
     client = await clients.issue({ commonName: "alice" });
   });
 
@@ -32,9 +32,9 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
     peers.remove();
   });
 
-  async function tlsFlags(): Promise<{ readonly words: readonly string[]; readonly peer: Issued }> {
+  async function tlsFlags(): Promise<{ readonly options: readonly string[]; readonly peer: IssuedCertificate }> {
     const [server, peer] = await Promise.all([clients.issue(), peers.issue({ commonName: "member" })]);
-    const words = [
+    const options = [
       `--cert-file=${server.certFile}`,
       `--key-file=${server.keyFile}`,
       `--trusted-ca-file=${clients.caFile}`,
@@ -45,7 +45,7 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
       "--peer-client-cert-auth",
       "--peer-cert-allowed-cn=member",
     ];
-    return { words, peer };
+    return { options, peer };
   }
 
   async function secureCluster(more: readonly string[]): Promise<Cluster> {
@@ -55,30 +55,30 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
   }
 
   function ctl(members: readonly Member[], ...args: readonly string[]) {
-    const words = ["--cacert", clients.caFile, "--cert", client.certFile, "--key", client.keyFile];
+    const options = ["--cacert", clients.caFile, "--cert", client.certFile, "--key", client.keyFile];
     return etcdctl(
       members.map(({ endpoint }) => `https://${endpoint}`),
-      ...words,
+      ...options,
       ...args,
     );
   }
 
   it("bootstraps, serves reads and writes, transfers leadership, survives a leader crash and adds a member", async () => {
-    const { words } = await tlsFlags();
-    const cluster = await secureCluster(words);
+    const { options } = await tlsFlags();
+    const cluster = await secureCluster(options);
     await Promise.all(cluster.members.map((member) => member.start()));
     expect((await ctl(cluster.members, "put", "a", "1")).out).toBe("OK\n");
     for (const member of cluster.members) expect((await ctl([member], "get", "a")).out).toBe("a\n1\n");
-    const leaderOf = async (): Promise<string> => {
+    const getLeaderId = async (): Promise<string> => {
       const { out } = await ctl(cluster.members, "endpoint", "status", "-w", "json");
       return BigInt(/"leader":(\d+)/.exec(out)?.[1] ?? 0).toString(16);
     };
-    const leader = await leaderOf();
+    const leader = await getLeaderId();
     const listed = (await ctl(cluster.members, "member", "list")).out;
     expect(listed.match(/https:\/\/127\.0\.0\.1:\d+, https:\/\/127\.0\.0\.1:\d+/g)).toHaveLength(3);
     const [other = ""] = [...listed.matchAll(/^([0-9a-f]+),/gm)].map(([, id = ""]) => id).filter((id) => id !== leader);
     expect((await ctl(cluster.members, "move-leader", other)).out).toContain("Leadership transferred");
-    expect(await leaderOf()).toBe(other);
+    expect(await getLeaderId()).toBe(other);
     const name = new RegExp(`^${other}, started, (m\\d),`, "m").exec(listed)?.[1];
     const leading = cluster.members.find((member) => member.name === name);
     await leading?.end("SIGKILL");
@@ -93,22 +93,22 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
   });
 
   it("accepts only members on the peer port", async () => {
-    const { words } = await tlsFlags();
-    const cluster = await secureCluster(words);
+    const { options } = await tlsFlags();
+    const cluster = await secureCluster(options);
     await Promise.all(cluster.members.map((member) => member.start()));
     const member = cluster.member(1);
     const port = Number(new URL(member.peerUrl).port);
-    const friend = await peers.issue({ commonName: "member" });
-    const sameAuthority = await peers.issue({ commonName: "backup" });
+    const allowed = await peers.issue({ commonName: "member" });
+    const wrongName = await peers.issue({ commonName: "backup" });
     /** Opens an HTTP/2 connection to the peer port. Resolves to "in" if the server sends SETTINGS, and to "out" if it closes. */
-    const knock = (certificate: Issued | undefined): Promise<"in" | "out"> => {
+    const probe = (certificate: IssuedCertificate | undefined): Promise<"in" | "out"> => {
       const { cert, key } = certificate ?? {};
-      const shown = cert === undefined || key === undefined ? {} : { cert, key };
-      const socket = connect({ host: "127.0.0.1", port, ca: peers.ca, ALPNProtocols: ["h2"], ...shown });
+      const credentials = cert === undefined || key === undefined ? {} : { cert, key };
+      const socket = connect({ host: "127.0.0.1", port, ca: peers.ca, ALPNProtocols: ["h2"], ...credentials });
       return outcome(socket, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\u0004\0\0\0\0\0");
     };
-    expect(await knock(friend)).toBe("in");
-    for (const certificate of [undefined, client, sameAuthority]) expect(await knock(certificate)).toBe("out");
+    expect(await probe(allowed)).toBe("in");
+    for (const certificate of [undefined, client, wrongName]) expect(await probe(certificate)).toBe("out");
     expect(await outcome(connectTcp(port, "127.0.0.1"), "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")).toBe("out");
     expect(await outcome(connectTcp(port, "127.0.0.1"), "GET /version HTTP/1.1\r\n\r\n")).toBe("out");
     for (const reason of [
@@ -121,14 +121,14 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
   });
 
   it("reloads rotated peer certificates, and keeps out a member whose certificate is from another CA", async () => {
-    const { words, peer } = await tlsFlags();
-    const cluster = await secureCluster(words);
+    const { options, peer } = await tlsFlags();
+    const cluster = await secureCluster(options);
     await Promise.all(cluster.members.map((member) => member.start()));
     const third = cluster.member(3);
     await third.end("SIGKILL");
-    const stranger = await clients.issue({ commonName: "member" });
-    const strange = [`--peer-cert-file=${stranger.certFile}`, `--peer-key-file=${stranger.keyFile}`];
-    third.launch(strange);
+    const foreign = await clients.issue({ commonName: "member" });
+    const foreignFlags = [`--peer-cert-file=${foreign.certFile}`, `--peer-key-file=${foreign.keyFile}`];
+    third.launch(foreignFlags);
     await vi.waitFor(() => expect(cluster.member(1).log).toContain("signed by unknown authority"), { timeout: 15_000 });
     expect(third.log).not.toContain("ready to serve client requests");
     await third.end("SIGKILL");
@@ -141,30 +141,30 @@ onOurCluster("A cluster with TLS", ({ program, flags: usual }) => {
   });
 });
 
-onOurCluster("A member with TLS", ({ program, flags }) => {
+onLitecdCluster("A member with TLS", ({ program, flags }) => {
   const members: Member[] = [];
-  let authority: Authority;
+  let ca: TestCa;
 
   beforeAll(async () => {
-    authority = await Authority.create("any");
+    ca = await TestCa.create("any");
   });
 
   afterEach(async () => {
     await Promise.all(members.splice(0).map((member) => member.dispose()));
   });
 
-  afterAll(() => authority.remove());
+  afterAll(() => ca.remove());
 
   it("refuses to start with unusable certificates, logs one error and leaves no data", async () => {
-    const [one, other] = [await authority.issue(), await authority.issue()];
+    const [one, other] = [await ca.issue(), await ca.issue()];
     const cases: [string[], string][] = [
       [[], "which requires --cert-file and --key-file, or --auto-tls"],
       [["--cert-file=/nowhere.crt", `--key-file=${one.keyFile}`], "--cert-file=/nowhere.crt cannot be read: ENOENT"],
       [[`--cert-file=${one.certFile}`, `--key-file=${other.keyFile}`], "does not match the certificate in"],
     ];
     await Promise.all(
-      cases.map(async ([words, reason]) => {
-        const member = await Member.create(program, [...flags, ...words], "https");
+      cases.map(async ([options, reason]) => {
+        const member = await Member.create(program, [...flags, ...options], "https");
         members.push(member);
         member.launch();
         expect(await member.gone()).toBe(1);
@@ -187,12 +187,12 @@ onOurCluster("A member with TLS", ({ program, flags }) => {
     members.push(...cluster.members);
     await Promise.all(cluster.members.map((member) => member.start()));
     const caFile = join(cluster.member(1).dataDir, "fixtures", "client", "cert.pem");
-    const said = await etcdctl([`https://${cluster.member(1).endpoint}`], "--cacert", caFile, "put", "a", "1");
-    expect(said.out).toBe("OK\n");
+    const result = await etcdctl([`https://${cluster.member(1).endpoint}`], "--cacert", caFile, "put", "a", "1");
+    expect(result.out).toBe("OK\n");
   });
 });
 
-function outcome(socket: Socket, words: string): Promise<"in" | "out"> {
+function outcome(socket: Socket, options: string): Promise<"in" | "out"> {
   return new Promise((resolve) => {
     socket.on("error", () => undefined);
     socket.once("data", (chunk: Buffer) => {
@@ -201,6 +201,6 @@ function outcome(socket: Socket, words: string): Promise<"in" | "out"> {
       socket.destroy();
     });
     socket.once("close", () => resolve("out"));
-    socket.write(words);
+    socket.write(options);
   });
 }

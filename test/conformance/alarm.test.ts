@@ -5,7 +5,7 @@ import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/e
 import { Code, status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { bytes, compare, deleteOp, headerOf, putOp, rangeOp, txnOp } from "./words.js";
+import { bytes, compare, deleteOp, getHeader, putOp, rangeOp, txnOp } from "./message-builders.js";
 
 const FRESH = { fresh: true } as const;
 const { NONE, NOSPACE, CORRUPT } = AlarmType;
@@ -19,7 +19,7 @@ function raise(t: Context, alarm: AlarmType, memberID = 7n) {
   return t.client.alarm({ action: Action.ACTIVATE, alarm, memberID });
 }
 
-function lower(t: Context, alarm: AlarmType, memberID = 7n) {
+function disarm(t: Context, alarm: AlarmType, memberID = 7n) {
   return t.client.alarm({ action: Action.DEACTIVATE, alarm, memberID });
 }
 
@@ -40,7 +40,7 @@ conformance("Alarm", (test) => {
   test("lists no alarms on a new server", async (t) => {
     const response = await t.client.alarm();
     expect(response.alarms).toEqual([]);
-    expect(headerOf(response).revision).toBe(t.base);
+    expect(getHeader(response).revision).toBe(t.base);
   });
 
   test(
@@ -48,7 +48,7 @@ conformance("Alarm", (test) => {
     async (t) => {
       expect((await raise(t, NOSPACE)).alarms).toEqual([{ memberID: 7n, alarm: NOSPACE }]);
       expect(await alarms(t)).toEqual([`7 ${NOSPACE}`]);
-      expect((await lower(t, NOSPACE)).alarms).toEqual([{ memberID: 7n, alarm: NOSPACE }]);
+      expect((await disarm(t, NOSPACE)).alarms).toEqual([{ memberID: 7n, alarm: NOSPACE }]);
       expect(await alarms(t)).toEqual([]);
     },
     FRESH,
@@ -90,10 +90,10 @@ conformance("Alarm", (test) => {
     "deactivate requires both the member ID and the type to match",
     async (t) => {
       await raise(t, NOSPACE);
-      expect((await lower(t, NOSPACE, 0n)).alarms).toEqual([]);
-      expect((await lower(t, NOSPACE, 8n)).alarms).toEqual([]);
-      expect((await lower(t, CORRUPT, 7n)).alarms).toEqual([]);
-      expect((await lower(t, NONE, 7n)).alarms).toEqual([]);
+      expect((await disarm(t, NOSPACE, 0n)).alarms).toEqual([]);
+      expect((await disarm(t, NOSPACE, 8n)).alarms).toEqual([]);
+      expect((await disarm(t, CORRUPT, 7n)).alarms).toEqual([]);
+      expect((await disarm(t, NONE, 7n)).alarms).toEqual([]);
       expect(await alarms(t)).toEqual([`7 ${NOSPACE}`]);
     },
     FRESH,
@@ -104,9 +104,9 @@ conformance("Alarm", (test) => {
     async (t) => {
       await raise(t, NOSPACE, 7n);
       await raise(t, NOSPACE, 8n);
-      await lower(t, NOSPACE, 7n);
+      await disarm(t, NOSPACE, 7n);
       await t.rejects(t.put("a"), status.NoSpace);
-      await lower(t, NOSPACE, 8n);
+      await disarm(t, NOSPACE, 8n);
       await t.put("a");
     },
     FRESH,
@@ -131,7 +131,7 @@ conformance("Alarm", (test) => {
   test(
     "does not increment the revision",
     async (t) => {
-      expect(headerOf(await raise(t, NOSPACE)).revision).toBe(t.base);
+      expect(getHeader(await raise(t, NOSPACE)).revision).toBe(t.base);
       expect(await t.revision()).toBe(t.base);
     },
     FRESH,
@@ -228,9 +228,9 @@ conformance("Alarm NOSPACE", (test) => {
     "exceeding the quota raises the alarm for this member; delete, compact, defragment and disarm restore writes",
     async (t) => {
       const value = "x".repeat(500_000);
-      let refused = false;
-      for (let index = 0; index < 40 && !refused; index += 1) {
-        refused = await t.put(`k${index}`, value).then(
+      let rejected = false;
+      for (let index = 0; index < 40 && !rejected; index += 1) {
+        rejected = await t.put(`k${index}`, value).then(
           () => false,
           () => true,
         );
@@ -247,7 +247,7 @@ conformance("Alarm NOSPACE", (test) => {
       await t.client.compact({ revision: await t.revision(), physical: true });
       await t.client.defragment();
       await t.rejects(t.put("a"), status.NoSpace);
-      await lower(t, NOSPACE, header?.memberId);
+      await disarm(t, NOSPACE, header?.memberId);
       await t.put("a", "again");
       expect((await t.list()).count).toBe(1n);
     },
@@ -269,7 +269,7 @@ conformance("Alarm CORRUPT", (test) => {
       await t.rejects(t.client.compact({ revision: t.base + 1n }), status.Corrupt);
       await t.rejects(t.client.leaseGrant({ TTL: 60 }), status.Corrupt);
       await t.rejects(t.client.leaseRevoke({ ID: lease }), status.Corrupt);
-      await lower(t, CORRUPT);
+      await disarm(t, CORRUPT);
       expect((await t.del("a")).deleted).toBe(1n);
     },
     FRESH,

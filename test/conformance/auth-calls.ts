@@ -3,10 +3,10 @@
 import type { ServiceError } from "@grpc/grpc-js";
 import { Code } from "../../proto/status.js";
 import type { CallExtras, RawClient } from "../support/raw-client.js";
-import { bytes } from "./words.js";
+import { bytes } from "./message-builders.js";
 
 /** Context passed to each row: the client, and root's token for setting up the call. */
-export interface Scene {
+export interface RowContext {
   readonly client: RawClient;
   readonly root: CallExtras;
   /** Returns a different number on each call. */
@@ -14,33 +14,33 @@ export interface Scene {
 }
 
 /** Makes the call as `actor` and settles as the call does. A denied watch rejects with its cancel reason. */
-export type Row = (scene: Scene, actor: CallExtras) => Promise<unknown>;
+export type Row = (context: RowContext, actor: CallExtras) => Promise<unknown>;
 
 /** The range that the read-write user may access. Only root has permissions outside a/ and b/. */
-const inside = { key: bytes("a/"), rangeEnd: bytes("a0") };
+const permittedRange = { key: bytes("a/"), rangeEnd: bytes("a0") };
 const key = bytes("a/key");
 const put = { key, value: bytes("v") };
 const unknownId = 0x1234n;
 
 /** Grants a lease and attaches a key in the read-write user's range. */
-async function leased({ client, root }: Scene): Promise<bigint> {
+async function grantLeaseWithKey({ client, root }: RowContext): Promise<bigint> {
   const { ID } = await client.leaseGrant({ TTL: 600n }, root);
   await client.put({ key: bytes("a/leased"), value: bytes("v"), lease: ID }, root);
   return ID;
 }
 
 const requestPut = (extra: object = {}) => ({ request: { $case: "requestPut" as const, value: { ...put, ...extra } } });
-const requestRange = { request: { $case: "requestRange" as const, value: inside } };
+const requestRange = { request: { $case: "requestRange" as const, value: permittedRange } };
 const requestDelete = (extra: object = {}) => ({
-  request: { $case: "requestDeleteRange" as const, value: { ...inside, ...extra } },
+  request: { $case: "requestDeleteRange" as const, value: { ...permittedRange, ...extra } },
 });
 const nested = (success: readonly object[], failure: readonly object[] = []) => ({
   request: { $case: "requestTxn" as const, value: { success: [...success], failure: [...failure] } },
 });
 
 const kvRows: Readonly<Record<string, Row>> = {
-  Range: ({ client }, actor) => client.range(inside, actor),
-  "Range serializable": ({ client }, actor) => client.range({ ...inside, serializable: true }, actor),
+  Range: ({ client }, actor) => client.range(permittedRange, actor),
+  "Range serializable": ({ client }, actor) => client.range({ ...permittedRange, serializable: true }, actor),
   "Range of one key": ({ client }, actor) => client.range({ key }, actor),
   "Range past the permitted end": ({ client }, actor) =>
     client.range({ key: bytes("a/"), rangeEnd: bytes("a1") }, actor),
@@ -53,16 +53,16 @@ const kvRows: Readonly<Record<string, Row>> = {
     await client.put(put, root);
     return client.put({ key, ignoreValue: true }, actor);
   },
-  "Put on a lease with keys": async (scene, actor) =>
-    scene.client.put({ key: bytes("b/key"), value: bytes("v"), lease: await leased(scene) }, actor),
-  DeleteRange: ({ client }, actor) => client.deleteRange(inside, actor),
-  "DeleteRange with prev_kv": ({ client }, actor) => client.deleteRange({ ...inside, prevKv: true }, actor),
+  "Put on a lease with keys": async (context, actor) =>
+    context.client.put({ key: bytes("b/key"), value: bytes("v"), lease: await grantLeaseWithKey(context) }, actor),
+  DeleteRange: ({ client }, actor) => client.deleteRange(permittedRange, actor),
+  "DeleteRange with prev_kv": ({ client }, actor) => client.deleteRange({ ...permittedRange, prevKv: true }, actor),
   "Txn of a range": ({ client }, actor) => client.txn({ success: [requestRange] }, actor),
   "Txn of a put": ({ client }, actor) => client.txn({ success: [requestPut()] }, actor),
   "Txn of a put with prev_kv": ({ client }, actor) => client.txn({ success: [requestPut({ prevKv: true })] }, actor),
-  "Txn of a put on a lease with keys": async (scene, actor) => {
-    const lease = await leased(scene);
-    return scene.client.txn({ success: [requestPut({ key: bytes("b/key"), lease })] }, actor);
+  "Txn of a put on a lease with keys": async (context, actor) => {
+    const lease = await grantLeaseWithKey(context);
+    return context.client.txn({ success: [requestPut({ key: bytes("b/key"), lease })] }, actor);
   },
   "Txn of a deletion": ({ client }, actor) => client.txn({ success: [requestDelete({ prevKv: true })] }, actor),
   "Txn with the put in the branch not taken": ({ client }, actor) => client.txn({ failure: [requestPut()] }, actor),
@@ -80,15 +80,15 @@ const kvRows: Readonly<Record<string, Row>> = {
 };
 
 const watchRows: Readonly<Record<string, Row>> = {
-  Watch: ({ client }, actor) => watched(client, inside, actor),
-  "Watch of one key": ({ client }, actor) => watched(client, { key }, actor),
+  Watch: ({ client }, actor) => watchOnce(client, permittedRange, actor),
+  "Watch of one key": ({ client }, actor) => watchOnce(client, { key }, actor),
   "Watch past the permitted end": ({ client }, actor) =>
-    watched(client, { key: bytes("a/"), rangeEnd: bytes("a1") }, actor),
-  "Watch open-ended": ({ client }, actor) => watched(client, { key, rangeEnd: Buffer.from([0]) }, actor),
-  "Watch of everything": ({ client }, actor) => watched(client, { rangeEnd: Buffer.from([0]) }, actor),
+    watchOnce(client, { key: bytes("a/"), rangeEnd: bytes("a1") }, actor),
+  "Watch open-ended": ({ client }, actor) => watchOnce(client, { key, rangeEnd: Buffer.from([0]) }, actor),
+  "Watch of everything": ({ client }, actor) => watchOnce(client, { rangeEnd: Buffer.from([0]) }, actor),
 };
 
-async function watched(client: RawClient, createRequest: object, actor: CallExtras): Promise<void> {
+async function watchOnce(client: RawClient, createRequest: object, actor: CallExtras): Promise<void> {
   const stream = client.watch(actor);
   stream.send({ requestUnion: { $case: "createRequest", value: createRequest } });
   try {
@@ -101,21 +101,22 @@ async function watched(client: RawClient, createRequest: object, actor: CallExtr
 
 const leaseRows: Readonly<Record<string, Row>> = {
   LeaseGrant: ({ client }, actor) => client.leaseGrant({ TTL: 600n }, actor),
-  LeaseRevoke: async (scene, actor) => scene.client.leaseRevoke({ ID: await leased(scene) }, actor),
+  LeaseRevoke: async (context, actor) => context.client.leaseRevoke({ ID: await grantLeaseWithKey(context) }, actor),
   "LeaseRevoke of an unknown lease": ({ client }, actor) => client.leaseRevoke({ ID: unknownId }, actor),
-  LeaseKeepAlive: async (scene, actor) => keptAlive(scene.client, await leased(scene), actor),
-  "LeaseKeepAlive of an unknown lease": ({ client }, actor) => keptAlive(client, unknownId, actor),
-  LeaseTimeToLive: async (scene, actor) => scene.client.leaseTimeToLive({ ID: await leased(scene) }, actor),
-  "LeaseTimeToLive with keys": async (scene, actor) =>
-    scene.client.leaseTimeToLive({ ID: await leased(scene), keys: true }, actor),
+  LeaseKeepAlive: async (context, actor) => keepAliveOnce(context.client, await grantLeaseWithKey(context), actor),
+  "LeaseKeepAlive of an unknown lease": ({ client }, actor) => keepAliveOnce(client, unknownId, actor),
+  LeaseTimeToLive: async (context, actor) =>
+    context.client.leaseTimeToLive({ ID: await grantLeaseWithKey(context) }, actor),
+  "LeaseTimeToLive with keys": async (context, actor) =>
+    context.client.leaseTimeToLive({ ID: await grantLeaseWithKey(context), keys: true }, actor),
   "LeaseTimeToLive of an unknown lease": ({ client }, actor) => client.leaseTimeToLive({ ID: unknownId }, actor),
-  LeaseLeases: async (scene, actor) => {
-    await leased(scene);
-    return scene.client.leaseLeases({}, actor);
+  LeaseLeases: async (context, actor) => {
+    await grantLeaseWithKey(context);
+    return context.client.leaseLeases({}, actor);
   },
 };
 
-async function keptAlive(client: RawClient, ID: bigint, actor: CallExtras): Promise<void> {
+async function keepAliveOnce(client: RawClient, ID: bigint, actor: CallExtras): Promise<void> {
   const stream = client.leaseKeepAlive(actor);
   stream.send({ ID });
   try {
@@ -208,22 +209,22 @@ const lockRows: Readonly<Record<string, Row>> = {
     const { ID } = await client.leaseGrant({ TTL: 600n }, root);
     return client.campaign({ name: bytes(`a/campaign${unique()}`), lease: ID }, actor);
   },
-  Proclaim: async (scene, actor) => scene.client.proclaim({ leader: await elected(scene) }, actor),
-  Leader: async (scene, actor) => scene.client.leader({ name: (await elected(scene))?.name ?? key }, actor),
-  Observe: async (scene, actor) => {
-    const leader = await elected(scene);
-    const stream = scene.client.observe({ name: leader?.name ?? key }, actor);
+  Proclaim: async (context, actor) => context.client.proclaim({ leader: await electLeader(context) }, actor),
+  Leader: async (context, actor) => context.client.leader({ name: (await electLeader(context))?.name ?? key }, actor),
+  Observe: async (context, actor) => {
+    const leader = await electLeader(context);
+    const stream = context.client.observe({ name: leader?.name ?? key }, actor);
     try {
       await stream.next();
     } finally {
       stream.cancel();
     }
   },
-  Resign: async (scene, actor) => scene.client.resign({ leader: await elected(scene) }, actor),
+  Resign: async (context, actor) => context.client.resign({ leader: await electLeader(context) }, actor),
   "Health check": ({ client }, actor) => client.healthCheck({}, actor),
 };
 
-async function elected({ client, root, unique }: Scene) {
+async function electLeader({ client, root, unique }: RowContext) {
   const { ID } = await client.leaseGrant({ TTL: 600n }, root);
   return (await client.campaign({ name: bytes(`a/election${unique()}`), lease: ID }, root)).leader;
 }
@@ -246,14 +247,14 @@ export async function outcomeOf(call: Promise<unknown>): Promise<string> {
     await call;
     return "ok";
   } catch (error) {
-    const { code, details = "", message = "" } = ended(error as Partial<ServiceError>);
+    const { code, details = "", message = "" } = unwrapStreamError(error as Partial<ServiceError>);
     const name = code === undefined ? undefined : codeNames.get(code);
     return name === undefined ? message : `${name} ${details}`.trim();
   }
 }
 
 /** Extracts the status from the error of an ended stream, whose message contains it as JSON. */
-function ended(error: Partial<ServiceError>): Partial<ServiceError> {
+function unwrapStreamError(error: Partial<ServiceError>): Partial<ServiceError> {
   const [, status] = /^the stream ended: (\{.*\})$/.exec(error.message ?? "") ?? [];
   return status === undefined ? error : (JSON.parse(status) as Partial<ServiceError>);
 }

@@ -7,14 +7,14 @@ export interface Difference {
 }
 
 const denied = "PERMISSION_DENIED etcdserver: permission denied";
-const nobody = "INVALID_ARGUMENT etcdserver: user name is empty";
+const userEmpty = "INVALID_ARGUMENT etcdserver: user name is empty";
 const badToken = "UNAUTHENTICATED etcdserver: invalid auth token";
 const unprivileged = ["no permission", "reader", "writer", "read-write"] as const;
 
 type Cells = readonly (readonly [cell: string, difference: Difference])[];
 
 const emptyTxn: Cells = [
-  ["Txn without ops: no token", { theirs: "ok", ours: nobody, reason: "every call requires an authenticated user" }],
+  ["Txn without ops: no token", { theirs: "ok", ours: userEmpty, reason: "every call requires an authenticated user" }],
 ];
 
 const watchLeak: Cells = ["reader", "read-write"].map((actor) => [
@@ -35,14 +35,14 @@ const openStatus: Cells = [
     (actor) =>
       [`AuthStatus: ${actor}`, { theirs: denied, ours: "ok", reason: "allowed for any caller since 3.7" }] as const,
   ),
-  ["AuthStatus: no token", { theirs: nobody, ours: "ok", reason: "allowed for any caller since 3.7" }],
+  ["AuthStatus: no token", { theirs: userEmpty, ours: "ok", reason: "allowed for any caller since 3.7" }],
 ];
 
 /** 3.5 returns the internal error without mapping it to a gRPC status. */
 const unmapped: Cells = ["Defragment", "Hash", "HashKV", "Snapshot"].flatMap((call) => {
   const reason = "3.5 does not map these errors to gRPC codes and messages";
   return [
-    [`${call}: no token`, { theirs: "UNKNOWN auth: user name is empty", ours: nobody, reason }],
+    [`${call}: no token`, { theirs: "UNKNOWN auth: user name is empty", ours: userEmpty, reason }],
     [`${call}: bad token`, { theirs: "UNKNOWN auth: invalid auth token", ours: badToken, reason }],
     [`${call}: revoked token`, { theirs: "UNKNOWN auth: invalid auth token", ours: badToken, reason }],
     ...unprivileged.map((actor) => {
@@ -76,7 +76,7 @@ export const differences35: ReadonlyMap<string, Difference> = new Map([
   ...silentObserve,
 ]);
 /** Callers with an invalid JWT, named by its defect. Admin calls do not check whether a token's auth revision is outdated. */
-const webBad = [
+const invalidJwtActors = [
   "expired",
   "other method",
   "other key",
@@ -85,11 +85,11 @@ const webBad = [
   "no name",
   "no revision",
 ] as const;
-const webUsers = ["no permission", "read-write", "old user"] as const;
+const jwtUsers = ["no permission", "read-write", "old user"] as const;
 const noUser = ["no such user", "old, no user"] as const;
 const notFound = "FAILED_PRECONDITION etcdserver: user name not found";
 
-const webWithRights: Cells = watchLeak.filter(([cell]) => cell.endsWith(": read-write"));
+const jwtWatchLeak: Cells = watchLeak.filter(([cell]) => cell.endsWith(": read-write"));
 
 /** Calls that any user may make, with etcd 3.5's response to a user that does not exist. */
 const forUsers = {
@@ -106,36 +106,36 @@ const forUsers = {
 
 const outlived = "a token can outlive its user, and must then be rejected";
 
-const usersThatAreNone: Cells = [
+const missingUsers: Cells = [
   ...Object.entries(forUsers).flatMap(([call, theirs]) =>
     noUser.map((actor) => [`${call}: ${actor}`, { theirs, ours: denied, reason: outlived }] as const),
   ),
   ["Txn without ops: no such user", { theirs: "ok", ours: denied, reason: outlived }],
 ];
 
-const anybodys = "allowed for any caller since 3.7";
+const openSince37 = "allowed for any caller since 3.7";
 
-const webStatus: Cells = [
-  ...webUsers.flatMap((actor) => [
+const jwtStatus: Cells = [
+  ...jwtUsers.flatMap((actor) => [
     [`Status: ${actor}`, { theirs: denied, ours: "ok", reason: "allowed for any user since 3.5.32" }] as const,
-    [`AuthStatus: ${actor}`, { theirs: denied, ours: "ok", reason: anybodys }] as const,
+    [`AuthStatus: ${actor}`, { theirs: denied, ours: "ok", reason: openSince37 }] as const,
   ]),
-  ...noUser.map((actor) => [`AuthStatus: ${actor}`, { theirs: notFound, ours: "ok", reason: anybodys }] as const),
+  ...noUser.map((actor) => [`AuthStatus: ${actor}`, { theirs: notFound, ours: "ok", reason: openSince37 }] as const),
 ];
 
-const webUnmapped: Cells = ["Defragment", "Hash", "HashKV", "Snapshot"].flatMap((call) => {
+const jwtUnmapped: Cells = ["Defragment", "Hash", "HashKV", "Snapshot"].flatMap((call) => {
   const reason = "3.5 does not map these errors to gRPC codes and messages";
   const cell = (actor: string, theirs: string, ours: string) =>
     [`${call}: ${actor}`, { theirs: `UNKNOWN ${theirs}`, ours, reason }] as const;
   return [
-    ...webBad.map((actor) => cell(actor, "auth: invalid auth token", badToken)),
-    ...webUsers.map((actor) => cell(actor, "auth: permission denied", denied)),
+    ...invalidJwtActors.map((actor) => cell(actor, "auth: invalid auth token", badToken)),
+    ...jwtUsers.map((actor) => cell(actor, "auth: permission denied", denied)),
     ...noUser.map((actor) => cell(actor, "auth: user not found", notFound)),
   ];
 });
 
-const webObserve: Cells = [
-  ...webBad.map((actor) => [actor, "invalid auth token"] as const),
+const jwtObserve: Cells = [
+  ...invalidJwtActors.map((actor) => [actor, "invalid auth token"] as const),
   ...["no permission", "no such user"].map((actor) => [actor, "permission denied"] as const),
   ...["old user", "old root", "old, no user"].map((actor) => [actor, "revision of auth store is old"] as const),
 ].map(([actor, text]) => [
@@ -148,9 +148,9 @@ const webObserve: Cells = [
 ]);
 
 export const jwtDifferences35: ReadonlyMap<string, Difference> = new Map([
-  ...webWithRights,
-  ...usersThatAreNone,
-  ...webStatus,
-  ...webUnmapped,
-  ...webObserve,
+  ...jwtWatchLeak,
+  ...missingUsers,
+  ...jwtStatus,
+  ...jwtUnmapped,
+  ...jwtObserve,
 ]);

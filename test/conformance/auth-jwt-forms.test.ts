@@ -10,14 +10,14 @@ import { afterAll, describe, expect, it } from "vitest";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { targets } from "../support/targets.js";
 import { outcomeOf } from "./auth-calls.js";
-import { populate } from "./auth-world.js";
-import { bytes } from "./words.js";
+import { populate } from "./auth-fixture.js";
+import { bytes } from "./message-builders.js";
 
 const dir = mkdtempSync(join(tmpdir(), "litecd-jwt-"));
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
 const ours = generateKeyPairSync("rsa", { modulusLength: 2048 });
-const stranger = generateKeyPairSync("rsa", { modulusLength: 2048 });
+const untrusted = generateKeyPairSync("rsa", { modulusLength: 2048 });
 const curve = generateKeyPairSync("ec", { namedCurve: "P-256" });
 const [publicFile, privateFile] = [join(dir, "server.pub"), join(dir, "server.key")];
 const publicPem = ours.publicKey.export({ type: "spki", format: "pem" }).toString();
@@ -47,8 +47,8 @@ function hmac(claims: Claims, secret: string): string {
 function tokens(good: Claims & { readonly revision: number }): Readonly<Record<string, string>> {
   const [head = "", body = "", signature = ""] = signed(good).split(".");
   const nowSeconds = Math.floor(Date.now() / 1000);
-  const { exp: _exp, ...endless } = good;
-  const jwk = stranger.publicKey.export({ format: "jwk" });
+  const { exp: _exp, ...withoutExp } = good;
+  const jwk = untrusted.publicKey.export({ format: "jwk" });
   return {
     good: signed(good),
     "with extra claims, one of them long": signed({ ...good, more: "x".repeat(4000), admin: true }),
@@ -62,17 +62,17 @@ function tokens(good: Claims & { readonly revision: number }): Readonly<Record<s
     "HMAC with an empty secret": hmac(good, ""),
     "signed with an untrusted key of another algorithm family": signed(good, { alg: "ES256" }, curve.privateKey),
     "with alg changed to another padding scheme": `${part({ alg: "PS256" })}.${body}.${signature}`,
-    "signed with an untrusted key": signed(good, rs256, stranger.privateKey),
-    "signed with an untrusted key embedded as jwk": signed(good, { ...rs256, jwk }, stranger.privateKey),
+    "signed with an untrusted key": signed(good, rs256, untrusted.privateKey),
+    "signed with an untrusted key embedded as jwk": signed(good, { ...rs256, jwk }, untrusted.privateKey),
     "signed with an untrusted key, with a file path as kid": signed(
       good,
       { ...rs256, kid: publicFile },
-      stranger.privateKey,
+      untrusted.privateKey,
     ),
     "signed with an untrusted key, with a URL as jku": signed(
       good,
       { ...rs256, jku: "http://127.0.0.1:1/" },
-      stranger.privateKey,
+      untrusted.privateKey,
     ),
     "with another user's claims": `${head}.${part({ ...good, username: "root" })}.${signature}`,
     "with a modified header": `${part({ alg: "RS256", typ: "JWT", kid: "1" })}.${body}.${signature}`,
@@ -84,7 +84,7 @@ function tokens(good: Claims & { readonly revision: number }): Readonly<Record<s
     "just expired": signed({ ...good, exp: nowSeconds - 1 }),
     "with a negative exp": signed({ ...good, exp: -1 }),
     "with a non-numeric exp": signed({ ...good, exp: "soon" }),
-    "without exp": signed(endless),
+    "without exp": signed(withoutExp),
     "with nbf in the future": signed({ ...good, nbf: nowSeconds + 86_400 }),
     "with a non-numeric nbf": signed({ ...good, nbf: "x" }),
     "with iat in the future": signed({ ...good, iat: nowSeconds + 86_400 }),
@@ -107,8 +107,8 @@ function tokens(good: Claims & { readonly revision: number }): Readonly<Record<s
   };
 }
 
-const old = "INVALID_ARGUMENT etcdserver: revision of auth store is old";
-const notGood = "UNAUTHENTICATED etcdserver: invalid auth token";
+const oldRevision = "INVALID_ARGUMENT etcdserver: revision of auth store is old";
+const invalidToken = "UNAUTHENTICATED etcdserver: invalid auth token";
 
 /** Expected outcomes. Every token that is not listed is invalid. */
 const outcomes: Readonly<Record<string, string>> = {
@@ -119,30 +119,30 @@ const outcomes: Readonly<Record<string, string>> = {
   "with iat in the future": "ok",
   "with padding": "ok",
   "for an unknown user": "PERMISSION_DENIED etcdserver: permission denied",
-  "with an outdated revision": old,
-  "with a negative revision": old,
+  "with an outdated revision": oldRevision,
+  "with a negative revision": oldRevision,
 };
 
 const differences35: Readonly<Record<string, string>> = {
   // etcd 3.5's JWT library rejects a padded signature and checks `iat`. The library of etcd 3.7 does neither.
-  "with padding": notGood,
-  "with iat in the future": notGood,
+  "with padding": invalidToken,
+  "with iat in the future": invalidToken,
   // etcd 3.5 truncates fractions, treats an empty name as an unknown user, and ignores `crit` in violation of RFC 7515 (4.1.11).
   "with a fractional revision": "ok",
   "with an empty username": "PERMISSION_DENIED etcdserver: permission denied",
   "with an unknown critical header parameter": "ok",
 };
 
-async function judged(client: RawClient): Promise<Readonly<Record<string, string>>> {
+async function tryTokens(client: RawClient): Promise<Readonly<Record<string, string>>> {
   await populate(client);
   const exp = Math.floor(Date.now() / 1000) + 600;
   const rootToken = signed({ username: "root", revision: 1, exp });
   const { authRevision } = await client.authStatus({}, { metadata: { token: rootToken } });
   const all = Object.entries(tokens({ username: "alice", revision: Number(authRevision), exp }));
-  const ends = all.map(async ([name, token]) => {
+  const results = all.map(async ([name, token]) => {
     return [name, await outcomeOf(client.range({ key: bytes("a/") }, { metadata: { token } }))] as const;
   });
-  return Object.fromEntries(await Promise.all(ends));
+  return Object.fromEntries(await Promise.all(results));
 }
 
 describe.each(targets)("JWT validation [$name]", (target) => {
@@ -151,9 +151,11 @@ describe.each(targets)("JWT validation [$name]", (target) => {
     const server = await target.start({ "bcrypt-cost": "4", "auth-token": token });
     const client = rawClient(server.endpoint);
     try {
-      const wanted = { ...outcomes, ...(target.isEtcd35 ? differences35 : {}) };
-      const given = await judged(client);
-      expect(given).toEqual(Object.fromEntries(Object.keys(given).map((name) => [name, wanted[name] ?? notGood])));
+      const expected = { ...outcomes, ...(target.isEtcd35 ? differences35 : {}) };
+      const actual = await tryTokens(client);
+      expect(actual).toEqual(
+        Object.fromEntries(Object.keys(actual).map((name) => [name, expected[name] ?? invalidToken])),
+      );
     } finally {
       client.close();
       await server.close();

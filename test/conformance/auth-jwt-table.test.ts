@@ -10,7 +10,7 @@ import { SignJWT, UnsecuredJWT } from "jose";
 import { afterAll } from "vitest";
 import type { CallExtras } from "../support/raw-client.js";
 import { jwtDifferences35 } from "./auth-differences.js";
-import { authTable, populate } from "./auth-world.js";
+import { authTable, populate } from "./auth-fixture.js";
 
 const dir = mkdtempSync(join(tmpdir(), "litecd-jwt-"));
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
@@ -24,11 +24,11 @@ function pemPair(name: string): { readonly publicFile: string; readonly privateF
 }
 
 const { publicFile, privateFile, key } = pemPair("server");
-const stranger = pemPair("untrusted").key;
+const untrustedKey = pemPair("untrusted").key;
 interface Signature {
   readonly alg?: string;
   readonly with?: KeyObject;
-  readonly ends?: string;
+  readonly expiresIn?: string;
 }
 
 interface Claims {
@@ -36,9 +36,9 @@ interface Claims {
   readonly revision?: unknown;
 }
 
-async function signed(claims: Claims, how: Signature = {}): Promise<CallExtras> {
-  const { alg = "RS256", with: signer = key, ends = "10m" } = how;
-  const token = await new SignJWT({ ...claims }).setProtectedHeader({ alg }).setExpirationTime(ends).sign(signer);
+async function signed(claims: Claims, options: Signature = {}): Promise<CallExtras> {
+  const { alg = "RS256", with: signer = key, expiresIn = "10m" } = options;
+  const token = await new SignJWT({ ...claims }).setProtectedHeader({ alg }).setExpirationTime(expiresIn).sign(signer);
   return { metadata: { token } };
 }
 
@@ -65,9 +65,9 @@ authTable({
     const rootToken = await signed({ username: "root", revision: 1 });
     const current = async (): Promise<number> => Number((await client.authStatus({}, rootToken)).authRevision);
     const now =
-      (username: string, how: Signature = {}) =>
+      (username: string, options: Signature = {}) =>
       async () =>
-        signed({ username, revision: await current() }, how);
+        signed({ username, revision: await current() }, options);
     const alice = { username: "alice", revision: await current() };
     const unsigned = new UnsecuredJWT({ ...alice }).setExpirationTime("10m").encode();
     return {
@@ -78,9 +78,9 @@ authTable({
       "old user": await signed({ username: "alice", revision: 2 }),
       "old root": await signed({ username: "root", revision: 2 }),
       "old, no user": await signed({ username: "nobody", revision: 2 }),
-      expired: now("alice", { ends: "1 minute ago" }),
+      expired: now("alice", { expiresIn: "1 minute ago" }),
       "other method": now("alice", { alg: "RS384" }),
-      "other key": now("alice", { with: stranger }),
+      "other key": now("alice", { with: untrustedKey }),
       "no signature": { metadata: { token: unsigned } },
       "public key": await confused(alice),
       "no name": await signed({ revision: 1_000_000 }),

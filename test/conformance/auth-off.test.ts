@@ -4,7 +4,7 @@ import { expect } from "vitest";
 import { HealthCheckResponse_ServingStatus as Serving } from "../../proto/gen/etcd/health.js";
 import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { bytes, headerOf } from "./words.js";
+import { bytes, getHeader } from "./message-builders.js";
 
 conformance("Auth disabled", (test) => {
   test("status reports disabled and auth revision 1", async (t) => {
@@ -13,11 +13,11 @@ conformance("Auth disabled", (test) => {
       enabled: false,
       authRevision: 1n,
     });
-    expect(headerOf(response).revision).toBe(t.base);
+    expect(getHeader(response).revision).toBe(t.base);
   });
 
   test("disable succeeds", async (t) => {
-    expect(headerOf(await t.client.authDisable()).revision).toBe(t.base);
+    expect(getHeader(await t.client.authDisable()).revision).toBe(t.base);
   });
 
   test("enable requires the root user", async (t) => {

@@ -3,7 +3,7 @@
  * except for `differences35`.
  */
 import { differences35 } from "./auth-differences.js";
-import { authTable, loggedIn, populate } from "./auth-world.js";
+import { authTable, loggedIn, populate } from "./auth-fixture.js";
 
 authTable({
   title: "permissions for each kind of caller",

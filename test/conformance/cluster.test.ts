@@ -5,7 +5,7 @@ import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { headerOf } from "./words.js";
+import { getHeader } from "./message-builders.js";
 
 const BAD_URLS: readonly (readonly string[])[] = [
   [],
@@ -25,7 +25,7 @@ async function onlyMember(t: Context) {
 }
 
 /** Derives an ID as etcd does: the first eight bytes of the SHA-1 of `parts`. */
-function idOf(...parts: readonly (string | Buffer)[]): bigint {
+function deriveId(...parts: readonly (string | Buffer)[]): bigint {
   const sum = createHash("sha1");
   for (const part of parts) sum.update(part);
   return sum.digest().readBigUInt64BE(0);
@@ -54,7 +54,7 @@ conformance("Member list", (test) => {
 
   test("the header has no revision", async (t) => {
     await t.put("a");
-    const header = headerOf(await t.client.memberList());
+    const header = getHeader(await t.client.memberList());
     expect(header.revision).toBe(0n);
     expect(header.raftTerm).toBeGreaterThan(0n);
     expect(header.clusterId).not.toBe(0n);
@@ -62,10 +62,10 @@ conformance("Member list", (test) => {
 
   test("derives the member ID from the peer URLs and the token, and the cluster ID from the member IDs", async (t) => {
     const { ID, peerURLs } = await onlyMember(t);
-    expect(ID).toBe(idOf([...peerURLs].toSorted((a, b) => (a < b ? -1 : 1)).join(""), "etcd-cluster"));
+    expect(ID).toBe(deriveId([...peerURLs].toSorted((a, b) => (a < b ? -1 : 1)).join(""), "etcd-cluster"));
     const bytes = Buffer.alloc(8);
     bytes.writeBigUInt64BE(ID);
-    expect(headerOf(await t.client.memberList()).clusterId).toBe(idOf(bytes));
+    expect(getHeader(await t.client.memberList()).clusterId).toBe(deriveId(bytes));
   });
 });
 
@@ -94,7 +94,7 @@ conformance("Member add to a single-member cluster", (test) => {
       const { member, members, header } = await t.client.memberAdd({ peerURLs: [second] });
       expect(member).toMatchObject({ name: "", peerURLs: [second], clientURLs: [], isLearner: false });
       expect(members.map(({ peerURLs }) => peerURLs[0])).toContain(second);
-      expect(headerOf({ header }).revision).toBe(0n);
+      expect(getHeader({ header }).revision).toBe(0n);
       await t.rejects(t.client.memberAdd({ peerURLs: [third] }), status.MemberNotEnoughStarted);
     },
     { fresh: true },

@@ -3,7 +3,7 @@
 import { expect } from "vitest";
 import { Code, status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { headerOf, putOp, rangeOp, responseOf } from "./words.js";
+import { getHeader, getOpResponse, putOp, rangeOp } from "./message-builders.js";
 
 conformance("Compaction", (test) => {
   test("rejects reads below the compact revision and serves reads at or above it", async (t) => {
@@ -13,7 +13,7 @@ conformance("Compaction", (test) => {
     await t.put("b", "4");
     await t.client.compact({ revision: t.base + 3n, physical: true });
     await t.rejects(t.get("a", { revision: t.base + 2n }), status.Compacted);
-    expect(t.facts((await t.get("a", { revision: t.base + 3n })).kvs[0])).toEqual({
+    expect(t.summarize((await t.get("a", { revision: t.base + 3n })).kvs[0])).toEqual({
       key: "a",
       value: "3",
       created: 1,
@@ -28,7 +28,7 @@ conformance("Compaction", (test) => {
   test("returns the current revision in the header and does not increment it", async (t) => {
     await t.putAll("a", "b", "c");
     const response = await t.client.compact({ revision: t.base + 1n });
-    expect(t.since(headerOf(response).revision)).toBe(3);
+    expect(t.since(getHeader(response).revision)).toBe(3);
     expect(await t.revision()).toBe(t.base + 3n);
   });
 
@@ -74,7 +74,10 @@ conformance("Compaction", (test) => {
     await t.del("a");
     await t.put("a", "new");
     await t.client.compact({ revision: t.base + 3n, physical: true });
-    expect(t.facts((await t.get("a", { revision: t.base + 3n })).kvs[0])).toMatchObject({ value: "new", created: 3 });
+    expect(t.summarize((await t.get("a", { revision: t.base + 3n })).kvs[0])).toMatchObject({
+      value: "new",
+      created: 3,
+    });
   });
 
   test("a key deleted above the compact revision is readable until its delete", async (t) => {
@@ -92,14 +95,14 @@ conformance("Compaction", (test) => {
     await t.client.compact({ revision: t.base + 2n, physical: true });
     expect((await t.get("a", { revision: t.base + 2n })).count).toBe(0n);
     await t.put("a", "again");
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ created: 3, version: 1 });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ created: 3, version: 1 });
   });
 
   test("preserves the version and the create revision", async (t) => {
-    for (let turn = 0; turn < 5; turn += 1) await t.put("a", String(turn));
+    for (let index = 0; index < 5; index += 1) await t.put("a", String(index));
     await t.client.compact({ revision: t.base + 5n, physical: true });
     await t.put("a", "after");
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ created: 1, version: 6 });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ created: 1, version: 6 });
   });
 
   test("a lease still deletes its keys after a compaction", async (t) => {
@@ -130,7 +133,7 @@ conformance("Compaction", (test) => {
     await t.client.compact({ revision: t.base + 2n });
     const at = (revision: bigint) => t.client.txn({ success: [rangeOp(t.key("a"), { revision })] });
     await t.rejects(at(t.base + 1n), status.Compacted);
-    expect(responseOf((await at(t.base + 2n)).responses[0], "responseRange").count).toBe(1n);
+    expect(getOpResponse((await at(t.base + 2n)).responses[0], "responseRange").count).toBe(1n);
   });
 
   test("preserves the state at and after the compact revision with many keys and revisions", async (t) => {
@@ -152,8 +155,8 @@ conformance("Compaction", (test) => {
       const { header } = await t.put("other");
       const compacting = t.client.compact({ revision: header?.revision ?? 0n });
       const [written] = await Promise.all([t.put("a", String(round)), compacting]);
-      expect(t.since(headerOf(written).revision)).toBe(2 * round);
-      expect(t.facts((await t.get("a")).kvs[0])?.value).toBe(String(round));
+      expect(t.since(getHeader(written).revision)).toBe(2 * round);
+      expect(t.summarize((await t.get("a")).kvs[0])?.value).toBe(String(round));
     }
   });
 });
@@ -218,7 +221,7 @@ conformance("Auto-compaction", (test) => {
       await t.eventually(async () => {
         await t.rejects(t.get("a", { revision: t.base + 1n }), status.Compacted);
       });
-      expect(t.facts((await t.get("a", { revision: t.base + 2n })).kvs[0])?.value).toBe("new");
+      expect(t.summarize((await t.get("a", { revision: t.base + 2n })).kvs[0])?.value).toBe("new");
       expect(await t.revision()).toBe(t.base + 2n);
     },
     { fresh: { "auto-compaction-mode": "periodic", "auto-compaction-retention": "1s" } },

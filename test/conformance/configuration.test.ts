@@ -25,8 +25,8 @@ interface Verdict {
 }
 
 /** An unusable data directory, so that etcd exits right after it has accepted its config. */
-const nowhere = "/dev/null/x";
-const configTaken = "failed to list data directory";
+const unusableDataDir = "/dev/null/x";
+const configAcceptedMarker = "failed to list data directory";
 
 let directory: string;
 let written = 0;
@@ -38,14 +38,14 @@ afterAll(() => rmSync(directory, { recursive: true, force: true }));
 function etcd({ line = "", env = {}, file }: Sources): Promise<Verdict> {
   written += 1;
   const path = join(directory, `${written}.yaml`);
-  if (file !== undefined) writeFileSync(path, `data-dir: ${nowhere}\n${file}`);
-  const place = file === undefined ? `--data-dir=${nowhere}` : `--config-file=${path}`;
-  const args = [...line.split(" ").filter((word) => word !== ""), place];
+  if (file !== undefined) writeFileSync(path, `data-dir: ${unusableDataDir}\n${file}`);
+  const locationFlag = file === undefined ? `--data-dir=${unusableDataDir}` : `--config-file=${path}`;
+  const args = [...line.split(" ").filter((word) => word !== ""), locationFlag];
   return new Promise((resolve) => {
     execFile(join(realEtcdDirectory, "etcd"), args, { env, timeout: 10_000 }, (error, ...outputs) => {
       const message = outputs.join("");
-      const isTaken = message.includes(configTaken);
-      resolve({ code: isTaken ? 0 : Number(error?.code), message: isTaken ? "" : message });
+      const isAccepted = message.includes(configAcceptedMarker);
+      resolve({ code: isAccepted ? 0 : Number(error?.code), message: isAccepted ? "" : message });
     });
   });
 }
@@ -169,9 +169,9 @@ describe("Config validation compared with etcd", () => {
   it.concurrent.each(bad.map(([sources, code, names]) => [title(sources), code, { sources, names }] as const))(
     "both reject %s with code %i",
     async (_title, code, { sources, names }) => {
-      const told = { code, message: expect.stringContaining(names) as string };
-      expect(litecd(sources)).toEqual(told);
-      expect(await etcd(sources)).toEqual(told);
+      const expected = { code, message: expect.stringContaining(names) as string };
+      expect(litecd(sources)).toEqual(expected);
+      expect(await etcd(sources)).toEqual(expected);
     },
   );
 

@@ -15,11 +15,11 @@ import type {
 } from "../../proto/gen/etcd/rpc.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import type { Flags, Target, TargetServer } from "../support/targets.js";
+import { bytes, prefixEnd, putOp, text } from "./message-builders.js";
 import { Watch } from "./watch.js";
-import { bytes, prefixEnd, putOp, text } from "./words.js";
 
 /** A KeyValue with the prefix removed from its key, and revisions relative to the start of the test. */
-export interface Facts {
+export interface KvSummary {
   readonly key: string;
   readonly value: string;
   readonly created: number;
@@ -34,7 +34,7 @@ interface ExpectedStatus {
 }
 
 /** The server and key prefix that a test uses. */
-export interface Origin {
+export interface ContextOptions {
   readonly target: Target;
   readonly server: TargetServer;
   /** The flags that the server was started with. */
@@ -53,21 +53,21 @@ export class Context {
   readonly base: bigint;
   readonly #cleanups: (() => void | Promise<void>)[] = [];
 
-  private constructor(origin: Origin, client: RawClient, base: bigint) {
-    this.target = origin.target;
-    this.flags = origin.flags;
-    this.server = origin.server;
-    this.prefix = origin.prefix;
+  private constructor(options: ContextOptions, client: RawClient, base: bigint) {
+    this.target = options.target;
+    this.flags = options.flags;
+    this.server = options.server;
+    this.prefix = options.prefix;
     this.client = client;
     this.base = base;
     this.cleanup(() => client.close());
   }
 
-  static async open(origin: Origin): Promise<Context> {
-    const client = rawClient(origin.server.endpoint);
+  static async open(options: ContextOptions): Promise<Context> {
+    const client = rawClient(options.server.endpoint);
     try {
       const { header } = await client.range({ key: bytes("any"), countOnly: true });
-      return new Context(origin, client, header?.revision ?? 0n);
+      return new Context(options, client, header?.revision ?? 0n);
     } catch (error) {
       client.close();
       throw error;
@@ -108,7 +108,7 @@ export class Context {
   }
 
   /** Puts `k0` to `k<count - 1>`, 100 keys per revision. */
-  async putTogether(count: number, extra: DeepPartial<PutRequest> = {}): Promise<void> {
+  async putBatched(count: number, extra: DeepPartial<PutRequest> = {}): Promise<void> {
     const puts = Array.from({ length: count }, (_, index) => putOp(this.key(`k${index}`), "v", extra));
     while (puts.length > 0) await this.client.txn({ success: puts.splice(0, 100) });
   }
@@ -176,7 +176,7 @@ export class Context {
     return name.startsWith(this.prefix) ? name.slice(this.prefix.length) : name;
   }
 
-  facts(kv: KeyValue | undefined): Facts | undefined {
+  summarize(kv: KeyValue | undefined): KvSummary | undefined {
     if (kv === undefined) return undefined;
     return {
       key: this.name(kv.key),
@@ -189,7 +189,7 @@ export class Context {
   }
 
   /** Formats events as "put a=1 @1" or "delete a @2", with revisions relative to the start of the test. */
-  eventWords(events: readonly Event[]): string[] {
+  formatEvents(events: readonly Event[]): string[] {
     return events.map(({ type, kv }) => {
       if (kv === undefined) throw new Error("event has no kv");
       const at = `@${this.since(kv.modRevision)}`;

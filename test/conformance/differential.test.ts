@@ -4,9 +4,9 @@ import { describe, expect, it } from "vitest";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { isNightly, seeds } from "../support/settings.js";
 import { etcdTarget, litecdTarget, type Target } from "../support/targets.js";
-import { Dice, randomDelete, randomPut, randomRange, randomTxn, randomWatch } from "./random-requests.js";
+import { FROM_KEY } from "./message-builders.js";
+import { Prng, randomDelete, randomPut, randomRange, randomTxn, randomWatch } from "./random-requests.js";
 import { Watch } from "./watch.js";
-import { FROM_KEY } from "./words.js";
 
 const STEPS = 400;
 const WATCHERS = 6;
@@ -28,27 +28,27 @@ function step<Req extends object>(
 }
 
 /** Returns a random request, which is sent unchanged to both servers. */
-function randomStep(dice: Dice, revision: number): Step {
-  const side = dice.below(40);
-  if (side < 12) return step("put", randomPut(dice), (client, request) => client.put(request));
-  if (side < 20) return step("range", randomRange(dice, revision), (client, request) => client.range(request));
-  if (side < 23) return step("delete", randomDelete(dice), (client, request) => client.deleteRange(request));
-  if (side < 32) return step("txn", randomTxn(dice, revision), (client, request) => client.txn(request));
-  const ID = dice.pick([11n, 12n, 13n]);
-  if (side < 35) return step("grant", { TTL: 1000n, ID }, (client, request) => client.leaseGrant(request));
-  if (side < 36) return step("revoke", { ID }, (client, request) => client.leaseRevoke(request));
-  if (side < 37) return step("ttl", { ID, keys: true }, sortedTtl);
-  if (side < 39) {
-    const at = BigInt(dice.pick([0, revision, past(dice, revision), revision + 1]));
+function randomStep(random: Prng, revision: number): Step {
+  const roll = random.below(40);
+  if (roll < 12) return step("put", randomPut(random), (client, request) => client.put(request));
+  if (roll < 20) return step("range", randomRange(random, revision), (client, request) => client.range(request));
+  if (roll < 23) return step("delete", randomDelete(random), (client, request) => client.deleteRange(request));
+  if (roll < 32) return step("txn", randomTxn(random, revision), (client, request) => client.txn(request));
+  const ID = random.pick([11n, 12n, 13n]);
+  if (roll < 35) return step("grant", { TTL: 1000n, ID }, (client, request) => client.leaseGrant(request));
+  if (roll < 36) return step("revoke", { ID }, (client, request) => client.leaseRevoke(request));
+  if (roll < 37) return step("ttl", { ID, keys: true }, sortedTtl);
+  if (roll < 39) {
+    const at = BigInt(random.pick([0, revision, recentRevision(random, revision), revision + 1]));
     return step("hash", { revision: at }, (client, request) => client.hashKv(request));
   }
-  const at = BigInt(past(dice, revision));
+  const at = BigInt(recentRevision(random, revision));
   return step("compact", { revision: at, physical: true }, (client, request) => client.compact(request));
 }
 
 /** Returns a recent revision, at least 1. Lower revisions, which 3.5 accepts and litecd rejects, are tested separately. */
-function past(dice: Dice, revision: number): number {
-  return Math.max(1, revision - dice.below(15));
+function recentRevision(random: Prng, revision: number): number {
+  return Math.max(1, revision - random.below(15));
 }
 
 async function sortedTtl(client: RawClient, request: { ID: bigint; keys: boolean }): Promise<object> {
@@ -62,11 +62,11 @@ async function outcome(call: Promise<object>): Promise<string> {
     (response) => ({ response }),
     ({ code, details }: { code: number; details: string }) => ({ code, details }),
   );
-  return inWords(settled);
+  return toComparableJson(settled);
 }
 
 /** Formats a value as JSON with bytes as text. Omits server IDs and the fields that 3.5 or 3.7 lacks. */
-function inWords(value: object): string {
+function toComparableJson(value: object): string {
   const dropped = new Set(["clusterId", "memberId", "raftTerm", "hashRevision"]);
   return JSON.stringify(
     value,
@@ -90,7 +90,7 @@ async function everyEvent(client: RawClient, startRevision: bigint, upTo: bigint
   const events: string[] = [];
   for (let last = startRevision - 1n; last < upTo; ) {
     for (const event of (await watch.next()).events) {
-      events.push(inWords(event));
+      events.push(toComparableJson(event));
       last = event.kv?.modRevision ?? last;
     }
   }
@@ -100,30 +100,30 @@ async function everyEvent(client: RawClient, startRevision: bigint, upTo: bigint
 
 /** Creates watchers that stay open for the whole run. Their IDs follow the order of creation. */
 async function openWatchers(client: RawClient, seed: number): Promise<Watch> {
-  const dice = new Dice(seed);
+  const random = new Prng(seed);
   const watch = new Watch(client.watch());
-  for (let count = 0; count < WATCHERS; count += 1) await watch.create(randomWatch(dice));
+  for (let count = 0; count < WATCHERS; count += 1) await watch.create(randomWatch(random));
   return watch;
 }
 
 /** Collects the events of each watcher until a progress notification reports `revision`. */
-async function toldUpTo(watch: Watch, revision: bigint): Promise<string[][]> {
-  const told: string[][] = Array.from({ length: WATCHERS }, () => []);
+async function collectEventsUpTo(watch: Watch, revision: bigint): Promise<string[][]> {
+  const received: string[][] = Array.from({ length: WATCHERS }, () => []);
   // A progress request is dropped while a watcher is catching up, so repeat it until a response arrives.
-  const asking = setInterval(() => watch.requestProgress(), 50);
+  const progressTimer = setInterval(() => watch.requestProgress(), 50);
   try {
     for (;;) {
       const { watchId, header, events } = await watch.next();
-      if (watchId === -1n && header?.revision === revision) return told;
-      for (const event of events) told[Number(watchId)]?.push(inWords(event));
+      if (watchId === -1n && header?.revision === revision) return received;
+      for (const event of events) received[Number(watchId)]?.push(toComparableJson(event));
     }
   } finally {
-    clearInterval(asking);
+    clearInterval(progressTimer);
   }
 }
 
-async function play(seed: number, ours: RawClient, theirs: RawClient): Promise<void> {
-  const dice = new Dice(seed);
+async function runSeed(seed: number, ours: RawClient, theirs: RawClient): Promise<void> {
+  const random = new Prng(seed);
   const watches = [await openWatchers(ours, seed), await openWatchers(theirs, seed)] as const;
   let revision = 1;
   let compacted = 1;
@@ -131,23 +131,23 @@ async function play(seed: number, ours: RawClient, theirs: RawClient): Promise<v
   const compactedEmpty = new Set<bigint | undefined>();
   const log: string[] = [];
   for (let count = 0; count < STEPS; count += 1) {
-    const { name, request, call } = randomStep(dice, revision);
+    const { name, request, call } = randomStep(random, revision);
     const { revision: at } = request as { revision?: bigint };
     if (name === "hash" && compactedEmpty.has(at)) continue;
-    log.push(`${count} ${name} ${inWords(request)}`);
+    log.push(`${count} ${name} ${toComparableJson(request)}`);
     const [mine, real] = await Promise.all([outcome(call(ours)), outcome(call(theirs))]);
     expect(mine, `seed ${seed}, after:\n${log.slice(-3).join("\n")}`).toBe(real);
     const now = (await theirs.range({ key: Buffer.from("x"), countOnly: true })).header;
     revision = Number(now?.revision ?? 0n);
     if (name !== "compact" || mine.includes('"code"')) continue;
     compacted = Number(at);
-    const kept = await theirs.range({ key: FROM_KEY, rangeEnd: FROM_KEY, revision: compacted, countOnly: true });
-    if (kept.count === 0n) compactedEmpty.add(at);
+    const remaining = await theirs.range({ key: FROM_KEY, rangeEnd: FROM_KEY, revision: compacted, countOnly: true });
+    if (remaining.count === 0n) compactedEmpty.add(at);
   }
   // Every revision changes at least one key, so the last revision has an event.
   const [from, to] = [BigInt(Math.max(compacted, 2)), BigInt(revision)];
   expect(await everyEvent(ours, from, to)).toEqual(await everyEvent(theirs, from, to));
-  const [mine, real] = await Promise.all([toldUpTo(watches[0], to), toldUpTo(watches[1], to)]);
+  const [mine, real] = await Promise.all([collectEventsUpTo(watches[0], to), collectEventsUpTo(watches[1], to)]);
   expect(mine).toEqual(real);
   expect(real.flat().length).toBeGreaterThan(0);
 }
@@ -155,7 +155,7 @@ async function play(seed: number, ours: RawClient, theirs: RawClient): Promise<v
 describe("random requests to etcd and litecd", () => {
   for (const seed of seeds(isNightly ? 60 : 6)) {
     it(`get the same responses, seed ${seed}`, async () => {
-      await withClients([litecdTarget, etcdTarget], ([mine, real]) => play(seed, mine, real));
+      await withClients([litecdTarget, etcdTarget], ([mine, real]) => runSeed(seed, mine, real));
     });
   }
 });

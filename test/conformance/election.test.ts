@@ -5,13 +5,13 @@ import type { LeaderKey } from "../../proto/gen/etcd/election.js";
 import { Code, status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { bytes, headerOf, text } from "./words.js";
+import { bytes, getHeader, text } from "./message-builders.js";
 
 function campaign(t: Context, value: string, lease: bigint, timeoutMs = 10_000) {
   return t.client.campaign({ name: t.key("e"), value: bytes(value), lease }, { timeoutMs });
 }
 
-async function elected(t: Context, value: string): Promise<LeaderKey> {
+async function electLeader(t: Context, value: string): Promise<LeaderKey> {
   const { leader } = await campaign(t, value, await t.grant());
   if (leader === undefined) throw new Error("the Campaign response has no leader");
   return leader;
@@ -32,7 +32,7 @@ conformance("Campaign", (test) => {
       lease,
     });
     expect(header?.memberId).not.toBe(0n);
-    expect(t.facts((await t.get("e/beef")).kvs[0])).toMatchObject({ value: "me", lease });
+    expect(t.summarize((await t.get("e/beef")).kvs[0])).toMatchObject({ value: "me", lease });
   });
 
   test("grants a 60 s lease if none is given", async (t) => {
@@ -59,7 +59,7 @@ conformance("Campaign", (test) => {
   });
 
   test("waits for the current leader and wins when that leader resigns", async (t) => {
-    const leader = await elected(t, "first");
+    const leader = await electLeader(t, "first");
     let hasWon = false;
     const waiting = campaign(t, "second", await t.grant()).then((response) => {
       hasWon = true;
@@ -75,7 +75,7 @@ conformance("Campaign", (test) => {
   });
 
   test("wins when the leader's lease is revoked", async (t) => {
-    const leader = await elected(t, "first");
+    const leader = await electLeader(t, "first");
     const waiting = campaign(t, "second", await t.grant());
     await t.eventually(async () => {
       expect((await t.list()).count).toBe(2n);
@@ -85,7 +85,7 @@ conformance("Campaign", (test) => {
   });
 
   test("deletes its key when its deadline expires", async (t) => {
-    await elected(t, "first");
+    await electLeader(t, "first");
     const failure = await campaign(t, "second", await t.grant(), 300).catch((error: { code: number }) => error);
     // Client and server enforce the same deadline. If the server's timer fires first, the client sees its stream canceled.
     expect([Code.DEADLINE_EXCEEDED, Code.CANCELLED]).toContain("code" in failure ? failure.code : Code.OK);
@@ -101,14 +101,14 @@ conformance("Campaign", (test) => {
 
 conformance("Leader", (test) => {
   test("returns the oldest key under the name", async (t) => {
-    await elected(t, "first");
+    await electLeader(t, "first");
     void campaign(t, "second", await t.grant(), 2000).catch(() => undefined);
     await t.eventually(async () => {
       expect((await t.list()).count).toBe(2n);
     });
     const { kv, header } = await t.client.leader({ name: t.key("e") });
-    expect(t.facts(kv)).toMatchObject({ value: "first", created: 1 });
-    expect(headerOf({ header }).memberId).not.toBe(0n);
+    expect(t.summarize(kv)).toMatchObject({ value: "first", created: 1 });
+    expect(getHeader({ header }).memberId).not.toBe(0n);
   });
 
   test("fails if there is no leader", async (t) => {
@@ -116,7 +116,7 @@ conformance("Leader", (test) => {
   });
 
   test("fails after the only candidate resigns", async (t) => {
-    const leader = await elected(t, "me");
+    const leader = await electLeader(t, "me");
     await t.client.resign({ leader });
     await t.rejects(t.client.leader({ name: t.key("e") }), status.ElectionNoLeader);
   });
@@ -124,10 +124,10 @@ conformance("Leader", (test) => {
 
 conformance("Proclaim", (test) => {
   test("puts a new value under the leader's key and lease", async (t) => {
-    const leader = await elected(t, "one");
+    const leader = await electLeader(t, "one");
     const response = await t.client.proclaim({ leader, value: bytes("two") });
-    expect(t.since(headerOf(response).revision)).toBe(2);
-    expect(t.facts((await t.client.leader({ name: t.key("e") })).kv)).toMatchObject({
+    expect(t.since(getHeader(response).revision)).toBe(2);
+    expect(t.summarize((await t.client.leader({ name: t.key("e") })).kv)).toMatchObject({
       value: "two",
       created: 1,
       version: 2,
@@ -136,13 +136,13 @@ conformance("Proclaim", (test) => {
   });
 
   test("rejects a former leader", async (t) => {
-    const leader = await elected(t, "one");
+    const leader = await electLeader(t, "one");
     await t.client.resign({ leader });
     await t.rejects(t.client.proclaim({ leader, value: bytes("two") }), status.ElectionNotLeader);
   });
 
   test("rejects a wrong revision", async (t) => {
-    const leader = await elected(t, "one");
+    const leader = await electLeader(t, "one");
     const call = t.client.proclaim({ leader: { ...leader, rev: leader.rev + 1n }, value: bytes("two") });
     await t.rejects(call, status.ElectionNotLeader);
   });
@@ -154,19 +154,19 @@ conformance("Proclaim", (test) => {
 
 conformance("Resign", (test) => {
   test("deletes the leader's key", async (t) => {
-    const leader = await elected(t, "me");
-    expect(t.since(headerOf(await t.client.resign({ leader })).revision)).toBe(2);
+    const leader = await electLeader(t, "me");
+    expect(t.since(getHeader(await t.client.resign({ leader })).revision)).toBe(2);
     expect((await t.list()).count).toBe(0n);
   });
 
   test("is a no-op with a wrong revision", async (t) => {
-    const leader = await elected(t, "me");
+    const leader = await electLeader(t, "me");
     await t.client.resign({ leader: { ...leader, rev: leader.rev + 1n } });
     expect((await t.list()).count).toBe(1n);
   });
 
   test("is idempotent", async (t) => {
-    const leader = await elected(t, "me");
+    const leader = await electLeader(t, "me");
     await t.client.resign({ leader });
     await t.client.resign({ leader });
     expect(await t.revision()).toBe(t.base + 2n);
@@ -179,7 +179,7 @@ conformance("Resign", (test) => {
 
 conformance("Observe", (test) => {
   test("streams the current leader, each proclaimed value and each new leader", async (t) => {
-    const leader = await elected(t, "one");
+    const leader = await electLeader(t, "one");
     const stream = t.client.observe({ name: t.key("e") });
     t.cleanup(() => stream.cancel());
     const next = async () => text((await stream.next()).kv?.value ?? bytes(""));
@@ -187,23 +187,23 @@ conformance("Observe", (test) => {
     await t.client.proclaim({ leader, value: bytes("two") });
     expect(await next()).toBe("two");
     await t.client.resign({ leader });
-    await elected(t, "three");
+    await electLeader(t, "three");
     expect(await next()).toBe("three");
   });
 
   test("sends nothing until there is a leader", async (t) => {
     const stream = t.client.observe({ name: t.key("e") });
     t.cleanup(() => stream.cancel());
-    await elected(t, "one");
+    await electLeader(t, "one");
     const first = await stream.next();
     expect(text(first.kv?.value ?? bytes(""))).toBe("one");
-    expect(headerOf(first).memberId).not.toBe(0n);
+    expect(getHeader(first).memberId).not.toBe(0n);
   });
 
   test("canceling an observer does not affect the election", async (t) => {
     const stream = t.client.observe({ name: t.key("e") });
     stream.cancel();
     expect((await stream.ended()).code).toBe(Code.CANCELLED);
-    await elected(t, "one");
+    await electLeader(t, "one");
   });
 });

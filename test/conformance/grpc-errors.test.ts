@@ -12,12 +12,12 @@ import { frame, grpcCall, http2Call } from "./http2-call.js";
 
 const RANGE = "/etcdserverpb.KV/Range";
 
-function rangeOf(t: Context): Buffer {
+function encodeRange(t: Context): Buffer {
   return Buffer.from(RangeRequest.encode(RangeRequest.fromPartial(t.everything)).finish());
 }
 
 /** Asserts that the member still serves requests. */
-async function alive(t: Context): Promise<void> {
+async function expectServing(t: Context): Promise<void> {
   await t.put("alive");
   expect((await t.get("alive")).count).toBe(1n);
 }
@@ -36,19 +36,19 @@ conformance("gRPC transport: service and method names", (test) => {
     ["/nope", 'malformed method name: "/nope"'],
   ] as const) {
     test(`${path} is UNIMPLEMENTED`, async (t) => {
-      const reply = await grpcCall(t.server.endpoint, path, { message: rangeOf(t) });
+      const reply = await grpcCall(t.server.endpoint, path, { message: encodeRange(t) });
       expect([reply.httpStatus, reply.code, reply.message]).toEqual([200, Code.UNIMPLEMENTED, message]);
-      await alive(t);
+      await expectServing(t);
     });
   }
 });
 
 conformance("gRPC transport: a path without a leading slash", (test) => {
   test("is not routed", async (t) => {
-    const call = grpcCall(t.server.endpoint, "etcdserverpb.KV/Range", { message: rangeOf(t) });
-    const refusal = { code: Code.UNIMPLEMENTED, message: 'malformed method name: "etcdserverpb.KV/Range"' };
-    expect(await call).toMatchObject(refusal);
-    await alive(t);
+    const call = grpcCall(t.server.endpoint, "etcdserverpb.KV/Range", { message: encodeRange(t) });
+    const rejection = { code: Code.UNIMPLEMENTED, message: 'malformed method name: "etcdserverpb.KV/Range"' };
+    expect(await call).toMatchObject(rejection);
+    await expectServing(t);
   });
 });
 
@@ -61,7 +61,7 @@ conformance("gRPC transport: content type and method", (test) => {
       const reply = await http2Call(
         t.server.endpoint,
         { ":method": "POST", ":path": RANGE, ...headers },
-        frame(rangeOf(t)),
+        frame(encodeRange(t)),
       );
       expect([reply.httpStatus, reply.code, reply.message]).toEqual([415, Code.INVALID_ARGUMENT, text]);
     });
@@ -75,13 +75,13 @@ conformance("gRPC transport: content type and method", (test) => {
 
   test("accepts application/grpc+proto", async (t) => {
     const headers = { "content-type": "application/grpc+proto" };
-    const reply = await grpcCall(t.server.endpoint, RANGE, { message: rangeOf(t), headers });
+    const reply = await grpcCall(t.server.endpoint, RANGE, { message: encodeRange(t), headers });
     expect([reply.httpStatus, reply.code]).toEqual([200, Code.OK]);
   });
 
   test("rejects methods other than POST", async (t) => {
     const headers = { ":method": "GET" };
-    const reply = await grpcCall(t.server.endpoint, RANGE, { message: rangeOf(t), headers });
+    const reply = await grpcCall(t.server.endpoint, RANGE, { message: encodeRange(t), headers });
     expect(reply.httpStatus).toBe(405);
     expect(reply.code).not.toBe(Code.OK);
   });
@@ -89,7 +89,7 @@ conformance("gRPC transport: content type and method", (test) => {
   test("accepts a gzip-compressed message", async (t) => {
     await t.put("a", "v");
     const reply = await grpcCall(t.server.endpoint, RANGE, {
-      body: frame(gzipSync(rangeOf(t)), 1),
+      body: frame(gzipSync(encodeRange(t)), 1),
       headers: { "grpc-encoding": "gzip", "grpc-accept-encoding": "identity" },
     });
     expect(reply.code).toBe(Code.OK);
@@ -97,14 +97,14 @@ conformance("gRPC transport: content type and method", (test) => {
 
   test("an unknown encoding is UNIMPLEMENTED", async (t) => {
     const reply = await grpcCall(t.server.endpoint, RANGE, {
-      body: frame(rangeOf(t), 1),
+      body: frame(encodeRange(t), 1),
       headers: { "grpc-encoding": "weird" },
     });
     expect(reply.code).toBe(Code.UNIMPLEMENTED);
   });
 
   test("a message flagged as compressed without grpc-encoding is INTERNAL", async (t) => {
-    const reply = await grpcCall(t.server.endpoint, RANGE, { body: frame(rangeOf(t), 1) });
+    const reply = await grpcCall(t.server.endpoint, RANGE, { body: frame(encodeRange(t), 1) });
     expect(reply.code).toBe(Code.INTERNAL);
   });
 });
@@ -121,7 +121,7 @@ conformance("gRPC transport: messages", (test) => {
       const reply = await grpcCall(t.server.endpoint, RANGE, { message: Buffer.from(message) });
       expect(reply.code).toBe(Code.INTERNAL);
       expect(reply.message).toMatch(/^grpc: error unmarshalling request: /);
-      await alive(t);
+      await expectServing(t);
     });
   }
 
@@ -129,12 +129,12 @@ conformance("gRPC transport: messages", (test) => {
     const reply = await grpcCall(t.server.endpoint, RANGE, { message: Buffer.from([0x08, 1]) });
     // protobuf skips it as an unknown field, which leaves the key empty, while etcd's decoder fails. Both end in an error.
     expect([Code.INTERNAL, Code.INVALID_ARGUMENT]).toContain(reply.code);
-    await alive(t);
+    await expectServing(t);
   });
 
   test("an unknown field is skipped", async (t) => {
     await t.put("a", "v");
-    const message = Buffer.concat([rangeOf(t), Buffer.from([0xf8, 0x07, 1])]);
+    const message = Buffer.concat([encodeRange(t), Buffer.from([0xf8, 0x07, 1])]);
     const reply = await grpcCall(t.server.endpoint, RANGE, { message });
     expect(reply.code).toBe(Code.OK);
     const { kvs } = RangeResponse.decode(reply.body.subarray(5));
@@ -153,14 +153,14 @@ conformance("gRPC transport: messages", (test) => {
     const reply = await grpcCall(t.server.endpoint, RANGE, { body: Buffer.alloc(0) });
     expect(reply.code).not.toBe(Code.OK);
     expect(reply.code).toBeDefined();
-    await alive(t);
+    await expectServing(t);
   });
 
   test("a truncated frame fails", async (t) => {
-    const reply = await grpcCall(t.server.endpoint, RANGE, { body: frame(rangeOf(t)).subarray(0, 7) });
+    const reply = await grpcCall(t.server.endpoint, RANGE, { body: frame(encodeRange(t)).subarray(0, 7) });
     expect(reply.code).not.toBe(Code.OK);
     expect(reply.code).toBeDefined();
-    await alive(t);
+    await expectServing(t);
   });
 
   test("an undecodable message on a watch stream ends only that stream", async (t) => {
@@ -168,7 +168,7 @@ conformance("gRPC transport: messages", (test) => {
     const reply = await grpcCall(t.server.endpoint, "/etcdserverpb.Watch/Watch", { message: Buffer.from([0x0a, 9]) });
     expect(reply.code).not.toBe(Code.OK);
     await t.put("a", "v");
-    expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["put a=v @1"]);
   });
 
   for (const [name, bytes] of [
@@ -187,10 +187,10 @@ conformance("gRPC transport: messages", (test) => {
       socket.on("error", () => undefined);
       socket.resume();
       socket.end(bytes);
-      await alive(t);
+      await expectServing(t);
       socket.destroy();
       await closed;
-      await alive(t);
+      await expectServing(t);
     });
   }
 });
@@ -221,7 +221,7 @@ conformance("gRPC transport: keepalive", (test) => {
       code: NGHTTP2_ENHANCE_YOUR_CALM,
       text: "too_many_pings",
     });
-    await alive(t);
+    await expectServing(t);
   });
 });
 

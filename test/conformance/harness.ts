@@ -6,7 +6,7 @@
 import { afterAll, beforeAll, describe, it } from "vitest";
 import { isProxied } from "../support/settings.js";
 import { type Flags, type Target, type TargetServer, targets } from "../support/targets.js";
-import { Context, type Origin } from "./context.js";
+import { Context, type ContextOptions } from "./context.js";
 
 export interface CaseOptions {
   /** Runs the test on its own server with these flags. Pass a function for flags that are only known at run time, such as free ports. */
@@ -63,7 +63,7 @@ function defineOn(target: Target, define: (test: DefineCase) => void, flags: Fla
       return;
     }
     it(name, async () => {
-      if (fresh !== undefined) await onFreshServer(target, { flags: await flagsOf(fresh), prefix, body });
+      if (fresh !== undefined) await onFreshServer(target, { flags: await resolveFlags(fresh), prefix, body });
       else await runCase({ target, flags, server: await sharedServer(target, flags), prefix }, body);
     });
   });
@@ -81,13 +81,13 @@ async function onFreshServer(
   }
 }
 
-async function flagsOf(fresh: true | Flags | (() => Promise<Flags>)): Promise<Flags> {
+async function resolveFlags(fresh: true | Flags | (() => Promise<Flags>)): Promise<Flags> {
   if (fresh === true) return {};
   return typeof fresh === "function" ? fresh() : fresh;
 }
 
-async function runCase(origin: Origin, body: Body): Promise<void> {
-  const context = await Context.open(origin);
+async function runCase(options: ContextOptions, body: Body): Promise<void> {
+  const context = await Context.open(options);
   try {
     await body(context);
   } finally {

@@ -5,7 +5,7 @@ import { Code, status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
 import { historyHash, type StoredRevision } from "./history-hash.js";
-import { bytes, deleteOp, headerOf, putOp } from "./words.js";
+import { bytes, deleteOp, getHeader, putOp } from "./message-builders.js";
 
 const FRESH = { fresh: true } as const;
 
@@ -22,20 +22,20 @@ const history: readonly StoredRevision[] = [
   put({ main: 8n, sub: 0n }, { key: "b", value: "5", createRevision: 8n, version: 1n, lease: 99n }),
 ];
 
-interface At {
+interface Revision {
   readonly main: bigint;
   readonly sub: bigint;
 }
 
 function put(
-  at: At,
+  at: Revision,
   kv: { key: string; value: string; createRevision: bigint; version: bigint; lease?: bigint },
 ): StoredRevision {
   const { key, value, ...numbers } = kv;
   return { ...at, tombstone: false, kv: { key: bytes(key), value: bytes(value), modRevision: at.main, ...numbers } };
 }
 
-function tombstone(at: At, key: string): StoredRevision {
+function tombstone(at: Revision, key: string): StoredRevision {
   return { ...at, tombstone: true, kv: { key: bytes(key) } };
 }
 
@@ -51,8 +51,8 @@ async function writeHistory({ client }: Context): Promise<void> {
 }
 
 /** Returns the history up to revision `main`, except the entries listed in `excluded` as "main.sub". */
-function upTo(main: bigint, ...leftOut: string[]): StoredRevision[] {
-  return history.filter((entry) => entry.main <= main && !leftOut.includes(`${entry.main}.${entry.sub}`));
+function upTo(main: bigint, ...excluded: string[]): StoredRevision[] {
+  return history.filter((entry) => entry.main <= main && !excluded.includes(`${entry.main}.${entry.sub}`));
 }
 
 /** Returns the expected `hash_revision`, a field that was added in 3.6. */
@@ -87,7 +87,7 @@ conformance("HashKV", (test) => {
           -1n,
         ]);
         expect(response.hashRevision).toBe(hashRevision(t, revision));
-        expect(headerOf(response).revision).toBe(8n);
+        expect(getHeader(response).revision).toBe(8n);
       }
     },
     FRESH,
@@ -139,8 +139,8 @@ conformance("HashKV", (test) => {
       await t.client.compact({ revision: 6, physical: true });
       const atCompaction = await t.client.hashKv({ revision: 6 });
       expect([atCompaction.hash, atCompaction.compactRevision]).toEqual([historyHash(upTo(6n, "2.0", "3.0")), 3n]);
-      const atFormer = await t.client.hashKv({ revision: 3 });
-      expect([atFormer.hash, atFormer.compactRevision]).toEqual([historyHash(upTo(3n)), -1n]);
+      const atPrevious = await t.client.hashKv({ revision: 3 });
+      expect([atPrevious.hash, atPrevious.compactRevision]).toEqual([historyHash(upTo(3n)), -1n]);
       const current = await t.client.hashKv({});
       expect([current.hash, current.compactRevision]).toEqual([
         historyHash(upTo(8n, "2.0", "3.0", "5.0", "5.1", "6.0")),
@@ -185,7 +185,7 @@ conformance("HashKV", (test) => {
     await t.put("a");
     const call = t.client.hashKv({ revision: -1 });
     if (t.target.isEtcd35)
-      expect(headerOf(await call).revision).toBe(t.base + 1n); // 3.5 returns a meaningless hash
+      expect(getHeader(await call).revision).toBe(t.base + 1n); // 3.5 returns a meaningless hash
     else await expect(call).rejects.toMatchObject({ code: Code.OUT_OF_RANGE });
   });
 
@@ -219,7 +219,7 @@ conformance("Hash", (test) => {
     await t.put("a");
     const response = await t.client.hash();
     expect(response.hash).toBeGreaterThan(0);
-    expect(t.since(headerOf(response).revision)).toBe(1);
+    expect(t.since(getHeader(response).revision)).toBe(1);
   });
 
   test("changes with the data", async (t) => {

@@ -4,16 +4,16 @@ import { expect } from "vitest";
 import type { ResponseHeader } from "../../proto/gen/etcd/rpc.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { bytes, putOp, rangeOp } from "./words.js";
+import { bytes, putOp, rangeOp } from "./message-builders.js";
 
-interface Answer {
+interface HasHeader {
   header: ResponseHeader | undefined;
 }
 
-type Call = (t: Context) => Promise<Answer>;
+type Call = (t: Context) => Promise<HasHeader>;
 
 /** Calls that do not increment the revision. Their header has the store's current revision. */
-const current: readonly [string, Call][] = [
+const nonWritingCalls: readonly [string, Call][] = [
   ["Range", (t) => t.list()],
   ["Range at an older revision", (t) => t.list({ revision: t.base + 1n })],
   ["Range, serializable", (t) => t.list({ serializable: true })],
@@ -40,7 +40,7 @@ const current: readonly [string, Call][] = [
 ];
 
 /** Calls that write. Their header has the revision of the write. */
-const own: readonly [string, Call][] = [
+const writingCalls: readonly [string, Call][] = [
   ["Put", (t) => t.put("a")],
   ["DeleteRange", (t) => t.del("a")],
   ["Txn", (t) => t.client.txn({ success: [putOp(t.key("a")), putOp(t.key("b"))] })],
@@ -49,7 +49,7 @@ const own: readonly [string, Call][] = [
 ];
 
 conformance("Headers", (test) => {
-  for (const [name, call] of current) {
+  for (const [name, call] of nonWritingCalls) {
     test(`${name} sets all header fields, with the current revision`, async (t) => {
       await t.putAll("a", "b", "c");
       const { header } = await t.client.status();
@@ -63,10 +63,10 @@ conformance("Headers", (test) => {
     });
   }
 
-  for (const [name, call] of own) {
+  for (const [name, call] of writingCalls) {
     test(`${name} sets all header fields, with the revision of its write`, async (t) => {
       await t.client.leaseGrant({ TTL: 60, ID: 9001 });
-      t.cleanup(() => t.client.leaseRevoke({ ID: 9001 }).then(nothing, nothing));
+      t.cleanup(() => t.client.leaseRevoke({ ID: 9001 }).then(ignore, ignore));
       await t.put("a");
       await t.put("leased", "v", { lease: 9001 });
       const { header } = await t.client.status();
@@ -112,8 +112,8 @@ conformance("Headers", (test) => {
     const { header } = await t.client.status();
     const lock = await t.client.lock({ name: t.key("lock"), lease: await t.grant() });
     const campaign = await t.client.campaign({ name: t.key("e"), lease: await t.grant(), value: bytes("v") });
-    for (const answer of [lock, campaign]) {
-      expect({ ...answer.header, revision: 0n }).toEqual({ ...header, revision: 0n });
+    for (const response of [lock, campaign]) {
+      expect({ ...response.header, revision: 0n }).toEqual({ ...header, revision: 0n });
     }
   });
 
@@ -129,6 +129,6 @@ conformance("Headers", (test) => {
   );
 });
 
-function nothing(): void {
+function ignore(): void {
   // The test may already have revoked the lease.
 }

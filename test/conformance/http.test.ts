@@ -214,7 +214,7 @@ memberConformance("HTTP methods and paths", (test) => {
   test("one connection serves several requests, alongside gRPC on the same port", async (t) => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
     t.cleanup(() => agent.destroy());
-    for (let turn = 0; turn < 5; turn += 1) {
+    for (let index = 0; index < 5; index += 1) {
       expect((await http(t, "GET", "/health", { agent })).status).toBe(200);
       await t.put("a");
     }
@@ -228,7 +228,7 @@ async function extraPort(flag: string): Promise<Record<string, string>> {
 }
 
 /** Returns the host and port that `flag` is set to. */
-function listenerOf(t: Context, flag: string): string {
+function listenAddress(t: Context, flag: string): string {
   return new URL(t.flags[flag] ?? "").host;
 }
 
@@ -238,7 +238,7 @@ memberConformance("HTTP ports", (test) => {
   test(
     "listen-client-http-urls moves HTTP to its own port, and the client port serves only gRPC",
     async (t) => {
-      const endpoint = listenerOf(t, httpUrls);
+      const endpoint = listenAddress(t, httpUrls);
       for (const path of ["/version", "/health", "/livez", "/readyz", "/metrics"]) {
         expect([path, (await httpAt(endpoint, { method: "GET", path })).status]).toEqual([path, 200]);
       }
@@ -251,7 +251,7 @@ memberConformance("HTTP ports", (test) => {
   test(
     "listen-metrics-urls serves only metrics and health, and the client port still serves HTTP",
     async (t) => {
-      const endpoint = listenerOf(t, metricsUrls);
+      const endpoint = listenAddress(t, metricsUrls);
       for (const path of ["/metrics", "/health", "/livez", "/readyz"]) {
         expect([path, (await httpAt(endpoint, { method: "GET", path })).status]).toEqual([path, 200]);
       }
@@ -387,18 +387,18 @@ memberConformance("HTTP /metrics", (test) => {
     const before = await scrape(t.server.endpoint);
     for (const path of ["/v3/maintenance/status", "/v3/kv/range"]) await http(t, "POST", path);
     const after = await scrape(t.server.endpoint);
-    const more = (sample: string, labels: Readonly<Record<string, string>>): number =>
+    const delta = (sample: string, labels: Readonly<Record<string, string>>): number =>
       after.sum(sample, labels) - before.sum(sample, labels);
     const counts = (grpc_method: string, grpc_code: string): readonly number[] => [
-      more("grpc_server_started_total", { grpc_method }),
-      more("grpc_server_handled_total", { grpc_method }),
-      more("grpc_server_handled_total", { grpc_method, grpc_code }),
-      more("grpc_server_msg_received_total", { grpc_method }),
-      more("grpc_server_msg_sent_total", { grpc_method }),
+      delta("grpc_server_started_total", { grpc_method }),
+      delta("grpc_server_handled_total", { grpc_method }),
+      delta("grpc_server_handled_total", { grpc_method, grpc_code }),
+      delta("grpc_server_msg_received_total", { grpc_method }),
+      delta("grpc_server_msg_sent_total", { grpc_method }),
     ];
     expect(counts("Status", "OK")).toEqual([1, 1, 1, 1, 1]);
     // A range without a key is rejected.
     expect(counts("Range", "InvalidArgument")).toEqual([1, 1, 1, 1, 0]);
-    expect(more("etcd_server_client_requests_total", { type: "unary", client_api_version: "unknown" })).toBe(2);
+    expect(delta("etcd_server_client_requests_total", { type: "unary", client_api_version: "unknown" })).toBe(2);
   });
 });

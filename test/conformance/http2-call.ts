@@ -51,9 +51,9 @@ export function grpcCall(
 
 function exchange(session: ClientHttp2Session, headers: OutgoingHttpHeaders, body: Buffer): Promise<RawReply> {
   // A GET ends with its HEADERS frame. A POST ends with a DATA frame, even if the body is empty.
-  const isBare = headers[":method"] === "GET";
+  const isBodyless = headers[":method"] === "GET";
   return new Promise((resolve, reject) => {
-    const stream = session.request(headers, { endStream: isBare });
+    const stream = session.request(headers, { endStream: isBodyless });
     const timer = setTimeout(() => reject(new Error(`no reply within ${REPLY_MS} ms`)), REPLY_MS);
     session.once("error", reject);
     const chunks: Buffer[] = [];
@@ -79,6 +79,6 @@ function exchange(session: ClientHttp2Session, headers: OutgoingHttpHeaders, bod
         body: Buffer.concat(chunks),
       });
     });
-    if (!isBare) stream.end(body);
+    if (!isBodyless) stream.end(body);
   });
 }

@@ -3,14 +3,14 @@
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { bytes, FROM_KEY, headerOf } from "./words.js";
+import { bytes, FROM_KEY, getHeader } from "./message-builders.js";
 
 conformance("KV delete range", (test) => {
   test("deletes one key, reports the count and increments the revision", async (t) => {
     await t.putAll("a", "b");
     const response = await t.del("a");
     expect(response.deleted).toBe(1n);
-    expect(t.since(headerOf(response).revision)).toBe(3);
+    expect(t.since(getHeader(response).revision)).toBe(3);
     expect(t.names((await t.list()).kvs)).toEqual(["b"]);
   });
 
@@ -18,7 +18,7 @@ conformance("KV delete range", (test) => {
     await t.putAll("a", "b", "c", "d");
     const response = await t.del("b", { rangeEnd: t.key("d") });
     expect(response.deleted).toBe(2n);
-    expect(t.since(headerOf(response).revision)).toBe(5);
+    expect(t.since(getHeader(response).revision)).toBe(5);
     expect(t.names((await t.list()).kvs)).toEqual(["a", "d"]);
   });
 
@@ -52,7 +52,7 @@ conformance("KV delete range", (test) => {
     await t.put("a");
     const response = await t.del("missing");
     expect(response.deleted).toBe(0n);
-    expect(t.since(headerOf(response).revision)).toBe(1);
+    expect(t.since(getHeader(response).revision)).toBe(1);
     expect(await t.revision()).toBe(t.base + 1n);
   });
 
@@ -86,7 +86,7 @@ conformance("KV delete range", (test) => {
     await t.put("a", "1");
     await t.put("b", "2", { lease });
     const { prevKvs } = await t.delAll({ prevKv: true });
-    expect(prevKvs.map((kv) => t.facts(kv))).toEqual([
+    expect(prevKvs.map((kv) => t.summarize(kv))).toEqual([
       { key: "a", value: "1", created: 2, modified: 2, version: 1, lease: 0n },
       { key: "b", value: "2", created: 3, modified: 3, version: 1, lease },
       { key: "c", value: "3", created: 1, modified: 1, version: 1, lease: 0n },
@@ -115,15 +115,15 @@ conformance("KV delete range", (test) => {
     await t.del("a");
     await t.put("a", "w");
     await t.client.leaseRevoke({ ID: lease });
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "w", lease: 0n });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ value: "w", lease: 0n });
   });
 
   test("deletes 1000 keys in one revision", async (t) => {
-    await t.putTogether(1000);
+    await t.putBatched(1000);
     const response = await t.delAll({ prevKv: true });
     expect(response.deleted).toBe(1000n);
     expect(response.prevKvs).toHaveLength(1000);
-    expect(t.since(headerOf(response).revision)).toBe(11);
+    expect(t.since(getHeader(response).revision)).toBe(11);
   });
 
   test("history before the delete stays readable", async (t) => {

@@ -3,27 +3,27 @@
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { bytes, headerOf } from "./words.js";
+import { bytes, getHeader } from "./message-builders.js";
 
 conformance("KV put", (test) => {
   test("the first put of a key creates it: version 1, create = mod = header revision", async (t) => {
     const response = await t.put("a", "v");
-    expect(t.since(headerOf(response).revision)).toBe(1);
+    expect(t.since(getHeader(response).revision)).toBe(1);
     const { kvs } = await t.get("a");
-    expect(t.facts(kvs[0])).toEqual({ key: "a", value: "v", created: 1, modified: 1, version: 1, lease: 0n });
+    expect(t.summarize(kvs[0])).toEqual({ key: "a", value: "v", created: 1, modified: 1, version: 1, lease: 0n });
   });
 
   test("a second put keeps the create revision and increments the version", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two");
     const { kvs } = await t.get("a");
-    expect(t.facts(kvs[0])).toEqual({ key: "a", value: "two", created: 1, modified: 2, version: 2, lease: 0n });
+    expect(t.summarize(kvs[0])).toEqual({ key: "a", value: "two", created: 1, modified: 2, version: 2, lease: 0n });
   });
 
   test("a put of the same value still increments the revision", async (t) => {
     await t.put("a", "same");
     await t.put("a", "same");
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ modified: 2, version: 2 });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ modified: 2, version: 2 });
   });
 
   test("a put after a delete starts a new generation", async (t) => {
@@ -32,7 +32,7 @@ conformance("KV put", (test) => {
     await t.del("a");
     await t.put("a", "three");
     const { kvs } = await t.get("a");
-    expect(t.facts(kvs[0])).toEqual({ key: "a", value: "three", created: 4, modified: 4, version: 1, lease: 0n });
+    expect(t.summarize(kvs[0])).toEqual({ key: "a", value: "three", created: 4, modified: 4, version: 1, lease: 0n });
   });
 
   test("omits prev_kv unless it is requested", async (t) => {
@@ -43,7 +43,7 @@ conformance("KV put", (test) => {
   test("prev_kv returns the previous state of the key", async (t) => {
     await t.put("a", "one");
     const { prevKv } = await t.put("a", "two", { prevKv: true });
-    expect(t.facts(prevKv)).toEqual({ key: "a", value: "one", created: 1, modified: 1, version: 1, lease: 0n });
+    expect(t.summarize(prevKv)).toEqual({ key: "a", value: "one", created: 1, modified: 1, version: 1, lease: 0n });
   });
 
   test("prev_kv is absent for a new key and after a delete", async (t) => {
@@ -62,7 +62,7 @@ conformance("KV put", (test) => {
   test("concurrent puts get distinct, consecutive revisions", async (t) => {
     const names = Array.from({ length: 50 }, (_, index) => `k${index}`);
     const responses = await Promise.all(names.map((name) => t.put(name)));
-    const revisions = responses.map((response) => t.since(headerOf(response).revision)).toSorted((a, b) => a - b);
+    const revisions = responses.map((response) => t.since(getHeader(response).revision)).toSorted((a, b) => a - b);
     expect(revisions).toEqual(names.map((_, index) => index + 1));
   });
 
@@ -86,7 +86,7 @@ conformance("KV put", (test) => {
   test("ignore_value keeps the value and increments the revision", async (t) => {
     await t.put("a", "kept");
     await t.put("a", "", { ignoreValue: true });
-    expect(t.facts((await t.get("a")).kvs[0])).toEqual({
+    expect(t.summarize((await t.get("a")).kvs[0])).toEqual({
       key: "a",
       value: "kept",
       created: 1,
@@ -100,13 +100,13 @@ conformance("KV put", (test) => {
     const lease = await t.grant();
     await t.put("a", "kept");
     await t.put("a", "", { ignoreValue: true, lease });
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "kept", lease });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ value: "kept", lease });
   });
 
   test("rejects ignore_value with a value", async (t) => {
     await t.put("a", "v");
     await t.rejects(t.put("a", "w", { ignoreValue: true }), status.ValueProvided);
-    expect(t.facts((await t.get("a")).kvs[0])?.value).toBe("v");
+    expect(t.summarize((await t.get("a")).kvs[0])?.value).toBe("v");
   });
 
   test("rejects ignore_value on a missing key", async (t) => {
@@ -124,13 +124,13 @@ conformance("KV put", (test) => {
     const lease = await t.grant();
     await t.put("a", "one", { lease });
     await t.put("a", "two", { ignoreLease: true });
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "two", lease });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ value: "two", lease });
   });
 
   test("ignore_lease does not attach a lease to a key that has none", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two", { ignoreLease: true });
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "two", lease: 0n });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ value: "two", lease: 0n });
   });
 
   test("rejects ignore_lease with a lease", async (t) => {
@@ -147,7 +147,7 @@ conformance("KV put", (test) => {
     const lease = await t.grant();
     await t.put("a", "v", { lease });
     await t.put("a", "", { ignoreLease: true, ignoreValue: true });
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "v", lease, version: 2 });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ value: "v", lease, version: 2 });
   });
 
   test("reports the value error first when both ignore flags are misused", async (t) => {
@@ -172,7 +172,7 @@ conformance("KV put", (test) => {
     const lease = await t.grant();
     await t.put("a", "one", { lease });
     await t.put("a", "two");
-    expect(t.facts((await t.get("a")).kvs[0])?.lease).toBe(0n);
+    expect(t.summarize((await t.get("a")).kvs[0])?.lease).toBe(0n);
     expect((await t.client.leaseTimeToLive({ ID: lease, keys: true })).keys).toEqual([]);
   });
 
@@ -194,18 +194,18 @@ conformance("KV put", (test) => {
   test("a put is visible to the next linearizable range", async (t) => {
     for (let round = 0; round < 20; round += 1) {
       await t.put("a", String(round));
-      expect(t.facts((await t.get("a")).kvs[0])?.value).toBe(String(round));
+      expect(t.summarize((await t.get("a")).kvs[0])?.value).toBe(String(round));
     }
   });
 
   test("an acknowledged put is visible to every later read under concurrent load", async (t) => {
-    const crowd = Array.from({ length: 16 }, (_, at) => `k${at}`);
+    const names = Array.from({ length: 16 }, (_, at) => `k${at}`);
     await Promise.all(
-      crowd.map(async (name) => {
+      names.map(async (name) => {
         for (let round = 0; round < 25; round += 1) {
           await t.put(name, String(round));
           const reads = [true, false].map((serializable) => t.get(name, { serializable }));
-          const seen = (await Promise.all(reads)).map(({ kvs }) => t.facts(kvs[0])?.value);
+          const seen = (await Promise.all(reads)).map(({ kvs }) => t.summarize(kvs[0])?.value);
           expect(seen).toEqual([String(round), String(round)]);
         }
       }),

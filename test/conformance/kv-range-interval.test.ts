@@ -3,7 +3,7 @@
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { bytes, FROM_KEY, headerOf } from "./words.js";
+import { bytes, FROM_KEY, getHeader } from "./message-builders.js";
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -19,13 +19,13 @@ conformance("KV range: intervals", (test) => {
     const response = await t.get("missing");
     expect(response.kvs).toEqual([]);
     expect(response.count).toBe(0n);
-    expect(t.since(headerOf(response).revision)).toBe(1);
+    expect(t.since(getHeader(response).revision)).toBe(1);
   });
 
   test("every field of a fresh key is set", async (t) => {
     await t.put("a", "v");
     const { kvs } = await t.get("a");
-    expect(t.facts(kvs[0])).toEqual({ key: "a", value: "v", created: 1, modified: 1, version: 1, lease: 0n });
+    expect(t.summarize(kvs[0])).toEqual({ key: "a", value: "v", created: 1, modified: 1, version: 1, lease: 0n });
   });
 
   test("[key, range_end) includes its start and excludes its end", async (t) => {
@@ -150,7 +150,7 @@ conformance("KV range: intervals", (test) => {
   });
 
   test("returns 3000 keys in order with the correct count", async (t) => {
-    await t.putTogether(3000);
+    await t.putBatched(3000);
     const { kvs, count } = await t.list({ keysOnly: true });
     expect(count).toBe(3000n);
     expect(t.names(kvs)).toEqual(Array.from({ length: 3000 }, (_, index) => `k${index}`).toSorted());

@@ -4,10 +4,10 @@ import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { headerOf } from "./words.js";
+import { getHeader } from "./message-builders.js";
 
 /** Puts keys a to d at +1 to +4, then b again at +5. The create revisions are 1,2,3,4 and the mod revisions 1,5,3,4. */
-async function fiveRevisions(t: Context): Promise<void> {
+async function putFiveRevisions(t: Context): Promise<void> {
   await t.putAll("a", "b", "c", "d", "b");
 }
 
@@ -85,7 +85,7 @@ conformance("KV range: limit, count and keys", (test) => {
   });
 
   test("count_only ignores the revision filters", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const { count } = await t.list({ countOnly: true, minModRevision: t.base + 5n });
     expect(count).toBe(4n);
   });
@@ -111,7 +111,7 @@ conformance("KV range: limit, count and keys", (test) => {
     await t.put("a", "one");
     await t.put("a", "two");
     const { kvs, count } = await t.list({ keysOnly: true });
-    expect(t.facts(kvs[0])).toEqual({ key: "a", value: "", created: 1, modified: 2, version: 2, lease: 0n });
+    expect(t.summarize(kvs[0])).toEqual({ key: "a", value: "", created: 1, modified: 2, version: 2, lease: 0n });
     expect(count).toBe(1n);
   });
 
@@ -144,25 +144,25 @@ conformance("KV range: limit, count and keys", (test) => {
     for (let round = 0; round < 50; round += 1) {
       await t.put("a", String(round));
       const { kvs } = await t.get("a", { serializable: true });
-      expect(t.facts(kvs[0])?.value).toBe(String(round));
+      expect(t.summarize(kvs[0])?.value).toBe(String(round));
     }
   });
 });
 
 conformance("KV range: revision", (test) => {
   test("an older revision returns the historical state, with the current revision in the header", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const response = await t.list({ revision: t.base + 2n });
     expect(t.names(response.kvs)).toEqual(["a", "b"]);
     expect(response.count).toBe(2n);
-    expect(t.since(headerOf(response).revision)).toBe(5);
+    expect(t.since(getHeader(response).revision)).toBe(5);
   });
 
   test("an older revision shows the older value", async (t) => {
     await t.put("a", "one");
     await t.put("a", "two");
     const { kvs } = await t.get("a", { revision: t.base + 1n });
-    expect(t.facts(kvs[0])).toEqual({ key: "a", value: "one", created: 1, modified: 1, version: 1, lease: 0n });
+    expect(t.summarize(kvs[0])).toEqual({ key: "a", value: "one", created: 1, modified: 1, version: 1, lease: 0n });
   });
 
   test("a deleted key is visible before the revision of the delete, but not at it", async (t) => {
@@ -176,8 +176,8 @@ conformance("KV range: revision", (test) => {
     await t.put("a", "first");
     await t.del("a");
     await t.put("a", "second");
-    expect(t.facts((await t.get("a", { revision: t.base + 1n })).kvs[0])?.created).toBe(1);
-    expect(t.facts((await t.get("a")).kvs[0])?.created).toBe(3);
+    expect(t.summarize((await t.get("a", { revision: t.base + 1n })).kvs[0])?.created).toBe(1);
+    expect(t.summarize((await t.get("a")).kvs[0])?.created).toBe(3);
   });
 
   test("the current revision itself is readable", async (t) => {
@@ -214,7 +214,7 @@ conformance("KV range: revision", (test) => {
   );
 
   test("limit, more and count work at an older revision", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const { kvs, more, count } = await t.list({ revision: t.base + 3n, limit: 2 });
     expect({ names: t.names(kvs), more, count }).toEqual({ names: ["a", "b"], more: true, count: 3n });
   });
@@ -242,14 +242,14 @@ conformance("KV range: revision filters", (test) => {
   ];
   for (const [name, filter, expected] of filters) {
     test(`${name}; count ignores the filter`, async (t) => {
-      await fiveRevisions(t);
+      await putFiveRevisions(t);
       const { kvs, more, count } = await t.list(filter(t.base));
       expect({ names: t.names(kvs), more, count }).toEqual({ names: expected, more: false, count: 4n });
     });
   }
 
   test("filters apply before the limit, and more considers only matching keys", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const first = await t.list({ minModRevision: t.base + 3n, limit: 1 });
     expect({ names: t.names(first.kvs), more: first.more }).toEqual({ names: ["b"], more: true });
     const all = await t.list({ minModRevision: t.base + 3n, limit: 3 });
@@ -257,33 +257,33 @@ conformance("KV range: revision filters", (test) => {
   });
 
   test("more is false if only the unfiltered keys exceed the limit", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const { kvs, more, count } = await t.list({ minModRevision: t.base + 5n, limit: 1 });
     expect({ names: t.names(kvs), more, count }).toEqual({ names: ["b"], more: false, count: 4n });
   });
 
   test("filters apply to the state at the requested revision", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const { kvs } = await t.list({ revision: t.base + 4n, minModRevision: t.base + 2n, maxModRevision: t.base + 2n });
     expect(t.names(kvs)).toEqual(["b"]);
   });
 
   test("filters work on a single key", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     expect(t.names((await t.get("b", { minModRevision: t.base + 5n })).kvs)).toEqual(["b"]);
     const outside = await t.get("b", { maxModRevision: t.base + 4n });
     expect({ kvs: outside.kvs, count: outside.count }).toEqual({ kvs: [], count: 1n });
   });
 
   test("filters combine with keys_only", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const { kvs } = await t.list({ keysOnly: true, minModRevision: t.base + 4n });
-    expect(kvs.map((kv) => t.facts(kv)?.value)).toEqual(["", ""]);
+    expect(kvs.map((kv) => t.summarize(kv)?.value)).toEqual(["", ""]);
     expect(t.names(kvs)).toEqual(["b", "d"]);
   });
 
   test("filters combine with descending order", async (t) => {
-    await fiveRevisions(t);
+    await putFiveRevisions(t);
     const { kvs, more } = await t.list({ minModRevision: t.base + 3n, sortOrder: 2, sortTarget: 3, limit: 2 });
     expect({ names: t.names(kvs), more }).toEqual({ names: ["b", "d"], more: true });
   });

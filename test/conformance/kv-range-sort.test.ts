@@ -10,7 +10,7 @@ import { conformance } from "./harness.js";
  * Puts four keys whose order is different for each sort target. By create revision: a c b d. By mod revision: c d b a. By version: c=1 d=1
  * b=2 a=3 (the only tie). By value: d a c b.
  */
-async function fourKeys(t: Context): Promise<void> {
+async function putFourKeys(t: Context): Promise<void> {
   await t.put("a", "-");
   await t.put("a", "-");
   await t.put("c", "3");
@@ -29,17 +29,17 @@ conformance("KV range: order", (test) => {
   ];
   for (const [target, ascending, descending] of orders) {
     test(`${target} ascending`, async (t) => {
-      await fourKeys(t);
+      await putFourKeys(t);
       const { kvs } = await t.list({ sortOrder: Order.ASCEND, sortTarget: By[target] });
       expect(t.names(kvs).join("")).toBe(ascending);
     });
     test(`${target} descending`, async (t) => {
-      await fourKeys(t);
+      await putFourKeys(t);
       const { kvs } = await t.list({ sortOrder: Order.DESCEND, sortTarget: By[target] });
       expect(t.names(kvs).join("")).toBe(descending);
     });
     test(`${target} ascending applies the limit after sorting`, async (t) => {
-      await fourKeys(t);
+      await putFourKeys(t);
       const { kvs, more, count } = await t.list({ sortOrder: Order.ASCEND, sortTarget: By[target], limit: 2 });
       expect({ names: t.names(kvs).join(""), more, count }).toEqual({
         names: ascending.slice(0, 2),
@@ -48,14 +48,14 @@ conformance("KV range: order", (test) => {
       });
     });
     test(`${target} descending applies the limit after sorting`, async (t) => {
-      await fourKeys(t);
+      await putFourKeys(t);
       const { kvs, more } = await t.list({ sortOrder: Order.DESCEND, sortTarget: By[target], limit: 1 });
       expect({ names: t.names(kvs).join(""), more }).toEqual({ names: descending.slice(0, 1), more: true });
     });
   }
 
   test("VERSION ascending and descending", async (t) => {
-    await fourKeys(t);
+    await putFourKeys(t);
     const up = await t.list({ sortOrder: Order.ASCEND, sortTarget: By.VERSION });
     const down = await t.list({ sortOrder: Order.DESCEND, sortTarget: By.VERSION });
     expect(up.kvs.map((kv) => kv.version)).toEqual([1n, 1n, 2n, 3n]);
@@ -64,12 +64,12 @@ conformance("KV range: order", (test) => {
   });
 
   test("order NONE with target KEY is key order", async (t) => {
-    await fourKeys(t);
+    await putFourKeys(t);
     expect(t.names((await t.list({ sortOrder: Order.NONE })).kvs).join("")).toBe("abcd");
   });
 
   test("order NONE with another target sorts ascending", async (t) => {
-    await fourKeys(t);
+    await putFourKeys(t);
     const { kvs } = await t.list({ sortOrder: Order.NONE, sortTarget: By.MOD });
     expect(t.names(kvs).join("")).toBe("cdba");
   });
@@ -87,7 +87,7 @@ conformance("KV range: order", (test) => {
   });
 
   test("VALUE order with keys_only sorts by value before omitting the values", async (t) => {
-    await fourKeys(t);
+    await putFourKeys(t);
     const { kvs } = await t.list({ sortOrder: Order.ASCEND, sortTarget: By.VALUE, keysOnly: true });
     expect(t.names(kvs).join("")).toBe("dacb");
     expect(kvs.every((kv) => kv.value.length === 0)).toBe(true);

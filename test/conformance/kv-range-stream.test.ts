@@ -8,7 +8,7 @@ import { conformance } from "./harness.js";
 
 const SINCE_37 = { oursOnly: "RangeStream was added in 3.7" };
 
-async function parts(t: Context, request: DeepPartial<RangeRequest> = {}): Promise<RangeResponse[]> {
+async function readChunks(t: Context, request: DeepPartial<RangeRequest> = {}): Promise<RangeResponse[]> {
   const stream = t.client.rangeStream({ ...t.everything, ...request });
   const { messages, end } = await stream.drain();
   expect(end).toEqual({ code: Code.OK, details: expect.any(String) });
@@ -27,7 +27,7 @@ async function putNumbered(t: Context, count: number): Promise<string[]> {
 conformance("KV range stream", (test) => {
   test("is served by litecd, and is UNIMPLEMENTED on 3.5 so that clients fall back", async (t) => {
     if (!t.target.isEtcd35) {
-      expect(await parts(t)).toHaveLength(1);
+      expect(await readChunks(t)).toHaveLength(1);
       return;
     }
     const { end } = await t.client.rangeStream(t.everything).drain();
@@ -41,7 +41,7 @@ conformance("KV range stream", (test) => {
     "the concatenated chunks equal the unary response",
     async (t) => {
       const names = await putNumbered(t, 300);
-      const messages = await parts(t);
+      const messages = await readChunks(t);
       expect(messages.length).toBeGreaterThan(1);
       expect(messages.flatMap(({ kvs }) => t.names(kvs))).toEqual(names);
       const unary = await t.list();
@@ -55,7 +55,7 @@ conformance("KV range stream", (test) => {
     "only the last chunk has header, more and count",
     async (t) => {
       await putNumbered(t, 100);
-      const messages = await parts(t, { limit: 50 });
+      const messages = await readChunks(t, { limit: 50 });
       for (const message of messages.slice(0, -1)) {
         expect([message.header, message.more, message.count]).toEqual([undefined, false, 0n]);
       }
@@ -70,7 +70,7 @@ conformance("KV range stream", (test) => {
     "the first chunk has at most ten keys",
     async (t) => {
       await putNumbered(t, 30);
-      const messages = await parts(t);
+      const messages = await readChunks(t);
       expect(messages[0]?.kvs.length).toBeGreaterThan(0);
       expect(messages[0]?.kvs.length).toBeLessThanOrEqual(10);
     },
@@ -80,7 +80,7 @@ conformance("KV range stream", (test) => {
   test(
     "an empty result is one message with header and count 0",
     async (t) => {
-      const messages = await parts(t);
+      const messages = await readChunks(t);
       expect(messages).toHaveLength(1);
       expect(messages[0]).toMatchObject({ kvs: [], more: false, count: 0n });
       expect(messages[0]?.header?.revision).toBe(t.base);
@@ -92,7 +92,7 @@ conformance("KV range stream", (test) => {
     "count_only is one message",
     async (t) => {
       await putNumbered(t, 40);
-      const messages = await parts(t, { countOnly: true });
+      const messages = await readChunks(t, { countOnly: true });
       expect(messages).toHaveLength(1);
       expect(messages[0]).toMatchObject({ kvs: [], more: false, count: 40n });
     },
@@ -103,7 +103,7 @@ conformance("KV range stream", (test) => {
     "keys_only omits the values",
     async (t) => {
       await putNumbered(t, 25);
-      const kvs = (await parts(t, { keysOnly: true })).flatMap((message) => message.kvs);
+      const kvs = (await readChunks(t, { keysOnly: true })).flatMap((message) => message.kvs);
       expect(kvs).toHaveLength(25);
       expect(kvs.every((kv) => kv.value.length === 0)).toBe(true);
     },
@@ -114,7 +114,7 @@ conformance("KV range stream", (test) => {
     "reads at an older revision, with the current revision in the header",
     async (t) => {
       await t.putAll("a", "b", "c");
-      const messages = await parts(t, { revision: t.base + 2n });
+      const messages = await readChunks(t, { revision: t.base + 2n });
       expect(messages.flatMap(({ kvs }) => t.names(kvs))).toEqual(["a", "b"]);
       expect(t.since(messages.at(-1)?.header?.revision)).toBe(3);
     },
@@ -126,7 +126,7 @@ conformance("KV range stream", (test) => {
     async (t) => {
       const value = "x".repeat(500_000);
       for (let index = 0; index < 12; index += 1) await t.put(`k${String(index).padStart(2, "0")}`, value);
-      const messages = await parts(t);
+      const messages = await readChunks(t);
       expect(messages.length).toBeGreaterThan(1);
       expect(messages.flatMap(({ kvs }) => kvs)).toHaveLength(12);
     },
@@ -137,7 +137,7 @@ conformance("KV range stream", (test) => {
     "key order ascending is allowed, other orders are not",
     async (t) => {
       await t.putAll("b", "a");
-      const messages = await parts(t, { sortOrder: 1, sortTarget: 0 });
+      const messages = await readChunks(t, { sortOrder: 1, sortTarget: 0 });
       expect(messages.flatMap(({ kvs }) => t.names(kvs))).toEqual(["a", "b"]);
       for (const order of [
         { sortOrder: 2, sortTarget: 0 },
@@ -158,7 +158,7 @@ conformance("KV range stream", (test) => {
     async (t) => {
       const names = await putNumbered(t, 40);
       for (const name of names) await t.put(name, String(9999 - Number(name)));
-      const messages = await parts(t, { sortTarget: 4 });
+      const messages = await readChunks(t, { sortTarget: 4 });
       expect(messages.flatMap(({ kvs }) => t.names(kvs))).toEqual(names.toReversed());
     },
     { oursOnly: "etcd 3.7 sorts each chunk separately, which duplicates some keys and omits others" },

@@ -3,7 +3,7 @@
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { headerOf } from "./words.js";
+import { getHeader } from "./message-builders.js";
 
 const TTL_MAX = 9_000_000_000n;
 /** etcd's default Raft timing, with which the minimum TTL is 2 s. */
@@ -35,9 +35,9 @@ conformance(
       });
     }
 
-    for (const asked of [1n, 0n, -1n, -(2n ** 63n)]) {
-      test(`a TTL of ${asked} becomes the minimum of 2 s`, async (t) => {
-        const { ID, TTL } = await t.client.leaseGrant({ TTL: asked });
+    for (const requested of [1n, 0n, -1n, -(2n ** 63n)]) {
+      test(`a TTL of ${requested} becomes the minimum of 2 s`, async (t) => {
+        const { ID, TTL } = await t.client.leaseGrant({ TTL: requested });
         expect(TTL).toBe(2n);
         expect((await t.client.leaseTimeToLive({ ID })).grantedTTL).toBe(2n);
         await t.client.leaseRevoke({ ID });
@@ -71,7 +71,7 @@ conformance(
 
     test("does not increment the revision", async (t) => {
       const response = await t.client.leaseGrant({ TTL: 60 });
-      expect(headerOf(response).revision).toBe(t.base);
+      expect(getHeader(response).revision).toBe(t.base);
       await t.client.leaseRevoke({ ID: response.ID });
     });
 
@@ -93,14 +93,14 @@ conformance("Lease revoke", (test) => {
     for (const name of ["a", "b", "c"]) await t.put(name, "v", { lease: ID });
     await t.put("d", "v");
     const response = await t.client.leaseRevoke({ ID });
-    expect(t.since(headerOf(response).revision)).toBe(5);
+    expect(t.since(getHeader(response).revision)).toBe(5);
     expect(t.names((await t.list()).kvs)).toEqual(["d"]);
     expect(await t.revision()).toBe(t.base + 5n);
   });
 
   test("does not increment the revision for a lease without keys", async (t) => {
     const ID = await t.grant();
-    expect(headerOf(await t.client.leaseRevoke({ ID })).revision).toBe(t.base);
+    expect(getHeader(await t.client.leaseRevoke({ ID })).revision).toBe(t.base);
   });
 
   test("does not delete a key that moved to another lease", async (t) => {
@@ -116,7 +116,7 @@ conformance("Lease revoke", (test) => {
     await t.put("a", "v", { lease: ID });
     await t.put("a", "w");
     await t.client.leaseRevoke({ ID });
-    expect(t.facts((await t.get("a")).kvs[0])?.value).toBe("w");
+    expect(t.summarize((await t.get("a")).kvs[0])?.value).toBe("w");
   });
 
   for (const id of [0n, 4242n, -4242n]) {
@@ -139,8 +139,8 @@ conformance("Lease revoke", (test) => {
 
   test("deletes 1000 keys in one revision", async (t) => {
     const ID = await t.grant();
-    await t.putTogether(1000, { lease: ID });
-    expect(t.since(headerOf(await t.client.leaseRevoke({ ID })).revision)).toBe(11);
+    await t.putBatched(1000, { lease: ID });
+    expect(t.since(getHeader(await t.client.leaseRevoke({ ID })).revision)).toBe(11);
     expect((await t.list()).count).toBe(0n);
   });
 });
@@ -177,7 +177,7 @@ conformance("Lease time to live", (test) => {
   test("the header holds the current revision", async (t) => {
     const ID = await t.grant();
     await t.put("a", "v");
-    expect(t.since(headerOf(await t.client.leaseTimeToLive({ ID })).revision)).toBe(1);
+    expect(t.since(getHeader(await t.client.leaseTimeToLive({ ID })).revision)).toBe(1);
   });
 
   test("the largest TTL does not overflow", async (t) => {

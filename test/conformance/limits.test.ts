@@ -5,19 +5,19 @@ import { PutRequest } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { bytes, compare, deleteOp, putOp, rangeOp } from "./words.js";
+import { bytes, compare, deleteOp, putOp, rangeOp } from "./message-builders.js";
 
 const putPath = "/etcdserverpb.KV/Put";
 const REQUEST_BYTES_MAX = 1_572_864;
 const MESSAGE_BYTES_MAX = REQUEST_BYTES_MAX + 524_288;
 
 /** Returns an encoded PutRequest of exactly `size` bytes. */
-function putOfBytes(t: Context, size: number): Uint8Array {
+function encodePutOfSize(t: Context, size: number): Uint8Array {
   const make = (valueBytes: number) =>
     PutRequest.encode(PutRequest.fromPartial({ key: t.key("k"), value: Buffer.alloc(valueBytes, 0x78) })).finish();
   // The value's length prefix is a varint of one to four bytes, so this estimate can be off by one.
-  const around = 2 * size - make(size).length;
-  const message = [around, around + 1].map(make).find(({ length }) => length === size);
+  const estimate = 2 * size - make(size).length;
+  const message = [estimate, estimate + 1].map(make).find(({ length }) => length === size);
   if (message === undefined) throw new Error(`cannot encode a put of exactly ${size} bytes`);
   return message;
 }
@@ -42,23 +42,23 @@ conformance("Request size", (test) => {
   });
 
   test("a message of exactly 2 MiB passes the gRPC limit and is rejected as too large", async (t) => {
-    const call = t.client.channel.callRaw(putPath, putOfBytes(t, MESSAGE_BYTES_MAX));
+    const call = t.client.channel.callRaw(putPath, encodePutOfSize(t, MESSAGE_BYTES_MAX));
     await t.rejects(call, status.RequestTooLarge);
   });
 
   test("a message of 2 MiB plus one byte is rejected by gRPC with its size and the limit", async (t) => {
     const size = MESSAGE_BYTES_MAX + 1;
-    const call = t.client.channel.callRaw(putPath, putOfBytes(t, size));
+    const call = t.client.channel.callRaw(putPath, encodePutOfSize(t, size));
     await t.rejects(call, tooLarge(size, MESSAGE_BYTES_MAX));
   });
 
   test("a message of 20 MB is rejected and the connection stays open", async (t) => {
     const watch = await t.watch();
     const size = 20_000_000;
-    const call = t.client.channel.callRaw(putPath, putOfBytes(t, size));
+    const call = t.client.channel.callRaw(putPath, encodePutOfSize(t, size));
     await t.rejects(call, tooLarge(size, MESSAGE_BYTES_MAX));
     await t.put("a", "v");
-    expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["put a=v @1"]);
   });
 
   test("the limit applies to the whole request, including the key", async (t) => {
@@ -125,9 +125,9 @@ conformance("Request size with max-request-bytes", (test) => {
     "the gRPC message limit stays 512 KiB above the request limit",
     async (t) => {
       const max = 10_000 + 524_288;
-      const at = t.client.channel.callRaw(putPath, putOfBytes(t, max));
+      const at = t.client.channel.callRaw(putPath, encodePutOfSize(t, max));
       await t.rejects(at, status.RequestTooLarge);
-      const above = t.client.channel.callRaw(putPath, putOfBytes(t, max + 1));
+      const above = t.client.channel.callRaw(putPath, encodePutOfSize(t, max + 1));
       await t.rejects(above, tooLarge(max + 1, max));
     },
     flags,

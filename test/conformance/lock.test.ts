@@ -4,7 +4,7 @@ import { expect } from "vitest";
 import { Code, status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { bytes, headerOf, text } from "./words.js";
+import { bytes, getHeader, text } from "./message-builders.js";
 
 const LOCK_TTL = 60n;
 
@@ -29,7 +29,7 @@ conformance("Lock", (test) => {
     const lease = await t.grant();
     const { key } = await lock(t, lease);
     const { kvs } = await t.client.range({ key });
-    expect(t.facts(kvs[0])).toMatchObject({ value: "", lease, version: 1 });
+    expect(t.summarize(kvs[0])).toMatchObject({ value: "", lease, version: 1 });
   });
 
   test("a negative lease id is written with a minus sign", async (t) => {
@@ -159,12 +159,12 @@ conformance("Unlock", (test) => {
   test("deletes the key in a new revision", async (t) => {
     const { key } = await lock(t, await t.grant());
     const response = await t.client.unlock({ key });
-    expect(t.since(headerOf(response).revision)).toBe(2);
+    expect(t.since(getHeader(response).revision)).toBe(2);
     expect((await t.list()).count).toBe(0n);
   });
 
   test("succeeds for an unknown key", async (t) => {
-    expect(headerOf(await t.client.unlock({ key: t.key("none") })).revision).toBe(t.base);
+    expect(getHeader(await t.client.unlock({ key: t.key("none") })).revision).toBe(t.base);
   });
 
   test("rejects an empty key with code UNKNOWN", async (t) => {

@@ -3,7 +3,7 @@
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { deleteOp, headerOf, putOp, rangeOp, responseOf, text, txnOp } from "./words.js";
+import { deleteOp, getHeader, getOpResponse, putOp, rangeOp, text, txnOp } from "./message-builders.js";
 
 const names = Array.from({ length: 1200 }, (_, n) => `k${String(n).padStart(4, "0")}`);
 
@@ -17,11 +17,11 @@ conformance("Long responses", (test) => {
     };
     await fill();
     const [key, rangeEnd] = [t.key("k"), t.key("l")];
-    const header = headerOf(await t.client.range({ key }));
+    const header = getHeader(await t.client.range({ key }));
 
     const read = await t.client.txn({ success: [rangeOp(key, { rangeEnd, sortOrder: 2 })] });
     expect([read.header, read.succeeded]).toEqual([header, true]);
-    expect(t.names(responseOf(read.responses[0], "responseRange").kvs)).toEqual(names.toReversed());
+    expect(t.names(getOpResponse(read.responses[0], "responseRange").kvs)).toEqual(names.toReversed());
     const future = t.client.txn({ success: [rangeOp(key, { rangeEnd }), rangeOp(key, { revision: 2n ** 62n })] });
     await expect(future).rejects.toMatchObject({ code: status.FutureRev.code });
 
@@ -30,8 +30,8 @@ conformance("Long responses", (test) => {
 
     const nested = await t.client.txn({ success: [txnOp({ success: [deleteOp(key, { rangeEnd, prevKv: true })] })] });
     expect([nested.header, nested.succeeded]).toEqual([{ ...header, revision: header.revision + 1n }, true]);
-    const [inner] = responseOf(nested.responses[0], "responseTxn").responses;
-    expect(t.names(responseOf(inner, "responseDeleteRange").prevKvs)).toEqual(names);
+    const [inner] = getOpResponse(nested.responses[0], "responseTxn").responses;
+    expect(t.names(getOpResponse(inner, "responseDeleteRange").prevKvs)).toEqual(names);
 
     await fill();
     const deleted = await t.client.deleteRange({ key, rangeEnd, prevKv: true });

@@ -6,7 +6,7 @@ import { DowngradeRequest_DowngradeAction as Action, type SnapshotResponse } fro
 import { Code, status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { headerOf } from "./words.js";
+import { getHeader } from "./message-builders.js";
 
 const QUOTA_DEFAULT = 2n * 1024n ** 3n;
 const BLOB_BYTES = 32_768;
@@ -20,7 +20,7 @@ conformance("Status", (test) => {
   test("reports the only member as leader, with a consistent Raft term and indexes", async (t) => {
     await t.put("a");
     const response = await t.client.status();
-    const header = headerOf(response);
+    const header = getHeader(response);
     expect(response.leader).toBe(header.memberId);
     expect(response.raftTerm).toBe(header.raftTerm);
     expect(response.raftTerm).toBeGreaterThan(0n);
@@ -99,7 +99,7 @@ conformance("Defragment", (test) => {
       const before = (await t.client.status()).dbSize;
       await t.client.defragment();
       expect(before - (await t.client.status()).dbSize).toBeGreaterThan(4_000_000n);
-      expect(t.facts((await t.get("a")).kvs[0])?.version).toBe(8);
+      expect(t.summarize((await t.get("a")).kvs[0])?.version).toBe(8);
     },
     { fresh: true },
   );
@@ -110,7 +110,7 @@ conformance("Defragment", (test) => {
     const watch = await t.watch();
     await t.client.defragment();
     await t.client.leaseRevoke({ ID: lease });
-    expect(t.eventWords(await watch.events(1))).toEqual(["delete a @2"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["delete a @2"]);
   });
 
   test("loses no concurrent writes", async (t) => {
@@ -202,7 +202,7 @@ conformance("Move leader", (test) => {
 });
 
 /** Returns the version one minor release below the cluster version. */
-function oneBelow(t: Context): string {
+function previousMinor(t: Context): string {
   return t.differs({ etcd35: "3.4", ours: "3.6", why: "each server can downgrade by one minor version" });
 }
 
@@ -217,14 +217,14 @@ function clusterVersion(t: Context): string {
 conformance("Downgrade", (test) => {
   test("accepts the previous minor version", async (t) => {
     await t.eventually(async () => {
-      const response = await t.client.downgrade({ action: Action.VALIDATE, version: oneBelow(t) });
+      const response = await t.client.downgrade({ action: Action.VALIDATE, version: previousMinor(t) });
       expect(response.version).toBe(clusterVersion(t));
-      expect(headerOf(response).revision).toBe(t.base);
+      expect(getHeader(response).revision).toBe(t.base);
     });
   });
 
   test("accepts a full x.y.z version", async (t) => {
-    const { version } = await t.client.downgrade({ action: Action.VALIDATE, version: `${oneBelow(t)}.0` });
+    const { version } = await t.client.downgrade({ action: Action.VALIDATE, version: `${previousMinor(t)}.0` });
     expect(version).toBe(clusterVersion(t));
   });
 
@@ -259,7 +259,7 @@ conformance("Downgrade", (test) => {
   test(
     "enable starts a downgrade that Status reports, a second enable is rejected, and cancel ends it",
     async (t) => {
-      const version = oneBelow(t);
+      const version = previousMinor(t);
       expect((await t.client.downgrade({ action: Action.ENABLE, version })).version).toBe(clusterVersion(t));
       expect((await t.client.status()).downgradeInfo).toEqual({ enabled: true, targetVersion: `${version}.0` });
       await t.rejects(t.client.downgrade({ action: Action.ENABLE, version }), status.DowngradeInProcess);

@@ -4,14 +4,14 @@ import { expect } from "vitest";
 import { Code } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { bytes, type Cmp, compare, FROM_KEY, Result, Target } from "./words.js";
+import { bytes, type Cmp, compare, FROM_KEY, Result, Target } from "./message-builders.js";
 
 async function holds(t: Context, ...compares: Cmp[]): Promise<boolean> {
   return (await t.client.txn({ compare: compares })).succeeded;
 }
 
 /** Creates key "k" with create revision +1, mod revision +3, version 3, value "mm" and lease 1000. */
-async function subject(t: Context): Promise<Uint8Array> {
+async function putTestKey(t: Context): Promise<Uint8Array> {
   const ID = await t.grant(600n, 1000n);
   await t.put("k", "one");
   await t.put("k", "two");
@@ -31,7 +31,7 @@ conformance("Txn compare: an existing key", (test) => {
   ];
   for (const [name, make] of targets) {
     test(`${name}: equal, greater, less and not equal`, async (t) => {
-      const key = await subject(t);
+      const key = await putTestKey(t);
       const table: Record<string, boolean[]> = {};
       for (const sign of ["=", ">", "<", "!="] as const) {
         const row: boolean[] = [];
@@ -49,7 +49,7 @@ conformance("Txn compare: an existing key", (test) => {
   }
 
   test("VALUE compares bytewise, so a value is greater than its prefix", async (t) => {
-    const key = await subject(t);
+    const key = await putTestKey(t);
     expect(await holds(t, compare(key).value(">", "m"))).toBe(true);
     expect(await holds(t, compare(key).value("<", "mma"))).toBe(true);
     expect(await holds(t, compare(key).value("<", "n"))).toBe(true);
@@ -68,7 +68,7 @@ conformance("Txn compare: an existing key", (test) => {
   });
 
   test("all compares must hold", async (t) => {
-    const key = await subject(t);
+    const key = await putTestKey(t);
     const [yes, no] = [compare(key).version("=", 3n), compare(key).version("=", 4n)];
     expect(await holds(t, yes, yes)).toBe(true);
     expect(await holds(t, yes, no)).toBe(false);
@@ -80,7 +80,7 @@ conformance("Txn compare: an existing key", (test) => {
   });
 
   test("accepts negative operands", async (t) => {
-    const key = await subject(t);
+    const key = await putTestKey(t);
     expect(await holds(t, compare(key).version(">", -1n))).toBe(true);
     expect(await holds(t, compare(key).mod("=", -5n))).toBe(false);
   });
@@ -121,14 +121,14 @@ conformance("Txn compare: a missing key", (test) => {
   });
 
   test("create-if-absent succeeds once", async (t) => {
-    const attempt = () => t.client.txn({ compare: [compare(t.key("k")).create("=", 0n)], success: [putNow(t)] });
+    const attempt = () => t.client.txn({ compare: [compare(t.key("k")).create("=", 0n)], success: [putKeyOp(t)] });
     const outcomes = await Promise.all([attempt(), attempt(), attempt(), attempt()]);
     expect(outcomes.filter(({ succeeded }) => succeeded)).toHaveLength(1);
-    expect(t.facts((await t.get("k")).kvs[0])?.version).toBe(1);
+    expect(t.summarize((await t.get("k")).kvs[0])?.version).toBe(1);
   });
 });
 
-function putNow(t: Context) {
+function putKeyOp(t: Context) {
   return { request: { $case: "requestPut", value: { key: t.key("k"), value: bytes("v") } } } as const;
 }
 

@@ -3,7 +3,7 @@
 import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import { conformance } from "./harness.js";
-import { bytes, compare, deleteOp, headerOf, putOp, rangeOp, responseOf, txnOp } from "./words.js";
+import { bytes, compare, deleteOp, getHeader, getOpResponse, putOp, rangeOp, txnOp } from "./message-builders.js";
 
 conformance("Txn execution", (test) => {
   test("an empty txn succeeds with no responses and does not increment the revision", async (t) => {
@@ -12,7 +12,7 @@ conformance("Txn execution", (test) => {
       succeeded: true,
       responses: [],
     });
-    expect(headerOf(response).revision).toBe(t.base);
+    expect(getHeader(response).revision).toBe(t.base);
   });
 
   test("success runs when the compares hold, failure when they do not", async (t) => {
@@ -22,9 +22,9 @@ conformance("Txn execution", (test) => {
       failure: [putOp(t.key("k"), "no")],
     });
     expect((await t.client.txn(txn(0n))).succeeded).toBe(true);
-    expect(t.facts((await t.get("k")).kvs[0])?.value).toBe("yes");
+    expect(t.summarize((await t.get("k")).kvs[0])?.value).toBe("yes");
     expect((await t.client.txn(txn(0n))).succeeded).toBe(false);
-    expect(t.facts((await t.get("k")).kvs[0])?.value).toBe("no");
+    expect(t.summarize((await t.get("k")).kvs[0])?.value).toBe("no");
   });
 
   test("a failed compare without failure ops writes nothing and returns no responses", async (t) => {
@@ -36,12 +36,12 @@ conformance("Txn execution", (test) => {
       succeeded: false,
       responses: [],
     });
-    expect(headerOf(response).revision).toBe(t.base);
+    expect(getHeader(response).revision).toBe(t.base);
   });
 
   test("all changes of a txn share one revision", async (t) => {
     const response = await t.client.txn({ success: [putOp(t.key("a")), putOp(t.key("b")), putOp(t.key("c"))] });
-    expect(t.since(headerOf(response).revision)).toBe(1);
+    expect(t.since(getHeader(response).revision)).toBe(1);
     expect((await t.list()).kvs.map((kv) => t.since(kv.modRevision))).toEqual([1, 1, 1]);
     expect(await t.revision()).toBe(t.base + 1n);
   });
@@ -49,16 +49,16 @@ conformance("Txn execution", (test) => {
   test("a read-only txn does not increment the revision", async (t) => {
     await t.put("a", "v");
     const response = await t.client.txn({ success: [rangeOp(t.key("a")), rangeOp(t.key("b"))] });
-    expect(t.since(headerOf(response).revision)).toBe(1);
-    expect(t.names(responseOf(response.responses[0], "responseRange").kvs)).toEqual(["a"]);
-    expect(responseOf(response.responses[1], "responseRange").count).toBe(0n);
+    expect(t.since(getHeader(response).revision)).toBe(1);
+    expect(t.names(getOpResponse(response.responses[0], "responseRange").kvs)).toEqual(["a"]);
+    expect(getOpResponse(response.responses[1], "responseRange").count).toBe(0n);
     expect(await t.revision()).toBe(t.base + 1n);
   });
 
   test("a txn whose deletes match nothing does not increment the revision", async (t) => {
     const response = await t.client.txn({ success: [deleteOp(t.key("a")), deleteOp(t.key("b"))] });
-    expect(headerOf(response).revision).toBe(t.base);
-    expect(responseOf(response.responses[0], "responseDeleteRange").deleted).toBe(0n);
+    expect(getHeader(response).revision).toBe(t.base);
+    expect(getOpResponse(response.responses[0], "responseDeleteRange").deleted).toBe(0n);
   });
 
   test("returns one response of the matching kind per op, in order", async (t) => {
@@ -79,7 +79,7 @@ conformance("Txn execution", (test) => {
     const { responses } = await t.client.txn({
       success: [putOp(t.key("c"), "3"), deleteOp(t.key("a")), rangeOp(t.everything.key, t.everything)],
     });
-    const range = responseOf(responses[2], "responseRange");
+    const range = getOpResponse(responses[2], "responseRange");
     expect(t.names(range.kvs)).toEqual(["b", "c"]);
     expect(range.count).toBe(2n);
     expect(range.kvs.map((kv) => t.since(kv.modRevision))).toEqual([2, 3]);
@@ -88,7 +88,7 @@ conformance("Txn execution", (test) => {
   test("a range before the first change sees the old state", async (t) => {
     await t.put("a", "old");
     const { responses } = await t.client.txn({ success: [rangeOp(t.key("a")), putOp(t.key("a"), "new")] });
-    expect(t.facts(responseOf(responses[0], "responseRange").kvs[0])?.value).toBe("old");
+    expect(t.summarize(getOpResponse(responses[0], "responseRange").kvs[0])?.value).toBe("old");
   });
 
   test("a range at an older revision reads history inside a txn", async (t) => {
@@ -97,7 +97,7 @@ conformance("Txn execution", (test) => {
     const { responses } = await t.client.txn({
       success: [putOp(t.key("a"), "three"), rangeOp(t.key("a"), { revision: t.base + 1n })],
     });
-    expect(t.facts(responseOf(responses[1], "responseRange").kvs[0])?.value).toBe("one");
+    expect(t.summarize(getOpResponse(responses[1], "responseRange").kvs[0])?.value).toBe("one");
   });
 
   test("a range at the revision that the txn would create fails as a future revision", async (t) => {
@@ -110,7 +110,7 @@ conformance("Txn execution", (test) => {
     await t.putAll("c", "a", "b");
     const options = { ...t.everything, sortOrder: 2, sortTarget: 3, limit: 2, keysOnly: true } as const;
     const { responses } = await t.client.txn({ success: [rangeOp(t.key("x"), options)] });
-    const range = responseOf(responses[0], "responseRange");
+    const range = getOpResponse(responses[0], "responseRange");
     expect({ names: t.names(range.kvs), more: range.more, count: range.count }).toEqual({
       names: ["b", "a"],
       more: true,
@@ -124,8 +124,10 @@ conformance("Txn execution", (test) => {
     const { responses } = await t.client.txn({
       success: [putOp(t.key("a"), "new", { prevKv: true }), deleteOp(t.key("b"), { prevKv: true })],
     });
-    expect(t.facts(responseOf(responses[0], "responsePut").prevKv)).toMatchObject({ value: "a", modified: 1 });
-    expect(responseOf(responses[1], "responseDeleteRange").prevKvs.map((kv) => t.facts(kv)?.value)).toEqual(["b"]);
+    expect(t.summarize(getOpResponse(responses[0], "responsePut").prevKv)).toMatchObject({ value: "a", modified: 1 });
+    expect(getOpResponse(responses[1], "responseDeleteRange").prevKvs.map((kv) => t.summarize(kv)?.value)).toEqual([
+      "b",
+    ]);
   });
 
   test("prev_kv sees an earlier change of the same txn", async (t) => {
@@ -133,9 +135,9 @@ conformance("Txn execution", (test) => {
     const { responses } = await t.client.txn({
       success: [txnOp({ success: [putOp(key, "inner")] }), txnOp({ success: [deleteOp(key, { prevKv: true })] })],
     });
-    const inner = responseOf(responses[1], "responseTxn");
-    const { prevKvs } = responseOf(inner.responses[0], "responseDeleteRange");
-    expect(prevKvs.map((kv) => t.facts(kv))).toEqual([
+    const inner = getOpResponse(responses[1], "responseTxn");
+    const { prevKvs } = getOpResponse(inner.responses[0], "responseDeleteRange");
+    expect(prevKvs.map((kv) => t.summarize(kv))).toEqual([
       { key: "a", value: "inner", created: 1, modified: 1, version: 1, lease: 0n },
     ]);
   });
@@ -151,7 +153,7 @@ conformance("Txn execution", (test) => {
     const lease = await t.grant();
     await t.put("a", "kept", { lease });
     await t.client.txn({ success: [putOp(t.key("a"), "", { ignoreValue: true, ignoreLease: true })] });
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ value: "kept", lease, version: 2 });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ value: "kept", lease, version: 2 });
   });
 });
 
@@ -162,16 +164,16 @@ conformance("Txn headers", (test) => {
       success: [putOp(t.key("a")), rangeOp(t.key("a")), deleteOp(t.key("old"))],
     });
     const own = { clusterId: 0n, memberId: 0n, raftTerm: 0n, revision: t.base + 2n };
-    expect(responseOf(responses[0], "responsePut").header).toEqual(own);
-    expect(responseOf(responses[1], "responseRange").header).toEqual(own);
-    expect(responseOf(responses[2], "responseDeleteRange").header).toEqual(own);
+    expect(getOpResponse(responses[0], "responsePut").header).toEqual(own);
+    expect(getOpResponse(responses[1], "responseRange").header).toEqual(own);
+    expect(getOpResponse(responses[2], "responseDeleteRange").header).toEqual(own);
   });
 
   test("a nested txn has an empty header", async (t) => {
     const { responses } = await t.client.txn({ success: [txnOp({ success: [putOp(t.key("a"))] })] });
-    const nested = responseOf(responses[0], "responseTxn");
+    const nested = getOpResponse(responses[0], "responseTxn");
     expect(nested.header).toEqual({ clusterId: 0n, memberId: 0n, raftTerm: 0n, revision: 0n });
-    expect(headerOf(responseOf(nested.responses[0], "responsePut")).revision).toBe(t.base + 1n);
+    expect(getHeader(getOpResponse(nested.responses[0], "responsePut")).revision).toBe(t.base + 1n);
   });
 
   test("the header of each op response has the revision at the time of that op", async (t) => {
@@ -179,21 +181,21 @@ conformance("Txn headers", (test) => {
       success: [rangeOp(t.key("a")), deleteOp(t.key("none")), putOp(t.key("a")), rangeOp(t.key("a"))],
     });
     const revisions = [
-      responseOf(responses[0], "responseRange"),
-      responseOf(responses[1], "responseDeleteRange"),
-      responseOf(responses[2], "responsePut"),
-      responseOf(responses[3], "responseRange"),
-    ].map((response) => t.since(headerOf(response).revision));
+      getOpResponse(responses[0], "responseRange"),
+      getOpResponse(responses[1], "responseDeleteRange"),
+      getOpResponse(responses[2], "responsePut"),
+      getOpResponse(responses[3], "responseRange"),
+    ].map((response) => t.since(getHeader(response).revision));
     expect(revisions).toEqual([0, 0, 1, 1]);
   });
 
   test("a delete that matches nothing after a put shows the new revision", async (t) => {
     const { responses } = await t.client.txn({ success: [putOp(t.key("a")), deleteOp(t.key("none"))] });
-    expect(t.since(headerOf(responseOf(responses[1], "responseDeleteRange")).revision)).toBe(1);
+    expect(t.since(getHeader(getOpResponse(responses[1], "responseDeleteRange")).revision)).toBe(1);
   });
 
   test("the outer header of a writing txn has all four fields", async (t) => {
-    const header = headerOf(await t.client.txn({ success: [putOp(t.key("a"))] }));
+    const header = getHeader(await t.client.txn({ success: [putOp(t.key("a"))] }));
     expect(header.clusterId).not.toBe(0n);
     expect(header.memberId).not.toBe(0n);
     expect(header.raftTerm).toBeGreaterThan(0n);
@@ -203,7 +205,7 @@ conformance("Txn headers", (test) => {
   test("the op responses of a read-only txn have the current revision", async (t) => {
     await t.put("a");
     const { responses } = await t.client.txn({ success: [rangeOp(t.key("a"))] });
-    expect(responseOf(responses[0], "responseRange").header).toEqual({
+    expect(getOpResponse(responses[0], "responseRange").header).toEqual({
       clusterId: 0n,
       memberId: 0n,
       raftTerm: 0n,
@@ -270,10 +272,10 @@ conformance("Txn atomicity", (test) => {
 
   test("concurrent compare-and-swap increments lose no updates", async (t) => {
     await t.put("n", "0");
-    const raise = async (): Promise<void> => {
+    const increment = async (): Promise<void> => {
       for (;;) {
         const kv = (await t.get("n")).kvs[0];
-        const next = String(Number(t.facts(kv)?.value) + 1);
+        const next = String(Number(t.summarize(kv)?.value) + 1);
         const swap = {
           compare: [compare(t.key("n")).mod("=", kv?.modRevision ?? 0n)],
           success: [putOp(t.key("n"), next)],
@@ -283,21 +285,21 @@ conformance("Txn atomicity", (test) => {
     };
     await Promise.all(
       Array.from({ length: 8 }, async () => {
-        for (let turn = 0; turn < 5; turn += 1) await raise();
+        for (let index = 0; index < 5; index += 1) await increment();
       }),
     );
-    expect(t.facts((await t.get("n")).kvs[0])).toMatchObject({ value: "40", version: 41 });
+    expect(t.summarize((await t.get("n")).kvs[0])).toMatchObject({ value: "40", version: 41 });
   });
 
   test("a reader never sees a partially applied txn", async (t) => {
     const write = (value: string) => t.client.txn({ success: [putOp(t.key("x"), value), putOp(t.key("y"), value)] });
     await write("0");
     const writing = (async () => {
-      for (let turn = 1; turn <= 40; turn += 1) await write(String(turn));
+      for (let index = 1; index <= 40; index += 1) await write(String(index));
     })();
-    for (let turn = 0; turn < 40; turn += 1) {
+    for (let index = 0; index < 40; index += 1) {
       const [x, y] = (await t.list()).kvs;
-      expect(t.facts(x)?.value).toBe(t.facts(y)?.value);
+      expect(t.summarize(x)?.value).toBe(t.summarize(y)?.value);
     }
     await writing;
   });
@@ -311,28 +313,28 @@ conformance("Txn nesting", (test) => {
       failure: [putOp(t.key("saw"), "after")],
     });
     await t.client.txn({ success: [putOp(t.key("a")), nested] });
-    expect(t.facts((await t.get("saw")).kvs[0])?.value).toBe("before");
+    expect(t.summarize((await t.get("saw")).kvs[0])?.value).toBe("before");
   });
 
   test("a nested compare does not see a sibling's put", async (t) => {
     const first = txnOp({ success: [putOp(t.key("a"))] });
     const second = txnOp({ compare: [compare(t.key("a")).create(">", 0n)] });
     const { responses } = await t.client.txn({ success: [first, second] });
-    expect(responseOf(responses[1], "responseTxn").succeeded).toBe(false);
+    expect(getOpResponse(responses[1], "responseTxn").succeeded).toBe(false);
   });
 
   test("a nested range sees the outer put", async (t) => {
     const nested = txnOp({ success: [rangeOp(t.key("a"))] });
     const { responses } = await t.client.txn({ success: [putOp(t.key("a"), "v"), nested] });
-    const range = responseOf(responseOf(responses[1], "responseTxn").responses[0], "responseRange");
-    expect(t.facts(range.kvs[0])?.value).toBe("v");
+    const range = getOpResponse(getOpResponse(responses[1], "responseTxn").responses[0], "responseRange");
+    expect(t.summarize(range.kvs[0])?.value).toBe("v");
   });
 
   test("a nested failure does not fail the outer txn", async (t) => {
     const nested = txnOp({ compare: [compare(t.key("a")).version("=", 9n)], failure: [putOp(t.key("b"))] });
     const response = await t.client.txn({ success: [nested] });
     expect(response.succeeded).toBe(true);
-    expect(responseOf(response.responses[0], "responseTxn").succeeded).toBe(false);
+    expect(getOpResponse(response.responses[0], "responseTxn").succeeded).toBe(false);
     expect(t.names((await t.list()).kvs)).toEqual(["b"]);
   });
 
@@ -344,7 +346,7 @@ conformance("Txn nesting", (test) => {
 
   test("a txn with only nested reads does not increment the revision", async (t) => {
     const response = await t.client.txn({ success: [txnOp({ success: [rangeOp(t.key("a"))] })] });
-    expect(headerOf(response).revision).toBe(t.base);
+    expect(getHeader(response).revision).toBe(t.base);
   });
 
   test("put and delete of one key in one txn leave a tombstone at that revision", async (t) => {
@@ -354,19 +356,19 @@ conformance("Txn nesting", (test) => {
     expect((await t.get("a")).count).toBe(0n);
     expect((await t.get("a", { revision: t.base + 1n })).count).toBe(1n);
     await t.put("a", "again");
-    expect(t.facts((await t.get("a")).kvs[0])).toMatchObject({ version: 1, created: 3 });
+    expect(t.summarize((await t.get("a")).kvs[0])).toMatchObject({ version: 1, created: 3 });
   });
 
   test("the second delete of the same key in a txn deletes nothing", async (t) => {
     await t.put("a");
     const { responses } = await t.client.txn({ success: [deleteOp(t.key("a")), deleteOp(t.key("a"))] });
-    const deleted = responses.map((op) => responseOf(op, "responseDeleteRange").deleted);
+    const deleted = responses.map((op) => getOpResponse(op, "responseDeleteRange").deleted);
     expect(deleted).toEqual([1n, 0n]);
   });
 
   test("a rejected txn leaves existing values unchanged", async (t) => {
     await t.client.put({ key: t.key("a"), value: bytes("v") });
     await t.rejects(t.client.txn({ success: [deleteOp(t.key("a")), {}] }), status.KeyNotFound);
-    expect(t.facts((await t.get("a")).kvs[0])?.value).toBe("v");
+    expect(t.summarize((await t.get("a")).kvs[0])?.value).toBe("v");
   });
 });

@@ -4,7 +4,7 @@ import { expect } from "vitest";
 import { status } from "../../proto/status.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
-import { bytes, compare, deleteOp, FROM_KEY, type Op, putOp, rangeOp, txnOp } from "./words.js";
+import { bytes, compare, deleteOp, FROM_KEY, type Op, putOp, rangeOp, txnOp } from "./message-builders.js";
 
 const NO_KEY = new Uint8Array(0);
 
@@ -167,7 +167,7 @@ conformance("Txn validation", (test) => {
 type Shape = (key: (name: string) => Uint8Array) => Op[];
 
 conformance("Txn duplicate keys", (test) => {
-  const refused: readonly [string, Shape][] = [
+  const rejected: readonly [string, Shape][] = [
     ["two puts of one key", (k) => [putOp(k("a")), putOp(k("a"))]],
     ["a put and a delete of one key", (k) => [putOp(k("a")), deleteOp(k("a"))]],
     ["a delete and a put of one key", (k) => [deleteOp(k("a")), putOp(k("a"))]],
@@ -191,7 +191,7 @@ conformance("Txn duplicate keys", (test) => {
       (k) => [putOp(k("a")), txnOp({ success: [txnOp({ failure: [putOp(k("a"))] })] })],
     ],
   ];
-  for (const [name, shape] of refused) {
+  for (const [name, shape] of rejected) {
     test(`rejected: ${name}`, async (t) => {
       const key = (part: string) => t.key(part);
       await t.rejects(t.client.txn({ success: shape(key) }), status.DuplicateKey);
@@ -233,7 +233,7 @@ conformance("Txn duplicate keys", (test) => {
   test("accepted: one key in both branches of the top-level txn", async (t) => {
     const key = t.key("a");
     await t.client.txn({ success: [putOp(key, "yes")], failure: [putOp(key, "no")] });
-    expect(t.facts((await t.get("a")).kvs[0])?.value).toBe("yes");
+    expect(t.summarize((await t.get("a")).kvs[0])?.value).toBe("yes");
   });
 
   test("a nested delete removes the key that an earlier nested put created", async (t) => {

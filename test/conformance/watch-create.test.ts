@@ -5,7 +5,7 @@ import { WatchCreateRequest_FilterType as Filter } from "../../proto/gen/etcd/rp
 import { Code, status, watchCancelReason } from "../../proto/status.js";
 import { isProxied } from "../support/settings.js";
 import { conformance } from "./harness.js";
-import { bytes, FROM_KEY, headerOf } from "./words.js";
+import { bytes, FROM_KEY, getHeader } from "./message-builders.js";
 
 const NO_KEY = new Uint8Array(0);
 
@@ -23,7 +23,7 @@ conformance("Watch create", (test) => {
       fragment: false,
       events: [],
     });
-    expect(t.since(headerOf(reply).revision)).toBe(1);
+    expect(t.since(getHeader(reply).revision)).toBe(1);
   });
 
   test("ids count up from 0 on each stream", async (t) => {
@@ -68,8 +68,8 @@ conformance("Watch create", (test) => {
   test("rejects a duplicate ID with ID -1 and keeps the existing watcher", async (t) => {
     const watch = t.watchStream();
     await watch.create({ ...t.everything, watchId: 5 });
-    const refusal = await watch.create({ ...t.everything, watchId: 5 });
-    expect(refusal).toMatchObject({
+    const rejection = await watch.create({ ...t.everything, watchId: 5 });
+    expect(rejection).toMatchObject({
       watchId: -1n,
       created: true,
       canceled: true,
@@ -112,8 +112,8 @@ conformance("Watch create", (test) => {
   test("rejects range_end at or below key with ID -1", async (t) => {
     const watch = t.watchStream();
     for (const rangeEnd of [t.key("b"), t.key("a")]) {
-      const refusal = await watch.create({ key: t.key("b"), rangeEnd });
-      expect(refusal).toMatchObject({
+      const rejection = await watch.create({ key: t.key("b"), rangeEnd });
+      expect(rejection).toMatchObject({
         watchId: -1n,
         created: true,
         canceled: true,
@@ -125,13 +125,13 @@ conformance("Watch create", (test) => {
 
   test("a rejection has the current revision", async (t) => {
     await t.put("a");
-    const refusal = await t.watchStream().create({ key: t.key("b"), rangeEnd: t.key("a") });
-    expect(t.since(headerOf(refusal).revision)).toBe(1);
+    const rejection = await t.watchStream().create({ key: t.key("b"), rangeEnd: t.key("a") });
+    expect(t.since(getHeader(rejection).revision)).toBe(1);
   });
 
   test("rejects a negative start_revision as compacted, without a compact_revision", async (t) => {
-    const refusal = await t.watchStream().create({ ...t.everything, startRevision: -1 });
-    expect(refusal).toMatchObject({
+    const rejection = await t.watchStream().create({ ...t.everything, startRevision: -1 });
+    expect(rejection).toMatchObject({
       watchId: -1n,
       created: true,
       canceled: true,
@@ -150,7 +150,7 @@ conformance("Watch create", (test) => {
     const watch = await t.watch();
     watch.halfClose();
     await t.put("a", "v");
-    expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["put a=v @1"]);
     expect(watch.isOpen).toBe(true);
   });
 
@@ -179,20 +179,20 @@ conformance("Watch keys", (test) => {
   test("a single-key watch ignores adjacent keys and keys that extend it", async (t) => {
     const watch = await t.watch({ key: t.key("b"), rangeEnd: NO_KEY });
     await t.putAll("a", "bb", "c", "b");
-    expect(t.eventWords((await watch.next()).events)).toEqual(["put b=b @4"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["put b=b @4"]);
   });
 
   test("an interval excludes its end", async (t) => {
     const watch = await t.watch({ key: t.key("b"), rangeEnd: t.key("d") });
     await t.putAll("a", "d", "b", "c");
-    expect(t.eventWords(await watch.events(2))).toEqual(["put b=b @3", "put c=c @4"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put b=b @3", "put c=c @4"]);
   });
 
   test("range_end of one zero byte watches every key at or after key", async (t) => {
     const watch = await t.watch({ key: t.key("b"), rangeEnd: FROM_KEY });
     await t.putAll("a", "b");
     await t.client.put({ key: bytes("zz"), value: bytes("v") });
-    expect(t.eventWords(await watch.events(2))).toEqual(["put b=b @2", "put zz=v @3"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put b=b @2", "put zz=v @3"]);
     await t.client.deleteRange({ key: bytes("zz") });
   });
 
@@ -218,7 +218,7 @@ conformance("Watch keys", (test) => {
     const watch = await t.watch({ filters: [Filter.NOPUT] });
     await t.put("a", "v");
     await t.del("a");
-    expect(t.eventWords((await watch.next()).events)).toEqual(["delete a @2"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["delete a @2"]);
   });
 
   test("NODELETE delivers only puts", async (t) => {
@@ -226,7 +226,7 @@ conformance("Watch keys", (test) => {
     await t.put("a", "v");
     await t.del("a");
     await t.put("a", "w");
-    expect(t.eventWords(await watch.events(2))).toEqual(["put a=v @1", "put a=w @3"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put a=v @1", "put a=w @3"]);
   });
 
   test("a watcher with both filters receives no events", async (t) => {
@@ -242,13 +242,13 @@ conformance("Watch keys", (test) => {
     await t.put("a", "v");
     await t.del("a");
     const watch = await t.watch({ startRevision: t.base + 1n, filters: [Filter.NOPUT] });
-    expect(t.eventWords((await watch.next()).events)).toEqual(["delete a @2"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["delete a @2"]);
   });
 
   test("an unknown filter is ignored", async (t) => {
     const watch = await t.watch({ filters: [9 as never] });
     await t.put("a", "v");
-    expect(t.eventWords((await watch.next()).events)).toEqual(["put a=v @1"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["put a=v @1"]);
   });
 });
 
@@ -260,7 +260,7 @@ conformance("Watch cancel", (test) => {
     watch.cancel(0n);
     const reply = await watch.next();
     expect(reply).toMatchObject({ watchId: 0n, created: false, canceled: true, cancelReason: "", compactRevision: 0n });
-    expect(t.since(headerOf(reply).revision)).toBe(1);
+    expect(t.since(getHeader(reply).revision)).toBe(1);
   });
 
   test("a canceled watcher receives no more events", async (t) => {

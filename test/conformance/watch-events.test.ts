@@ -2,7 +2,7 @@
 
 import { expect } from "vitest";
 import { conformance } from "./harness.js";
-import { deleteOp, headerOf, putOp, txnOp } from "./words.js";
+import { deleteOp, getHeader, putOp, txnOp } from "./message-builders.js";
 
 const DELETE = 1;
 
@@ -13,10 +13,10 @@ conformance("Watch events", (test) => {
     await t.put("a", "v", { lease });
     const message = await watch.next();
     expect(message).toMatchObject({ watchId: 0n, created: false, canceled: false, fragment: false });
-    expect(t.since(headerOf(message).revision)).toBe(1);
+    expect(t.since(getHeader(message).revision)).toBe(1);
     expect(message.events).toHaveLength(1);
     expect(message.events[0]).toMatchObject({ type: 0, prevKv: undefined });
-    expect(t.facts(message.events[0]?.kv)).toEqual({
+    expect(t.summarize(message.events[0]?.kv)).toEqual({
       key: "a",
       value: "v",
       created: 1,
@@ -31,8 +31,8 @@ conformance("Watch events", (test) => {
     await t.put("a", "one");
     await t.put("a", "two");
     const [creation, update] = await watch.events(2);
-    expect(t.facts(creation?.kv)).toMatchObject({ created: 1, modified: 1, version: 1 });
-    expect(t.facts(update?.kv)).toMatchObject({ created: 1, modified: 2, version: 2 });
+    expect(t.summarize(creation?.kv)).toMatchObject({ created: 1, modified: 1, version: 1 });
+    expect(t.summarize(update?.kv)).toMatchObject({ created: 1, modified: 2, version: 2 });
   });
 
   test("a delete event has only the key and the revision of the delete", async (t) => {
@@ -51,28 +51,28 @@ conformance("Watch events", (test) => {
     const watch = await t.watch();
     await t.del("missing");
     await t.put("a", "v");
-    expect(t.eventWords((await watch.next()).events)).toEqual(["put a=v @1"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["put a=v @1"]);
   });
 
   test("a put of the same value produces an event", async (t) => {
     const watch = await t.watch();
     await t.put("a", "v");
     await t.put("a", "v");
-    expect(t.eventWords(await watch.events(2))).toEqual(["put a=v @1", "put a=v @2"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put a=v @1", "put a=v @2"]);
   });
 
   test("the event of an ignore_value put has the existing value", async (t) => {
     await t.put("a", "kept");
     const watch = await t.watch();
     await t.put("a", "", { ignoreValue: true });
-    expect(t.eventWords((await watch.next()).events)).toEqual(["put a=kept @2"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["put a=kept @2"]);
   });
 
   test("a delete of an interval is one message, in key order", async (t) => {
     await t.putAll("c", "a", "b");
     const watch = await t.watch();
     await t.delAll();
-    expect(t.eventWords((await watch.next()).events)).toEqual(["delete a @4", "delete b @4", "delete c @4"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["delete a @4", "delete b @4", "delete c @4"]);
   });
 
   test("the events of a txn are one message, in the order of its ops", async (t) => {
@@ -81,32 +81,32 @@ conformance("Watch events", (test) => {
     await t.client.txn({
       success: [putOp(t.key("z"), "1"), deleteOp(t.key("old")), putOp(t.key("a"), "2")],
     });
-    expect(t.eventWords((await watch.next()).events)).toEqual(["put z=1 @2", "delete old @2", "put a=2 @2"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["put z=1 @2", "delete old @2", "put a=2 @2"]);
   });
 
   test("put and delete of one key in one txn are both events", async (t) => {
     const watch = await t.watch();
     const key = t.key("a");
     await t.client.txn({ success: [txnOp({ success: [putOp(key, "v")] }), txnOp({ success: [deleteOp(key)] })] });
-    expect(t.eventWords((await watch.next()).events)).toEqual(["put a=v @1", "delete a @1"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["put a=v @1", "delete a @1"]);
   });
 
   test("a watcher receives only the events of a txn that are in its range", async (t) => {
     const watch = await t.watch({ key: t.key("b"), rangeEnd: t.key("c") });
     await t.client.txn({ success: [putOp(t.key("a")), putOp(t.key("b"), "v"), putOp(t.key("c"))] });
-    expect(t.eventWords((await watch.next()).events)).toEqual(["put b=v @1"]);
+    expect(t.formatEvents((await watch.next()).events)).toEqual(["put b=v @1"]);
   });
 
   test("a synced watcher gets one message per revision, with that revision in the header", async (t) => {
     const watch = await t.watch();
     await t.putAll("a", "b", "c");
     const messages = await watch.take(3);
-    expect(messages.map(({ events }) => t.eventWords(events))).toEqual([
+    expect(messages.map(({ events }) => t.formatEvents(events))).toEqual([
       ["put a=a @1"],
       ["put b=b @2"],
       ["put c=c @3"],
     ]);
-    expect(messages.map((message) => t.since(headerOf(message).revision))).toEqual([1, 2, 3]);
+    expect(messages.map((message) => t.since(getHeader(message).revision))).toEqual([1, 2, 3]);
   });
 
   test("500 concurrent puts arrive in order, each once", async (t) => {
@@ -119,7 +119,7 @@ conformance("Watch events", (test) => {
   test("two streams see the same events in the same order", async (t) => {
     const [first, second] = [await t.watch(), await t.watch()];
     await Promise.all(Array.from({ length: 100 }, (_, index) => t.put(`k${index % 7}`, String(index))));
-    expect(t.eventWords(await first.events(100))).toEqual(t.eventWords(await second.events(100)));
+    expect(t.formatEvents(await first.events(100))).toEqual(t.formatEvents(await second.events(100)));
   });
 
   test("events follow the created response without a gap, even when writes race with the create", async (t) => {
@@ -130,7 +130,7 @@ conformance("Watch events", (test) => {
     await writing;
     await t.put("last", "v");
     expect(first).toMatchObject({ created: true, events: [] });
-    const from = headerOf(first).revision;
+    const from = getHeader(first).revision;
     const to = await t.revision();
     const events = await watch.events(Number(to - from));
     expect(events.map(({ kv }) => kv?.modRevision)).toEqual(
@@ -147,7 +147,7 @@ conformance("Watch prev_kv", (test) => {
     await t.del("a");
     await t.put("a", "three");
     const events = await watch.events(4);
-    expect(events.map(({ prevKv }) => t.facts(prevKv))).toEqual([
+    expect(events.map(({ prevKv }) => t.summarize(prevKv))).toEqual([
       undefined,
       { key: "a", value: "one", created: 1, modified: 1, version: 1, lease: 0n },
       { key: "a", value: "two", created: 1, modified: 2, version: 2, lease: 0n },
@@ -161,7 +161,7 @@ conformance("Watch prev_kv", (test) => {
     await t.del("a");
     const watch = await t.watch({ prevKv: true, startRevision: t.base + 2n });
     const events = await watch.events(2);
-    expect(events.map(({ prevKv }) => t.facts(prevKv)?.value)).toEqual(["one", "two"]);
+    expect(events.map(({ prevKv }) => t.summarize(prevKv)?.value)).toEqual(["one", "two"]);
   });
 
   test("is the state before the txn for every event of a txn", async (t) => {
@@ -170,7 +170,7 @@ conformance("Watch prev_kv", (test) => {
     const watch = await t.watch({ prevKv: true });
     await t.client.txn({ success: [txnOp({ success: [putOp(key, "new")] }), txnOp({ success: [deleteOp(key)] })] });
     const { events } = await watch.next();
-    expect(events.map(({ prevKv }) => t.facts(prevKv)?.value)).toEqual(["old", "old"]);
+    expect(events.map(({ prevKv }) => t.summarize(prevKv)?.value)).toEqual(["old", "old"]);
   });
 
   test("is sent only to the watchers on a stream that requested it", async (t) => {
@@ -180,7 +180,7 @@ conformance("Watch prev_kv", (test) => {
     await watch.create({ ...t.everything, watchId: 2 });
     await t.put("a", "new");
     const byId = new Map((await watch.take(2)).map(({ watchId, events }) => [watchId, events[0]]));
-    expect(t.facts(byId.get(1n)?.prevKv)?.value).toBe("old");
+    expect(t.summarize(byId.get(1n)?.prevKv)?.value).toBe("old");
     expect(byId.get(2n)?.prevKv).toBeUndefined();
   });
 
@@ -190,7 +190,7 @@ conformance("Watch prev_kv", (test) => {
     const watch = await t.watch({ prevKv: true });
     await t.client.leaseRevoke({ ID: lease });
     const { events } = await watch.next();
-    expect(t.eventWords(events)).toEqual(["delete a @4", "delete b @4", "delete c @4"]);
+    expect(t.formatEvents(events)).toEqual(["delete a @4", "delete b @4", "delete c @4"]);
     expect(events.map(({ prevKv }) => prevKv?.lease)).toEqual([lease, lease, lease]);
   });
 });

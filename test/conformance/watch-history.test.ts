@@ -4,8 +4,8 @@ import { expect } from "vitest";
 import type { WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import type { Context } from "./context.js";
 import { conformance } from "./harness.js";
+import { deleteOp, getHeader, putOp } from "./message-builders.js";
 import type { Watch } from "./watch.js";
-import { deleteOp, headerOf, putOp } from "./words.js";
 
 const MESSAGE_BYTES_MAX = 1_572_864 + 524_288;
 
@@ -25,32 +25,32 @@ conformance("Watch from a revision", (test) => {
   test("replays history from start_revision, inclusive", async (t) => {
     await t.putAll("a", "b", "c");
     const watch = await t.watch({ startRevision: t.base + 2n });
-    expect(t.eventWords(await watch.events(2))).toEqual(["put b=b @2", "put c=c @3"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put b=b @2", "put c=c @3"]);
   });
 
   test("the current revision is replayed", async (t) => {
     await t.put("a", "v");
     const watch = await t.watch({ startRevision: t.base + 1n });
-    expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["put a=v @1"]);
   });
 
   test("start_revision 0 begins after the current revision", async (t) => {
     await t.put("a", "before");
     const watch = await t.watch({ startRevision: 0 });
     await t.put("a", "after");
-    expect(t.eventWords(await watch.events(1))).toEqual(["put a=after @2"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["put a=after @2"]);
   });
 
   test("starting at the next revision delivers the next write", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 1n });
     await t.put("a", "v");
-    expect(t.eventWords(await watch.events(1))).toEqual(["put a=v @1"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["put a=v @1"]);
   });
 
   test("a future start_revision skips the events before it", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 3n });
     await t.putAll("a", "b", "c", "d");
-    expect(t.eventWords(await watch.events(2))).toEqual(["put c=c @3", "put d=d @4"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put c=c @3", "put d=d @4"]);
   });
 
   test("sends the created response first, with the current revision", async (t) => {
@@ -58,7 +58,7 @@ conformance("Watch from a revision", (test) => {
     const watch = t.watchStream();
     const created = await watch.create({ ...t.everything, startRevision: t.base + 1n });
     expect(created.events).toEqual([]);
-    expect(t.since(headerOf(created).revision)).toBe(2);
+    expect(t.since(getHeader(created).revision)).toBe(2);
   });
 
   test("switches from history to live events without gaps or duplicates", async (t) => {
@@ -77,14 +77,14 @@ conformance("Watch from a revision", (test) => {
     const watch = await t.watch({ startRevision: t.base + 1n });
     const message = await watch.next();
     expect(message.events).toHaveLength(3);
-    expect(t.since(headerOf(message).revision)).toBe(4);
+    expect(t.since(getHeader(message).revision)).toBe(4);
   });
 
   test("replays deletes", async (t) => {
     await t.put("a", "v");
     await t.del("a");
     const watch = await t.watch({ startRevision: t.base + 1n });
-    expect(t.eventWords(await watch.events(2))).toEqual(["put a=v @1", "delete a @2"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put a=v @1", "delete a @2"]);
   });
 
   test("resuming at the last revision + 1 delivers each event exactly once", async (t) => {
@@ -94,13 +94,13 @@ conformance("Watch from a revision", (test) => {
     first.cancelStream();
     await t.putAll("c", "d");
     const second = await t.watch({ startRevision: last + 1n });
-    expect(t.eventWords(await second.events(2))).toEqual(["put c=c @3", "put d=d @4"]);
+    expect(t.formatEvents(await second.events(2))).toEqual(["put c=c @3", "put d=d @4"]);
   });
 
   test("a single-key watcher gets only that key's history", async (t) => {
     await t.putAll("a", "b", "a", "c", "a");
     const watch = await t.watch({ key: t.key("a"), rangeEnd: new Uint8Array(0), startRevision: t.base + 1n });
-    expect(t.eventWords(await watch.events(3))).toEqual(["put a=a @1", "put a=a @3", "put a=a @5"]);
+    expect(t.formatEvents(await watch.events(3))).toEqual(["put a=a @1", "put a=a @3", "put a=a @5"]);
   });
 });
 
@@ -111,7 +111,7 @@ conformance("Watch batches", (test) => {
     const messages = await watch.take(3);
     expect(messages.map(({ events }) => events.length)).toEqual([1000, 1000, 500]);
     expect(revisions(t, messages)).toEqual(Array.from({ length: 2500 }, (_, index) => index + 1));
-    expect(messages.map((message) => t.since(headerOf(message).revision))).toEqual([2500, 2500, 2500]);
+    expect(messages.map((message) => t.since(getHeader(message).revision))).toEqual([2500, 2500, 2500]);
   });
 
   test("a batch counts revisions, not events, and never splits a revision", async (t) => {
@@ -124,7 +124,7 @@ conformance("Watch batches", (test) => {
   });
 
   test("a prefix delete counts as one revision of a batch", async (t) => {
-    await t.putTogether(1500);
+    await t.putBatched(1500);
     await t.client.txn({ success: [deleteOp(t.everything.key, t.everything)] });
     const watch = await t.watch({ startRevision: t.base + 16n });
     const message = await watch.next();
@@ -133,7 +133,7 @@ conformance("Watch batches", (test) => {
   });
 });
 
-async function expectSmallPieces(watch: Watch, eventCount: number): Promise<void> {
+async function expectSmallFragments(watch: Watch, eventCount: number): Promise<void> {
   let left = eventCount;
   while (left > 0) {
     const { events } = await watch.next();
@@ -147,14 +147,14 @@ conformance("Watch fragments", (test) => {
   const value = "x".repeat(700_000);
 
   /** Puts two 0.7 MB values twice. With prev_kv the second revision is 2.8 MB, which exceeds the message limit. */
-  async function twoRevisionsOfTwo(t: Context): Promise<void> {
-    for (let turn = 0; turn < 2; turn += 1) {
+  async function putTwoLargeRevisions(t: Context): Promise<void> {
+    for (let round = 0; round < 2; round += 1) {
       await t.client.txn({ success: [putOp(t.key("a"), value), putOp(t.key("b"), value)] });
     }
   }
 
   test("without fragment a large revision is one large message", async (t) => {
-    await twoRevisionsOfTwo(t);
+    await putTwoLargeRevisions(t);
     const watch = await t.watch({ startRevision: t.base + 2n, prevKv: true });
     const message = await watch.next();
     expect(revisions(t, [message])).toEqual([2, 2]);
@@ -164,26 +164,26 @@ conformance("Watch fragments", (test) => {
 
   test("with fragment a large revision is split, all but the last fragment are flagged, and all share the ID and header", async (t) => {
     const watch = await t.watch({ startRevision: t.base + 2n, prevKv: true, fragment: true, watchId: 3 });
-    await twoRevisionsOfTwo(t);
-    const pieces: WatchResponse[] = [];
-    do pieces.push(await watch.next());
-    while (pieces.at(-1)?.fragment === true);
-    expect(pieces.length).toBeGreaterThan(1);
-    expect(revisions(t, pieces)).toEqual([2, 2]);
-    expect(new Set(pieces.map(({ watchId }) => watchId))).toEqual(new Set([3n]));
-    for (const piece of pieces) expect(piece.header).toEqual(pieces[0]?.header);
+    await putTwoLargeRevisions(t);
+    const fragments: WatchResponse[] = [];
+    do fragments.push(await watch.next());
+    while (fragments.at(-1)?.fragment === true);
+    expect(fragments.length).toBeGreaterThan(1);
+    expect(revisions(t, fragments)).toEqual([2, 2]);
+    expect(new Set(fragments.map(({ watchId }) => watchId))).toEqual(new Set([3n]));
+    for (const part of fragments) expect(part.header).toEqual(fragments[0]?.header);
   });
 
   test("only the revision that exceeds the limit is fragmented", async (t) => {
     const watch = await t.watch({ prevKv: true, fragment: true });
-    await twoRevisionsOfTwo(t);
+    await putTwoLargeRevisions(t);
     expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 2 } });
     expect(await watch.next()).toMatchObject({ fragment: true, events: { length: 1 } });
     expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 1 } });
   });
 
   test("without fragment a large history has no split revision and no flagged message", async (t) => {
-    for (let turn = 0; turn < 3; turn += 1) await twoRevisionsOfTwo(t);
+    for (let round = 0; round < 3; round += 1) await putTwoLargeRevisions(t);
     const watch = await t.watch({ startRevision: t.base + 1n });
     const seen: number[] = [];
     while (seen.length < 12) {
@@ -199,14 +199,14 @@ conformance("Watch fragments", (test) => {
     for (const name of "abcdefgh") await t.put(name, value);
     const watch = await t.watch({ prevKv: true, fragment: true });
     await t.client.txn({ success: [deleteOp(t.everything.key, t.everything)] });
-    await expectSmallPieces(watch, 8);
+    await expectSmallFragments(watch, 8);
   });
 
   test(
     "historical events are fragmented like live events",
     async (t) => {
-      for (let turn = 0; turn < 2; turn += 1) await twoRevisionsOfTwo(t);
-      await expectSmallPieces(await t.watch({ startRevision: t.base + 1n, fragment: true }), 8);
+      for (let round = 0; round < 2; round += 1) await putTwoLargeRevisions(t);
+      await expectSmallFragments(await t.watch({ startRevision: t.base + 1n, fragment: true }), 8);
       const watch = await t.watch({ startRevision: t.base + 4n, prevKv: true, fragment: true });
       expect(await watch.next()).toMatchObject({ fragment: true, events: { length: 1 } });
       expect(await watch.next()).toMatchObject({ fragment: false, events: { length: 1 } });
@@ -243,7 +243,7 @@ conformance("Watch and compaction", (test) => {
       cancelReason: "",
       events: [],
     });
-    expect(headerOf(canceled).revision).toBe(0n);
+    expect(getHeader(canceled).revision).toBe(0n);
   });
 
   test("other watchers on the stream are unaffected", async (t) => {
@@ -261,7 +261,7 @@ conformance("Watch and compaction", (test) => {
     await t.putAll("a", "b", "c");
     await t.client.compact({ revision: t.base + 2n });
     const watch = await t.watch({ startRevision: t.base + 2n });
-    expect(t.eventWords(await watch.events(2))).toEqual(["put b=b @2", "put c=c @3"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["put b=b @2", "put c=c @3"]);
   });
 
   test("a delete at exactly the compact revision is still delivered", async (t) => {
@@ -270,7 +270,7 @@ conformance("Watch and compaction", (test) => {
     await t.put("b", "v");
     await t.client.compact({ revision: t.base + 2n, physical: true });
     const watch = await t.watch({ startRevision: t.base + 2n });
-    expect(t.eventWords(await watch.events(2))).toEqual(["delete a @2", "put b=v @3"]);
+    expect(t.formatEvents(await watch.events(2))).toEqual(["delete a @2", "put b=v @3"]);
   });
 
   test("a synced watcher is unaffected by a compaction", async (t) => {
@@ -278,7 +278,7 @@ conformance("Watch and compaction", (test) => {
     await t.putAll("a", "b");
     await t.client.compact({ revision: t.base + 2n, physical: true });
     await t.put("c", "c");
-    expect(t.eventWords(await watch.events(3))).toEqual(["put a=a @1", "put b=b @2", "put c=c @3"]);
+    expect(t.formatEvents(await watch.events(3))).toEqual(["put a=a @1", "put b=b @2", "put c=c @3"]);
   });
 
   test("a watcher with a future start revision survives a compaction", async (t) => {
@@ -286,7 +286,7 @@ conformance("Watch and compaction", (test) => {
     await t.putAll("a", "b");
     await t.client.compact({ revision: t.base + 2n });
     await t.put("c", "c");
-    expect(t.eventWords(await watch.events(1))).toEqual(["put c=c @3"]);
+    expect(t.formatEvents(await watch.events(1))).toEqual(["put c=c @3"]);
   });
 
   test("prev_kv is absent if the previous revision is compacted", async (t) => {
@@ -296,7 +296,7 @@ conformance("Watch and compaction", (test) => {
     await t.client.compact({ revision: t.base + 2n, physical: true });
     const watch = await t.watch({ startRevision: t.base + 2n, prevKv: true });
     const events = await watch.events(2);
-    expect(events.map(({ prevKv }) => t.facts(prevKv)?.value)).toEqual([undefined, "two"]);
+    expect(events.map(({ prevKv }) => t.summarize(prevKv)?.value)).toEqual([undefined, "two"]);
   });
 
   test("the ID of a watcher canceled by compaction stays in use until the client cancels it too", async (t) => {

@@ -2,7 +2,7 @@
 
 import { expect } from "vitest";
 import { conformance } from "./harness.js";
-import { headerOf } from "./words.js";
+import { getHeader } from "./message-builders.js";
 
 const STREAM_ID = -1n;
 
@@ -14,7 +14,7 @@ conformance("Watch progress request", (test) => {
     watch.requestProgress();
     const progress = await watch.next();
     expect(progress).toMatchObject({ watchId: STREAM_ID, created: false, canceled: false, events: [] });
-    expect(t.since(headerOf(progress).revision)).toBe(1);
+    expect(t.since(getHeader(progress).revision)).toBe(1);
   });
 
   test("returns one message for the whole stream, regardless of the number of watchers", async (t) => {
@@ -30,7 +30,7 @@ conformance("Watch progress request", (test) => {
     const watch = await t.watch({ key: t.key("mine"), rangeEnd: new Uint8Array(0) });
     await t.putAll("a", "b", "c");
     watch.requestProgress();
-    expect(t.since(headerOf(await watch.next()).revision)).toBe(3);
+    expect(t.since(getHeader(await watch.next()).revision)).toBe(3);
   });
 
   test("gets no response on a stream without watchers", async (t) => {
@@ -69,16 +69,16 @@ conformance("Watch progress request", (test) => {
     const watch = await t.watch({ key: t.key("quiet"), rangeEnd: new Uint8Array(0), startRevision: t.base + 1n });
     // A progress request is dropped while the watcher is catching up, so repeat it.
     const first = watch.next();
-    let hasAnswered = false;
+    let hasResponded = false;
     void first.finally(() => {
-      hasAnswered = true;
+      hasResponded = true;
     });
     await t.eventually(async () => {
       watch.requestProgress();
-      expect(hasAnswered).toBe(true);
+      expect(hasResponded).toBe(true);
     });
     const progress = await first;
-    expect([progress.watchId, t.since(headerOf(progress).revision)]).toEqual([STREAM_ID, 3]);
+    expect([progress.watchId, t.since(getHeader(progress).revision)]).toEqual([STREAM_ID, 3]);
   });
 
   test("progress never overtakes an event", async (t) => {
@@ -90,7 +90,7 @@ conformance("Watch progress request", (test) => {
     while (seen < t.base + 300n) {
       const message = await watch.next();
       if (message.watchId === STREAM_ID) {
-        progressed = headerOf(message).revision;
+        progressed = getHeader(message).revision;
         // Every revision in this test has an event, so all events up to the progress revision must have arrived.
         expect(seen).toBe(progressed);
       }
@@ -111,7 +111,7 @@ conformance(
       await watch.create({ ...t.everything, progressNotify: true, watchId: 6 });
       const progress = await watch.next();
       expect(progress).toMatchObject({ watchId: 6n, events: [], created: false, canceled: false });
-      expect(headerOf(progress).revision).toBe(t.base);
+      expect(getHeader(progress).revision).toBe(t.base);
     });
 
     test("repeat at the interval", async (t) => {
@@ -125,7 +125,7 @@ conformance(
       await t.putAll("a", "b");
       const deadline = Date.now() + 15_000;
       let revision = 0n;
-      while (revision < t.base + 2n && Date.now() < deadline) revision = headerOf(await watch.next()).revision;
+      while (revision < t.base + 2n && Date.now() < deadline) revision = getHeader(await watch.next()).revision;
       expect(revision).toBe(t.base + 2n);
     });
 
@@ -153,7 +153,7 @@ conformance(
       const event = messages.at(-1);
       const progress = await watch.next();
       expect(progress.events).toEqual([]);
-      expect(headerOf(progress).revision).toBeGreaterThanOrEqual(event?.events[0]?.kv?.modRevision ?? 0n);
+      expect(getHeader(progress).revision).toBeGreaterThanOrEqual(event?.events[0]?.kv?.modRevision ?? 0n);
     });
   },
   { "watch-progress-notify-interval": "150ms" },

@@ -6,7 +6,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { type Browser, chromium } from "playwright-core";
-import { forEach } from "../../src/base/concurrently.js";
+import { mapConcurrently } from "../../src/base/map-concurrently.js";
 import { createClient, op, type PutOptions } from "../../src/client/index.js";
 import { litectl } from "../support/member.js";
 
@@ -22,7 +22,7 @@ export interface RunningConsole extends AsyncDisposable {
 export async function startConsole(
   endpoint: string,
   flags: readonly string[] = [],
-  given?: string,
+  configHome?: string,
 ): Promise<RunningConsole> {
   const args = [
     ...litectl.args,
@@ -33,10 +33,10 @@ export async function startConsole(
     ...flags,
   ];
   // Isolates the console from the developer's own contexts and favourites.
-  const home = given ?? (await mkdtemp(join(tmpdir(), "litecd-console-")));
+  const home = configHome ?? (await mkdtemp(join(tmpdir(), "litecd-console-")));
   const env = { ...process.env, XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
   const child = spawn(litectl.command, args, { env, stdio: ["ignore", "pipe", "pipe"] });
-  const closed = once(child, "close").then(async () => given ?? (await rm(home, { recursive: true })));
+  const closed = once(child, "close").then(async () => configHome ?? (await rm(home, { recursive: true })));
   let output = "";
   const address = await new Promise<string>((resolve, reject) => {
     const read = (chunk: Buffer): void => {
@@ -105,7 +105,7 @@ export async function fill(endpoint: string): Promise<void> {
 export async function putAll(endpoint: string, keys: readonly string[], options: PutOptions = {}): Promise<void> {
   await using client = createClient({ endpoints: endpoint });
   const starts = Array.from({ length: Math.ceil(keys.length / perTransaction) }, (_, at) => at * perTransaction);
-  await forEach(starts, (at) => {
+  await mapConcurrently(starts, (at) => {
     return client.txn({
       then: keys.slice(at, at + perTransaction).map((key) => op.put(key, `the value of ${key}`, options)),
     });

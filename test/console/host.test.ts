@@ -9,28 +9,28 @@ import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { campaign, lock } from "../../src/client/concurrency/index.js";
 import { bytes, createClient, type EtcdClient } from "../../src/client/index.js";
-import { Feed } from "../../src/console/host/answers/change-feed.js";
-import { levelOf } from "../../src/console/host/answers/keys.js";
-import type { Asking } from "../../src/console/host/question.js";
+import { listLevel } from "../../src/console/host/handlers/browse.js";
+import { ChangeFeed } from "../../src/console/host/handlers/change-feed.js";
+import type { RequestContext } from "../../src/console/host/request-context.js";
 import type { KeyView } from "../../src/console/messages.js";
+import { configMap } from "../admin/values/sample-values.js";
 import { onTerminal } from "../cli/on-terminal.js";
-import { configMap } from "../explore/values/stored.js";
 import { litectl, Member, residentLitecd } from "../support/member.js";
 import { type RunningConsole, startConsole } from "./console.js";
 
 let member: Member;
 let client: EtcdClient;
-let looking: RunningConsole;
-let writing: RunningConsole;
+let readOnly: RunningConsole;
+let writable: RunningConsole;
 beforeAll(async () => {
   member = await Member.create(residentLitecd);
   await member.start();
   client = createClient({ endpoints: member.endpoint });
   await client.put("app/name", "shop");
-  [looking, writing] = await Promise.all([startConsole(member.endpoint), startConsole(member.endpoint, ["--write"])]);
+  [readOnly, writable] = await Promise.all([startConsole(member.endpoint), startConsole(member.endpoint, ["--write"])]);
 });
 afterAll(async () => {
-  await Promise.all([looking, writing].map((running) => running?.[Symbol.asyncDispose]()));
+  await Promise.all([readOnly, writable].map((running) => running?.[Symbol.asyncDispose]()));
   await client.close();
   await member.dispose();
 });
@@ -71,15 +71,15 @@ function send(to: RunningConsole, path: string, options: Sending = {}) {
   });
 }
 
-async function ask(to: RunningConsole, question: string, asked: object, headers: Record<string, string> = {}) {
+async function callApi(to: RunningConsole, route: string, payload: object, headers: Record<string, string> = {}) {
   const all = { "x-litectl-secret": to.secret, ...headers };
-  const { status, text } = await send(to, `/${question}`, { headers: all, body: JSON.stringify(asked) });
+  const { status, text } = await send(to, `/${route}`, { headers: all, body: JSON.stringify(payload) });
   return { status, result: JSON.parse(text) as Record<string, unknown> };
 }
 
 describe("an API request", () => {
   it("from the page succeeds", async () => {
-    const { status, result } = await ask(looking, "key", { key: "app/name" });
+    const { status, result } = await callApi(readOnly, "key", { key: "app/name" });
     expect(status).toBe(200);
     expect(result).toMatchObject({ kv: { key: "app/name", value: { raw: "shop", about: "text, 4 B" }, version: 1 } });
   });
@@ -91,16 +91,16 @@ describe("an API request", () => {
     ["from another site", { "sec-fetch-site": "cross-site" }],
     ["with a different Host header", { host: "shop.example" }],
   ])("%s is rejected with 403", async (_, headers) => {
-    const { status, result } = await ask(looking, "key", { key: "app/name" }, headers);
+    const { status, result } = await callApi(readOnly, "key", { key: "app/name" }, headers);
     expect(status).toBe(403);
     expect(Object.keys(result)).toEqual(["error"]);
   });
 
   it("with an unknown route, invalid JSON or an invalid pattern returns an error", async () => {
-    expect(await ask(looking, "toString", {})).toMatchObject({ status: 404 });
-    const headers = { "x-litectl-secret": looking.secret };
-    expect(await send(looking, "/key", { headers, body: "{" })).toMatchObject({ status: 400 });
-    expect((await ask(looking, "search", { text: "[", isInValues: false })).result["error"]).toContain(
+    expect(await callApi(readOnly, "toString", {})).toMatchObject({ status: 404 });
+    const headers = { "x-litectl-secret": readOnly.secret };
+    expect(await send(readOnly, "/key", { headers, body: "{" })).toMatchObject({ status: 400 });
+    expect((await callApi(readOnly, "search", { text: "[", isInValues: false })).result["error"]).toContain(
       "[ without a closing ]",
     );
   });
@@ -109,20 +109,24 @@ describe("an API request", () => {
 describe("a value", () => {
   it("that is long and not JSON is quickly classified as text", async () => {
     await client.put("log", '{"level":"info"}\n'.repeat(20_000));
-    const { result } = await ask(looking, "key", { key: "log" });
+    const { result } = await callApi(readOnly, "key", { key: "log" });
     expect(result).toMatchObject({ kv: { value: { syntax: "text", about: "text, 340 kB" } } });
   });
 
   it("is recognized as YAML, but not just because it contains a colon", async () => {
     await client.put("yaml", "port: 80\nhosts:\n  - shop\n");
     await client.put("address", "10.1.0.7:2379");
-    expect((await ask(looking, "key", { key: "yaml" })).result).toMatchObject({ kv: { value: { syntax: "YAML" } } });
-    expect((await ask(looking, "key", { key: "address" })).result).toMatchObject({ kv: { value: { syntax: "text" } } });
+    expect((await callApi(readOnly, "key", { key: "yaml" })).result).toMatchObject({
+      kv: { value: { syntax: "YAML" } },
+    });
+    expect((await callApi(readOnly, "key", { key: "address" })).result).toMatchObject({
+      kv: { value: { syntax: "text" } },
+    });
   });
 
   it("from Kubernetes is shown decoded and cannot be edited", async () => {
     await client.as(bytes).put("registry/configmaps/shop/web-1", configMap);
-    const { result } = await ask(looking, "key", { key: "registry/configmaps/shop/web-1" });
+    const { result } = await callApi(readOnly, "key", { key: "registry/configmaps/shop/web-1" });
     const { value } = result["kv"] as KeyView;
     expect(value.about).toMatch(/^binary, \d+ B, Kubernetes ConfigMap shop\/web-1$/);
     expect(value).toMatchObject({ syntax: "JSON" });
@@ -135,13 +139,15 @@ describe("a value", () => {
     const { header } = await client.put("other", "");
     await client.compact(header.revision);
     const change = { key: "kept", revision: Number(first.revision) };
-    expect((await ask(looking, "history", change)).result).toMatchObject({ changes: [{ revision: change.revision }] });
-    expect((await ask(looking, "change", change)).result).toMatchObject({ value: { raw: "one" }, others: [] });
+    expect((await callApi(readOnly, "history", change)).result).toMatchObject({
+      changes: [{ revision: change.revision }],
+    });
+    expect((await callApi(readOnly, "change", change)).result).toMatchObject({ value: { raw: "one" }, others: [] });
   });
 });
 
 async function lines(): Promise<unknown> {
-  return (await ask(looking, "leases", {})).result["lines"];
+  return (await callApi(readOnly, "leases", {})).result["lines"];
 }
 
 it("lists the holder of a lock and the leader of an election before the waiters", async () => {
@@ -163,28 +169,28 @@ it("lists the holder of a lock and the leader of an election before the waiters"
 it("counts all readable keys of a partly readable branch, even at the end of a page", async () => {
   for (const key of ["parts", "parts/a", "parts/b", "parts/c"]) await client.put(key, "");
   const readable = ["parts", "parts/a", "parts/c"].map((key) => ({ start: key, end: `${key}\0` }));
-  const asking = { scope: { readable, separator: "/" }, client, options: {} } as unknown as Asking;
+  const context = { scope: { readable, separator: "/" }, client, options: {} } as unknown as RequestContext;
   // Make every branch exceed the time limit of a response.
   let ms = performance.now();
   using _ = vi.spyOn(performance, "now").mockImplementation(() => (ms += 100));
-  const { branches } = await levelOf(asking, { prefix: "" });
+  const { branches } = await listLevel(context, { prefix: "" });
   expect(branches).toMatchObject([{ name: "parts" }, { name: "parts/", keys: 2 }]);
 });
 
 it("returns a selected key together with its neighbour, however slow the console is", async () => {
   for (const key of ["slow/a", "slow/b", "slow/c", "slow/d"]) await client.put(key, "");
   const scope = { readable: [{ start: "\0", end: undefined }], separator: "/" };
-  const asking = { scope, client, options: {} } as unknown as Asking;
+  const context = { scope, client, options: {} } as unknown as RequestContext;
   let ms = performance.now();
   using _ = vi.spyOn(performance, "now").mockImplementation(() => (ms += 100));
-  expect(await levelOf(asking, { prefix: "slow/", from: "slow/b", isAwaited: true })).toMatchObject({
+  expect(await listLevel(context, { prefix: "slow/", from: "slow/b", isAwaited: true })).toMatchObject({
     branches: [{ name: "slow/b" }, { name: "slow/c" }],
     next: "slow/c\0",
   });
 });
 
 it("sends no changes to a user without read permissions", async () => {
-  await using feed = new Feed(client, []);
+  await using feed = new ChangeFeed(client, []);
   const { until } = await feed.since({ since: undefined, below: "" });
   const { until: later } = await feed.since({ since: until, below: "" });
   expect(await feed.since({ since: later, below: "" })).toMatchObject({ until: later, events: [] });
@@ -193,13 +199,13 @@ it("sends no changes to a user without read permissions", async () => {
 it.each([
   ["a minute are fetched", 2, { isWhole: true, events: [{ key: "slept" }] }],
   ["an hour are reported as missing", 60, { isWhole: false, events: [] }],
-])("changes made while the feed was idle for %s", async (_what, minutes, told) => {
-  await using feed = new Feed(client, [{ start: "s", end: "t" }]);
-  const heard = async (): Promise<number> => {
+])("changes made while the feed was idle for %s", async (_what, minutes, expected) => {
+  await using feed = new ChangeFeed(client, [{ start: "s", end: "t" }]);
+  const countEvents = async (): Promise<number> => {
     await client.put("seen", "");
     return (await feed.since({ since: 0, below: "" })).events.length;
   };
-  await expect.poll(heard).toBeGreaterThan(0);
+  await expect.poll(countEvents).toBeGreaterThan(0);
   const { header } = await client.put("seen", "last");
   await expect
     .poll(async () => (await feed.since({ since: 0, below: "" })).events.at(-1)?.revision)
@@ -211,7 +217,7 @@ it.each([
   vi.useRealTimers();
   await client.put("slept", "");
   using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now() + minutes * 60_000);
-  expect(await feed.since({ since: until, below: "" })).toMatchObject(told);
+  expect(await feed.since({ since: until, below: "" })).toMatchObject(expected);
 });
 
 it("reports an unreachable cluster, and resumes the change feed when it returns with different data", async () => {
@@ -220,12 +226,12 @@ it("reports an unreachable cluster, and resumes the change feed when it returns 
   await using before = createClient({ endpoints: one.endpoint });
   for (const key of ["a", "b", "c"]) await before.put(key, "");
   await using running = await startConsole(one.endpoint, ["--command-timeout", "1s"]);
-  const members = async (): Promise<unknown> => (await ask(running, "cluster", { since: 0 })).result["members"];
+  const members = async (): Promise<unknown> => (await callApi(running, "cluster", { since: 0 })).result["members"];
   await expect.poll(members).toMatchObject([{ role: "leader" }]);
   await one.stop();
   const late = { status: 502, result: { error: "the request to the cluster timed out" } };
   await Promise.all([
-    expect(ask(running, "snapshot", {})).resolves.toEqual(late),
+    expect(callApi(running, "snapshot", {})).resolves.toEqual(late),
     expect.poll(members, { timeout: 10_000 }).toMatchObject([{ role: "silent" }]),
   ]);
   rmSync(one.dataDir, { recursive: true });
@@ -233,24 +239,24 @@ it("reports an unreachable cluster, and resumes the change feed when it returns 
   await using after = createClient({ endpoints: one.endpoint });
   const news = async (): Promise<unknown> => {
     await after.put("new", "");
-    return (await ask(running, "news", { since: 0, below: "new" })).result["events"];
+    return (await callApi(running, "news", { since: 0, below: "new" })).result["events"];
   };
   await expect.poll(news, { timeout: 10_000 }).toContainEqual(expect.objectContaining({ key: "new" }));
 });
 
 describe("the page", () => {
   it("cannot load or run anything from another origin, or be embedded", async () => {
-    const { headers, text } = await send(looking, "/");
+    const { headers, text } = await send(readOnly, "/");
     expect(headers["content-security-policy"]).toMatch(
       /^default-src 'none'; script-src 'self'; .*frame-ancestors 'none'$/,
     );
     expect(headers).toMatchObject({ "cache-control": "no-store", "referrer-policy": "no-referrer" });
     expect(text).not.toContain("NONCE");
-    expect(await send(looking, "/", { headers: { host: "shop.example" } })).toMatchObject({ status: 403 });
-    expect(await send(looking, "/main.js", { headers: { "sec-fetch-site": "cross-site" } })).toMatchObject({
+    expect(await send(readOnly, "/", { headers: { host: "shop.example" } })).toMatchObject({ status: 403 });
+    expect(await send(readOnly, "/main.js", { headers: { "sec-fetch-site": "cross-site" } })).toMatchObject({
       status: 403,
     });
-    expect(await send(looking, "/../package.json")).toMatchObject({ status: 404 });
+    expect(await send(readOnly, "/../package.json")).toMatchObject({ status: 404 });
   });
 
   it("is at most 400 KB, compressed", () => {
@@ -265,8 +271,8 @@ describe("writing", () => {
   const put = { key: "app/name", value: "store", ifRevision: 0 };
 
   it("is unavailable without --write", async () => {
-    for (const question of ["put", "count", "delete", "revert", "undo", "relocate", "import"]) {
-      expect((await ask(looking, question, { ...put, revision: 99 })).status).toBe(404);
+    for (const route of ["put", "count", "delete", "revert", "undo", "relocate", "import"]) {
+      expect((await callApi(readOnly, route, { ...put, revision: 99 })).status).toBe(404);
     }
     expect((await client.get("app/name"))?.value).toBe("shop");
   });
@@ -274,8 +280,8 @@ describe("writing", () => {
   it("reports a conflict instead of overwriting another client's value", async () => {
     const before = await client.put("edited", "one");
     await client.put("edited", "two");
-    const asked = { key: "edited", value: "mine", ifRevision: Number(before.header.revision) };
-    const { result } = await ask(writing, "put", asked);
+    const payload = { key: "edited", value: "mine", ifRevision: Number(before.header.revision) };
+    const { result } = await callApi(writable, "put", payload);
     expect(result).toMatchObject({ kind: "conflict", theirs: { value: { raw: "two" } } });
     expect((await client.get("edited"))?.value).toBe("two");
   });
@@ -283,10 +289,14 @@ describe("writing", () => {
   it("preserves a key's lease, or grants a new one if a TTL is given", async () => {
     await using lease = await client.leases.grant(60);
     const { header } = await client.put("leased", "one", { lease });
-    const kept = await ask(writing, "put", { key: "leased", value: "two", ifRevision: Number(header.revision) });
+    const updated = await callApi(writable, "put", {
+      key: "leased",
+      value: "two",
+      ifRevision: Number(header.revision),
+    });
     expect((await client.get("leased"))?.lease).toBe(lease.id);
-    const ifRevision = Number(kept.result["revision"]);
-    await ask(writing, "put", { key: "leased", value: "three", ifRevision, ttl: 600 });
+    const ifRevision = Number(updated.result["revision"]);
+    await callApi(writable, "put", { key: "leased", value: "three", ifRevision, ttl: 600 });
     const own = (await client.get("leased"))?.lease ?? 0n;
     expect(own).not.toBe(lease.id);
     expect((await client.leases.timeToLive(own))?.grantedTtl).toBe(600);
@@ -295,13 +305,13 @@ describe("writing", () => {
 
   it.each(["undo", "revert"])(
     "%s skips keys whose lease is gone, and preserves the lease of the others",
-    async (question) => {
+    async (route) => {
       const [ended, alive] = [await client.leases.grant(600), await client.leases.grant(600)];
       await client.put("leases/alive", "", { lease: alive });
       const revision = Number((await client.put("leases/ended", "", { lease: ended })).header.revision);
-      const { steps } = (await ask(writing, "delete", { prefix: "leases/", revision })).result;
+      const { steps } = (await callApi(writable, "delete", { prefix: "leases/", revision })).result;
       await ended.revoke();
-      const { result } = await ask(writing, question, { steps, prefix: "leases/", revision, deletesNew: false });
+      const { result } = await callApi(writable, route, { steps, prefix: "leases/", revision, deletesNew: false });
       expect(result).toEqual({ written: 1, deleted: 0, conflicts: [], skipped: ["leases/ended"] });
       await alive.revoke();
       expect(await client.count({ prefix: "leases/" })).toBe(0);
@@ -323,7 +333,7 @@ describe("writing", () => {
     await root.auth.users.grant("ada", "half");
     await root.auth.enable();
     await using limited = await startConsole(small.endpoint, ["--write", "--user=ada:a"]);
-    const { result } = await ask(limited, "revert", { prefix: "k/", revision, deletesNew: false });
+    const { result } = await callApi(limited, "revert", { prefix: "k/", revision, deletesNew: false });
     expect(JSON.stringify(result)).toMatch(/4 keys had been reverted when it failed\..*permission denied/);
   });
 
@@ -332,7 +342,7 @@ describe("writing", () => {
     const revision = Number((await client.put("held/plain", "")).header.revision);
     const key = `held/lock/${lease.id.toString(16)}`;
     await client.put(key, "", { lease });
-    const { result } = await ask(writing, "revert", { prefix: "held/", revision, deletesNew: true });
+    const { result } = await callApi(writable, "revert", { prefix: "held/", revision, deletesNew: true });
     expect(result).toEqual({ written: 0, deleted: 0, conflicts: [], skipped: [key] });
     await client.delete({ prefix: "held/" });
   });
@@ -340,85 +350,85 @@ describe("writing", () => {
   it("imports nothing from a file whose last line is invalid", async () => {
     const valid = Array.from({ length: 700 }, (_, at) => `{"key":"refused/${at}","value":""}\n`).join("");
     for (const last of ['{"key":"refused/0","value":"other"}', '{"key":"refused/z","value":"","lease":"7"}']) {
-      const asked = {
+      const payload = {
         prefix: "",
         content: Buffer.from(valid + last).toString("base64"),
         existing: "skip",
         withLeases: true,
       };
-      expect(JSON.stringify((await ask(writing, "import", asked)).result)).toContain("line 701");
+      expect(JSON.stringify((await callApi(writable, "import", payload)).result)).toContain("line 701");
     }
     expect(await client.count({ prefix: "refused/" })).toBe(0);
   });
 
   it("rejects invalid JSON only if the page requests the syntax check", async () => {
-    const asked = { key: "json", value: '{"a":}', ifRevision: 0 };
-    expect((await ask(writing, "put", { ...asked, syntax: "JSON" })).result["kind"]).toBe("malformed");
-    expect((await ask(writing, "put", asked)).result["kind"]).toBe("done");
+    const payload = { key: "json", value: '{"a":}', ifRevision: 0 };
+    expect((await callApi(writable, "put", { ...payload, syntax: "JSON" })).result["kind"]).toBe("malformed");
+    expect((await callApi(writable, "put", payload)).result["kind"]).toBe("done");
   });
 
   it("deletes the counted keys, and nothing if a key was added since", async () => {
     await client.put("old/1", "");
     await client.put("old/2", "");
-    const { result: counted } = await ask(writing, "count", { prefix: "old/" });
+    const { result: counted } = await callApi(writable, "count", { prefix: "old/" });
     expect(counted["keys"]).toBe(2);
     await client.put("old/3", "");
     const revision = counted["revision"];
-    expect((await ask(writing, "delete", { prefix: "old/", revision })).result).toMatchObject({
+    expect((await callApi(writable, "delete", { prefix: "old/", revision })).result).toMatchObject({
       kind: "conflict",
       keys: 0,
     });
-    const again = (await ask(writing, "count", { prefix: "old/" })).result;
-    const { result } = await ask(writing, "delete", { prefix: "old/", revision: again["revision"] });
+    const again = (await callApi(writable, "count", { prefix: "old/" })).result;
+    const { result } = await callApi(writable, "delete", { prefix: "old/", revision: again["revision"] });
     expect(result).toMatchObject({ kind: "done", keys: 3 });
   });
 
   it("deletes unconditionally only with force: true, and never without --write", async () => {
     await client.put("busy/beat", "");
     for (const guard of [{}, { force: false }, { force: "true" }, { force: true, revision: 1 }]) {
-      expect((await ask(writing, "delete", { prefix: "busy/", ...guard })).status).toBe(400);
+      expect((await callApi(writable, "delete", { prefix: "busy/", ...guard })).status).toBe(400);
     }
     const forced = { prefix: "busy/", force: true };
-    expect((await ask(looking, "delete", forced)).status).toBe(404);
-    expect((await ask(writing, "delete", forced)).result).toMatchObject({ kind: "done", keys: 1 });
+    expect((await callApi(readOnly, "delete", forced)).status).toBe(404);
+    expect((await callApi(writable, "delete", forced)).result).toMatchObject({ kind: "done", keys: 1 });
   });
 });
 
 it("rejects an oversized request, and serves the next request on the connection", async () => {
-  const headers = { "x-litectl-secret": writing.secret };
+  const headers = { "x-litectl-secret": writable.secret };
   const [agent, body] = [new Agent({ keepAlive: true, maxSockets: 1 }), " ".repeat(17 * 1024 * 1024)];
-  const asked = [body, '{"key":"app/name"}'].map((each) => send(writing, "/key", { headers, body: each, agent }));
-  expect((await Promise.all(asked)).map(({ status }) => status)).toEqual([400, 200]);
+  const payload = [body, '{"key":"app/name"}'].map((each) => send(writable, "/key", { headers, body: each, agent }));
+  expect((await Promise.all(payload)).map(({ status }) => status)).toEqual([400, 200]);
   agent.destroy();
 });
 
 it("preserves the bytes of non-UTF-8 keys in requests and responses", async () => {
   const key = Uint8Array.of(0x62, 0xff, 0x2f, 0x00);
   await client.as(bytes).put(key, Uint8Array.of(0, 1, 2));
-  const { result } = await ask(looking, "search", { text: "b\udcff**", isInValues: false });
+  const { result } = await callApi(readOnly, "search", { text: "b\udcff**", isInValues: false });
   expect(result["found"]).toEqual([{ key: "b\udcff/\0", value: "" }]);
-  const found = await ask(looking, "key", { key: "b\udcff/\0" });
+  const found = await callApi(readOnly, "key", { key: "b\udcff/\0" });
   expect(found.result).toMatchObject({ kv: { value: { syntax: "hex", text: expect.stringContaining("00 01 02") } } });
 });
 
 it("times out a search with a pathological pattern, and serves the next request", async () => {
   await client.put(`endless/${"a".repeat(60)}`, "");
-  const { result } = await ask(looking, "search", { text: `endless/${"*a".repeat(20)}b`, isInValues: false });
+  const { result } = await callApi(readOnly, "search", { text: `endless/${"*a".repeat(20)}b`, isInValues: false });
   expect(result["error"]).toMatch(/^matching the pattern against key .* timed out after 1s/);
-  expect(await ask(looking, "key", { key: "app/name" })).toMatchObject({ status: 200 });
+  expect(await callApi(readOnly, "key", { key: "app/name" })).toMatchObject({ status: 200 });
 });
 
 it("serves a snapshot at a single-use URL", async () => {
-  const { result } = await ask(looking, "snapshot", {});
+  const { result } = await callApi(readOnly, "snapshot", {});
   const path = String(result["path"]);
-  const first = await send(looking, path);
+  const first = await send(readOnly, path);
   expect(first.headers["content-disposition"]).toMatch(/^attachment; filename="snapshot-.*\.db"$/);
   expect(first.text.slice(0, 15)).toBe("SQLite format 3");
-  expect(await send(looking, path)).toMatchObject({ status: 404 });
+  expect(await send(readOnly, path)).toMatchObject({ status: 404 });
 });
 
 it("reports a port that is in use, and suggests --port", async () => {
-  const port = new URL(looking.origin).port;
+  const port = new URL(readOnly.origin).port;
   await expect(startConsole(member.endpoint, ["--port", port])).rejects.toThrow(
     `Error: port ${port} is in use: choose another with --port`,
   );

@@ -5,29 +5,33 @@ import { describe, expect, it } from "vitest";
 import { bytes } from "../../src/client/index.js";
 import { residentLitecd } from "../support/member.js";
 import { startConsole } from "./console.js";
-import { hasBrowser, Stage, servers } from "./stage.js";
+import { ConsoleFixture, hasBrowser, servers } from "./fixture.js";
 
-const topOf = async (target: Locator): Promise<number | undefined> => (await target.boundingBox())?.y;
+const topEdge = async (target: Locator): Promise<number | undefined> => (await target.boundingBox())?.y;
 
-const stays = async (line: Locator, grow: () => Promise<unknown>, sign: Locator): Promise<void> => {
+const expectNoShift = async (line: Locator, grow: () => Promise<unknown>, indicator: Locator): Promise<void> => {
   await line.hover();
-  const top = await topOf(line);
+  const top = await topEdge(line);
   await grow();
-  await sign.waitFor({ state: "attached" });
-  expect(await topOf(line)).toBe(top);
+  await indicator.waitFor({ state: "attached" });
+  expect(await topEdge(line)).toBe(top);
 };
 
 describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
-  const stage = new Stage(program);
+  const fixture = new ConsoleFixture(program);
 
   it("renders any key name and value as plain text, and makes no cross-origin requests", async () => {
     const value = '<script>document.title="2"</script>';
-    await stage.put({ '<img src=x onerror="document.title=1">\u0007\u202e/"\'&': value, "b/": "", "b/ c\u00a0 ": "" });
-    await stage.client.as(bytes).put(Uint8Array.of(0x7e, 0xff), Uint8Array.of(0x1f, 0x8b, 8, 0));
-    const page = await stage.open();
+    await fixture.put({
+      '<img src=x onerror="document.title=1">\u0007\u202e/"\'&': value,
+      "b/": "",
+      "b/ c\u00a0 ": "",
+    });
+    await fixture.client.as(bytes).put(Uint8Array.of(0x7e, 0xff), Uint8Array.of(0x1f, 0x8b, 8, 0));
+    const page = await fixture.open();
     await page.getByRole("treeitem", { name: '<img src=x onerror="document.title=1">\\x07\\u202e/' }).click();
     await page.getByRole("treeitem", { name: "\"'&" }).click();
-    await stage.textbox("Value", value).waitFor();
+    await fixture.textbox("Value", value).waitFor();
     await page.getByRole("treeitem", { name: "b/" }).click();
     await page.getByRole("treeitem", { name: "(empty name)" }).waitFor();
     await page.getByRole("row", { name: "␣c\\xa0␣" }).waitFor();
@@ -38,59 +42,63 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     const origins = await page.evaluate(
       "[...new Set(performance.getEntriesByType('resource').map(({ name }) => new URL(name).origin))]",
     );
-    expect(origins).toEqual([stage.running.origin]);
+    expect(origins).toEqual([fixture.running.origin]);
   });
 
   it("compares any two revisions of a key", async () => {
     const revisions: bigint[] = [];
     for (const replicas of [50, 7, 20])
-      revisions.push((await stage.client.put("web", `{"replicas":${replicas}}`)).header.revision);
-    const page = await stage.open("/keys/web");
+      revisions.push((await fixture.client.put("web", `{"replicas":${replicas}}`)).header.revision);
+    const page = await fixture.open("/keys/web");
     for (const at of [2, 0]) await page.getByLabel(`Compare r${revisions[at]}`).check();
-    await stage.textbox(`r${revisions[0]}`, "50").waitFor();
+    await fixture.textbox(`r${revisions[0]}`, "50").waitFor();
     expect(await page.locator(".cm-changedText").allInnerTexts()).toEqual(["50", "20"]);
     expect(await page.getByRole("region", { name: "History" }).innerText()).not.toContain("@@");
   });
 
   it("does not show the history before the value above it has loaded", async () => {
-    await stage.put({ long: "line\n".repeat(20) });
-    const page = await stage.open("/cluster/");
+    await fixture.put({ long: "line\n".repeat(20) });
+    const page = await fixture.open("/cluster/");
     const gate = new EventEmitter();
     const opened = once(gate, "open");
     await page.route("**/editor-*.js", (route) => opened.then(() => route.continue()));
     await page.reload();
-    await Promise.all([page.waitForResponse("**/key"), stage.go("/keys/long")]);
+    await Promise.all([page.waitForResponse("**/key"), fixture.go("/keys/long")]);
     await page.getByRole("treeitem", { name: "long", selected: true }).waitFor();
     expect(await page.getByRole("region", { name: "History" }).count()).toBe(0);
     gate.emit("open");
-    const entry = stage.button(/created/);
-    const top = await topOf(entry);
-    await stage.textbox("Value", "line").waitFor();
+    const entry = fixture.button(/created/);
+    const top = await topEdge(entry);
+    await fixture.textbox("Value", "line").waitFor();
     await page.getByText("Healthy").waitFor();
-    expect(await topOf(entry)).toBe(top);
+    expect(await topEdge(entry)).toBe(top);
   });
 
   it("does not move the row under the pointer while lists grow", async () => {
-    await stage.put({ "a/x": "1", "a/y": "1", "a/z": "1" });
-    const page = await stage.open("/keys/a/x");
-    const [inTree, inHistory] = [page.getByRole("treeitem", { name: /^y/ }), stage.button(/created/).first()];
-    await stays(inTree, () => stage.put({ "a/b": "1" }), page.getByRole("treeitem", { name: /^b/ }));
-    await stays(inHistory, () => stage.put({ "a/x": "2" }), page.getByText("1 newer"));
-    await stage.go("/below/a/");
-    await stays(
+    await fixture.put({ "a/x": "1", "a/y": "1", "a/z": "1" });
+    const page = await fixture.open("/keys/a/x");
+    const [inTree, inHistory] = [page.getByRole("treeitem", { name: /^y/ }), fixture.button(/created/).first()];
+    await expectNoShift(inTree, () => fixture.put({ "a/b": "1" }), page.getByRole("treeitem", { name: /^b/ }));
+    await expectNoShift(inHistory, () => fixture.put({ "a/x": "2" }), page.getByText("1 newer"));
+    await fixture.go("/below/a/");
+    await expectNoShift(
       page.getByRole("row", { name: "Select y" }),
-      () => stage.put({ "a/c": "1" }),
+      () => fixture.put({ "a/c": "1" }),
       page.getByRole("row", { name: "Select c" }),
     );
-    await stage.go("/changes/");
-    await stays(page.getByRole("row", { name: "a/c" }), () => stage.put({ "a/d": "1" }), page.getByText("1 newer"));
+    await fixture.go("/changes/");
+    await expectNoShift(
+      page.getByRole("row", { name: "a/c" }),
+      () => fixture.put({ "a/d": "1" }),
+      page.getByText("1 newer"),
+    );
     await page.mouse.move(0, 0);
     await page.getByRole("row", { name: "created a/d" }).waitFor();
   });
 
   it("marks gaps in the list of changes", async () => {
-    const page = await stage.open("/changes/");
-    await stage.put({ first: "" });
+    const page = await fixture.open("/changes/");
+    await fixture.put({ first: "" });
     await page.getByRole("row", { name: "created first" }).waitFor();
     expect(await page.getByText("may be missing").count()).toBe(0);
     await page.route("**/news", async (route) => {
@@ -101,26 +109,26 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
   });
 
   it("automatically loads what could not be read during an outage", async () => {
-    await stage.put({ "a/x": "the value" });
-    await using running = await startConsole(stage.member.endpoint, ["--command-timeout=1s"]);
-    const page = await stage.open("", { address: running.address });
+    await fixture.put({ "a/x": "the value" });
+    await using running = await startConsole(fixture.member.endpoint, ["--command-timeout=1s"]);
+    const page = await fixture.open("", { address: running.address });
     await page.getByText("Healthy").waitFor();
-    await stage.member.stop();
+    await fixture.member.stop();
     try {
-      await stage.go("/keys/a/x");
+      await fixture.go("/keys/a/x");
       await page.getByRole("banner").getByText("No member is reachable: reads and writes are unavailable").waitFor();
       await page.getByRole("article").getByText("the request to the cluster timed out").waitFor();
     } finally {
-      await stage.member.start();
+      await fixture.member.start();
     }
-    await stage.textbox("Value", "the value").waitFor();
+    await fixture.textbox("Value", "the value").waitFor();
     await page.getByRole("treeitem", { name: /^x/, selected: true }).waitFor();
     await expect.poll(() => page.getByRole("alert").allInnerTexts()).toEqual([]);
   });
 
   it("clears the error of a tree request that fails after the tree was read", async () => {
-    await stage.put({ "a/x": "the value" });
-    const page = await stage.open();
+    await fixture.put({ "a/x": "the value" });
+    const page = await fixture.open();
     await page.getByRole("treeitem", { name: "a/" }).waitFor();
     const held: Route[] = [];
     await page.route("**/level", async (route) => {
@@ -131,7 +139,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     const measured = page.waitForResponse(
       (response) => response.url().endsWith("sizes") && response.request().postDataJSON().prefix === "a/",
     );
-    await stage.go("/keys/a/x");
+    await fixture.go("/keys/a/x");
     await measured;
     await held[0]?.fulfill({ status: 503, headers: { "retry-after": "1" }, json: { error: "a late timeout" } });
     const alert = page.getByRole("alert").getByText("a late timeout");
@@ -141,32 +149,32 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
 
   it("shows either the tree or the key at a width of 390 pixels, at any depth, with live updates", async () => {
     const deep = `${"level/".repeat(30)}the-deepest`;
-    await stage.put({ [deep]: "far down", "shop/motto": "we sell things" });
-    const page = await stage.open("", { viewport: { width: 390, height: 700 } });
+    await fixture.put({ [deep]: "far down", "shop/motto": "we sell things" });
+    const page = await fixture.open("", { viewport: { width: 390, height: 700 } });
     const [tree, panel] = [page.getByRole("tree"), page.getByRole("article")];
     await page.getByRole("treeitem", { name: "shop/" }).click();
     await page.getByRole("treeitem", { name: "motto" }).waitFor();
     expect(await panel.isVisible()).toBe(false);
-    await stage.audit();
+    await fixture.audit();
     await page.getByRole("treeitem", { name: "motto" }).click();
-    await stage.textbox("Value", "we sell things").waitFor();
+    await fixture.textbox("Value", "we sell things").waitFor();
     expect(await tree.isVisible()).toBe(false);
-    await stage.put({ "shop/motto": "we sell everything" });
-    await stage.textbox("Value", "we sell everything").waitFor();
-    await stage.button(/things → we sell everything/).click();
+    await fixture.put({ "shop/motto": "we sell everything" });
+    await fixture.textbox("Value", "we sell everything").waitFor();
+    await fixture.button(/things → we sell everything/).click();
     await page.locator(".cm-deletedChunk").getByText("things").waitFor();
-    await stage.audit();
-    await stage.go(`/keys/${deep}`);
-    await stage.textbox("Value", "far down").waitFor();
-    await stage.button("Back to the tree").click();
+    await fixture.audit();
+    await fixture.go(`/keys/${deep}`);
+    await fixture.textbox("Value", "far down").waitFor();
+    await fixture.button("Back to the tree").click();
     const name = page.getByRole("treeitem", { selected: true }).getByText("the-deepest");
     expect(await name.evaluate((element) => element.scrollWidth <= element.clientWidth)).toBe(true);
-    expect(await topOf(name)).toBeLessThan(700);
+    expect(await topEdge(name)).toBeLessThan(700);
     await page.keyboard.press("ArrowLeft");
-    await stage.button(/^List /).click();
+    await fixture.button(/^List /).click();
     await page.getByRole("row", { name: "the-deepest" }).waitFor();
     for (const view of ["changes", "cluster", "leases", "access"]) {
-      await stage.go(`/${view}/`);
+      await fixture.go(`/${view}/`);
       const main = page.locator("main.page", { hasText: new RegExp(`^${view}`, "i") });
       expect(await main.evaluate((element) => element.scrollWidth), view).toBe(390);
     }
@@ -175,31 +183,31 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
   it.runIf(program === residentLitecd)(
     "shows the keys at an earlier time, compares them with the current keys, and reverts to that time",
     async () => {
-      await stage.put({ "stock/apples": "7", "stock/pears": "3" });
+      await fixture.put({ "stock/apples": "7", "stock/pears": "3" });
       const second = Math.floor(Date.now() / 1000);
       await expect.poll(() => Math.floor(Date.now() / 1000), { interval: 20 }).toBeGreaterThan(second);
-      await stage.put({ "stock/apples": "99" });
-      await stage.client.delete("stock/pears");
-      const page = await stage.open("/keys/stock/apples", { timezoneId: "UTC" });
-      await stage.button("View keys at an earlier time").click();
+      await fixture.put({ "stock/apples": "99" });
+      await fixture.client.delete("stock/pears");
+      const page = await fixture.open("/keys/stock/apples", { timezoneId: "UTC" });
+      await fixture.button("View keys at an earlier time").click();
       // A datetime-local input omits the seconds if they are zero.
       await page
         .getByLabel("Date and time")
         .fill(new Date(second * 1000).toISOString().slice(0, 19).replace(/:00$/, ""));
-      await stage.button("View").click();
+      await fixture.button("View").click();
       await page.getByText(/^Viewing keys as of .*\d\d:\d\d:\d\d, revision/).waitFor();
-      await stage.textbox("Value", "7").waitFor();
-      expect(await stage.button("Edit").count()).toBe(0);
+      await fixture.textbox("Value", "7").waitFor();
+      expect(await fixture.button("Edit").count()).toBe(0);
       await page.getByRole("treeitem", { name: /^stock\/ 2 keys/ }).click();
       await page.getByRole("row", { name: "changed stock/apples 7 → 99" }).waitFor();
       await page.getByRole("row", { name: "deleted stock/pears" }).waitFor();
-      await stage.audit();
-      await stage.button("Revert …").click();
-      await stage.button("Revert").click();
+      await fixture.audit();
+      await fixture.button("Revert …").click();
+      await fixture.button("Revert").click();
       await page.getByText("No changes since this revision.").waitFor();
-      expect((await stage.client.list({ prefix: "stock/" })).kvs.map(({ value }) => value)).toEqual(["7", "3"]);
-      await stage.button("Back to current").click();
-      await stage.button("Latest changes").waitFor();
+      expect((await fixture.client.list({ prefix: "stock/" })).kvs.map(({ value }) => value)).toEqual(["7", "3"]);
+      await fixture.button("Back to current").click();
+      await fixture.button("Latest changes").waitFor();
     },
   );
 });

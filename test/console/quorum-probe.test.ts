@@ -1,8 +1,8 @@
 /** The console's detection of a lost quorum. */
 import { expect, it, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
-import { isOutage } from "../../src/console/host/question.js";
 import { Quorum } from "../../src/console/host/quorum.js";
+import { isOutage } from "../../src/console/host/request-context.js";
 import { freePort } from "../support/free-ports.js";
 
 it("immediately fails a read that needs a quorum while the quorum is known to be lost", async () => {

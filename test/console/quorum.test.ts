@@ -3,13 +3,13 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it, vi } from "vitest";
+import type { ConnectedCluster } from "../../src/admin/connected-cluster.js";
 import { createClient } from "../../src/client/index.js";
 import { keepTokenAlive } from "../../src/console/host/token-refresh.js";
-import type { ReachedCluster } from "../../src/explore/reached-cluster.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { type Program, residentLitecd } from "../support/member.js";
 import { type RunningConsole, startConsole } from "./console.js";
-import { servers } from "./stage.js";
+import { servers } from "./fixture.js";
 
 const eventually = { timeout: 30_000 };
 const latestNews = { below: "" };
@@ -36,9 +36,9 @@ function consoleAsAda(cluster: Cluster): Promise<RunningConsole> {
 }
 
 /** Returns the response body. For an error, `isRetried` is whether the page would retry the request automatically. */
-async function ask({ origin, secret }: RunningConsole, question: string, asked: object): Promise<object> {
+async function callApi({ origin, secret }: RunningConsole, route: string, payload: object): Promise<object> {
   const headers = { "x-litectl-secret": secret };
-  const response = await fetch(`${origin}/${question}`, { method: "POST", headers, body: JSON.stringify(asked) });
+  const response = await fetch(`${origin}/${route}`, { method: "POST", headers, body: JSON.stringify(payload) });
   const body = (await response.json()) as object;
   return response.ok ? body : { ...body, isRetried: response.headers.has("retry-after") };
 }
@@ -49,9 +49,11 @@ describe.concurrent("without a quorum", () => {
     async (program, test) => {
       await using cluster = await clusterWithUser(program);
       await using running = await consoleAsAda(cluster);
-      const stale = (question: string, asked: object, expected: object): Promise<void> =>
-        test.expect.poll(() => ask(running, question, asked), eventually).toMatchObject({ ...expected, isStale: true });
-      const host = (): Promise<object> => ask(running, "key", { key: "app/host" });
+      const stale = (route: string, payload: object, expected: object): Promise<void> =>
+        test.expect
+          .poll(() => callApi(running, route, payload), eventually)
+          .toMatchObject({ ...expected, isStale: true });
+      const host = (): Promise<object> => callApi(running, "key", { key: "app/host" });
       await test.expect.poll(host, eventually).toMatchObject({ kv: { value: { raw: "pg-7" } }, canWrite: true });
 
       await cluster.member(2).stop();
@@ -65,15 +67,15 @@ describe.concurrent("without a quorum", () => {
         stale("search", { text: "pg", isInValues: true }, { found: [{ key: "app/host" }] }),
         stale("download", { key: "app/host" }, { path: expect.any(String) }),
         test.expect
-          .poll(() => ask(running, "history", { key: "app/host" }), eventually)
+          .poll(() => callApi(running, "history", { key: "app/host" }), eventually)
           .toEqual({ error: "this data is unavailable until the cluster has a quorum again", isRetried: true }),
       ]);
       await test.expect
-        .poll(() => ask(running, "key", { key: "secret" }), eventually)
+        .poll(() => callApi(running, "key", { key: "secret" }), eventually)
         .toEqual({ error: "etcdserver: permission denied", isRetried: false });
-      test.expect(await ask(running, "news", latestNews)).toMatchObject({ hasQuorum: false });
+      test.expect(await callApi(running, "news", latestNews)).toMatchObject({ hasQuorum: false });
       await test.expect
-        .poll(() => ask(running, "cluster", { since: 0 }), eventually)
+        .poll(() => callApi(running, "cluster", { since: 0 }), eventually)
         .toMatchObject({
           members: cluster.members.map(({ endpoint, peerUrl }) => ({
             clientUrls: [`http://${endpoint}`],
@@ -82,7 +84,7 @@ describe.concurrent("without a quorum", () => {
         });
 
       await cluster.member(2).start();
-      await test.expect.poll(() => ask(running, "news", latestNews), eventually).toMatchObject({ hasQuorum: true });
+      await test.expect.poll(() => callApi(running, "news", latestNews), eventually).toMatchObject({ hasQuorum: true });
       await test.expect.poll(async () => Object.keys(await host()), eventually).toEqual(["kv", "revision", "canWrite"]);
     },
   );
@@ -94,11 +96,11 @@ describe.concurrent("without a quorum", () => {
     const jwt = `--auth-token=jwt,priv-key=${join(folder, "key")},sign-method=HS256,ttl=3s`;
     await using cluster = await clusterWithUser(residentLitecd, [jwt]);
     await using running = await consoleAsAda(cluster);
-    const host = (): Promise<object> => ask(running, "key", { key: "app/host" });
+    const host = (): Promise<object> => callApi(running, "key", { key: "app/host" });
 
     await cluster.member(2).stop();
     await test.expect
-      .poll(() => ask(running, "news", latestNews), eventually)
+      .poll(() => callApi(running, "news", latestNews), eventually)
       .toMatchObject({
         health: {
           troubles: [{ what: expect.stringMatching(/^No quorum: /), remedy: expect.stringContaining("login") }],
@@ -127,7 +129,7 @@ it.each([
   };
   vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
   try {
-    const refresh = keepTokenAlive(cluster as unknown as ReachedCluster);
+    const refresh = keepTokenAlive(cluster as unknown as ConnectedCluster);
     vi.advanceTimersByTime(120_000);
     refresh[Symbol.dispose]();
     vi.advanceTimersByTime(120_000);

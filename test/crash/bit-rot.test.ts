@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it } from "vitest";
 import { isNightly, repeatCommand, seedOr } from "../support/settings.js";
-import { type Outcome, rotDisks } from "./rot/rot.js";
+import { type Outcome, rotDisks } from "./bit-rot/flip-bits.js";
 
 const count = isNightly ? 500 : 34;
 /** A seed for which no bit flip leads to a wrong response. */
@@ -15,13 +15,13 @@ const strictSeed = 90_754_980;
 const seed = seedOr(strictSeed);
 const changes = 200;
 /** Targeted mode flips only bits that are in use, and hits small tables as often as large ones. */
-const aims = isNightly ? [false, true] : [false];
+const targetingModes = isNightly ? [false, true] : [false];
 
 /** How often each outcome happened, by file. */
 function summary(outcomes: readonly Outcome[]): string {
   const counts = new Map<string, number>();
-  for (const { file, part, when, fate } of outcomes) {
-    const line = `${file} (${part}) ${when}: ${fate}`;
+  for (const { file, part, when, verdict } of outcomes) {
+    const line = `${file} (${part}) ${when}: ${verdict}`;
     counts.set(line, (counts.get(line) ?? 0) + 1);
   }
   return [...counts]
@@ -30,20 +30,20 @@ function summary(outcomes: readonly Outcome[]): string {
     .join("\n");
 }
 
-it.each(aims)(
+it.each(targetingModes)(
   `returns correct data or fails after each of ${count} bit flips, targeted: %s`,
   {
     timeout: 180_000 + count * 2000,
   },
-  (aimed) => {
+  (targeted) => {
     const dir = mkdtempSync(join(tmpdir(), "litecd-rot-"));
     try {
-      const outcomes = [...rotDisks(dir, { seed, count, changes, aimed })];
+      const outcomes = [...rotDisks(dir, { seed, count, changes, targeted })];
       console.log(`${repeatCommand("test/crash/bit-rot")}\n${summary(outcomes)}`);
-      expect(outcomes.filter(({ fate }) => fate === "wrong" || fate === "unclear")).toEqual([]);
+      expect(outcomes.filter(({ verdict }) => verdict === "wrong" || verdict === "unclear")).toEqual([]);
       // Pointers inside a page have no checksum. In rare cases only the scrubber detects their corruption.
       const scrubbedMax = seed === strictSeed && !isNightly ? 0 : Math.ceil(count / 100);
-      expect(outcomes.filter(({ fate }) => fate === "scrubbed").length).toBeLessThanOrEqual(scrubbedMax);
+      expect(outcomes.filter(({ verdict }) => verdict === "scrubbed").length).toBeLessThanOrEqual(scrubbedMax);
     } finally {
       rmSync(dir, { recursive: true });
     }

@@ -15,7 +15,7 @@ const seed = seedOr(1);
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 
 /** Copies the data directory after the first kill, and restores that stale copy after each later kill. */
-async function putBack(directory: string, cycle: number): Promise<void> {
+async function rollBackData(directory: string, cycle: number): Promise<void> {
   const [data, copy] = [join(directory, "data"), join(directory, "copy")];
   if (cycle === 1) return cp(data, copy, { recursive: true });
   await rm(data, { recursive: true });
@@ -26,14 +26,14 @@ describe("a member that is killed under load", () => {
   it(
     `loses no acknowledged write, applies none twice and never lowers its revision over ${cycles} kills`,
     async () => {
-      const again = repeatCommand("test/crash/crash");
+      const reproduce = repeatCommand("test/crash/crash");
       const report = await runCrashes({ program, seed, cycles }).catch((error: unknown) => {
-        throw new Error(`${error instanceof Error ? error.message : String(error)}\nTo reproduce: ${again}`, {
+        throw new Error(`${error instanceof Error ? error.message : String(error)}\nTo reproduce: ${reproduce}`, {
           cause: error,
         });
       });
       console.log(
-        `${report.kills} kills, ${report.revisions} revisions, slowest start ${Math.round(report.slowestStartMs)} ms; ${again}`,
+        `${report.kills} kills, ${report.revisions} revisions, slowest start ${Math.round(report.slowestStartMs)} ms; ${reproduce}`,
       );
       expect(report.kills).toBeGreaterThanOrEqual(cycles);
       expect(report.revisions).toBeGreaterThan(cycles);
@@ -42,7 +42,7 @@ describe("a member that is killed under load", () => {
   );
 
   it("fails the check when its data directory is rolled back to an older state", async () => {
-    const run = runCrashes({ program, seed, cycles: 2, whileDead: putBack });
+    const run = runCrashes({ program, seed, cycles: 2, whileDead: rollBackData });
     await expect(run).rejects.toThrow(/lost|went back|not ready|ended with/);
   });
 });

@@ -1,7 +1,7 @@
 /** Checks that the crash test's ledger detects every kind of anomaly. */
 import { describe, expect, it } from "vitest";
 import { type Change, compareKeys, Ledger, type Revision, replay, type Write } from "./history.js";
-import { Dice, planCycle, Writer } from "./plan.js";
+import { planCycle, SeededRandom, Writer } from "./plan.js";
 
 const put = (key: string, value: string): Change => ({ kind: "put", key, value });
 const write = (id: string, ...changes: Change[]): Write => ({ id, changes });
@@ -13,7 +13,7 @@ const three = write("w-3", put("a", "3"), { kind: "delete", key: "b" });
 
 /** Returns the first random choices of a run as JSON. */
 function choices(seed: number): string {
-  const dice = new Dice(seed);
+  const dice = new SeededRandom(seed);
   const writer = new Writer("w", dice);
   return JSON.stringify(Array.from({ length: 50 }, () => [planCycle(dice), writer.next(() => true)]));
 }
@@ -23,7 +23,7 @@ function ledger(): Ledger {
   const result = new Ledger();
   result.acknowledged(2, one);
   result.acknowledged(3, two);
-  result.leftOpen(three);
+  result.indeterminate(three);
   return result;
 }
 
@@ -31,7 +31,7 @@ describe("the ledger", () => {
   it("accepts that an indeterminate write was applied once", () => {
     const book = ledger();
     expect(book.settle(2, [at(2, one), at(3, two), at(4, three)])).toEqual([]);
-    expect(book.told).toBe(4);
+    expect(book.highestSeenRevision).toBe(4);
     expect(book.settle(2, [at(2, one), at(3, two), at(4, three)])).toEqual([]);
   });
 
@@ -81,7 +81,7 @@ describe("the ledger", () => {
   it("detects the loss of a revision that only a watch had observed", () => {
     const book = ledger();
     book.watched(at(4, three));
-    expect(book.told).toBe(4);
+    expect(book.highestSeenRevision).toBe(4);
     expect(book.settle(2, [at(2, one), at(3, two)])).toEqual([expect.stringMatching(/^lost: a watch had seen/)]);
   });
 
@@ -123,7 +123,7 @@ describe("the plan", () => {
   });
 
   it("generates every kind of write and cycle", () => {
-    const dice = new Dice(1);
+    const dice = new SeededRandom(1);
     const writer = new Writer("w", dice);
     const writes = Array.from({ length: 200 }, () => writer.next(() => true));
     expect(new Set(writes.map(({ changes }) => changes.map(({ kind }) => kind).join("+")))).toEqual(

@@ -46,7 +46,7 @@ export class Ledger {
   }
 
   /** Records an indeterminate write: the call failed because the member died, so the write may or may not have been applied. */
-  leftOpen(write: Write): void {
+  indeterminate(write: Write): void {
     this.#open.push(write);
   }
 
@@ -56,8 +56,8 @@ export class Ledger {
   }
 
   /** The highest revision that any client has seen. The member's revision must never drop below it. */
-  get told(): number {
-    return Math.max(firstRevision - 1, ...this.#lastOf(this.#known), ...this.#lastOf(this.#seen));
+  get highestSeenRevision(): number {
+    return Math.max(firstRevision - 1, ...this.#highestKey(this.#known), ...this.#highestKey(this.#seen));
   }
 
   /** The revisions whose write is known, in order. */
@@ -72,25 +72,25 @@ export class Ledger {
    * appear become known; the others are dropped and must never appear later. Returns a description of each anomaly.
    */
   settle(from: number, delivered: readonly Revision[]): string[] {
-    const wrong = outOfOrder(from, delivered);
+    const anomalies = outOfOrder(from, delivered);
     const used = new Set<string>();
-    for (const revision of delivered) wrong.push(...this.#settleOne(revision, used));
+    for (const revision of delivered) anomalies.push(...this.#settleOne(revision, used));
     const last = delivered.at(-1)?.revision ?? from - 1;
     for (const [revision, write] of this.#known) {
       if (revision > last)
-        wrong.push(
+        anomalies.push(
           `lost: write ${write.id} was acknowledged at revision ${revision}, but the latest revision is ${last}`,
         );
     }
     for (const [revision, changes] of this.#seen) {
       const known = this.#known.get(revision);
-      if (known === undefined) wrong.push(`lost: a watch had seen revision ${revision}`);
+      if (known === undefined) anomalies.push(`lost: a watch had seen revision ${revision}`);
       else if (!same(known.changes, changes))
-        wrong.push(`changed: a watch had seen different changes at revision ${revision}`);
+        anomalies.push(`changed: a watch had seen different changes at revision ${revision}`);
     }
     this.#open = [];
     this.#seen.clear();
-    return wrong;
+    return anomalies;
   }
 
   #settleOne({ revision, changes }: Revision, used: Set<string>): string[] {
@@ -106,7 +106,7 @@ export class Ledger {
     return [];
   }
 
-  #lastOf(map: ReadonlyMap<number, unknown>): number[] {
+  #highestKey(map: ReadonlyMap<number, unknown>): number[] {
     return map.size === 0 ? [] : [[...map.keys()].reduce((a, b) => Math.max(a, b))];
   }
 }

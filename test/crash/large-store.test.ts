@@ -5,7 +5,7 @@
 import { expect, it } from "vitest";
 import { litecd, Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
-import { Dice } from "./plan.js";
+import { SeededRandom } from "./plan.js";
 
 const megabyte = new Uint8Array(2 ** 20);
 /** In MiB. Exceeds the store size above which new keys go to the staging table. */
@@ -13,18 +13,18 @@ const ballast = 70;
 const writers = 8;
 const keysPerWrite = 100;
 /** New keys written between restarts. The first batch is large enough to start merging. */
-const lives = [31_000, 6_000, 6_000];
+const keysPerRun = [31_000, 6_000, 6_000];
 const prefix = { key: Buffer.from("new/"), rangeEnd: Buffer.from("new0") };
 
 /** Maps consecutive numbers to keys that sort far apart, so that each write touches many pages. */
-function keyOf(n: number): string {
+function scatteredKey(n: number): string {
   return `new/${Math.imul(n + 1, 0x9e3779b1) >>> 0}-${n}`;
 }
 
 /** Writes new keys until the member dies. Keys of successful writes go to `acknowledged`, those of failed writes to `open`. */
 async function fill(client: RawClient, next: () => number, { acknowledged, open }: Keys): Promise<void> {
   for (;;) {
-    const keys = Array.from({ length: keysPerWrite }, () => keyOf(next()));
+    const keys = Array.from({ length: keysPerWrite }, () => scatteredKey(next()));
     const success = keys.map((key) => ({
       request: { $case: "requestPut" as const, value: { key: Buffer.from(key) } },
     }));
@@ -44,17 +44,17 @@ interface Keys {
 }
 
 it("a large store keeps its new keys across repeated kills", async () => {
-  const dice = new Dice(30);
+  const dice = new SeededRandom(30);
   await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
   const keys: Keys = { acknowledged: new Set(), open: new Set() };
   let written = 0;
-  for (const [life, keysOfLife] of lives.entries()) {
+  for (const [runIndex, keyCount] of keysPerRun.entries()) {
     await member.start();
     const client = rawClient(member.endpoint);
-    if (life === 0) {
+    if (runIndex === 0) {
       for (let n = 0; n < ballast; n += 1) await client.put({ key: Buffer.from(`ballast/${n}`), value: megabyte });
     }
-    const end = written + keysOfLife + dice.below(3_000);
+    const end = written + keyCount + dice.below(3_000);
     const next = (): number => {
       if (written === end) void member.end("SIGKILL");
       return written++;

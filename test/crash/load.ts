@@ -11,7 +11,7 @@ const decoder = new TextDecoder();
 const prefix = { key: encoder.encode("crash/"), rangeEnd: encoder.encode("crash0") };
 
 /** State that the writers share from one start of the member until its kill. */
-export interface Life {
+export interface Workload {
   readonly client: RawClient;
   readonly ledger: Ledger;
   /** Keys that exist, kept up to date by the writer that owns them. */
@@ -23,22 +23,22 @@ export interface Life {
 }
 
 /** Writes sequentially until a call fails. Rejects if a call fails although the member was not killed. */
-export async function keepWriting(writer: Writer, life: Life): Promise<void> {
+export async function keepWriting(writer: Writer, workload: Workload): Promise<void> {
   for (;;) {
-    const write = writer.next((key) => life.keys.has(key));
+    const write = writer.next((key) => workload.keys.has(key));
     try {
-      const revision = await send(life.client, write);
-      life.ledger.acknowledged(revision, write);
+      const revision = await send(workload.client, write);
+      workload.ledger.acknowledged(revision, write);
     } catch (error) {
-      life.ledger.leftOpen(write);
-      if (life.dying) return;
+      workload.ledger.indeterminate(write);
+      if (workload.dying) return;
       throw new Error(`a write failed although the member was not killed`, { cause: error });
     }
     for (const change of write.changes) {
-      if (change.kind === "put") life.keys.add(change.key);
-      else life.keys.delete(change.key);
+      if (change.kind === "put") workload.keys.add(change.key);
+      else workload.keys.delete(change.key);
     }
-    life.acknowledged();
+    workload.acknowledged();
   }
 }
 
@@ -46,8 +46,8 @@ export async function keepWriting(writer: Writer, life: Life): Promise<void> {
  * Watches all keys starting at revision `from` and records the events in the ledger. When the watch ends, resolves to the revision to
  * resume from.
  */
-export async function keepWatching(from: number, life: Life): Promise<number> {
-  const stream = life.client.watch();
+export async function keepWatching(from: number, workload: Workload): Promise<number> {
+  const stream = workload.client.watch();
   stream.send({ requestUnion: { $case: "createRequest", value: { ...prefix, startRevision: BigInt(from) } } });
   let next = from;
   for (;;) {
@@ -56,12 +56,12 @@ export async function keepWatching(from: number, life: Life): Promise<number> {
       response = await stream.next(60_000);
     } catch (error) {
       stream.cancel();
-      if (life.dying) return next;
+      if (workload.dying) return next;
       throw new Error("the watch ended although the member was not killed", { cause: error });
     }
-    for (const revision of revisionsOf(response)) {
+    for (const revision of groupByRevision(response)) {
       if (revision.revision !== next) throw new Error(`the watch delivered ${revision.revision} instead of ${next}`);
-      life.ledger.watched(revision);
+      workload.ledger.watched(revision);
       next++;
     }
   }
@@ -74,8 +74,8 @@ export async function readHistory(client: RawClient, { from, to }: { from: numbe
   const delivered: Revision[] = [];
   const created = await stream.next();
   if (created.canceled) throw new Error(`the watch from revision ${from} was canceled: ${created.cancelReason}`);
-  delivered.push(...revisionsOf(created));
-  while ((delivered.at(-1)?.revision ?? from - 1) < to) delivered.push(...revisionsOf(await stream.next()));
+  delivered.push(...groupByRevision(created));
+  while ((delivered.at(-1)?.revision ?? from - 1) < to) delivered.push(...groupByRevision(await stream.next()));
   stream.cancel();
   return delivered;
 }
@@ -129,18 +129,18 @@ function operation(change: Change): RequestOp {
 }
 
 /** Groups the events of one response by revision. A revision that is split across two responses appears as a duplicate. */
-function revisionsOf({ events }: WatchResponse): Revision[] {
+function groupByRevision({ events }: WatchResponse): Revision[] {
   const revisions: { revision: number; changes: Change[] }[] = [];
   for (const event of events) {
     const revision = Number(event.kv?.modRevision);
     const last = revisions.at(-1);
-    if (last?.revision === revision) last.changes.push(changeOf(event));
-    else revisions.push({ revision, changes: [changeOf(event)] });
+    if (last?.revision === revision) last.changes.push(toChange(event));
+    else revisions.push({ revision, changes: [toChange(event)] });
   }
   return revisions;
 }
 
-function changeOf({ type, kv }: Event): Change {
+function toChange({ type, kv }: Event): Change {
   const key = decoder.decode(kv?.key);
   return type === Event_EventType.DELETE
     ? { kind: "delete", key }

@@ -2,7 +2,7 @@
 import type { Change, Write } from "./history.js";
 
 /** A small PRNG with 32 bits of state, so that a printed seed reproduces the same choices. */
-export class Dice {
+export class SeededRandom {
   #state: number;
 
   constructor(seed: number) {
@@ -19,41 +19,41 @@ export class Dice {
   }
 }
 
-const keysOfWriter = 6;
+const keysPerWriter = 6;
 
 /** Generates the writes of one writer. No other writer touches its keys, so the set of existing keys is always known. */
 export class Writer {
   readonly #name: string;
-  readonly #dice: Dice;
+  readonly #rng: SeededRandom;
   #sequence = 0;
 
-  constructor(name: string, dice: Dice) {
+  constructor(name: string, rng: SeededRandom) {
     this.#name = name;
-    this.#dice = dice;
+    this.#rng = rng;
   }
 
   /** Returns the next write. `exists` reports whether one of this writer's keys exists. */
   next(exists: (key: string) => boolean): Write {
     const id = `${this.#name}-${++this.#sequence}`;
-    const draw = this.#dice.below(10);
+    const draw = this.#rng.below(10);
     if (draw < 5) return { id, changes: [this.#put(this.#key(), id)] };
     const [first, second] = this.#twoKeys();
     if (draw < 8) return { id, changes: [this.#put(first, id), this.#put(second, id)] };
-    const doomed: Change[] = exists(second) ? [{ kind: "delete", key: second }] : [];
-    return { id, changes: [this.#put(first, id), ...doomed] };
+    const deletion: Change[] = exists(second) ? [{ kind: "delete", key: second }] : [];
+    return { id, changes: [this.#put(first, id), ...deletion] };
   }
 
   #put(key: string, id: string): Change {
-    return { kind: "put", key, value: `${id} ${".".repeat(this.#dice.below(300))}` };
+    return { kind: "put", key, value: `${id} ${".".repeat(this.#rng.below(300))}` };
   }
 
   #key(): string {
-    return `crash/${this.#name}/${this.#dice.below(keysOfWriter)}`;
+    return `crash/${this.#name}/${this.#rng.below(keysPerWriter)}`;
   }
 
   #twoKeys(): [string, string] {
-    const first = this.#dice.below(keysOfWriter);
-    const second = (first + 1 + this.#dice.below(keysOfWriter - 1)) % keysOfWriter;
+    const first = this.#rng.below(keysPerWriter);
+    const second = (first + 1 + this.#rng.below(keysPerWriter - 1)) % keysPerWriter;
     return [`crash/${this.#name}/${first}`, `crash/${this.#name}/${second}`];
   }
 }
@@ -71,13 +71,13 @@ export interface CyclePlan {
   readonly grantLease: boolean;
 }
 
-export function planCycle(dice: Dice): CyclePlan {
+export function planCycle(rng: SeededRandom): CyclePlan {
   return {
-    killAfterAcks: 1 + dice.below(dice.below(4) === 0 ? 10 : 250),
-    killDelayMs: dice.below(4),
-    killAgainAfterMs: dice.below(5) === 0 ? dice.below(300) : undefined,
-    compact: dice.below(6) === 0,
-    defragment: dice.below(12) === 0,
-    grantLease: dice.below(3) === 0,
+    killAfterAcks: 1 + rng.below(rng.below(4) === 0 ? 10 : 250),
+    killDelayMs: rng.below(4),
+    killAgainAfterMs: rng.below(5) === 0 ? rng.below(300) : undefined,
+    compact: rng.below(6) === 0,
+    defragment: rng.below(12) === 0,
+    grantLease: rng.below(3) === 0,
   };
 }

@@ -3,8 +3,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { Member, type Program } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { compareKeys, firstRevision, Ledger, replay } from "./history.js";
-import { compactedBelow, keepWatching, keepWriting, type Life, readHistory, readKeys } from "./load.js";
-import { type CyclePlan, Dice, planCycle, Writer } from "./plan.js";
+import { compactedBelow, keepWatching, keepWriting, readHistory, readKeys, type Workload } from "./load.js";
+import { type CyclePlan, planCycle, SeededRandom, Writer } from "./plan.js";
 
 export interface CrashRun {
   readonly program: Program;
@@ -27,13 +27,13 @@ const writerCount = 4;
 /** Runs all cycles. Rejects at the first restart that shows anomalies, and lists them. */
 export async function runCrashes({ program, seed, cycles, flags = [], whileDead }: CrashRun): Promise<CrashReport> {
   await using member = await Member.create(program, flags);
-  const loop = new CrashLoop(member, new Dice(seed));
+  const loop = new CrashLoop(member, new SeededRandom(seed));
   let slowestStartMs = await member.start();
   for (let cycle = 1; cycle <= cycles; cycle++) {
     try {
-      await loop.live();
+      await loop.runUntilKilled();
       await whileDead?.(member.directory, cycle);
-      slowestStartMs = Math.max(slowestStartMs, await loop.rise());
+      slowestStartMs = Math.max(slowestStartMs, await loop.restart());
       await loop.verify();
     } catch (error) {
       const why = error instanceof Error ? error.message : String(error);
@@ -57,20 +57,20 @@ interface Fingerprint {
 }
 
 /** A lease grant or compaction, whose outcome may be unknown because of the kill. */
-interface Upkeep<T> {
+interface MaintenanceRequest<T> {
   readonly value: T;
   acknowledged: boolean;
 }
 
 class CrashLoop {
   readonly #member: Member;
-  readonly #dice: Dice;
+  readonly #rng: SeededRandom;
   readonly #ledger = new Ledger();
   readonly #writers: readonly Writer[];
   #plan: CyclePlan;
   #keys = new Set<string>();
-  #leases: Upkeep<bigint>[] = [];
-  #compaction: Upkeep<number> | undefined;
+  #leases: MaintenanceRequest<bigint>[] = [];
+  #compaction: MaintenanceRequest<number> | undefined;
   #compacted = 0;
   /** Revision at which the watch resumes after a restart. */
   #watchFrom = firstRevision;
@@ -81,30 +81,33 @@ class CrashLoop {
   revision = firstRevision - 1;
   kills = 0;
 
-  constructor(member: Member, dice: Dice) {
+  constructor(member: Member, rng: SeededRandom) {
     this.#member = member;
-    this.#dice = dice;
-    this.#plan = planCycle(dice);
-    this.#writers = Array.from({ length: writerCount }, (_, at) => new Writer(`w${at}`, new Dice(dice.below(2 ** 31))));
+    this.#rng = rng;
+    this.#plan = planCycle(rng);
+    this.#writers = Array.from(
+      { length: writerCount },
+      (_, at) => new Writer(`w${at}`, new SeededRandom(rng.below(2 ** 31))),
+    );
   }
 
   /** Runs the writers, a watch and maintenance requests until enough writes are acknowledged, then kills the member. */
-  async live(): Promise<void> {
-    this.#plan = planCycle(this.#dice);
+  async runUntilKilled(): Promise<void> {
+    this.#plan = planCycle(this.#rng);
     const client = rawClient(this.#member.endpoint);
     const { killAfterAcks, killDelayMs } = this.#plan;
     const shared = { client, ledger: this.#ledger, keys: this.#keys, dying: false };
     try {
-      let life: Life = { ...shared, acknowledged: () => undefined };
+      let workload: Workload = { ...shared, acknowledged: () => undefined };
       const enough = new Promise<void>((resolve) => {
         let acks = 0;
-        life = Object.assign(shared, { acknowledged: () => void (++acks === killAfterAcks && resolve()) });
+        workload = Object.assign(shared, { acknowledged: () => void (++acks === killAfterAcks && resolve()) });
       });
-      const writing = this.#writers.map((writer) => keepWriting(writer, life));
-      const all = Promise.all([keepWatching(this.#watchFrom, life), this.#upkeep(life), ...writing]);
+      const writing = this.#writers.map((writer) => keepWriting(writer, workload));
+      const all = Promise.all([keepWatching(this.#watchFrom, workload), this.#runMaintenance(workload), ...writing]);
       await Promise.race([enough, all]);
       await delay(killDelayMs);
-      life.dying = true;
+      workload.dying = true;
       await this.#kill();
       [this.#watchFrom] = await all;
     } finally {
@@ -113,7 +116,7 @@ class CrashLoop {
   }
 
   /** Restarts the member, sometimes killing it once more during startup. Resolves to the startup time in ms. */
-  async rise(): Promise<number> {
+  async restart(): Promise<number> {
     const { killAgainAfterMs } = this.#plan;
     if (killAgainAfterMs !== undefined) {
       // The kill may come before or just after the member is ready; both cases are wanted.
@@ -130,14 +133,15 @@ class CrashLoop {
     const client = rawClient(this.#member.endpoint);
     try {
       const { revision, keys } = await readKeys(client);
-      const { told } = this.#ledger;
-      const wrong = revision < told ? [`the revision went back from ${told} to ${revision}`] : [];
-      wrong.push(...(await this.#checkIdentity(client)), ...(await this.#checkCompaction(client)));
+      const { highestSeenRevision } = this.#ledger;
+      const anomalies =
+        revision < highestSeenRevision ? [`the revision went back from ${highestSeenRevision} to ${revision}`] : [];
+      anomalies.push(...(await this.#checkIdentity(client)), ...(await this.#checkCompaction(client)));
       const from = Math.max(firstRevision, this.#compacted + 1);
       const delivered = revision < from ? [] : await readHistory(client, { from, to: revision });
-      wrong.push(...this.#ledger.settle(from, delivered), ...compareKeys(replay(this.#ledger.history), keys));
-      wrong.push(...(await this.#checkLeases(client)), ...(await this.#checkHash(client, revision)));
-      if (wrong.length > 0) throw new Error(wrong.slice(0, 20).join("\n"));
+      anomalies.push(...this.#ledger.settle(from, delivered), ...compareKeys(replay(this.#ledger.history), keys));
+      anomalies.push(...(await this.#checkLeases(client)), ...(await this.#checkHash(client, revision)));
+      if (anomalies.length > 0) throw new Error(anomalies.slice(0, 20).join("\n"));
       this.revision = revision;
       this.#keys = new Set(keys.keys());
     } finally {
@@ -151,24 +155,24 @@ class CrashLoop {
   }
 
   /** Grants a lease, compacts and defragments concurrently with the writes. */
-  async #upkeep(life: Life): Promise<void> {
+  async #runMaintenance(workload: Workload): Promise<void> {
     try {
       if (this.#plan.grantLease) {
-        const lease = { value: BigInt(1 + this.#dice.below(2 ** 31)), acknowledged: false };
+        const lease = { value: BigInt(1 + this.#rng.below(2 ** 31)), acknowledged: false };
         this.#leases.push(lease);
-        await life.client.leaseGrant({ ID: lease.value, TTL: 100_000n });
+        await workload.client.leaseGrant({ ID: lease.value, TTL: 100_000n });
         lease.acknowledged = true;
       }
       if (this.#plan.compact && this.revision > this.#compacted + 1) {
         // A compaction at revision 1 removes nothing and cancels no watch.
         const last = Math.max(this.#compacted, firstRevision - 1);
-        this.#compaction = { value: last + 1 + this.#dice.below(this.revision - last), acknowledged: false };
-        await life.client.compact({ revision: BigInt(this.#compaction.value) });
+        this.#compaction = { value: last + 1 + this.#rng.below(this.revision - last), acknowledged: false };
+        await workload.client.compact({ revision: BigInt(this.#compaction.value) });
         this.#compaction.acknowledged = true;
       }
-      if (this.#plan.defragment) await life.client.defragment();
+      if (this.#plan.defragment) await workload.client.defragment();
     } catch (error) {
-      if (!life.dying)
+      if (!workload.dying)
         throw new Error("a maintenance request failed although the member was not killed", { cause: error });
     }
   }
@@ -177,12 +181,12 @@ class CrashLoop {
     const { header } = await client.status();
     const term = header?.raftTerm ?? 0n;
     const identity = `${header?.clusterId}/${header?.memberId}`;
-    const wrong = term < this.#term ? [`the term went back from ${this.#term} to ${term}`] : [];
+    const anomalies = term < this.#term ? [`the term went back from ${this.#term} to ${term}`] : [];
     if (identity !== (this.#identity ?? identity))
-      wrong.push(`the member's identity changed from ${this.#identity} to ${identity}`);
+      anomalies.push(`the member's identity changed from ${this.#identity} to ${identity}`);
     this.#term = term;
     this.#identity = identity;
-    return wrong;
+    return anomalies;
   }
 
   async #checkCompaction(client: RawClient): Promise<string[]> {
@@ -191,9 +195,9 @@ class CrashLoop {
     this.#compaction = undefined;
     const found = await compactedBelow(client);
     const possible = acknowledged ? [value] : [value, this.#compacted];
-    const wrong = possible.includes(found) ? [] : [`compacted at ${found}, expected ${possible.join(" or ")}`];
+    const anomalies = possible.includes(found) ? [] : [`compacted at ${found}, expected ${possible.join(" or ")}`];
     this.#compacted = found;
-    return wrong;
+    return anomalies;
   }
 
   async #checkLeases(client: RawClient): Promise<string[]> {
@@ -208,14 +212,14 @@ class CrashLoop {
 
   async #checkHash(client: RawClient, revision: number): Promise<string[]> {
     const before = this.#fingerprint;
-    const wrong: string[] = [];
+    const anomalies: string[] = [];
     if (before !== undefined && before.compacted === this.#compacted) {
       const { hash } = await client.hashKv({ revision: BigInt(before.revision) });
       if (hash !== before.hash)
-        wrong.push(`the hash of revision ${before.revision} changed from ${before.hash} to ${hash}`);
+        anomalies.push(`the hash of revision ${before.revision} changed from ${before.hash} to ${hash}`);
     }
     const { hash } = await client.hashKv({ revision: BigInt(revision) });
     this.#fingerprint = { revision, hash, compacted: this.#compacted };
-    return wrong;
+    return anomalies;
   }
 }

@@ -17,7 +17,7 @@ import { compiler } from "../support/slow-disk.js";
 
 const snapshots = isNightly ? 2000 : 90;
 const keys = 500;
-const keptRevisions = 1000;
+const retainedRevisions = 1000;
 const canPreload = process.platform === "linux" && isInstalled(compiler);
 
 function withPauses(program: Program, dir: string): Program {
@@ -28,7 +28,7 @@ function withPauses(program: Program, dir: string): Program {
 }
 
 /** Every revision is one put, so the counts follow from the revision. This does not rely on `snapshot verify`. */
-function expectWhole(file: string, acknowledged: number): void {
+function expectConsistent(file: string, acknowledged: number): void {
   const database = new BetterSqlite3(file, { readonly: true });
   const one = (sql: string) => database.prepare(sql).pluck().get();
   try {
@@ -68,7 +68,7 @@ it.skipIf(!canPreload)(
       while (!run.isOver) {
         const revision = await put();
         // Keeps the snapshots small and causes free pages to be reused.
-        if (revision % keptRevisions === 0) await writer.compact(BigInt(revision - keptRevisions / 2));
+        if (revision % retainedRevisions === 0) await writer.compact(BigInt(revision - retainedRevisions / 2));
       }
     };
     const save = async (file: string) => {
@@ -76,7 +76,7 @@ it.skipIf(!canPreload)(
         run.left -= 1;
         const { acknowledged } = run;
         await saver.maintenance.snapshot().save(join(dir, file));
-        expectWhole(join(dir, file), acknowledged);
+        expectConsistent(join(dir, file), acknowledged);
       }
     };
     await put();

@@ -18,7 +18,7 @@ import { bootstrapProblem } from "../../src/server/config/bootstrap-checks.js";
 import { parseConfig } from "../../src/server/config/parse.js";
 import { StorageFailure } from "../../src/server/sqlite/failure.js";
 import { isInstalled } from "../support/programs.js";
-import { runDescribed } from "./loopback.js";
+import { startMembers } from "./loopback.js";
 
 const run = promisify(execFile);
 const deploy = fileURLToPath(new URL("../../deploy/", import.meta.url));
@@ -34,7 +34,7 @@ describe("every YAML file", () => {
 });
 
 /** Whether a key is `$schema` or `id`. The compose schema uses these as in an older JSON Schema draft than the rest of it. */
-function isName(key: string, value: unknown): boolean {
+function isLegacyKeyword(key: string, value: unknown): boolean {
   return ["$schema", "id"].includes(key) && typeof value === "string";
 }
 
@@ -45,7 +45,7 @@ describe("the compose file", () => {
 
   it("conforms to the compose schema", async () => {
     const schema = JSON.parse(JSON.stringify(composeSchema), (key, value: unknown) =>
-      isName(key, value) ? undefined : value,
+      isLegacyKeyword(key, value) ? undefined : value,
     ) as object;
     const validator = new Ajv2019({ strict: false, logger: false }).compile(schema);
     validator(parse(await read("docker-compose.yml"), { merge: true }));
@@ -65,7 +65,7 @@ describe("the compose file", () => {
   it("describes three members that form a cluster", async () => {
     const { services } = parse(await read("docker-compose.yml"), { merge: true }) as Compose;
     const members = Object.entries(services).map(([host, { environment: env }]) => ({ host, args: [], env }));
-    await using cluster = await runDescribed(members, "/var/lib/litecd");
+    await using cluster = await startMembers(members, "/var/lib/litecd");
     await using client = createClient({ endpoints: cluster.endpoints });
     await client.put("composed", "yes", { timeoutMs: 60_000 });
     expect((await client.cluster.members()).map(({ name }) => name).toSorted()).toEqual(["m1", "m2", "m3"]);

@@ -7,7 +7,7 @@ import { freePorts } from "../support/free-ports.js";
 import { litecd } from "../support/member.js";
 
 /** A member's flags and environment variables, as written in the file. */
-export interface Described {
+export interface MemberSpec {
   /** The host name that the other members use for this member. */
   readonly host: string;
   readonly args: readonly string[];
@@ -22,10 +22,10 @@ export interface Running extends AsyncDisposable {
 const ready = "ready to serve client requests";
 
 /** Starts all members with the file's flags, substituting hosts, ports and directories. Resolves when all are ready. */
-export async function runDescribed(members: readonly Described[], dataRoot: string): Promise<Running> {
+export async function startMembers(members: readonly MemberSpec[], dataRoot: string): Promise<Running> {
   const directory = await mkdtemp(join(tmpdir(), "litecd-deploy-"));
   const ports = await freePorts(2 * members.length);
-  const portOf = (host: string, port: string): number | undefined =>
+  const localPort = (host: string, port: string): number | undefined =>
     ports[2 * members.findIndex((member) => member.host === host) + (port === "2380" ? 1 : 0)];
   const children: ChildProcess[] = [];
   const dispose = async (): Promise<void> => {
@@ -34,30 +34,30 @@ export async function runDescribed(members: readonly Described[], dataRoot: stri
   };
   try {
     const starts = members.map(({ host, args, env }) => {
-      const here = (text: string): string =>
+      const localize = (text: string): string =>
         text
           .replaceAll(dataRoot, join(directory, host))
           .replaceAll(/([\w.-]+):(2379|2380)/g, (_whole, name: string, port: string) => {
-            return `127.0.0.1:${portOf(name === "0.0.0.0" ? host : name, port)}`;
+            return `127.0.0.1:${localPort(name === "0.0.0.0" ? host : name, port)}`;
           });
-      const told = Object.fromEntries(Object.entries(env).map(([name, value]) => [name, here(value)]));
-      const child = spawn(litecd.command, [...litecd.args, ...args.map(here)], {
-        env: { PATH: process.env["PATH"], ...told },
+      const localEnv = Object.fromEntries(Object.entries(env).map(([name, value]) => [name, localize(value)]));
+      const child = spawn(litecd.command, [...litecd.args, ...args.map(localize)], {
+        env: { PATH: process.env["PATH"], ...localEnv },
         stdio: ["ignore", "ignore", "pipe"],
       });
       children.push(child);
-      return serves(child);
+      return waitUntilReady(child);
     });
     await Promise.all(starts);
   } catch (error) {
     await dispose();
     throw error;
   }
-  const endpoints = members.map(({ host }) => `127.0.0.1:${portOf(host, "2379")}`);
+  const endpoints = members.map(({ host }) => `127.0.0.1:${localPort(host, "2379")}`);
   return { endpoints, [Symbol.asyncDispose]: dispose };
 }
 
-function serves(child: ChildProcess): Promise<void> {
+function waitUntilReady(child: ChildProcess): Promise<void> {
   let log = "";
   return new Promise((resolve, reject) => {
     child.stderr?.on("data", (chunk: Buffer) => {

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, it } from "vitest";
-import { clusterIdOf, memberIdOf } from "../../src/server/config/bootstrap-checks.js";
+import { computeClusterId, computeMemberId } from "../../src/server/config/bootstrap-checks.js";
 import { freePorts } from "../support/free-ports.js";
 import { etcdIn, litecd, Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
@@ -26,7 +26,10 @@ async function operationsAddresses(): Promise<Substitutions> {
   for (;;) {
     const actual = (await freePorts(documented.length)).map((port) => `127.0.0.1:${port}`);
     const members = [1, 3, 5].map((at) => ({ name: "", peerUrls: [`http://${actual[at]}`] }));
-    const ids = [clusterIdOf(members, "shop"), ...members.map(({ peerUrls }) => memberIdOf(peerUrls, "shop"))];
+    const ids = [
+      computeClusterId(members, "shop"),
+      ...members.map(({ peerUrls }) => computeMemberId(peerUrls, "shop")),
+    ];
     if (ids.some((id) => id < 2n ** 60n)) continue;
     const substitutions = new Substitutions();
     for (const [at, address] of documented.entries()) substitutions.set(address, actual[at] ?? "");

@@ -10,8 +10,8 @@ import { litecd, litectl } from "../support/member.js";
 it("a three-member cluster loses no writes when the leader is killed and then all members restart", async () => {
   const cluster = await Cluster.start({ program: litecd, size: 3 });
   onTestFinished(() => cluster.dispose());
-  const command = async (...words: string[]) => {
-    const args = [...litectl.args, "--endpoints", cluster.endpoints.join(), "--command-timeout=30s", ...words];
+  const command = async (...commandArgs: string[]) => {
+    const args = [...litectl.args, "--endpoints", cluster.endpoints.join(), "--command-timeout=30s", ...commandArgs];
     return (await promisify(execFile)(litectl.command, args)).stdout;
   };
   await using client = createClient({ endpoints: [...cluster.endpoints] });

@@ -35,13 +35,13 @@ export class Coverage {
   takeNew(): boolean {
     const before = this.#reached;
     for (const { counts, seen } of this.#lists) {
-      for (let way = 0; way < counts.length; way += 1) {
-        const count = counts[way] ?? 0;
+      for (let branch = 0; branch < counts.length; branch += 1) {
+        const count = counts[branch] ?? 0;
         if (count === 0) continue;
-        counts[way] = 0;
-        const mark = 1 << classOf(count);
-        if (((seen[way] ?? 0) & mark) !== 0) continue;
-        seen[way] = (seen[way] ?? 0) | mark;
+        counts[branch] = 0;
+        const mark = 1 << bucketIndex(count);
+        if (((seen[branch] ?? 0) & mark) !== 0) continue;
+        seen[branch] = (seen[branch] ?? 0) | mark;
         this.#reached += 1;
       }
     }
@@ -49,7 +49,7 @@ export class Coverage {
   }
 }
 
-function classOf(count: number): number {
+function bucketIndex(count: number): number {
   const index = bounds.findIndex((bound) => count <= bound);
   return index === -1 ? bounds.length : index;
 }

@@ -7,17 +7,22 @@ import { loadTarget, targetNames } from "./targets/index.js";
 
 const regressions = new URL("regressions/", import.meta.url);
 
-function knownOf(name: string): readonly Uint8Array[] {
+function regressionInputs(name: string): readonly Uint8Array[] {
   const directory = new URL(`${name}/`, regressions);
   return existsSync(directory) ? readdirSync(directory).map((file) => readFileSync(new URL(file, directory))) : [];
 }
 
-const blind = { seed: 1, begins: () => undefined, coverage: undefined };
+const withoutCoverage = { seed: 1, onRunStart: () => undefined, coverage: undefined };
 
 describe("fuzz targets", () => {
   it.each(targetNames)("%s", async (name) => {
     const target = await loadTarget(name);
-    const { runs, finding } = await search({ ...blind, target, known: knownOf(name), goesOn: (count) => count < 1000 });
+    const { runs, finding } = await search({
+      ...withoutCoverage,
+      target,
+      known: regressionInputs(name),
+      shouldContinue: (count) => count < 1000,
+    });
     expect(finding).toBeUndefined();
     expect(runs).toBeGreaterThanOrEqual(1000);
   });
@@ -32,14 +37,19 @@ describe("the fuzzer", () => {
   };
 
   it("finds a failing input and minimizes it", async () => {
-    const { finding } = await search({ ...blind, target: broken, known: [], goesOn: (count) => count < 10_000 });
+    const { finding } = await search({
+      ...withoutCoverage,
+      target: broken,
+      known: [],
+      shouldContinue: (count) => count < 10_000,
+    });
     expect(Buffer.from(finding?.input ?? []).toString()).toBe("needle");
     expect(String(finding?.error)).toContain("the input does not contain the needle");
   });
 
   it("runs regression inputs before any mutation", async () => {
     const known = [Buffer.from("a needle of old")];
-    const { runs, finding } = await search({ ...blind, target: broken, known, goesOn: () => false });
+    const { runs, finding } = await search({ ...withoutCoverage, target: broken, known, shouldContinue: () => false });
     expect([runs, Buffer.from(finding?.input ?? []).toString()]).toEqual([3, "a needle of old"]);
   });
 });

@@ -11,7 +11,7 @@ import { buildWorker, root } from "./build.js";
 import { SharedInput } from "./shared-input.js";
 import { targetNames } from "./targets/index.js";
 
-export interface WorkerOrder {
+export interface WorkerOptions {
   readonly name: string;
   readonly seed: number;
   readonly seconds: number;
@@ -28,7 +28,7 @@ export interface WorkerReport {
 
 /** A run that takes more CPU time than this is a finding, because a slow parser lets a client block the server. */
 const hangMs = 5_000;
-const lookMs = 500;
+const hangCheckIntervalMs = 500;
 const heapMaxMiB = 512;
 
 const { values } = parseArgs({
@@ -39,11 +39,11 @@ const { values } = parseArgs({
     jobs: { type: "string", default: "2" },
   },
 });
-const seed = wholeNumber("seed", values.seed);
-const seconds = wholeNumber("seconds", values.seconds);
-const jobs = wholeNumber("jobs", values.jobs);
+const seed = parseInteger("seed", values.seed);
+const seconds = parseInteger("seconds", values.seconds);
+const jobs = parseInteger("jobs", values.jobs);
 const bundle = await buildWorker();
-const waiting = chosen(values.targets);
+const waiting = selectTargets(values.targets);
 let findings = 0;
 await Promise.all(Array.from({ length: jobs }, work));
 if (findings > 0) process.exitCode = 1;
@@ -53,13 +53,13 @@ async function work(): Promise<void> {
     const { runs, corpus, reached, finding } = await fuzz(name);
     const what = `${runs} runs, ${reached} coverage features, ${corpus} inputs in the corpus`;
     console.log(`${finding === undefined ? "ok   " : "FAIL "} ${name.padEnd(12)} seed ${seed}: ${what}`);
-    if (finding !== undefined) tell(name, finding);
+    if (finding !== undefined) reportFinding(name, finding);
   }
 }
 
-function tell(name: string, { input, what }: NonNullable<WorkerReport["finding"]>): void {
+function reportFinding(name: string, { input, what }: NonNullable<WorkerReport["finding"]>): void {
   findings += 1;
-  const directory = regressionsOf(name);
+  const directory = regressionDirectory(name);
   mkdirSync(directory, { recursive: true });
   const file = join(directory, `${createHash("sha256").update(input).digest("hex").slice(0, 12)}.bin`);
   writeFileSync(file, input);
@@ -68,8 +68,8 @@ function tell(name: string, { input, what }: NonNullable<WorkerReport["finding"]
 
 function fuzz(name: string): Promise<WorkerReport> {
   const shared = new SharedInput();
-  const order: WorkerOrder = { name, seed, seconds, known: known(name), memory: shared.memory };
-  const worker = new Worker(bundle, { workerData: order, resourceLimits: { maxOldGenerationSizeMb: heapMaxMiB } });
+  const options: WorkerOptions = { name, seed, seconds, known: known(name), memory: shared.memory };
+  const worker = new Worker(bundle, { workerData: options, resourceLimits: { maxOldGenerationSizeMb: heapMaxMiB } });
   return new Promise((resolve) => {
     let runs = -1;
     const end = (report: WorkerReport): void => {
@@ -77,7 +77,7 @@ function fuzz(name: string): Promise<WorkerReport> {
       void worker.terminate();
       resolve(report);
     };
-    const broke = (what: string): void => {
+    const fail = (what: string): void => {
       end({ runs: shared.runs, corpus: 0, reached: 0, finding: { input: shared.input, what } });
     };
     let busyMs = 0;
@@ -86,36 +86,36 @@ function fuzz(name: string): Promise<WorkerReport> {
       const { user, system } = process.cpuUsage();
       const nowMs = (user + system) / 1000;
       if (shared.runs !== runs) busyMs = nowMs;
-      else if (nowMs - busyMs > hangMs * jobs) broke(`a run took longer than ${hangMs} ms`);
+      else if (nowMs - busyMs > hangMs * jobs) fail(`a run took longer than ${hangMs} ms`);
       runs = shared.runs;
-    }, lookMs);
+    }, hangCheckIntervalMs);
     worker.on("message", end);
-    worker.on("error", (error) => broke(String(error)));
-    worker.on("exit", () => broke("the worker thread exited"));
+    worker.on("error", (error) => fail(String(error)));
+    worker.on("exit", () => fail("the worker thread exited"));
   });
 }
 
-function regressionsOf(name: string): string {
+function regressionDirectory(name: string): string {
   return join(root, "test", "fuzz", "regressions", name);
 }
 
 function known(name: string): readonly Uint8Array[] {
   try {
-    return readdirSync(regressionsOf(name)).map((file) => readFileSync(join(regressionsOf(name), file)));
+    return readdirSync(regressionDirectory(name)).map((file) => readFileSync(join(regressionDirectory(name), file)));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
     throw error;
   }
 }
 
-function chosen(list: string): string[] {
-  const asked = list === "" ? [...targetNames] : list.split(",");
-  const unknown = asked.find((name) => !targetNames.includes(name));
+function selectTargets(list: string): string[] {
+  const requested = list === "" ? [...targetNames] : list.split(",");
+  const unknown = requested.find((name) => !targetNames.includes(name));
   if (unknown !== undefined) throw new Error(`unknown target ${unknown}; available targets: ${targetNames.join(", ")}`);
-  return asked;
+  return requested;
 }
 
-function wholeNumber(flag: string, text: string): number {
+function parseInteger(flag: string, text: string): number {
   if (!/^\d+$/.test(text)) throw new Error(`--${flag} must be a non-negative integer, got ${text}`);
   return Number(text);
 }

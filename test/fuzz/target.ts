@@ -17,7 +17,7 @@ export type ErrorClass = abstract new (...args: never[]) => Error;
 const refused = Symbol("refused");
 
 /** Returns the result of `parse`, or `undefined` if it throws one of `errors`. Any other error is a finding. */
-export function taken<T>(errors: readonly ErrorClass[], parse: () => T): T | undefined {
+export function tryParse<T>(errors: readonly ErrorClass[], parse: () => T): T | undefined {
   const value = attempt(errors, parse);
   return value === refused ? undefined : value;
 }
@@ -26,28 +26,28 @@ function attempt<T>(errors: readonly ErrorClass[], parse: () => T): T | typeof r
   try {
     return parse();
   } catch (error) {
-    if (isRefusal(error, errors)) return refused;
+    if (isExpectedError(error, errors)) return refused;
     throw error;
   }
 }
 
-/** Like {@link taken}, for an asynchronous parser. */
-export async function takenLater<T>(errors: readonly ErrorClass[], parse: () => Promise<T>): Promise<T | undefined> {
+/** Like {@link tryParse}, for an asynchronous parser. */
+export async function tryParseAsync<T>(errors: readonly ErrorClass[], parse: () => Promise<T>): Promise<T | undefined> {
   try {
     return await parse();
   } catch (error) {
-    if (isRefusal(error, errors)) return undefined;
+    if (isExpectedError(error, errors)) return undefined;
     throw error;
   }
 }
 
-/** Like {@link taken}, for a parser whose errors are shown to users: each message must be one printable line. */
-export function takenOrTold<T>(errors: readonly ErrorClass[], parse: () => T): T | undefined {
-  return taken(errors, () => {
+/** Like {@link tryParse}, for a parser whose errors are shown to users: each message must be one printable line. */
+export function tryParsePrintable<T>(errors: readonly ErrorClass[], parse: () => T): T | undefined {
+  return tryParse(errors, () => {
     try {
       return parse();
     } catch (error) {
-      if (isRefusal(error, errors)) mustBePrintable(error);
+      if (isExpectedError(error, errors)) mustBePrintable(error);
       throw error;
     }
   });
@@ -59,9 +59,9 @@ export function mustBePrintable({ message }: Error): void {
 }
 
 /** Returns whether the error has exactly one of the given classes. Subclasses do not count: a TypeError is a bug, not an intended Error. */
-function isRefusal(error: unknown, errors: readonly ErrorClass[]): error is Error {
-  const isDeep = error instanceof RangeError && error.message.includes("call stack");
-  return !isDeep && error instanceof Error && errors.some((refusal) => error.constructor === refusal);
+function isExpectedError(error: unknown, errors: readonly ErrorClass[]): error is Error {
+  const isStackOverflow = error instanceof RangeError && error.message.includes("call stack");
+  return !isStackOverflow && error instanceof Error && errors.some((errorClass) => error.constructor === errorClass);
 }
 
 /** Throws unless `condition` holds. */

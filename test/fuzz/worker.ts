@@ -2,11 +2,11 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { Coverage } from "./coverage.js";
 import { search } from "./fuzzer.js";
-import type { WorkerOrder, WorkerReport } from "./launch.js";
+import type { WorkerOptions, WorkerReport } from "./launch.js";
 import { SharedInput } from "./shared-input.js";
 import { loadTarget } from "./targets/index.js";
 
-const { name, seed, seconds, known, memory } = workerData as WorkerOrder;
+const { name, seed, seconds, known, memory } = workerData as WorkerOptions;
 const target = await loadTarget(name);
 const shared = new SharedInput(memory);
 const coverage = new Coverage();
@@ -16,18 +16,18 @@ const { runs, corpus, finding } = await search({
   known,
   seed,
   coverage,
-  goesOn: () => performance.now() < end,
-  begins: (input) => shared.begin(input),
+  shouldContinue: () => performance.now() < end,
+  onRunStart: (input) => shared.begin(input),
 });
 const report: WorkerReport = {
   runs,
   corpus,
   reached: coverage.reached,
-  finding: finding && { input: finding.input, what: textOf(finding.error) },
+  finding: finding && { input: finding.input, what: formatError(finding.error) },
 };
-const nothingMoved: Parameters<NonNullable<typeof parentPort>["postMessage"]>[1] = [];
-parentPort?.postMessage(report, nothingMoved);
+const transferList: Parameters<NonNullable<typeof parentPort>["postMessage"]>[1] = [];
+parentPort?.postMessage(report, transferList);
 
-function textOf(error: unknown): string {
+function formatError(error: unknown): string {
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }

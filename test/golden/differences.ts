@@ -2,20 +2,20 @@
  * Scenarios whose recorded transcript litectl cannot pass unchanged, with the reason for each. They are replayed with the differing texts
  * replaced. A scenario without replacements is skipped.
  */
-import type { Opponent } from "./ratchet.js";
+import type { ServerKind } from "./scenario-lists.js";
 
 /** The reason that a scenario cannot pass as recorded, and the changes that make it pass. */
 export interface Difference {
   readonly reason: string;
   /** Text replacements, applied in order. If absent, the scenario is not replayed. */
-  readonly instead?: readonly (readonly [recorded: string, replacement: string])[];
+  readonly replacements?: readonly (readonly [recorded: string, replacement: string])[];
   /** Steps to skip, numbered from 1. */
-  readonly without?: readonly number[];
+  readonly skippedSteps?: readonly number[];
 }
 
 const noStorageVersion: Difference = {
   reason: "etcd 3.5 has no storage version in Status",
-  instead: [[", <STORAGE_VERSION>, ", ", , "]],
+  replacements: [[", <STORAGE_VERSION>, ", ", , "]],
 };
 
 const bbolt = (what: string): Difference => ({
@@ -41,18 +41,18 @@ const etcd: Readonly<Record<string, Difference>> = {
     reason:
       "recorded with a development etcd that reports version 3.8; etcd 3.5 returns a three-part version, times out on " +
       "downgrade enable, rejects a cancel with no downgrade in progress and has no downgrade info in Status",
-    instead: [
+    replacements: [
       ["3.7", "3.4"],
       ["3.5", "3.3"],
       ["3.8", "3.5"],
       ["cluster version 3.5\n", "cluster version 3.5.0\n"],
       ['"version":"3.5"', '"version":"3.5.0"'],
     ],
-    without: [9, 10, 11, 12, 13, 14, 15, 18],
+    skippedSteps: [9, 10, 11, 12, 13, 14, 15, 18],
   },
   "endpoint-mixed-list": {
     reason: "etcd 3.5 has no storage version, quota or downgrade info in Status, and no hash revision in HashKV",
-    instead: [
+    replacements: [
       [", <STORAGE_VERSION>, ", ", , "],
       [',"storageVersion":"<STORAGE_VERSION>","dbSizeQuota":<DB_QUOTA>,"downgradeInfo":{}', ""],
       ["<HASH>, 1\n", "<HASH>, 0\n"],
@@ -60,38 +60,38 @@ const etcd: Readonly<Record<string, Difference>> = {
   },
   "endpoint-one-down": {
     reason: "etcd 3.5 has no storage version in Status, and no hash revision in HashKV",
-    instead: [[", <STORAGE_VERSION>, ", ", , "], ["<HASH>, 1\n", "<HASH>, 0\n"], ...narrowerTable],
+    replacements: [[", <STORAGE_VERSION>, ", ", , "], ["<HASH>, 1\n", "<HASH>, 0\n"], ...narrowerTable],
   },
   "endpoint-quorum-lost": noStorageVersion,
   "member-learner-promote": noStorageVersion,
   "member-list-fields-hex-main": {
     reason: noStorageVersion.reason,
-    instead: [['"StorageVersion" : "<STORAGE_VERSION>"', '"StorageVersion" : ""']],
+    replacements: [['"StorageVersion" : "<STORAGE_VERSION>"', '"StorageVersion" : ""']],
   },
   "move-leader": noStorageVersion,
   "role-root-main": {
     reason: "etcd 3.5 lists no permissions for the root role",
-    instead: [
+    replacements: [
       ["\t[, <open ended>\n", ""],
       [',"perm":[{"permType":2,"range_end":"AA=="}]', ""],
     ],
   },
   "snapshot-save": {
     reason: noSnapshotVersion,
-    instead: [noServerVersion],
+    replacements: [noServerVersion],
   },
   "utl-defrag": bbolt("defrag"),
-  "utl-hashkv-main": { reason: noSnapshotVersion, instead: [noServerVersion] },
+  "utl-hashkv-main": { reason: noSnapshotVersion, replacements: [noServerVersion] },
   "utl-migrate-main": bbolt("migrate"),
   "utl-snapshot-restore-bump": {
     reason: `${noSnapshotVersion}, and cannot start from the litecd data directory that litectl restores`,
-    instead: [noServerVersion],
-    without: [8, 9, 10, 11, 12],
+    replacements: [noServerVersion],
+    skippedSteps: [8, 9, 10, 11, 12],
   },
-  "utl-snapshot-restore-three": { reason: noSnapshotVersion, instead: [noServerVersion] },
+  "utl-snapshot-restore-three": { reason: noSnapshotVersion, replacements: [noServerVersion] },
   "utl-snapshot-status": {
     reason: `${noSnapshotVersion} or store it in the snapshot`,
-    instead: [
+    replacements: [
       noServerVersion,
       [", 3.8.0\n", ", \n"],
       ['"version":"3.8.0"', '"version":""'],
@@ -101,7 +101,7 @@ const etcd: Readonly<Record<string, Difference>> = {
   },
   "watch-progress-notify-main": {
     reason: "the server's flag is called --experimental-watch-progress-notify-interval in etcd 3.5",
-    instead: [["--watch-progress-notify", "--experimental-watch-progress-notify"]],
+    replacements: [["--watch-progress-notify", "--experimental-watch-progress-notify"]],
   },
 };
 
@@ -109,20 +109,20 @@ const litecd: Readonly<Record<string, Difference>> = {
   "downgrade-main": {
     reason:
       "recorded with a development etcd that reports version 3.8; litecd is 3.7, so all versions are one minor lower",
-    instead: [
+    replacements: [
       ["3.7", "3.6"],
       ["3.8", "3.7"],
     ],
   },
   "utl-migrate-main": {
     reason: "recorded with a development etcd that reports version 3.8; litecd's only storage version is 3.7",
-    instead: [["3.8", "3.7"]],
+    replacements: [["3.8", "3.7"]],
   },
   "utl-snapshot-status": {
     reason: "recorded with a development etcd that reports version 3.8; litecd's storage version is 3.7",
-    instead: [["3.8.0", "3.7.0"]],
+    replacements: [["3.8.0", "3.7.0"]],
   },
 };
 
 /** Known differences by server and scenario. None of these scenarios may also be listed in scenarios.json. */
-export const differences: Readonly<Record<Opponent, Readonly<Record<string, Difference>>>> = { etcd, litecd };
+export const differences: Readonly<Record<ServerKind, Readonly<Record<string, Difference>>>> = { etcd, litecd };

@@ -9,26 +9,39 @@
 
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { asAsked, etcdIn, isSingleFile, litectl, litecd as ours } from "../support/member.js";
+import { etcdIn, isStandalone, litectl, litecd as ours, withProxyIfEnabled } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { transcriptsDirectory as folder, isProxied } from "../support/settings.js";
 import { differences } from "./differences.js";
-import { faults, mustPass, type Opponent, passAmended, passAsRecorded, raise } from "./ratchet.js";
-import { type Replay, readVerdicts, replay, type Verdict } from "./replay.js";
+import { type ReplayOptions, readVerdicts, replay, type Verdict } from "./replay.js";
 import { type Resident, residentLitecd, residentLitectl } from "./resident.js";
-import { amended, readTranscript, recordedNames, type Transcript, withStretchedDeadlines } from "./transcripts.js";
+import {
+  addPassing,
+  findListErrors,
+  mustPass,
+  passAmended,
+  passAsRecorded,
+  type ServerKind,
+} from "./scenario-lists.js";
+import {
+  applyDifference,
+  readTranscript,
+  recordedNames,
+  type Transcript,
+  withStretchedDeadlines,
+} from "./transcripts.js";
 
 const only = new RegExp(process.env["LITECD_GOLDEN_ONLY"] ?? "");
-const raising = process.env["LITECD_GOLDEN_RAISE"] === "1";
+const isAddingScenarios = process.env["LITECD_GOLDEN_RAISE"] === "1";
 
 /** Returns the command that starts a server. Each cluster member gets its own process, because some scenarios kill members. */
-function serverOf(opponent: Opponent, holds: Lane["holds"]): string {
-  const server = asAsked(opponent === "etcd" ? etcdIn(realEtcdDirectory) : ours);
+function serverCommand(serverKind: ServerKind, matches: Lane["matches"]): string {
+  const server = withProxyIfEnabled(serverKind === "etcd" ? etcdIn(realEtcdDirectory) : ours);
   const line = [server.command, ...server.args].join(" ");
   // Concurrent scenarios share the CPUs, and each login must finish within etcdctl's dial timeout.
   const cheapLogins = "--bcrypt-cost=4";
-  if (opponent === "etcd") return `${line} ${cheapLogins}`;
-  const command = holds === isCluster || isProxied ? line : (residents?.litecd.command ?? line);
+  if (serverKind === "etcd") return `${line} ${cheapLogins}`;
+  const command = matches === isCluster || isProxied ? line : (residents?.litecd.command ?? line);
   // litectl starts more slowly than the recorded CLI, so a periodic downgrade check could otherwise run between two steps.
   return `${command} ${cheapLogins} --downgrade-check-time=10m`;
 }
@@ -37,7 +50,7 @@ const program = [litectl.command, ...litectl.args].join(" ");
 let residents: { readonly litectl: Resident; readonly litecd: Resident } | undefined;
 
 beforeAll(async () => {
-  if (folder === undefined || isSingleFile) return;
+  if (folder === undefined || isStandalone) return;
   residents = { litectl: await residentLitectl(program), litecd: await residentLitecd() };
 });
 
@@ -49,12 +62,12 @@ afterAll(async () => {
 const chosen = (names: readonly string[]): readonly string[] => names.filter((name) => only.test(name));
 
 const replayMsMax = 8 * 60_000;
-const opponents = ["etcd", "litecd"] as const;
-const portBases: Readonly<Record<Opponent, number>> = { etcd: 24_300, litecd: 24_600 };
+const serverKinds = ["etcd", "litecd"] as const;
+const portBases: Readonly<Record<ServerKind, number>> = { etcd: 24_300, litecd: 24_600 };
 
 /** A group of scenarios run by one replayer process, in parallel with the other lanes and on its own ports. */
 interface Lane {
-  readonly holds: (transcript: Transcript) => boolean;
+  readonly matches: (transcript: Transcript) => boolean;
   /** Number of concurrent scenarios. With more, commands would be slower than the transcripts' waits allow. */
   readonly jobs: number;
   /** Multiplier for the transcripts' waits. The recorded CLI starts in 15 ms, and litectl takes ten times as long. */
@@ -68,55 +81,55 @@ const isCluster = ({ cluster }: Transcript): boolean => (cluster?.members ?? 1) 
 
 /** Scenarios spend most of their time waiting, so all lanes run concurrently for both servers. */
 const lanes: readonly Lane[] = [
-  { holds: (each) => !isTimed(each) && !isCluster(each), jobs: 3, slow: 2, portOffset: 0 },
-  { holds: isCluster, jobs: 2, slow: 2, portOffset: 180 },
-  { holds: isTimed, jobs: 1, slow: 1.6, portOffset: 250 },
+  { matches: (each) => !isTimed(each) && !isCluster(each), jobs: 3, slow: 2, portOffset: 0 },
+  { matches: isCluster, jobs: 2, slow: 2, portOffset: 180 },
+  { matches: isTimed, jobs: 1, slow: 1.6, portOffset: 250 },
 ];
 
 /** Returns the transcript with this server's known differences applied. */
-function transcriptOf(opponent: Opponent, name: string): Transcript {
+function loadTranscript(serverKind: ServerKind, name: string): Transcript {
   const recorded = readTranscript(folder ?? "", name);
-  const difference = passAmended(opponent).includes(name) ? differences[opponent][name] : undefined;
-  return difference === undefined ? recorded : amended(recorded, difference);
+  const difference = passAmended(serverKind).includes(name) ? differences[serverKind][name] : undefined;
+  return difference === undefined ? recorded : applyDifference(recorded, difference);
 }
 
 /** Replays each transcript in its lane. */
-async function replayAll(opponent: Opponent, transcripts: readonly Transcript[]): Promise<Map<string, Verdict>> {
+async function replayAll(serverKind: ServerKind, transcripts: readonly Transcript[]): Promise<Map<string, Verdict>> {
   const replays = lanes.map(
-    ({ holds, jobs, slow, portOffset }): Replay => ({
+    ({ matches, jobs, slow, portOffset }): ReplayOptions => ({
       replayer: join(folder ?? "", "replay.py"),
-      transcripts: transcripts.filter(holds).map(withStretchedDeadlines),
+      transcripts: transcripts.filter(matches).map(withStretchedDeadlines),
       ctl: residents?.litectl.command ?? program,
-      server: serverOf(opponent, holds),
+      server: serverCommand(serverKind, matches),
       referenceCtl: join(realEtcdDirectory, "etcdctl"),
       jobs,
       slow,
-      portBase: portBases[opponent] + portOffset,
+      portBase: portBases[serverKind] + portOffset,
     }),
   );
   const verdicts = await Promise.all(replays.filter((each) => each.transcripts.length > 0).map(replay));
   return new Map(verdicts.flatMap((each) => [...each]));
 }
 
-const replays = new Map<Opponent, Promise<ReadonlyMap<string, Verdict>>>();
+const replays = new Map<ServerKind, Promise<ReadonlyMap<string, Verdict>>>();
 
 /** Returns the verdicts for one server. The first call starts the replays against both servers. */
-function verdictsOf(opponent: Opponent): Promise<ReadonlyMap<string, Verdict>> {
+function getVerdicts(serverKind: ServerKind): Promise<ReadonlyMap<string, Verdict>> {
   if (replays.size === 0) {
-    for (const each of opponents) {
+    for (const each of serverKinds) {
       const started = replayAll(
         each,
-        chosen(mustPass(each)).map((name) => transcriptOf(each, name)),
+        chosen(mustPass(each)).map((name) => loadTranscript(each, name)),
       );
       // Avoids an unhandled rejection. The caller that awaits these verdicts still gets the error.
       started.catch(() => undefined);
       replays.set(each, started);
     }
   }
-  return replays.get(opponent) ?? Promise.reject(new Error(`no replay was started against ${opponent}`));
+  return replays.get(serverKind) ?? Promise.reject(new Error(`no replay was started against ${serverKind}`));
 }
 
-describe.each(opponents)("litectl against %s", (opponent) => {
+describe.each(serverKinds)("litectl against %s", (serverKind) => {
   if (folder === undefined) {
     it.skip("prints what etcdctl prints (LITECD_GOLDEN is not set)", () => undefined);
     return;
@@ -124,45 +137,45 @@ describe.each(opponents)("litectl against %s", (opponent) => {
   let verdicts: ReadonlyMap<string, Verdict> = new Map();
 
   beforeAll(async () => {
-    verdicts = await verdictsOf(opponent);
-    if (raising) await raiseWhatPasses(opponent);
+    verdicts = await getVerdicts(serverKind);
+    if (isAddingScenarios) await addNewlyPassing(serverKind);
   }, replayMsMax);
 
   it("lists every recorded scenario either as passing or as a known difference", () => {
-    const reasons = Object.keys(differences[opponent]);
-    expect(faults(recordedNames(folder ?? ""), passAsRecorded(opponent), reasons)).toEqual([]);
+    const reasons = Object.keys(differences[serverKind]);
+    expect(findListErrors(recordedNames(folder ?? ""), passAsRecorded(serverKind), reasons)).toEqual([]);
   });
 
   const passes = (name: string): void => {
     const { outcome, detail } = verdicts.get(name) ?? { outcome: "never replayed", detail: "" };
     expect(outcome, detail).toBe("passed");
   };
-  it.each(chosen(passAsRecorded(opponent)))("%s", passes);
-  it.each(chosen(passAmended(opponent)))("%s, with known differences applied", passes);
+  it.each(chosen(passAsRecorded(serverKind)))("%s", passes);
+  it.each(chosen(passAmended(serverKind)))("%s, with known differences applied", passes);
 });
 
 /** Replays the scenarios that are not in scenarios.json as recorded, and adds those that pass to that file. */
-async function raiseWhatPasses(opponent: Opponent): Promise<void> {
-  const candidates = chosen(recordedNames(folder ?? "")).filter((name) => !passAsRecorded(opponent).includes(name));
+async function addNewlyPassing(serverKind: ServerKind): Promise<void> {
+  const candidates = chosen(recordedNames(folder ?? "")).filter((name) => !passAsRecorded(serverKind).includes(name));
   const verdicts = await replayAll(
-    opponent,
+    serverKind,
     candidates.map((name) => readTranscript(folder ?? "", name)),
   );
   for (const [name, { outcome, detail }] of verdicts)
-    console.log(`${opponent}: ${name} as recorded: ${outcome}\n${detail}`);
-  raise(
-    opponent,
+    console.log(`${serverKind}: ${name} as recorded: ${outcome}\n${detail}`);
+  addPassing(
+    serverKind,
     candidates.filter((name) => verdicts.get(name)?.outcome === "passed"),
   );
 }
 
 describe("scenario list validation", () => {
   it("reports a scenario that is in neither list, in both, listed twice or never recorded", () => {
-    expect(faults(["a", "b"], ["a"], ["b"])).toEqual([]);
-    expect(faults(["a", "b", "new"], ["a"], ["b"])).toEqual(["new: not listed"]);
-    expect(faults(["a", "b"], ["a", "b"], ["b"])).toEqual(["b: listed both as passing and as a difference"]);
-    expect(faults(["a"], ["a", "gone"], ["lost"])).toEqual(["gone: never recorded", "lost: never recorded"]);
-    expect(faults(["a"], ["a", "a"], [])).toEqual(["a: listed twice"]);
+    expect(findListErrors(["a", "b"], ["a"], ["b"])).toEqual([]);
+    expect(findListErrors(["a", "b", "new"], ["a"], ["b"])).toEqual(["new: not listed"]);
+    expect(findListErrors(["a", "b"], ["a", "b"], ["b"])).toEqual(["b: listed both as passing and as a difference"]);
+    expect(findListErrors(["a"], ["a", "gone"], ["lost"])).toEqual(["gone: never recorded", "lost: never recorded"]);
+    expect(findListErrors(["a"], ["a", "a"], [])).toEqual(["a: listed twice"]);
   });
 });
 
@@ -174,18 +187,18 @@ describe("a transcript with known differences", () => {
   };
 
   it("has its replacements applied in order and its skipped steps removed", () => {
-    const instead = [
+    const replacements = [
       ["3.7", "3.6"],
       ["3.8", "3.7"],
     ] as const;
-    expect(amended(transcript, { reason: "", instead, without: [1] })).toEqual({
+    expect(applyDifference(transcript, { reason: "", replacements, skippedSteps: [1] })).toEqual({
       ...transcript,
       steps: [{ stdout: "3.7 and 3.6\n" }, { stdout: "3.6", note: null }],
     });
   });
 
   it("is rejected if it does not contain a text to replace", () => {
-    expect(() => amended(transcript, { reason: "", instead: [["3.9", "3.8"]] })).toThrow(
+    expect(() => applyDifference(transcript, { reason: "", replacements: [["3.9", "3.8"]] })).toThrow(
       'status does not contain "3.9"',
     );
   });

@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 import { type Transcript, writeTranscripts } from "./transcripts.js";
 
 /** Options of one replay. The replayer splits `ctl` and `server`, which replace etcdctl and etcd, as a shell would. */
-export interface Replay {
+export interface ReplayOptions {
   /** Path of the replayer, a Python script. */
   readonly replayer: string;
   /** Transcripts to replay, started in this order. */
@@ -31,25 +31,25 @@ export interface Verdict {
 }
 
 /** Resolves to a verdict for every scenario that the replayer reports. */
-export async function replay(asked: Replay): Promise<Map<string, Verdict>> {
+export async function replay(config: ReplayOptions): Promise<Map<string, Verdict>> {
   const scratch = await mkdtemp(join(tmpdir(), "litecd-golden-"));
   try {
     const golden = join(scratch, "golden");
     await mkdir(golden);
-    await writeTranscripts(golden, asked.transcripts);
+    await writeTranscripts(golden, config.transcripts);
     const folders = ["--golden", golden, "--work", join(scratch, "work")];
-    const { code, lines, problems } = await run([asked.replayer, ...argumentsOf(asked), ...folders]);
+    const { code, lines, stderr } = await run([config.replayer, ...replayerArgs(config), ...folders]);
     const verdicts = readVerdicts(lines);
     // Exit code 0 means that all passed, and 1 that some failed. Any other code, or no verdicts, means that the replayer itself failed.
-    if (code !== 0 && code !== 1) throw new Error(`the replayer exited with code ${code}:\n${problems}`);
-    if (verdicts.size === 0) throw new Error(`the replayer reported no scenarios:\n${lines.join("\n")}\n${problems}`);
+    if (code !== 0 && code !== 1) throw new Error(`the replayer exited with code ${code}:\n${stderr}`);
+    if (verdicts.size === 0) throw new Error(`the replayer reported no scenarios:\n${lines.join("\n")}\n${stderr}`);
     return verdicts;
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
 }
 
-function argumentsOf({ ctl, server, referenceCtl, jobs, portBase, slow }: Replay): string[] {
+function replayerArgs({ ctl, server, referenceCtl, jobs, portBase, slow }: ReplayOptions): string[] {
   const options = {
     "--ctl": ctl,
     // litectl provides etcdutl's commands under `utl`.
@@ -63,26 +63,26 @@ function argumentsOf({ ctl, server, referenceCtl, jobs, portBase, slow }: Replay
   return Object.entries(options).flat();
 }
 
-interface Ended {
+interface ProcessResult {
   readonly code: number | null;
   readonly lines: readonly string[];
-  readonly problems: string;
+  readonly stderr: string;
 }
 
-async function run(args: readonly string[]): Promise<Ended> {
+async function run(args: readonly string[]): Promise<ProcessResult> {
   // The resident litectl and litecd each serve many scenarios at once, and stall for seconds unless the replayer has a lower priority.
   const child = spawn("nice", ["-n", "8", "python3", ...args], { stdio: ["ignore", "pipe", "pipe"] });
-  let problems = "";
+  let stderr = "";
   child.stderr.on("data", (chunk: Buffer) => {
-    problems += chunk.toString();
+    stderr += chunk.toString();
   });
-  const ended = new Promise<number | null>((resolve, reject) => {
+  const exited = new Promise<number | null>((resolve, reject) => {
     child.once("error", reject);
     child.once("close", resolve);
   });
   const lines: string[] = [];
   for await (const line of createInterface({ input: child.stdout })) lines.push(line);
-  return { code: await ended, lines, problems };
+  return { code: await exited, lines, stderr };
 }
 
 /** Parses `ok NAME …`, `skip NAME …`, and `FAIL NAME` with the indented lines that follow it. */

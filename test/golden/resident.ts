@@ -1,7 +1,7 @@
 /**
  * Long-running (resident) litectl and litecd for replays, because starting Node takes ten times as long as most commands. The test process
- * runs the short commands that ask.py forwards, one at a time. For other commands, ask.py executes litectl itself. The members started
- * through serve.py share one process.
+ * runs the short commands that litectl_stub.py forwards, one at a time. For other commands, litectl_stub.py executes litectl itself. The members started
+ * through litecd_stub.py share one process.
  */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -22,25 +22,29 @@ export interface Resident extends AsyncDisposable {
 export function residentLitectl(program: string): Promise<Resident> {
   let last = Promise.resolve();
   // Commands run one at a time because each uses this process's standard streams and environment.
-  const takeTurns = (socket: Socket): void => {
-    last = last.then(() => answer(socket)).catch((error: unknown) => void socket.end(`255 0\n${inspect(error)}`));
+  const enqueue = (socket: Socket): void => {
+    last = last.then(() => runCommand(socket)).catch((error: unknown) => void socket.end(`255 0\n${inspect(error)}`));
   };
-  return behindSocket(takeTurns, "ask.py", `${program} --`);
+  return listenForStub(enqueue, "litectl_stub.py", `${program} --`);
 }
 
 /** Starts the resident litecd. Each member runs until the stub process that requested it exits. */
 export function residentLitecd(): Promise<Resident> {
-  return behindSocket(serve, "serve.py");
+  return listenForStub(serve, "litecd_stub.py");
 }
 
-/** Listens on a Unix socket. The returned command runs `script` with the socket path, followed by `more`. */
-async function behindSocket(take: (socket: Socket) => void, script: string, more = ""): Promise<Resident> {
+/** Listens on a Unix socket. The returned command runs `script` with the socket path, followed by `extraArgs`. */
+async function listenForStub(
+  onConnection: (socket: Socket) => void,
+  script: string,
+  extraArgs = "",
+): Promise<Resident> {
   const directory = await mkdtemp(join(tmpdir(), "litecd-resident-"));
   const path = join(directory, "socket");
-  const server = createServer({ allowHalfOpen: true }, take);
+  const server = createServer({ allowHalfOpen: true }, onConnection);
   await new Promise<void>((resolve) => server.listen(path, resolve));
   return {
-    command: `${await python()} -I -S ${fileURLToPath(new URL(script, import.meta.url))} ${path} ${more}`,
+    command: `${await python()} -I -S ${fileURLToPath(new URL(script, import.meta.url))} ${path} ${extraArgs}`,
     async [Symbol.asyncDispose]() {
       await new Promise((resolve) => server.close(resolve));
       await rm(directory, { recursive: true, force: true });
@@ -48,10 +52,10 @@ async function behindSocket(take: (socket: Socket) => void, script: string, more
   };
 }
 
-/** Starts a member with the flags that serve.py sends, and streams the member's log back. */
+/** Starts a member with the flags that litecd_stub.py sends, and streams the member's log back. */
 function serve(socket: Socket): void {
-  socket.once("data", (question) => {
-    const member = startResident(question.toString().trimEnd().split("\0"));
+  socket.once("data", (request) => {
+    const member = startResident(request.toString().trimEnd().split("\0"));
     member.stderr?.on("data", (log: Buffer) => void socket.write(log));
     member.once("close", () => socket.end());
     // On SIGTERM the stub half-closes the socket. On SIGKILL the socket closes completely.
@@ -60,25 +64,25 @@ function serve(socket: Socket): void {
   socket.on("error", () => undefined);
 }
 
-/** Runs one litectl command. ask.py documents the request and response formats. */
-async function answer(socket: Socket): Promise<void> {
-  const [directory = "", count, ...words] = (await sent(socket)).split("\0");
+/** Runs one litectl command. litectl_stub.py documents the request and response formats. */
+async function runCommand(socket: Socket): Promise<void> {
+  const [directory = "", count, ...words] = (await readRequest(socket)).split("\0");
   const argv = words.slice(0, Number(count));
   const env = words
     .slice(Number(count))
     .map((pair) => [pair.slice(0, pair.indexOf("=")), pair.slice(pair.indexOf("=") + 1)]);
-  const usual = process.cwd();
+  const previousDirectory = process.cwd();
   process.chdir(directory);
   try {
     const { exitCode, stdout, stderr } = await litectlBytes(argv, Object.fromEntries(env));
     socket.end(Buffer.concat([Buffer.from(`${exitCode} ${stdout.length}\n`), stdout, stderr]));
   } finally {
-    process.chdir(usual);
+    process.chdir(previousDirectory);
   }
 }
 
 /** Reads until the peer half-closes the socket. Node's stream consumers would also close the writable side. */
-function sent(socket: Socket): Promise<string> {
+function readRequest(socket: Socket): Promise<string> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     socket.on("data", (chunk) => chunks.push(chunk));

@@ -12,30 +12,33 @@ export interface Transcript {
 }
 
 /** Returns the directory of the etcdctl 3.7 transcripts, whose output litectl must reproduce. */
-const recordedIn = (folder: string): string => join(folder, "3.7");
+const transcriptDirectory = (folder: string): string => join(folder, "3.7");
 
 /** Returns the names of all recorded scenarios, sorted. */
 export function recordedNames(folder: string): readonly string[] {
-  return readdirSync(recordedIn(folder))
+  return readdirSync(transcriptDirectory(folder))
     .filter((name) => name.endsWith(".json"))
     .map((name) => name.slice(0, -".json".length))
     .toSorted();
 }
 
 export function readTranscript(folder: string, name: string): Transcript {
-  return JSON.parse(readFileSync(join(recordedIn(folder), `${name}.json`), "utf8")) as Transcript;
+  return JSON.parse(readFileSync(join(transcriptDirectory(folder), `${name}.json`), "utf8")) as Transcript;
 }
 
 /** Returns the transcript with a difference's steps removed and its texts replaced. Throws if a text to replace does not occur. */
-export function amended(transcript: Transcript, { instead = [], without = [] }: Difference): Transcript {
-  let changed = { ...transcript, steps: transcript.steps.filter((_, at) => !without.includes(at + 1)) };
-  for (const [recorded, here] of instead) {
+export function applyDifference(
+  transcript: Transcript,
+  { replacements = [], skippedSteps = [] }: Difference,
+): Transcript {
+  let changed = { ...transcript, steps: transcript.steps.filter((_, at) => !skippedSteps.includes(at + 1)) };
+  for (const [recorded, replacement] of replacements) {
     let count = 0;
-    const exchange = (text: string): string => {
+    const transform = (text: string): string => {
       if (text.includes(recorded)) count++;
-      return text.replaceAll(recorded, here);
+      return text.replaceAll(recorded, replacement);
     };
-    changed = exchanged(changed, exchange);
+    changed = mapStrings(changed, transform);
     if (count === 0) throw new Error(`${transcript.name} does not contain ${JSON.stringify(recorded)}`);
   }
   return changed;
@@ -47,20 +50,20 @@ export function amended(transcript: Transcript, { instead = [], without = [] }: 
  */
 export function withStretchedDeadlines(transcript: Transcript): Transcript {
   const steps = transcript.steps.map((step) =>
-    (step as { exit?: number }).exit === 0 ? exchanged(step, stretch) : step,
+    (step as { exit?: number }).exit === 0 ? mapStrings(step, stretch) : step,
   );
   return { ...transcript, steps };
 }
 
 const stretch = (text: string): string => text.replace(/(?<=^--command-timeout=\d+)(?=m?s$)/, "0");
 
-/** Returns a copy of a JSON value with `exchange` applied to every string. */
-function exchanged<T>(value: T, exchange: (text: string) => string): T;
-function exchanged(value: unknown, exchange: (text: string) => string): unknown {
-  if (typeof value === "string") return exchange(value);
-  if (Array.isArray(value)) return value.map((item) => exchanged(item, exchange));
+/** Returns a copy of a JSON value with `transform` applied to every string. */
+function mapStrings<T>(value: T, transform: (text: string) => string): T;
+function mapStrings(value: unknown, transform: (text: string) => string): unknown {
+  if (typeof value === "string") return transform(value);
+  if (Array.isArray(value)) return value.map((item) => mapStrings(item, transform));
   if (typeof value !== "object" || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, exchanged(item, exchange)]));
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, mapStrings(item, transform)]));
 }
 
 /** Writes one file per transcript, named so that the replayer runs them in the given order. */

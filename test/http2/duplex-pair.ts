@@ -3,10 +3,10 @@ import { Duplex } from "node:stream";
 
 class End extends Duplex {
   other: End | undefined;
-  private taken: (() => void) | undefined;
+  private onDrained: (() => void) | undefined;
 
   override _read(): void {
-    this.makeRoom();
+    this.resumeWriter();
   }
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: () => void): void {
@@ -21,20 +21,20 @@ class End extends Duplex {
     const { other } = this;
     this.other = undefined;
     if (other !== undefined) process.nextTick(() => other.destroy());
-    this.makeRoom();
+    this.resumeWriter();
     done(error);
   }
 
   /** Applies backpressure: the write completes only when the read buffer has space. */
   private receive(chunk: Buffer | null, done: () => void): void {
     if (this.destroyed || this.push(chunk) || chunk === null) done();
-    else this.taken = done;
+    else this.onDrained = done;
   }
 
-  private makeRoom(): void {
-    const { taken } = this;
-    this.taken = undefined;
-    taken?.();
+  private resumeWriter(): void {
+    const { onDrained } = this;
+    this.onDrained = undefined;
+    onDrained?.();
   }
 }
 
@@ -47,6 +47,6 @@ export function duplexPair(): readonly [Duplex, Duplex] {
 }
 
 /** Resolves when both ends are idle, without using timers. */
-export async function quiet(): Promise<void> {
-  for (let turns = 0; turns < 2; turns += 1) await new Promise((resolve) => void setImmediate(resolve));
+export async function settle(): Promise<void> {
+  for (let iterations = 0; iterations < 2; iterations += 1) await new Promise((resolve) => void setImmediate(resolve));
 }

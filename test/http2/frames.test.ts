@@ -6,18 +6,18 @@ import { FrameReader } from "../../src/http2/frames.js";
 import { block, type Frame, frame, headers, settings, type, u32 } from "../server/attacks/frames.js";
 import {
   data,
-  expectComplaint,
+  errorCodeName,
+  expectError,
   expectServed,
   flags,
   goAway,
-  greeted,
-  nameOf,
   ping,
   preface,
   request,
   requestFields,
   reset,
   serve,
+  serveConnected,
   waitingFields,
   windowUpdate,
 } from "./wire.js";
@@ -27,13 +27,13 @@ const { ack, endHeaders, endStream, padded, priority } = flags;
 /** A test case. Each frame is sent after the server has processed the previous one. */
 type Rule = readonly [rule: string, frames: readonly Buffer[], error?: string];
 
-function follows(rules: readonly Rule[]): void {
+function testRules(rules: readonly Rule[]): void {
   it.each(rules.map(([rule, frames, error]) => [rule, error ?? "no error", frames, error] as const))(
     "%s: %s",
     async (_rule, _outcome, frames, error) => {
-      const served = await greeted();
+      const served = await serveConnected();
       for (const each of frames) await served.wire.send(each);
-      await expectComplaint(served, error);
+      await expectError(served, error);
     },
   );
 }
@@ -79,14 +79,14 @@ describe("3.4 connection preface", () => {
   ])("%s is a connection error PROTOCOL_ERROR", async (_what, frames) => {
     const served = serve();
     await served.wire.send(...frames);
-    await expectComplaint(served, connection("PROTOCOL_ERROR"));
-    expect(served.heard).toEqual([]);
+    await expectError(served, connection("PROTOCOL_ERROR"));
+    expect(served.requests).toEqual([]);
   });
 });
 
 describe("4 frames", () => {
   const long = Buffer.alloc(16_384);
-  follows([
+  testRules([
     ["4.1 an unknown frame type", [of(99, { flags: 255, stream: 7, payload: Buffer.alloc(9) })]],
     ["4.1 undefined flags", [of(type.ping, { flags: 0xfe, payload: Buffer.alloc(8) })]],
     ["4.1 the reserved bit of the stream ID", [of(type.ping, { stream: 0x80000000, payload: Buffer.alloc(8) })]],
@@ -122,10 +122,10 @@ describe("4 frames", () => {
   ]);
 
   it("4.1 a PING with undefined flags is still acknowledged", async () => {
-    const { wire } = await greeted();
+    const { wire } = await serveConnected();
     await wire.send(of(type.ping, { flags: 0xfe, stream: 0x80000000, payload: Buffer.from("whatever") }));
-    const [answered] = wire.of(type.ping);
-    expect([answered?.flags, String(answered?.payload)]).toEqual([ack, "whatever"]);
+    const [pingAck] = wire.of(type.ping);
+    expect([pingAck?.flags, String(pingAck?.payload)]).toEqual([ack, "whatever"]);
   });
 });
 
@@ -151,7 +151,7 @@ describe("a frame that spans two reads", () => {
 });
 
 describe("5.1 stream states", () => {
-  follows([
+  testRules([
     ["idle: DATA", [hello], protocolError()],
     ["idle: RST_STREAM, from clients that cancel a call before it starts", [reset(1)]],
     ["idle: RST_STREAM with a server stream ID", [reset(2)], protocolError()],
@@ -189,16 +189,16 @@ describe("5.1 stream states", () => {
   ]);
 
   it("reset by the server: frames in flight are ignored, but their headers are still decoded", async () => {
-    const served = await greeted();
-    const { wire, heard } = served;
+    const served = await serveConnected();
+    const { wire, requests } = served;
     await wire.send(open);
-    heard[0]?.stream.reset(8);
+    requests[0]?.stream.reset(8);
     // This field is added to the dynamic table, so a later stream can refer to it.
-    const kept = Buffer.concat([Buffer.of(0x40), block([["x-kept", "yes"]]).subarray(1)]);
+    const indexedField = Buffer.concat([Buffer.of(0x40), block([["x-kept", "yes"]]).subarray(1)]);
     await wire.send(
       hello,
       windowUpdate(1, 2 ** 31 - 1),
-      of(type.headers, { flags: endHeaders | endStream, stream: 1, payload: kept }),
+      of(type.headers, { flags: endHeaders | endStream, stream: 1, payload: indexedField }),
       reset(1),
       of(type.headers, {
         flags: endHeaders | endStream,
@@ -206,13 +206,13 @@ describe("5.1 stream states", () => {
         payload: Buffer.concat([fields, Buffer.of(0x80 | 62)]),
       }),
     );
-    expect(heard[1]?.head.headers["x-kept"]).toBe("yes");
-    await expectComplaint(served, stream("CANCEL"));
+    expect(requests[1]?.head.headers["x-kept"]).toBe("yes");
+    await expectError(served, stream("CANCEL"));
   });
 });
 
 describe("5.1.1 stream IDs", () => {
-  follows([
+  testRules([
     ["an even ID", [request(2)], protocolError()],
     ["stream 0", [request(0)], protocolError()],
     ["a skipped ID", [request(5), request(3)], protocolError()],
@@ -233,19 +233,19 @@ describe("5.1.1 stream IDs", () => {
 
 describe("5.1.2 concurrent streams", () => {
   it("above the advertised limit are refused until a stream closes", async () => {
-    const served = await greeted({ concurrentStreamsMax: 2 });
-    const { wire, heard } = served;
+    const served = await serveConnected({ concurrentStreamsMax: 2 });
+    const { wire, requests } = served;
     await wire.send(request(1, waitingFields), request(3, waitingFields, "more"), request(5));
     expect(wire.errors).toEqual([stream("REFUSED_STREAM", 5)]);
-    expect(heard).toHaveLength(2);
+    expect(requests).toHaveLength(2);
     await wire.send(reset(3));
-    await expectComplaint(served, stream("REFUSED_STREAM", 5));
+    await expectError(served, stream("REFUSED_STREAM", 5));
   });
 });
 
 describe("5.3 and 6.3 priorities", () => {
   const first = (payload: Buffer): Buffer => of(type.priority, { stream: 1, payload });
-  follows([
+  testRules([
     ["PRIORITY with a self-dependency", [open, first(dependingOn(1))], stream("PROTOCOL_ERROR")],
     [
       "HEADERS with a self-dependency",
@@ -266,14 +266,14 @@ describe("5.3 and 6.3 priorities", () => {
 
 describe("5.4.1 a connection error", () => {
   it("reports the last stream that may have been processed, and closes all open streams", async () => {
-    const { wire, heard, endings } = await greeted();
+    const { wire, requests, endings } = await serveConnected();
     await wire.send(request(1), request(7, waitingFields, "more"));
     await wire.send(of(type.ping, { payload: Buffer.alloc(7) }), request(9));
     const [last] = wire.of(type.goaway);
     expect(last?.payload.readUInt32BE(0)).toBe(7);
-    expect(nameOf(last?.payload.readUInt32BE(4) ?? -1)).toBe("FRAME_SIZE_ERROR");
+    expect(errorCodeName(last?.payload.readUInt32BE(4) ?? -1)).toBe("FRAME_SIZE_ERROR");
     expect(wire.hasEnded).toBe(true);
-    expect(heard.map(({ events }) => events.at(-1))).toEqual([
+    expect(requests.map(({ events }) => events.at(-1))).toEqual([
       "closed cleanly",
       "closed FRAME_SIZE_ERROR: PING has an invalid length",
     ]);
@@ -283,47 +283,47 @@ describe("5.4.1 a connection error", () => {
 });
 
 describe("6.1 DATA", () => {
-  const filled = (padding: number, rest: Buffer): Buffer =>
+  const paddedData = (padding: number, rest: Buffer): Buffer =>
     data(1, Buffer.concat([Buffer.of(padding), rest]), padded | endStream);
-  follows([
+  testRules([
     ["on stream 0", [data(0, "hello")], protocolError()],
-    ["with padding", [request(1, requestFields, "more"), filled(3, Buffer.from("hello\0\0\0"))]],
-    ["with only padding", [request(1, requestFields, "more"), filled(8, Buffer.alloc(8))]],
-    ["with a pad length that exceeds the payload", [open, filled(9, Buffer.alloc(8))], protocolError()],
+    ["with padding", [request(1, requestFields, "more"), paddedData(3, Buffer.from("hello\0\0\0"))]],
+    ["with only padding", [request(1, requestFields, "more"), paddedData(8, Buffer.alloc(8))]],
+    ["with a pad length that exceeds the payload", [open, paddedData(9, Buffer.alloc(8))], protocolError()],
     ["padded, but without a pad length", [open, data(1, "", padded)], connection("FRAME_SIZE_ERROR")],
   ]);
 
   it("is delivered without its padding", async () => {
-    const { wire, heard } = await greeted();
-    await wire.send(open, filled(3, Buffer.from("hello\0\0\0")));
-    expect(heard[0]?.events).toEqual(["data hello", "end"]);
+    const { wire, requests } = await serveConnected();
+    await wire.send(open, paddedData(3, Buffer.from("hello\0\0\0")));
+    expect(requests[0]?.events).toEqual(["data hello", "end"]);
   });
 });
 
-const headersOf = (own: number, payload: Buffer): Buffer =>
+const headersFrame = (own: number, payload: Buffer): Buffer =>
   of(type.headers, { flags: own | endHeaders | endStream, stream: 1, payload });
-const filledWith = (padding: number, rest: Buffer): Buffer => Buffer.concat([Buffer.of(padding), rest]);
+const withPadLength = (padding: number, rest: Buffer): Buffer => Buffer.concat([Buffer.of(padding), rest]);
 
 describe("6.2 HEADERS", () => {
-  follows([
-    ["with padding", [headersOf(padded, filledWith(4, Buffer.concat([fields, Buffer.alloc(4)])))]],
+  testRules([
+    ["with padding", [headersFrame(padded, withPadLength(4, Buffer.concat([fields, Buffer.alloc(4)])))]],
     [
       "with padding and priority",
-      [headersOf(padded | priority, filledWith(4, Buffer.concat([dependingOn(0), fields, Buffer.alloc(4)])))],
+      [headersFrame(padded | priority, withPadLength(4, Buffer.concat([dependingOn(0), fields, Buffer.alloc(4)])))],
     ],
-    ["with a pad length that exceeds the payload", [headersOf(padded, filledWith(200, fields))], protocolError()],
-    ["padded, but without a pad length", [headersOf(padded, Buffer.alloc(0))], connection("FRAME_SIZE_ERROR")],
-    ["too short for the priority fields", [headersOf(priority, Buffer.alloc(4))], connection("FRAME_SIZE_ERROR")],
+    ["with a pad length that exceeds the payload", [headersFrame(padded, withPadLength(200, fields))], protocolError()],
+    ["padded, but without a pad length", [headersFrame(padded, Buffer.alloc(0))], connection("FRAME_SIZE_ERROR")],
+    ["too short for the priority fields", [headersFrame(priority, Buffer.alloc(4))], connection("FRAME_SIZE_ERROR")],
     [
       "with padding that overlaps the priority fields",
-      [headersOf(padded | priority, filledWith(3, Buffer.alloc(7)))],
+      [headersFrame(padded | priority, withPadLength(3, Buffer.alloc(7)))],
       protocolError(),
     ],
   ]);
 });
 
 describe("6.4 RST_STREAM", () => {
-  follows([
+  testRules([
     ["on stream 0", [reset(0)], protocolError()],
     [
       "one byte too short",
@@ -334,15 +334,15 @@ describe("6.4 RST_STREAM", () => {
   ]);
 
   it("closes the request for its handler", async () => {
-    const { wire, heard } = await greeted();
+    const { wire, requests } = await serveConnected();
     await wire.send(open);
     await wire.send(reset(1));
-    expect(heard[0]?.events).toEqual(["closed the stream was reset with CANCEL"]);
+    expect(requests[0]?.events).toEqual(["closed the stream was reset with CANCEL"]);
   });
 });
 
 describe("6.5 SETTINGS", () => {
-  follows([
+  testRules([
     ["with a nonzero stream ID", [of(type.settings, { stream: 1 })], protocolError()],
     [
       "an ack with a payload",
@@ -362,7 +362,7 @@ describe("6.5 SETTINGS", () => {
   ]);
 
   it("are acknowledged once per frame", async () => {
-    const { wire } = await greeted();
+    const { wire } = await serveConnected();
     await wire.send(settings([[99, 1]]), settings());
     expect(wire.of(type.settings).map((each) => [each.flags, each.payload.length])).toEqual([
       [ack, 0],
@@ -372,13 +372,13 @@ describe("6.5 SETTINGS", () => {
 });
 
 describe("6.6 PUSH_PROMISE", () => {
-  follows([
+  testRules([
     ["from a client", [open, of(type.push, { flags: endHeaders, stream: 1, payload: u32(2) })], protocolError()],
   ]);
 });
 
 describe("6.7 PING", () => {
-  follows([
+  testRules([
     ["with a nonzero stream ID", [of(type.ping, { stream: 1, payload: Buffer.alloc(8) })], protocolError()],
     ["one byte too short", [of(type.ping, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
     ["one byte too long", [of(type.ping, { payload: Buffer.alloc(9) })], connection("FRAME_SIZE_ERROR")],
@@ -386,14 +386,14 @@ describe("6.7 PING", () => {
   ]);
 
   it("is acknowledged with the same payload, and an ack is not acknowledged", async () => {
-    const { wire } = await greeted();
+    const { wire } = await serveConnected();
     await wire.send(ping, of(type.ping, { flags: ack, payload: Buffer.alloc(8) }));
     expect(wire.of(type.ping).map((each) => [each.flags, String(each.payload)])).toEqual([[ack, "a ping.."]]);
   });
 });
 
 describe("6.8 GOAWAY", () => {
-  follows([
+  testRules([
     ["with a nonzero stream ID", [of(type.goaway, { stream: 1, payload: Buffer.alloc(8) })], protocolError()],
     ["one byte too short", [of(type.goaway, { payload: Buffer.alloc(7) })], connection("FRAME_SIZE_ERROR")],
   ]);
@@ -401,31 +401,31 @@ describe("6.8 GOAWAY", () => {
   it.each([0, 2, 0xffff])(
     "from a client, with code %i, closes the connection after all responses are sent",
     async (code) => {
-      const { wire, heard } = await greeted();
+      const { wire, requests } = await serveConnected();
       await wire.send(request(1, waitingFields), goAway(0, code));
       expect(wire.hasEnded).toBe(false);
-      heard[0]?.stream.respond([":status", "204"], "end of stream");
+      requests[0]?.stream.respond([":status", "204"], "end of stream");
       await wire.send();
       expect([wire.hasEnded, wire.of(type.headers, 1).length, wire.errors]).toEqual([true, 1, []]);
     },
   );
 
   it("from the server is sent twice: requests already in flight are served, and later ones are not", async () => {
-    const { wire, server, heard } = await greeted();
+    const { wire, server, requests } = await serveConnected();
     await wire.send(request(1, waitingFields));
     server.close();
     await wire.send(request(3));
     const last = () => wire.of(type.goaway).map(({ payload }) => [payload.readUInt32BE(0), payload.readUInt32BE(4)]);
     expect(last()).toEqual([[2 ** 31 - 1, 0]]);
-    const asked = wire.of(type.ping)[0]?.payload ?? Buffer.alloc(0);
-    await wire.send(of(type.ping, { flags: ack, payload: asked }));
+    const pingPayload = wire.of(type.ping)[0]?.payload ?? Buffer.alloc(0);
+    await wire.send(of(type.ping, { flags: ack, payload: pingPayload }));
     await wire.send(request(5), data(5, "late"), reset(5));
     expect(last()).toEqual([
       [2 ** 31 - 1, 0],
       [3, 0],
     ]);
-    expect([heard.length, wire.dataOf(3).length, wire.hasEnded]).toEqual([2, 1, false]);
-    heard[0]?.stream.respond([":status", "204"], "end of stream");
+    expect([requests.length, wire.dataOf(3).length, wire.hasEnded]).toEqual([2, 1, false]);
+    requests[0]?.stream.respond([":status", "204"], "end of stream");
     await wire.send();
     expect([wire.hasEnded, wire.of(type.headers, 5).length]).toEqual([true, 0]);
   });
@@ -437,8 +437,8 @@ describe("a connection that has ended", () => {
   it("stays open until the client has received the remaining data, and is destroyed soon afterwards", async () => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
     let hasRest = true;
-    const { wire, server, endings } = await greeted({ hasRest: () => hasRest });
-    server.leave("it is late");
+    const { wire, server, endings } = await serveConnected({ hasUndeliveredData: () => hasRest });
+    server.shutDown("it is late");
     await wire.send();
     expect(wire.hasEnded).toBe(true);
     await vi.advanceTimersByTimeAsync(600_000);
@@ -452,7 +452,7 @@ describe("a connection that has ended", () => {
 
 describe("6.9 WINDOW_UPDATE", () => {
   const most = 2 ** 31 - 1;
-  follows([
+  testRules([
     ["an increment of 0 for the connection", [windowUpdate(0, 0)], protocolError()],
     ["an increment of 0 for a stream", [open, windowUpdate(1, 0)], stream("PROTOCOL_ERROR")],
     ["one byte too short", [of(type.window, { payload: Buffer.alloc(3) })], connection("FRAME_SIZE_ERROR")],
@@ -476,16 +476,16 @@ describe("6.9 WINDOW_UPDATE", () => {
   ]);
 
   it("up to the maximum window size is accepted", async () => {
-    const served = await greeted();
+    const served = await serveConnected();
     await served.wire.send(open, windowUpdate(1, most - 65_535), windowUpdate(0, most - 65_535 - 1000));
-    await expectComplaint(served, undefined);
+    await expectError(served, undefined);
   });
 });
 
 describe("6.10 CONTINUATION", () => {
   const part = (from: number, to: number, own = 0): Buffer =>
     of(type.continuation, { flags: own, stream: 1, payload: fields.subarray(from, to) });
-  follows([
+  testRules([
     ["one frame", [begun, continued()]],
     [
       "several frames, some of them empty",

@@ -3,14 +3,14 @@ import { describe, expect, it } from "vitest";
 import { block, frame, headers, type, u32 } from "../server/attacks/frames.js";
 import {
   data,
-  expectComplaint,
+  expectError,
   expectServed,
   type Fields,
   flags,
-  greeted,
   request,
   requestFields,
   reset,
+  serveConnected,
   waitingFields,
 } from "./wire.js";
 
@@ -27,21 +27,21 @@ describe("8.1 the frames of a request", () => {
   const open = request(1, requestFields, "more");
 
   it("headers, data and trailers arrive in this order", async () => {
-    const { wire, heard } = await greeted();
+    const { wire, requests } = await serveConnected();
     await wire.send(open, data(1, "one"), data(1, "two"), trailers([["x-sum", "3"]]));
-    expect(heard[0]?.events).toEqual(["data one", "data two", 'end {"x-sum":"3"}', "closed cleanly"]);
+    expect(requests[0]?.events).toEqual(["data one", "data two", 'end {"x-sum":"3"}', "closed cleanly"]);
     await expectServed(wire);
   });
 
   it("headers in two frames followed by trailers without data are a valid request", async () => {
-    const { wire, heard } = await greeted();
+    const { wire, requests } = await serveConnected();
     const fields = block(requestFields);
     await wire.send(
       frame({ type: type.headers, stream: 1, payload: fields.subarray(0, 7) }),
       frame({ type: type.continuation, flags: endHeaders, stream: 1, payload: fields.subarray(7) }),
       trailers([["x-sum", "0"]]),
     );
-    expect(heard[0]?.events).toEqual(['end {"x-sum":"0"}', "closed cleanly"]);
+    expect(requests[0]?.events).toEqual(['end {"x-sum":"0"}', "closed cleanly"]);
   });
 
   it.each<[string, readonly Buffer[]]>([
@@ -50,25 +50,25 @@ describe("8.1 the frames of a request", () => {
     ["8.2.1 trailers with an uppercase name", [open, trailers([["X-Sum", "3"]])]],
     ["8.2.2 trailers with a connection-specific header", [open, trailers([["connection", "close"]])]],
   ])("%s are a stream error PROTOCOL_ERROR", async (_what, frames) => {
-    const served = await greeted();
+    const served = await serveConnected();
     for (const each of frames) await served.wire.send(each);
-    await expectComplaint(served, malformed);
-    expect(served.heard[0]?.events.at(-1)).toMatch(/^closed .*PROTOCOL_ERROR/);
+    await expectError(served, malformed);
+    expect(served.requests[0]?.events.at(-1)).toMatch(/^closed .*PROTOCOL_ERROR/);
   });
 
   it("a response may precede the end of the request, and the client may keep sending", async () => {
-    const served = await greeted();
-    const { wire, heard } = served;
+    const served = await serveConnected();
+    const { wire, requests } = served;
     await wire.send(request(1, waitingFields, "more"));
-    heard[0]?.stream.respond([":status", "413"], "end of stream");
+    requests[0]?.stream.respond([":status", "413"], "end of stream");
     await wire.send(data(1, "more"), data(1, "", endStream));
-    await expectComplaint(served, undefined);
+    await expectError(served, undefined);
   });
 
   it("a response that needs no more of the request is followed by RST_STREAM with NO_ERROR", async () => {
-    const { wire, heard } = await greeted();
+    const { wire, requests } = await serveConnected();
     await wire.send(request(1, waitingFields, "more"));
-    const stream = heard[0]?.stream;
+    const stream = requests[0]?.stream;
     stream?.refuseRest();
     stream?.respond([":status", "413"]);
     stream?.end(["grpc-status", "8"]);
@@ -91,10 +91,10 @@ describe("8.1.1 content-length", () => {
     ["a repeated header with the same value", [announcing("5", ["content-length", "5"]), data(1, "hello", endStream)]],
     ["padding, which does not count", [announcing("1"), data(1, "\u0002h\0\0", flags.padded | endStream)]],
   ])("is valid with %s", async (_what, frames) => {
-    const served = await greeted();
+    const served = await serveConnected();
     for (const each of frames) await served.wire.send(each);
-    await expectComplaint(served, undefined);
-    expect(served.heard[0]?.events.at(-1)).toBe("closed cleanly");
+    await expectError(served, undefined);
+    expect(served.requests[0]?.events.at(-1)).toBe("closed cleanly");
   });
 
   it.each<[string, readonly Buffer[]]>([
@@ -107,10 +107,10 @@ describe("8.1.1 content-length", () => {
     ["negative", [announcing("-5"), data(1, "hello", endStream)]],
     ["two different values", [announcing("5", ["content-length", "4"]), data(1, "hello", endStream)]],
   ])("is invalid: %s", async (_what, frames) => {
-    const served = await greeted();
+    const served = await serveConnected();
     await served.wire.send(...frames);
-    expect(served.heard.flatMap(({ events }) => events)).not.toContain("end");
-    await expectComplaint(served, malformed);
+    expect(served.requests.flatMap(({ events }) => events)).not.toContain("end");
+    await expectError(served, malformed);
   });
 });
 
@@ -136,10 +136,10 @@ describe("8.2 and 8.3 fields", () => {
       ]),
     ],
   ])("are valid: %s", async (_what, fields) => {
-    const served = await greeted();
+    const served = await serveConnected();
     await served.wire.send(request(1, fields));
-    await expectComplaint(served, undefined);
-    expect(served.heard[0]?.head.rawHeaders).toEqual(fields.flat());
+    await expectError(served, undefined);
+    expect(served.requests[0]?.head.rawHeaders).toEqual(fields.flat());
   });
 
   const method = ["\u003amethod", "POST"] as const;
@@ -184,24 +184,24 @@ describe("8.2 and 8.3 fields", () => {
     ["8.5 CONNECT with a path", [[":method", "CONNECT"], ...fieldsWith([], ":method")]],
     ["8.5 CONNECT without an authority", [[":method", "CONNECT"]]],
   ])("are malformed: %s", async (_what, fields) => {
-    const served = await greeted();
+    const served = await serveConnected();
     await served.wire.send(request(1, fields));
-    await expectComplaint(served, malformed);
+    await expectError(served, malformed);
     // The only request that reached the handler is the one that checks that the connection still works.
-    expect(served.heard).toHaveLength(1);
+    expect(served.requests).toHaveLength(1);
   });
 
   it("10.5.1 are accepted up to the advertised header list size, with 32 bytes of overhead each", async () => {
     const own = requestFields.reduce((sum, [name, value]) => sum + name.length + value.length + 32, 0);
-    const served = await greeted({ headerListBytesMax: own + 1000 * 40 });
+    const served = await serveConnected({ headerListBytesMax: own + 1000 * 40 });
     const many = Array.from({ length: 1001 }, (_, at): [string, string] => [`x-${1000 + at}`, "yy"]);
     await served.wire.send(request(1, fieldsWith(many.slice(1))), request(3, fieldsWith(many)));
-    expect(served.heard.map(({ head }) => head.rawHeaders.length / 2)).toEqual([requestFields.length + 1000]);
-    await expectComplaint(served, "stream 3: ENHANCE_YOUR_CALM");
+    expect(served.requests.map(({ head }) => head.rawHeaders.length / 2)).toEqual([requestFields.length + 1000]);
+    await expectError(served, "stream 3: ENHANCE_YOUR_CALM");
   });
 
   it("10.5.1 above the header list size are a stream error, also in trailers", async () => {
-    const served = await greeted({ headerListBytesMax: 1000 });
+    const served = await serveConnected({ headerListBytesMax: 1000 });
     const long: Fields = [["x", "y".repeat(1000)]];
     await served.wire.send(request(1, fieldsWith(long)));
     await served.wire.send(request(3, requestFields, "more"), headers(3, long, endHeaders | endStream));
@@ -212,30 +212,30 @@ describe("8.2 and 8.3 fields", () => {
 
 describe("10.5 headers of many streams", () => {
   it("are refused when their total memory exceeds the limit, until some streams close", async () => {
-    const served = await greeted({ concurrentStreamsMax: 10_000 });
-    const { wire, heard } = served;
+    const served = await serveConnected({ concurrentStreamsMax: 10_000 });
+    const { wire, requests } = served;
     const fields = [...waitingFields, ["x", "y".repeat(16_000)] as const];
     let next = 1;
     for (; wire.errors.length === 0 && next < 20_000; next += 200) {
       await wire.send(...Array.from({ length: 100 }, (_, at) => request(next + 2 * at, fields)));
     }
     // The limit is 64 MiB, and each stream takes a little over 16 KB.
-    expect(heard.length).toBeGreaterThan(2000);
-    expect(heard.length).toBeLessThan(4200);
+    expect(requests.length).toBeGreaterThan(2000);
+    expect(requests.length).toBeLessThan(4200);
     expect(new Set(wire.errors.map((error) => error.split(": ")[1]))).toEqual(new Set(["REFUSED_STREAM"]));
-    await wire.send(...heard.slice(0, 10).map(({ stream }) => reset(stream.id)));
+    await wire.send(...requests.slice(0, 10).map(({ stream }) => reset(stream.id)));
     await expectServed(wire, next);
   });
 });
 
 describe("8.4 a pushed stream", () => {
   it("from a client is a connection error PROTOCOL_ERROR", async () => {
-    const served = await greeted();
+    const served = await serveConnected();
     const payload = Buffer.concat([u32(2), block(requestFields)]);
     await served.wire.send(
       request(1, waitingFields),
       frame({ type: type.push, flags: endHeaders, stream: 1, payload }),
     );
-    await expectComplaint(served, "connection: PROTOCOL_ERROR");
+    await expectError(served, "connection: PROTOCOL_ERROR");
   });
 });

@@ -8,16 +8,16 @@ import type { Stream } from "../../src/http2/stream.js";
 import { frame, headers, settings, type } from "../server/attacks/frames.js";
 import { fc } from "../support/fast-check.js";
 import { seedOr } from "../support/settings.js";
-import { duplexPair, quiet } from "./duplex-pair.js";
+import { duplexPair, settle } from "./duplex-pair.js";
 import {
   data,
   expectServed,
   flags,
-  greeted,
   preface,
   request,
   requestFields,
   reset,
+  serveConnected,
   waitingFields,
   windowUpdate,
 } from "./wire.js";
@@ -71,11 +71,15 @@ describe("frames", () => {
       request(7),
     ]);
     const outcome = async (cuts: readonly number[]) => {
-      const { wire, heard } = await greeted();
+      const { wire, requests } = await serveConnected();
       const edges = [0, ...cuts.toSorted((a, b) => a - b), bytes.length];
       for (let at = 1; at < edges.length; at += 1) await wire.send(bytes.subarray(edges[at - 1], edges[at]));
-      const said = [1, 3, 5, 7].map((id) => wire.frames.filter(({ stream }) => stream === id));
-      return { said, heads: heard.map(({ head }) => head.rawHeaders), ends: heard.map(({ events }) => events.at(-1)) };
+      const responses = [1, 3, 5, 7].map((id) => wire.frames.filter(({ stream }) => stream === id));
+      return {
+        said: responses,
+        heads: requests.map(({ head }) => head.rawHeaders),
+        ends: requests.map(({ events }) => events.at(-1)),
+      };
     };
     // Always split just before the frame that breaks stream 5. A stream that opens and fails in the same read never reaches the handler.
     const broken = bytes.length - request(7).length - 13;
@@ -109,19 +113,19 @@ describe("a cancelled call", () => {
   it("does not affect other calls, whatever frames follow its reset and whatever the server did with it", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(call, { minLength: 1, maxLength: 8 }), async (calls) => {
-        const { wire, heard } = await greeted({ concurrentStreamsMax: 3 });
+        const { wire, requests } = await serveConnected({ concurrentStreamsMax: 3 });
         await wire.send(request(1, waitingFields));
         for (const [at, { began, server, late: names, together }] of calls.entries()) {
           const id = 3 + 2 * at;
           const first = began === "never" ? [] : [request(id, waitingFields, began === "whole" ? "whole" : "more")];
           const rest = [reset(id), ...names.map((name) => late[name]?.(id) ?? reset(id))];
           if (!together) await wire.send(...first.splice(0));
-          const stream = heard.find((each) => each.stream.id === id)?.stream;
+          const stream = requests.find((each) => each.stream.id === id)?.stream;
           if (server === "responds") stream?.respond([":status", "200"], "end of stream");
           if (server === "resets") stream?.reset(8);
           await wire.send(...first, ...rest);
         }
-        heard[0]?.stream.respond([":status", "204"], "end of stream");
+        requests[0]?.stream.respond([":status", "204"], "end of stream");
         await expectServed(wire);
         expect([wire.of(type.headers, 1).length, wire.of(type.goaway)]).toEqual([1, []]);
       }),
@@ -139,14 +143,14 @@ describe("flow-control windows", () => {
   it("are never exceeded and deliver all data in order, for any sequence of updates", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 25 }), fc.nat(50_000), async (steps, length) => {
-        const { wire, heard } = await greeted();
+        const { wire, requests } = await serveConnected();
         let initial = 65_535;
         const peaks = new Map<number, number>();
         const windows = new Map([0, 1, 3].map((id) => [id, initial]));
         const widen = (id: number, bytes: number): void => void windows.set(id, (windows.get(id) ?? 0) + bytes);
         const body = Buffer.from(Array.from({ length: 40_000 + length }, (_, at) => at % 251));
         await wire.send(request(1, waitingFields), request(3, waitingFields));
-        for (const { stream } of heard) {
+        for (const { stream } of requests) {
           stream.respond([":status", "200"]);
           stream.write(body);
           stream.end();
@@ -185,7 +189,7 @@ interface End {
 
 interface Traffic {
   readonly requestBytes: number;
-  readonly answerBytes: number;
+  readonly responseBytes: number;
   /** The side that resets the stream, after `after` event-loop iterations. */
   readonly cancels: "client" | "server" | "neither";
   readonly after: number;
@@ -194,7 +198,7 @@ interface Traffic {
 
 const traffic: fc.Arbitrary<Traffic> = fc.record({
   requestBytes: fc.oneof(fc.nat(10), fc.nat(200_000)),
-  answerBytes: fc.oneof(fc.nat(10), fc.nat(200_000)),
+  responseBytes: fc.oneof(fc.nat(10), fc.nat(200_000)),
   cancels: fc.constantFrom("client", "server", "neither", "neither", "neither"),
   after: fc.nat(4),
   reads: fc.constantFrom("at once", "at once", "after a pause"),
@@ -218,7 +222,7 @@ function listenTo(stream: Stream, { reads }: Traffic, onEnd: () => void): End {
 const fill = (bytes: number, seed: number): Buffer => Buffer.alloc(bytes, `stream ${seed}, `);
 
 /** Runs all planned streams concurrently on one connection. */
-async function carry(plans: readonly Traffic[], windowBytes: number): Promise<void> {
+async function runTraffic(plans: readonly Traffic[], windowBytes: number): Promise<void> {
   const [here, there] = duplexPair();
   const options = { streamWindowBytes: windowBytes, connectionWindowBytes: 65_535, headerListBytesMax: 10_000 };
   const failures: (string | undefined)[] = [];
@@ -237,39 +241,39 @@ async function carry(plans: readonly Traffic[], windowBytes: number): Promise<vo
         listenTo(stream, plan, () => stream.end(["x-done", "yes"])),
       );
       stream.respond([":status", "200"]);
-      stream.write(fill(plan.answerBytes, at));
-      if (plan.cancels === "server") void turns(plan.after).then(() => stream.reset(8));
+      stream.write(fill(plan.responseBytes, at));
+      if (plan.cancels === "server") void waitIterations(plan.after).then(() => stream.reset(8));
     },
   });
   const client = new ClientConnection(here, { ...options, onClose });
   // Wait for the server's SETTINGS, or the client could open too many streams.
-  await quiet();
-  const asked = plans.map((plan, at) => {
+  await settle();
+  const clientEnds = plans.map((plan, at) => {
     const stream = client.request([...requestFields.flat(), "x-plan", String(at)]);
     const end = listenTo(stream, plan, () => undefined);
     stream.write(fill(plan.requestBytes, at));
     stream.end();
-    if (plan.cancels === "client") void turns(plan.after).then(() => stream.reset(8));
+    if (plan.cancels === "client") void waitIterations(plan.after).then(() => stream.reset(8));
     return end;
   });
-  for (let round = 0; round < 500 && asked.some(({ ending }) => ending === undefined); round += 1) await quiet();
-  await turns(5);
+  for (let round = 0; round < 500 && clientEnds.some(({ ending }) => ending === undefined); round += 1) await settle();
+  await waitIterations(5);
   plans.forEach((plan, at) => {
-    const [end, other] = [asked[at], served.get(at)];
+    const [end, other] = [clientEnds[at], served.get(at)];
     expect(end?.ending).toBeDefined();
-    const [answer, sent] = [fill(plan.answerBytes, at), fill(plan.requestBytes, at)];
-    const [gotAnswer, gotRequest] = [end, other].map((each) => Buffer.concat(each?.chunks ?? []));
+    const [response, sent] = [fill(plan.responseBytes, at), fill(plan.requestBytes, at)];
+    const [gotResponse, gotRequest] = [end, other].map((each) => Buffer.concat(each?.chunks ?? []));
     // Even a reset stream must have delivered a prefix of its data.
-    expect(answer.subarray(0, gotAnswer?.length).equals(gotAnswer ?? answer)).toBe(true);
+    expect(response.subarray(0, gotResponse?.length).equals(gotResponse ?? response)).toBe(true);
     expect(sent.subarray(0, gotRequest?.length).equals(gotRequest ?? sent)).toBe(true);
     if (plan.cancels !== "neither") return;
     expect([end?.ending, other?.ending]).toEqual(["cleanly", "cleanly"]);
-    expect([gotAnswer?.length, gotRequest?.length]).toEqual([answer.length, sent.length]);
+    expect([gotResponse?.length, gotRequest?.length]).toEqual([response.length, sent.length]);
   });
   expect([failures, client.hasEnded, server.hasEnded]).toEqual([[], false, false]);
   expect([openStreams(client), openStreams(server)]).toEqual([0, 0]);
   client.destroy();
-  await quiet();
+  await settle();
   expect(failures).toHaveLength(2);
 }
 
@@ -279,7 +283,7 @@ describe("our client and server", () => {
       fc.asyncProperty(
         fc.array(traffic, { minLength: 1, maxLength: 25 }),
         fc.constantFrom(1000, 65_535, 300_000),
-        carry,
+        runTraffic,
       ),
       { ...seeded, numRuns: 40 },
     );
@@ -290,18 +294,18 @@ describe("our client and server", () => {
   const timersBefore = process.getActiveResourcesInfo().filter((name) => name === "Timeout").length;
 });
 
-async function turns(count: number): Promise<void> {
-  for (let turn = 0; turn < count; turn += 1) await quiet();
+async function waitIterations(count: number): Promise<void> {
+  for (let iteration = 0; iteration < count; iteration += 1) await settle();
 }
 
 /** Sums what a connection still holds: streams, unsent and unread bytes, and timers. */
 function openStreams(connection: ClientConnection | ServerConnection): number {
-  const { streams, answered, waiting, schedule, window } = connection as unknown as {
+  const { streams, halfClosed, waiting, schedule, window } = connection as unknown as {
     streams: Map<number, Stream>;
-    answered?: Map<Stream, NodeJS.Timeout>;
+    halfClosed?: Map<Stream, NodeJS.Timeout>;
     waiting?: readonly unknown[];
     schedule: { readonly ready: ReadonlySet<Stream> };
     window: { readonly unreadBytes: number };
   };
-  return streams.size + (answered?.size ?? 0) + (waiting?.length ?? 0) + schedule.ready.size + window.unreadBytes;
+  return streams.size + (halfClosed?.size ?? 0) + (waiting?.length ?? 0) + schedule.ready.size + window.unreadBytes;
 }

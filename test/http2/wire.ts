@@ -6,7 +6,7 @@ import type { Head } from "../../src/http2/headers.js";
 import { ServerConnection, type ServerOptions } from "../../src/http2/server.js";
 import type { Stream } from "../../src/http2/stream.js";
 import { block, type Frame, flag, frame, settings, type, u32 } from "../server/attacks/frames.js";
-import { duplexPair, quiet } from "./duplex-pair.js";
+import { duplexPair, settle } from "./duplex-pair.js";
 
 export const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 export const flags = { ...flag, padded: 8, priority: 32 } as const;
@@ -47,7 +47,7 @@ export const ping = frame({ type: type.ping, payload: Buffer.from("a ping..") })
 const acknowledged = frame({ type: type.settings, flags: flags.ack });
 
 /** Returns the name of an error code (RFC 9113, section 7), taken from node:http2's constants. */
-export function nameOf(code: number): string {
+export function errorCodeName(code: number): string {
   const names = Object.entries(constants).filter(([name, value]) => value === code && codeNames.has(name));
   return names[0]?.[0].slice("NGHTTP2_".length) ?? `code ${code}`;
 }
@@ -77,7 +77,7 @@ export class Wire {
       this.rest = Buffer.concat([this.rest, chunk]);
       if (begins) this.rest = this.rest.subarray(preface.length);
       begins = false;
-      this.cut();
+      this.parseFrames();
     });
     socket.on("end", () => (this.hasEnded = true));
     socket.on("error", () => undefined);
@@ -86,13 +86,13 @@ export class Wire {
   /** Sends the frames in one write, and waits until the other side has processed them. */
   async send(...frames: readonly Uint8Array[]): Promise<void> {
     if (!this.socket.destroyed) this.socket.write(Buffer.concat(frames));
-    await quiet();
+    await settle();
   }
 
   /** Closes the connection abruptly. */
   async leave(): Promise<void> {
     this.socket.destroy();
-    await quiet();
+    await settle();
   }
 
   /** Returns the received frames of one type, on one stream or on all streams. */
@@ -108,12 +108,12 @@ export class Wire {
   /** A description of each received RST_STREAM and GOAWAY. */
   get errors(): readonly string[] {
     return this.frames.flatMap(({ type: kind, stream, payload }) => {
-      if (kind === type.reset) return [`stream ${stream}: ${nameOf(payload.readUInt32BE(0))}`];
-      return kind === type.goaway ? [`connection: ${nameOf(payload.readUInt32BE(4))}`] : [];
+      if (kind === type.reset) return [`stream ${stream}: ${errorCodeName(payload.readUInt32BE(0))}`];
+      return kind === type.goaway ? [`connection: ${errorCodeName(payload.readUInt32BE(4))}`] : [];
     });
   }
 
-  private cut(): void {
+  private parseFrames(): void {
     while (this.rest.length >= 9) {
       const end = 9 + this.rest.readUIntBE(0, 3);
       if (this.rest.length < end) return;
@@ -129,7 +129,7 @@ export class Wire {
 }
 
 /** A request that reached the server's handler, with its events. */
-export interface Heard {
+export interface ReceivedRequest {
   readonly stream: Stream;
   readonly head: Head;
   readonly events: string[];
@@ -138,14 +138,14 @@ export interface Heard {
 export interface Served {
   readonly wire: Wire;
   readonly server: ServerConnection;
-  readonly heard: Heard[];
+  readonly requests: ReceivedRequest[];
   /** Empty while the connection is open. Afterwards it has the failure, or undefined for a clean close. */
   readonly endings: (string | undefined)[];
 }
 
-export const answer = "hello, how are you?";
-const answerFields = [":status", "200"];
-const answerTrailers = ["grpc-status", "0"];
+export const responseBody = "hello, how are you?";
+const responseFields = [":status", "200"];
+const responseTrailers = ["grpc-status", "0"];
 
 /** Headers of a request that the server does not respond to. */
 export const waitingFields: Fields = requestFields.map(([name, value]) => [name, name === ":path" ? "/waits" : value]);
@@ -153,7 +153,7 @@ export const waitingFields: Fields = requestFields.map(([name, value]) => [name,
 /** Starts a server with a wire as its client. The server responds to each complete request, unless its path is /waits. */
 export function serve(options: Partial<ServerOptions> = {}): Served {
   const [socket, other] = duplexPair();
-  const heard: Heard[] = [];
+  const requests: ReceivedRequest[] = [];
   const endings: (string | undefined)[] = [];
   const server = new ServerConnection(socket, {
     streamWindowBytes: 65_535,
@@ -163,15 +163,15 @@ export function serve(options: Partial<ServerOptions> = {}): Served {
     onClose: (failure) => endings.push(failure),
     onRequest: (stream, head) => {
       const events: string[] = [];
-      heard.push({ stream, head, events });
+      requests.push({ stream, head, events });
       stream.listen({
         onData: (chunk) => events.push(`data ${chunk.toString("latin1")}`),
         onEnd: (trailers) => {
           events.push(trailers === undefined ? "end" : `end ${JSON.stringify(trailers)}`);
           if (head.headers[":path"] === "/waits") return;
-          stream.respond(answerFields);
-          stream.write(Buffer.from(answer));
-          stream.end(answerTrailers);
+          stream.respond(responseFields);
+          stream.write(Buffer.from(responseBody));
+          stream.end(responseTrailers);
         },
         onDrain: () => undefined,
         onClose: (failure) => events.push(`closed ${failure ?? "cleanly"}`),
@@ -179,11 +179,11 @@ export function serve(options: Partial<ServerOptions> = {}): Served {
     },
     ...options,
   });
-  return { wire: new Wire(other), server, heard, endings };
+  return { wire: new Wire(other), server, requests, endings };
 }
 
 /** Like {@link serve}, but also completes the SETTINGS exchange. */
-export async function greeted(options: Partial<ServerOptions> = {}): Promise<Served> {
+export async function serveConnected(options: Partial<ServerOptions> = {}): Promise<Served> {
   const served = serve(options);
   await served.wire.send(preface, settings(), acknowledged);
   served.wire.frames.length = 0;
@@ -193,7 +193,7 @@ export async function greeted(options: Partial<ServerOptions> = {}): Promise<Ser
 /** Checks that the connection still works: a request on a new stream gets a response. */
 export async function expectServed(wire: Wire, stream = 1001): Promise<void> {
   await wire.send(request(stream));
-  expect(wire.dataOf(stream).join("")).toBe(answer);
+  expect(wire.dataOf(stream).join("")).toBe(responseBody);
   expect(wire.of(type.headers, stream).at(-1)?.flags).toBe(endHeaders | endStream);
 }
 
@@ -201,7 +201,7 @@ export async function expectServed(wire: Wire, stream = 1001): Promise<void> {
  * Checks that the server sent exactly `error`, in the format of `errors`, or no error if it is undefined. The connection must close after a
  * connection error, and keep working otherwise.
  */
-export async function expectComplaint({ wire }: Pick<Served, "wire">, error: string | undefined): Promise<void> {
+export async function expectError({ wire }: Pick<Served, "wire">, error: string | undefined): Promise<void> {
   expect(wire.errors).toEqual(error === undefined ? [] : [error]);
   const isOver = error?.startsWith("connection") === true;
   expect(wire.hasEnded).toBe(isOver);

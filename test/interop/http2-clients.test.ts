@@ -10,43 +10,43 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
-import { askOn, frame, putPath, statusOf } from "../server/grpc/harness.js";
-import { Authority } from "../support/certificates.js";
-import { feed } from "../support/feed.js";
+import { callOn, frame, putPath, statusOf } from "../server/grpc/harness.js";
+import { TestCa } from "../support/certificates.js";
 import { Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
 import { rawClient } from "../support/raw-client.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { writeStdin } from "../support/write-stdin.js";
 
 const rangePath = "/etcdserverpb.KV/Range";
 const large = Buffer.alloc(1 << 20, "0123456789abcdefg");
-const textOf = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? []).toString();
-const rangeOf = (key: string): Uint8Array =>
+const toText = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? []).toString();
+const encodeRange = (key: string): Uint8Array =>
   rpc.RangeRequest.encode(rpc.RangeRequest.fromPartial({ key: Buffer.from(key) })).finish();
-const putOf = (key: string, value: Uint8Array): Uint8Array =>
+const encodePut = (key: string, value: Uint8Array): Uint8Array =>
   rpc.PutRequest.encode(rpc.PutRequest.fromPartial({ key: Buffer.from(key), value })).finish();
 /** Every fiftieth value is large. */
-const valueOf = (at: number): Buffer => (at % 50 === 0 ? large.subarray(at) : Buffer.from(`value ${at}`));
+const valueAt = (at: number): Buffer => (at % 50 === 0 ? large.subarray(at) : Buffer.from(`value ${at}`));
 
 const python = "/usr/bin/python3";
 const hasPython = process.env["CI"] === "true" || spawnSync(python, ["-c", "import etcd3"]).status === 0;
-const curlSpeaksHttp2 = isInstalled("curl") && /^Features:.* HTTP2\b/m.test(String(spawnSync("curl", ["-V"]).stdout));
+const curlHasHttp2 = isInstalled("curl") && /^Features:.* HTTP2\b/m.test(String(spawnSync("curl", ["-V"]).stdout));
 
 /** Returns a test title, with the reason appended if the test is skipped. */
-const title = (name: string, isThere: boolean, missing: string): string =>
-  isThere ? name : `${name} (skipped: ${missing})`;
+const title = (name: string, isAvailable: boolean, missing: string): string =>
+  isAvailable ? name : `${name} (skipped: ${missing})`;
 const notInPath = (program: string): string => `${program} is not in the PATH`;
 
-let authority: Authority;
+let testCa: TestCa;
 
 beforeAll(async () => {
-  authority = await Authority.create("interop");
+  testCa = await TestCa.create("interop");
 });
 
-afterAll(() => authority.remove());
+afterAll(() => testCa.remove());
 
 function curlFlags(): readonly string[] {
-  return ["-sS", "--http2", "--cacert", authority.caFile];
+  return ["-sS", "--http2", "--cacert", testCa.caFile];
 }
 
 /** Runs a program and returns its stdout. Rejects with its stderr if it fails. */
@@ -55,9 +55,9 @@ function run(command: string, args: readonly string[], input: Buffer | string = 
     const options = { encoding: "buffer", maxBuffer: 64 << 20, timeout: 50_000 } as const;
     const child = execFile(command, args, options, (error, stdout, stderr) => {
       if (error === null) resolve(stdout);
-      else reject(new Error(`${command}: ${error.message}\n${textOf(stderr)}`));
+      else reject(new Error(`${command}: ${error.message}\n${toText(stderr)}`));
     });
-    feed(child, input);
+    writeStdin(child, input);
   });
 }
 
@@ -66,19 +66,19 @@ describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %
   let url: string;
   let ca: string | undefined;
   /** Writes a framed gRPC request to a file, for clients that send files. */
-  const fileOf = (name: string, message: Uint8Array): string => {
+  const writeRequestFile = (name: string, message: Uint8Array): string => {
     const path = join(member.directory, name);
     writeFileSync(path, frame(message));
     return path;
   };
 
   beforeAll(async () => {
-    const { certFile, keyFile } = await authority.issue({ commonName: "server" });
+    const { certFile, keyFile } = await testCa.issue({ commonName: "server" });
     const flags = scheme === "https" ? [`--cert-file=${certFile}`, `--key-file=${keyFile}`] : [];
     member = await Member.create(residentLitecd, ["--unsafe-no-fsync", ...flags], scheme);
     await member.start();
     url = `${scheme}://${member.endpoint}`;
-    ca = scheme === "https" ? authority.ca : undefined;
+    ca = scheme === "https" ? testCa.ca : undefined;
     const client = rawClient(member.endpoint, ca);
     await client.put({ key: Buffer.from("large"), value: large });
     client.close();
@@ -97,14 +97,14 @@ describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %
     const outcomes = await Promise.all(
       numbers.map(async (at) => {
         const key = Buffer.from(`js/${at}`);
-        await client.put({ key, value: valueOf(at) });
+        await client.put({ key, value: valueAt(at) });
         const { kvs } = await client.range({ key });
-        return valueOf(at).equals(kvs[0]?.value ?? Buffer.alloc(0));
+        return valueAt(at).equals(kvs[0]?.value ?? Buffer.alloc(0));
       }),
     );
     expect(outcomes.every(Boolean)).toBe(true);
     const seen = new Set<string>();
-    while (seen.size < numbers.length) for (const { kv } of (await watch.next()).events) seen.add(textOf(kv?.key));
+    while (seen.size < numbers.length) for (const { kv } of (await watch.next()).events) seen.add(toText(kv?.key));
     await expect(client.put({})).rejects.toMatchObject({
       code: Code.INVALID_ARGUMENT,
       details: "etcdserver: key is not provided",
@@ -117,13 +117,13 @@ describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %
   it("node:http2, with trailers after every response", async () => {
     const session = connect(url, ca === undefined ? {} : { ca });
     const puts = [large, Buffer.alloc(0), Buffer.from("small")].map((value, at) =>
-      askOn(session, { path: putPath, body: [frame(putOf(`node/${at}`, value))] }),
+      callOn(session, { path: putPath, body: [frame(encodePut(`node/${at}`, value))] }),
     );
     expect((await Promise.all(puts)).map(statusOf)).toEqual(["0", "0", "0"]);
-    const got = await askOn(session, { path: rangePath, body: [frame(rangeOf("node/0"))] });
+    const got = await callOn(session, { path: rangePath, body: [frame(encodeRange("node/0"))] });
     expect(statusOf(got)).toBe("0");
     expect(large.equals(rpc.RangeResponse.decode(got.body.subarray(5)).kvs[0]?.value ?? Buffer.alloc(0))).toBe(true);
-    expect(statusOf(await askOn(session, { path: rangePath, body: [frame(rangeOf(""))] }))).toBe(
+    expect(statusOf(await callOn(session, { path: rangePath, body: [frame(encodeRange(""))] }))).toBe(
       "3 etcdserver: key is not provided",
     );
     session.destroy();
@@ -145,13 +145,13 @@ describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %
   it.skipIf(!hasNghttp)(
     title("nghttp, with large values and an error status", hasNghttp, notInPath("nghttp")),
     async () => {
-      const putFile = fileOf("put", putOf("nghttp", large));
-      expect(textOf(await call(putPath, putFile, "-nv"))).toMatch(/grpc-status: 0\n/);
-      const body = await call(rangePath, fileOf("range", rangeOf("nghttp")));
+      const putFile = writeRequestFile("put", encodePut("nghttp", large));
+      expect(toText(await call(putPath, putFile, "-nv"))).toMatch(/grpc-status: 0\n/);
+      const body = await call(rangePath, writeRequestFile("range", encodeRange("nghttp")));
       expect(large.equals(rpc.RangeResponse.decode(body.subarray(5)).kvs[0]?.value ?? Buffer.alloc(0))).toBe(true);
-      const refused = textOf(await call(putPath, fileOf("bad", putOf("", large)), "-nv"));
-      expect(refused).toMatch(/grpc-message: etcdserver: key is not provided\n/);
-      expect(refused).not.toContain("RST_STREAM");
+      const rejected = toText(await call(putPath, writeRequestFile("bad", encodePut("", large)), "-nv"));
+      expect(rejected).toMatch(/grpc-message: etcdserver: key is not provided\n/);
+      expect(rejected).not.toContain("RST_STREAM");
     },
   );
 
@@ -161,32 +161,32 @@ describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %
     ["large", "large", 60],
   ])(title("h2load, with many concurrent %s responses", hasH2load, notInPath("h2load")), async (_size, key, count) => {
     const headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"];
-    const file = fileOf(`load-${key}`, rangeOf(key));
+    const file = writeRequestFile(`load-${key}`, encodeRange(key));
     const flags = ["-n", String(count), "-c", "1", "-m", "100", "-d", file, ...headers];
-    const printed = textOf(await run("h2load", [...flags, `${url}${rangePath}`]));
+    const printed = toText(await run("h2load", [...flags, `${url}${rangePath}`]));
     expect(printed).toContain(`${count} done, ${count} succeeded, 0 failed, 0 errored, 0 timeout`);
     const [, dataBytes] = /\((\d+)\) data$/m.exec(printed) ?? [];
     if (key === "large") expect(Number(dataBytes)).toBeGreaterThan(count * large.length);
   });
 
   it("etcdctl, with large values", async () => {
-    const server = ["--endpoints", url, ...(ca === undefined ? [] : ["--cacert", authority.caFile])];
+    const server = ["--endpoints", url, ...(ca === undefined ? [] : ["--cacert", testCa.caFile])];
     const etcdctl = (args: readonly string[], input = ""): Promise<Buffer> =>
       run(join(realEtcdDirectory, "etcdctl"), [...server, ...args], input);
     const puts = [1, 2, 3].map((number) => etcdctl(["put", `ctl/${number}`], large.toString()));
-    expect((await Promise.all(puts)).map(textOf)).toEqual(["OK\n", "OK\n", "OK\n"]);
-    const values = textOf(await etcdctl(["get", "ctl/", "--prefix", "--print-value-only"]));
+    expect((await Promise.all(puts)).map(toText)).toEqual(["OK\n", "OK\n", "OK\n"]);
+    const values = toText(await etcdctl(["get", "ctl/", "--prefix", "--print-value-only"]));
     expect(values === `${large.toString()}\n`.repeat(3)).toBe(true);
   });
 
   it.skipIf(!hasPython)(
     title("python3-etcd3, with concurrent calls and large values", hasPython, `${python} cannot import etcd3`),
     async () => {
-      const script = fileURLToPath(new URL("python/values_story.py", import.meta.url));
-      const where = member.endpoint.split(":");
-      const said = await run(python, ["-B", script, ...where, ...(ca === undefined ? [] : [authority.caFile])]);
+      const script = fileURLToPath(new URL("python/values_scenario.py", import.meta.url));
+      const hostAndPort = member.endpoint.split(":");
+      const output = await run(python, ["-B", script, ...hostAndPort, ...(ca === undefined ? [] : [testCa.caFile])]);
       expect(
-        textOf(said)
+        toText(output)
           .trimEnd()
           .split("\n")
           .map((line) => JSON.parse(line) as unknown),
@@ -203,8 +203,8 @@ describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %
   if (scheme === "http") return;
 
   /** Clients that GET a path, or POST JSON to it, and return only the body. */
-  const askers: readonly [name: string, isThere: boolean, missing: string, ask: Ask][] = [
-    ["node:http2", true, "", askByNode],
+  const httpClients: readonly [name: string, isThere: boolean, missing: string, ask: FetchBody][] = [
+    ["node:http2", true, "", fetchWithNode],
     [
       "nghttp",
       hasNghttp,
@@ -213,45 +213,49 @@ describe.each(["http", "https"] as const)("a member serves HTTP/2 clients over %
     ],
     [
       "curl",
-      curlSpeaksHttp2,
+      curlHasHttp2,
       "curl is not in the PATH or lacks HTTP/2 support",
       (path, json) =>
         run("curl", [...curlFlags(), ...(json === "" ? [] : ["--data-binary", "@-"]), `${url}${path}`], json),
     ],
   ];
 
-  async function askByNode(path: string, json: string): Promise<Buffer> {
-    const session = connect(url, { ca: authority.ca });
+  async function fetchWithNode(path: string, json: string): Promise<Buffer> {
+    const session = connect(url, { ca: testCa.ca });
     try {
-      return await bodyOf(session, { ":path": path, ":method": json === "" ? "GET" : "POST" }, json);
+      return await requestBody(session, { ":path": path, ":method": json === "" ? "GET" : "POST" }, json);
     } finally {
       session.destroy();
     }
   }
 
-  const askAll = async (ask: Ask): Promise<void> => {
-    expect(JSON.parse(textOf(await ask("/version", "")))).toHaveProperty("etcdserver");
-    expect(textOf(await ask("/health", ""))).toBe('{"health":"true","reason":""}');
-    expect(textOf(await ask("/metrics", ""))).toContain("\netcd_server_has_leader 1\n");
-    expect(textOf(await ask("/nowhere", ""))).toBe("404 page not found\n");
+  const checkHttpEndpoints = async (fetchBody: FetchBody): Promise<void> => {
+    expect(JSON.parse(toText(await fetchBody("/version", "")))).toHaveProperty("etcdserver");
+    expect(toText(await fetchBody("/health", ""))).toBe('{"health":"true","reason":""}');
+    expect(toText(await fetchBody("/metrics", ""))).toContain("\netcd_server_has_leader 1\n");
+    expect(toText(await fetchBody("/nowhere", ""))).toBe("404 page not found\n");
     const [key, value] = ["plain", large.toString()].map((text) => Buffer.from(text).toString("base64"));
-    expect(JSON.parse(textOf(await ask("/v3/kv/put", JSON.stringify({ key, value }))))).toHaveProperty("header");
-    const got = JSON.parse(textOf(await ask("/v3/kv/range", JSON.stringify({ key })))) as { kvs: { value: string }[] };
+    expect(JSON.parse(toText(await fetchBody("/v3/kv/put", JSON.stringify({ key, value }))))).toHaveProperty("header");
+    const got = JSON.parse(toText(await fetchBody("/v3/kv/range", JSON.stringify({ key })))) as {
+      kvs: { value: string }[];
+    };
     expect(got.kvs[0]?.value === value).toBe(true);
-    expect(JSON.parse(textOf(await ask("/v3/kv/range", "{}")))).toMatchObject({
+    expect(JSON.parse(toText(await fetchBody("/v3/kv/range", "{}")))).toMatchObject({
       code: Code.INVALID_ARGUMENT,
       message: "etcdserver: key is not provided",
     });
   };
 
-  for (const [name, isThere, missing, ask] of askers) {
-    it.skipIf(!isThere)(title(`${name}, with non-gRPC HTTP requests`, isThere, missing), () => askAll(ask));
+  for (const [name, isAvailable, missing, fetchBody] of httpClients) {
+    it.skipIf(!isAvailable)(title(`${name}, with non-gRPC HTTP requests`, isAvailable, missing), () =>
+      checkHttpEndpoints(fetchBody),
+    );
   }
 });
 
-type Ask = (path: string, json: string) => Promise<Buffer>;
+type FetchBody = (path: string, json: string) => Promise<Buffer>;
 
-function bodyOf(session: ClientHttp2Session, headers: OutgoingHttpHeaders, body: string): Promise<Buffer> {
+function requestBody(session: ClientHttp2Session, headers: OutgoingHttpHeaders, body: string): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const stream = session.request(headers, { endStream: body === "" });
     const chunks: Buffer[] = [];

@@ -5,31 +5,34 @@
 import { describe, expect, it } from "vitest";
 import { etcdIn, litectl, Member, type Program, residentLitecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
+import { type Scenario, scenarios } from "./scenarios.js";
 import { type Exchange, etcdctlIn, Session } from "./session.js";
-import { type Story, stories } from "./stories.js";
 
 const [etcd, etcdctl] = [etcdIn(realEtcdDirectory), etcdctlIn(realEtcdDirectory)];
 
 /** Runs a scenario on a fresh member and returns its transcript. */
-async function play(story: Story, { tool, server }: { tool: Program; server: Program }): Promise<readonly Exchange[]> {
+async function runScenario(
+  scenario: Scenario,
+  { tool, server }: { tool: Program; server: Program },
+): Promise<readonly Exchange[]> {
   await using member = await Member.create(server);
   await member.start();
   const session = new Session(tool, { endpoint: member.endpoint, directory: member.directory });
   try {
-    await story.play(session, member.directory);
+    await scenario.run(session, member.directory);
     return session.transcript;
   } finally {
     session.close();
   }
 }
 
-const originals = new Map<Story, Promise<readonly Exchange[]>>();
+const referenceTranscripts = new Map<Scenario, Promise<readonly Exchange[]>>();
 
 /** Returns the reference transcript, from etcdctl against etcd. */
-function original(story: Story): Promise<readonly Exchange[]> {
-  const played = originals.get(story) ?? play(story, { tool: etcdctl, server: etcd });
-  originals.set(story, played);
-  return played;
+function referenceTranscript(scenario: Scenario): Promise<readonly Exchange[]> {
+  const transcript = referenceTranscripts.get(scenario) ?? runScenario(scenario, { tool: etcdctl, server: etcd });
+  referenceTranscripts.set(scenario, transcript);
+  return transcript;
 }
 
 /** Removes the output that litectl prints, like etcdctl 3.7, but etcdctl 3.5 does not. */
@@ -41,18 +44,20 @@ function asEtcdctl35({ stdout, ...rest }: Exchange): Exchange {
 }
 
 const otherPairs = [
-  { name: "etcdctl against litecd", tool: etcdctl, server: residentLitecd, as35: (told: Exchange) => told },
+  { name: "etcdctl against litecd", tool: etcdctl, server: residentLitecd, as35: (output: Exchange) => output },
   { name: "litectl against etcd", tool: litectl, server: etcd, as35: asEtcdctl35 },
 ];
 
-describe.each(stories)("interop: $name", (story) => {
+describe.each(scenarios)("interop: $name", (scenario) => {
   it("produces the expected output with etcdctl against etcd", async () => {
-    const told = (await original(story)).map(({ stdout, errors }) => [stdout, ...errors].join("\n")).join("");
-    for (const text of story.shows) expect(told).toContain(text);
+    const output = (await referenceTranscript(scenario))
+      .map(({ stdout, errors }) => [stdout, ...errors].join("\n"))
+      .join("");
+    for (const text of scenario.expectedOutput) expect(output).toContain(text);
   });
 
   it.each(otherPairs)("produces the same transcript with $name", async ({ as35, ...pair }) => {
-    const told = await play(story, pair);
-    expect(told.map(as35)).toEqual(await original(story));
+    const output = await runScenario(scenario, pair);
+    expect(output.map(as35)).toEqual(await referenceTranscript(scenario));
   });
 });

@@ -11,19 +11,19 @@ import { realEtcdDirectory } from "../support/real-etcd.js";
 
 const python = "/usr/bin/python3";
 const clients = "etcd3, etcd3gw, patroni.dcs.etcd3";
-const isThere = spawnSync(python, ["-c", `import ${clients}`]).status === 0;
-if (!isThere && process.env["CI"] === "true") throw new Error(`${python} must have ${clients} in CI`);
-const missing = isThere ? undefined : `${python} cannot import all of ${clients}`;
+const isAvailable = spawnSync(python, ["-c", `import ${clients}`]).status === 0;
+if (!isAvailable && process.env["CI"] === "true") throw new Error(`${python} must have ${clients} in CI`);
+const missing = isAvailable ? undefined : `${python} cannot import all of ${clients}`;
 
-const scriptAt = (name: string): string => fileURLToPath(new URL(`python/${name}.py`, import.meta.url));
+const scriptPath = (name: string): string => fileURLToPath(new URL(`python/${name}.py`, import.meta.url));
 const env = { ...process.env, PYTHONDONTWRITEBYTECODE: "1" };
 
 /** Runs a client script against a fresh server and returns the result of each step. */
-async function tell(story: string, server: Program): Promise<readonly [string, unknown, ...unknown[]][]> {
+async function runScenario(script: string, server: Program): Promise<readonly [string, unknown, ...unknown[]][]> {
   await using member = await Member.create(server, ["--unsafe-no-fsync"]);
   await member.start();
   const [host = "", port = ""] = member.endpoint.split(":");
-  const { stdout } = await promisify(execFile)(python, [scriptAt(story), host, port], { env, timeout: 50_000 });
+  const { stdout } = await promisify(execFile)(python, [scriptPath(script), host, port], { env, timeout: 50_000 });
   return stdout
     .trimEnd()
     .split("\n")
@@ -37,8 +37,11 @@ describe.skipIf(missing !== undefined)(title("Python clients", missing), () => {
   it.each([
     ["http_scenario", ["bad request"]],
     ["grpc_scenario", ["txn with a duplicate key", "watch timeout", "compact again"]],
-  ])("%s gets the same results from litecd as from etcd", async (story, failures) => {
-    const [ours, theirs] = await Promise.all([tell(story, litecd), tell(story, etcdIn(realEtcdDirectory))]);
+  ])("%s gets the same results from litecd as from etcd", async (script, failures) => {
+    const [ours, theirs] = await Promise.all([
+      runScenario(script, litecd),
+      runScenario(script, etcdIn(realEtcdDirectory)),
+    ]);
     expect(ours).toEqual(theirs);
     expect(ours.filter(([, result]) => String(result).startsWith("raises")).map(([step]) => step)).toEqual(failures);
     expect(ours.length).toBeGreaterThan(25);
@@ -51,7 +54,7 @@ class Candidate implements Disposable {
   lines: readonly string[] = [];
 
   constructor(name: string, endpoint: string) {
-    this.child = spawn(python, [scriptAt("patroni_candidate"), name, endpoint], {
+    this.child = spawn(python, [scriptPath("patroni_candidate"), name, endpoint], {
       env,
       stdio: ["ignore", "pipe", "ignore"],
     });

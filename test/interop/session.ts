@@ -22,7 +22,7 @@ export interface Exchange {
 const waitMsMax = 15_000;
 
 /** litectl commands that are long-running, start a program or write a file. All others run in-process to avoid the startup cost. */
-const forAProcess = /^(?:elect|lock|snapshot|watch)$/;
+const needsOwnProcess = /^(?:elect|lock|snapshot|watch)$/;
 
 /** Runs the commands of a scenario and appends each to the transcript. */
 export class Session {
@@ -47,20 +47,20 @@ export class Session {
   }
 
   /** Sets the extra environment variables for subsequent commands. */
-  comeWith(environment: Readonly<Record<string, string>>): void {
+  setEnvironment(environment: Readonly<Record<string, string>>): void {
     this.#environment = environment;
   }
 
   /** Runs a command and returns its unmasked stdout, for use in later commands. */
   async run(args: readonly string[], stdin = ""): Promise<string> {
-    if (this.#tool === litectl && stdin === "" && !args.some((word) => forAProcess.test(word))) {
-      const { exitCode, ...said } = await litectlHere(args, this.#variables);
-      this.#record({ args, exit: exitCode, ...said });
-      return said.stdout;
+    if (this.#tool === litectl && stdin === "" && !args.some((word) => needsOwnProcess.test(word))) {
+      const { exitCode, ...output } = await litectlHere(args, this.#variables);
+      this.#record({ args, exit: exitCode, ...output });
+      return output.stdout;
     }
     const background = this.#spawn(args);
     background.child.stdin.end(stdin);
-    await background.gone;
+    await background.exited;
     this.#record(background);
     return background.stdout;
   }
@@ -73,7 +73,7 @@ export class Session {
   /** Sends `signal`, if given, waits for the command to exit, and adds it to the transcript. */
   async end(background: Background, signal?: NodeJS.Signals): Promise<void> {
     if (signal !== undefined) background.child.kill(signal);
-    await background.gone;
+    await background.exited;
     this.#record(background);
   }
 
@@ -94,10 +94,10 @@ export class Session {
     const background = new Background(child, args);
     this.#background.add(background);
     // If the test times out, the scenario's commands would otherwise outlive this process.
-    const killWithUs = (): void => void child.kill("SIGKILL");
-    process.once("exit", killWithUs);
-    void background.gone.then(() => {
-      process.off("exit", killWithUs);
+    const killOnExit = (): void => void child.kill("SIGKILL");
+    process.once("exit", killOnExit);
+    void background.exited.then(() => {
+      process.off("exit", killOnExit);
       this.#background.delete(background);
     });
     return background;
@@ -119,14 +119,14 @@ export class Session {
 export class Background {
   readonly child: ChildProcessWithoutNullStreams;
   readonly args: readonly string[];
-  readonly gone: Promise<unknown>;
+  readonly exited: Promise<unknown>;
   stdout = "";
   stderr = "";
 
   constructor(child: ChildProcessWithoutNullStreams, args: readonly string[]) {
     this.child = child;
     this.args = args;
-    this.gone = once(child, "close");
+    this.exited = once(child, "close");
     child.stdout.on("data", (chunk: Buffer) => {
       this.stdout += chunk.toString();
     });
@@ -142,12 +142,12 @@ export class Background {
   }
 
   /** Resolves when stdout contains `text`. Rejects if the command exits first or the wait times out. */
-  async says(text: string): Promise<void> {
+  async waitForOutput(text: string): Promise<void> {
     const deadline = AbortSignal.timeout(waitMsMax);
     while (!this.stdout.includes(text)) {
       const more = once(this.child.stdout, "data", { signal: deadline }).then(() => true);
-      const goesOn = await Promise.race([more, this.gone.then(() => false)]).catch(() => false);
-      if (!goesOn && !this.stdout.includes(text)) {
+      const hasMoreOutput = await Promise.race([more, this.exited.then(() => false)]).catch(() => false);
+      if (!hasMoreOutput && !this.stdout.includes(text)) {
         throw new Error(
           `${this.args.join(" ")} never printed ${JSON.stringify(text)}:\n${this.stdout}\n${this.stderr}`,
         );

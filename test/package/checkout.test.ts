@@ -24,18 +24,18 @@ const { packages } = JSON.parse(readFileSync(join(root, "package-lock.json"), "u
 
 /** Returns the lock file paths of all transitive dependencies of the package at `from`. Only its own devDependencies are included. */
 function fetchedFor(from: string): ReadonlySet<string> {
-  const places = new Set<string>();
+  const locations = new Set<string>();
   const add = (at: string, { dependencies, optionalDependencies, peerDependencies, ...rest }: Locked): void => {
     const own = at === from ? rest.devDependencies : {};
     for (const name of Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies, ...own })) {
-      const place = [`${at}/node_modules/${name}`, `node_modules/${name}`].find((path) => path in packages);
-      if (place === undefined || places.has(place)) continue;
-      places.add(place);
-      add(place, packages[place] ?? {});
+      const location = [`${at}/node_modules/${name}`, `node_modules/${name}`].find((path) => path in packages);
+      if (location === undefined || locations.has(location)) continue;
+      locations.add(location);
+      add(location, packages[location] ?? {});
     }
   };
   add(from, packages[from] ?? {});
-  return places;
+  return locations;
 }
 
 describe("the dependencies needed to build the package", () => {
@@ -57,12 +57,12 @@ it("the lock file has the node-gyp wrapper as a copy, as .npmrc requires, so tha
 
 describe("an executable that two packages provide", () => {
   /** The packages that provide each executable. */
-  const places = new Map<string, readonly string[]>();
-  for (const [place, { bin = {} }] of Object.entries(packages)) {
-    if (place.lastIndexOf("node_modules/") !== 0) continue;
-    for (const name of Object.keys(bin)) places.set(name, [...(places.get(name) ?? []), place]);
+  const locations = new Map<string, readonly string[]>();
+  for (const [location, { bin = {} }] of Object.entries(packages)) {
+    if (location.lastIndexOf("node_modules/") !== 0) continue;
+    for (const name of Object.keys(bin)) locations.set(name, [...(locations.get(name) ?? []), location]);
   }
-  const shared = [...places].filter(([, { length }]) => length > 1);
+  const shared = [...locations].filter(([, { length }]) => length > 1);
 
   it("comes from the alphabetically first package, regardless of the installation order", () => {
     expect(shared.map(([name]) => name)).toContain("tsc");

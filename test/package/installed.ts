@@ -47,13 +47,13 @@ export function linkedProject(): Promise<Project> {
     const modules = join(directory, "node_modules");
     await mkdir(join(modules, "litecd"), { recursive: true });
     await project.command("tar", ["-xzf", tarball, "--strip-components=1", "-C", join(modules, "litecd")]);
-    const places = new Map<string, string>();
+    const locations = new Map<string, string>();
     // The tests' own packages take precedence: ts-jest needs a TypeScript version that has a compiler API.
     for (const home of [join(root, "node_modules"), join(root, "test/node_modules")]) {
-      for (const name of await readdir(home)) places.set(name, join(home, name));
+      for (const name of await readdir(home)) locations.set(name, join(home, name));
     }
-    const others = [...places].filter(([name]) => !/^(?:\.|litecd$)/.test(name));
-    await Promise.all(others.map(([name, place]) => symlink(place, join(modules, name))));
+    const others = [...locations].filter(([name]) => !/^(?:\.|litecd$)/.test(name));
+    await Promise.all(others.map(([name, location]) => symlink(location, join(modules, name))));
   });
 }
 

@@ -11,11 +11,11 @@ import { root } from "./installed.js";
 const { nodeProblem } = createRequire(import.meta.url)("../../bin/node-version.js") as {
   readonly nodeProblem: (version: string) => string | undefined;
 };
-const { exports: faces, engines } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
+const { exports: entryPoints, engines } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
   readonly exports: Readonly<Record<string, unknown>>;
   readonly engines: { readonly node: string };
 };
-const entries = Object.keys(faces)
+const entries = Object.keys(entryPoints)
   .filter((name) => name !== "./package.json")
   .map((name) => name.replace(/^\./, "litecd"));
 
@@ -25,25 +25,25 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-interface Ended {
+interface ProcessResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
 /** Runs the current Node with a faked version number. */
-function run(version: string, ...args: readonly string[]): Promise<Ended> {
-  const disguise = join(directory, `${version}.cjs`);
+function run(version: string, ...args: readonly string[]): Promise<ProcessResult> {
+  const preload = join(directory, `${version}.cjs`);
   const versions = `{ ...process.versions, node: ${JSON.stringify(version)} }`;
-  writeFileSync(disguise, `Object.defineProperty(process, "versions", { value: ${versions} });\n`);
+  writeFileSync(preload, `Object.defineProperty(process, "versions", { value: ${versions} });\n`);
   return new Promise((resolve) => {
-    execFile(process.execPath, ["--require", disguise, ...args], { cwd: root }, (error, stdout, stderr) => {
+    execFile(process.execPath, ["--require", preload, ...args], { cwd: root }, (error, stdout, stderr) => {
       resolve({ code: Number(error?.code ?? 0), stdout, stderr });
     });
   });
 }
 
-const demand = (version: string): string => `litecd requires Node 20.19+ or 22.14+, but this is Node ${version}.`;
+const versionError = (version: string): string => `litecd requires Node 20.19+ or 22.14+, but this is Node ${version}.`;
 
 describe("an old Node", () => {
   it("is rejected if it lacks an imported API, and the message matches the engines in package.json", () => {
@@ -51,7 +51,7 @@ describe("an old Node", () => {
       ["0.10.48", "12.22.12", "18.20.8", "20.14.0", "21.7.3", "22.1.0"],
       ["20.15.0", "20.19.0", "22.2.0", "22.14.0", "24.0.0", "26.1.0", process.versions.node],
     ];
-    expect(old.map(nodeProblem)).toEqual(old.map(demand));
+    expect(old.map(nodeProblem)).toEqual(old.map(versionError));
     expect(good.map(nodeProblem)).toEqual(good.map(() => undefined));
     expect(engines.node).toBe("^20.19.0 || >=22.14.0");
   });
@@ -61,9 +61,9 @@ describe("an old Node", () => {
     expect(await run("12.22.12", file, "--version")).toEqual({
       code: 1,
       stdout: "",
-      stderr: `${demand("12.22.12")}\n`,
+      stderr: `${versionError("12.22.12")}\n`,
     });
-    expect((await run("22.1.0", file, "--version")).stderr).toBe(`${demand("22.1.0")}\n`);
+    expect((await run("22.1.0", file, "--version")).stderr).toBe(`${versionError("22.1.0")}\n`);
     for (const version of ["20.15.0", "20.19.0", "24.0.0"]) {
       expect(await run(version, file, "--help")).toMatchObject({ code: 0, stderr: "" });
     }
@@ -74,7 +74,7 @@ describe("an old Node", () => {
     const imported = `import(${JSON.stringify(name)}).then(${use})`;
     const required = `try { require(${JSON.stringify(name)}); } catch (error) { console.log(error.message); }`;
     for (const code of [imported, required]) {
-      expect((await run("18.20.8", "-e", code)).stdout).toBe(`${demand("18.20.8")}\n`);
+      expect((await run("18.20.8", "-e", code)).stdout).toBe(`${versionError("18.20.8")}\n`);
     }
     expect((await run("20.19.0", "-e", imported)).stdout).toBe("object\n");
   });

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
 import { isInstalled } from "../support/programs.js";
 import { globalPrefix, type Project, root, sdkOnlyProject } from "./installed.js";
-import { aloneWith, complaints, entries, programs, writeProgram } from "./typed-programs.js";
+import { entries, programs, singleEntryProgram, typeErrors, writeProgram } from "./typed-programs.js";
 
 let project: Project;
 let server: TestServer;
@@ -195,11 +195,11 @@ describe("a global installation", () => {
 /** A compiler run takes seconds, and much longer on a busy machine. */
 describe("the types", { timeout: 600_000 }, () => {
   it.each(programs)("satisfy TypeScript 5.9 with $name", (program) => {
-    expect(complaints(project.directory, program)).toEqual([]);
+    expect(typeErrors(project.directory, program)).toEqual([]);
   });
 
   it.each(entries)("of %s compile without any other imports or ambient types", (entry) => {
-    expect(complaints(project.directory, aloneWith(entry))).toEqual([]);
+    expect(typeErrors(project.directory, singleEntryProgram(entry))).toEqual([]);
   });
 
   it("satisfy the newest TypeScript, which checks every declaration", async () => {
@@ -216,9 +216,9 @@ describe("a bundle made by esbuild", () => {
     // Optional dependencies that the bundler would otherwise try to resolve.
     const external = ["jose", "ws"];
     const options = { bundle: true, external, platform: "node", format: "esm", logLevel: "silent" } as const;
-    const face = (await import(join(unpacked(), "dist/lib", `${entry.split("/")[1] ?? "index"}.js`))) as object;
+    const entryModule = (await import(join(unpacked(), "dist/lib", `${entry.split("/")[1] ?? "index"}.js`))) as object;
     // `registerEtcdResolver` needs grpc-js, which is CommonJS and so needs `require`.
-    const names = Object.keys(face).filter((name) => name !== "registerEtcdResolver");
+    const names = Object.keys(entryModule).filter((name) => name !== "registerEtcdResolver");
     const contents = `import { ${names.join(", ")} } from "${entry}"; console.log([${names.join(", ")}].length);`;
     await build({ ...options, stdin: { contents, resolveDir: project.directory }, outfile });
     expect((await project.command(process.execPath, [outfile])).stdout).toBe(`${names.length}\n`);

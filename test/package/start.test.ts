@@ -7,10 +7,10 @@ import { expect, it, onTestFinished } from "vitest";
 import { root } from "./installed.js";
 
 const commandsIn = (text: string) => text.match(/node bin\/litectl\.js .*/g) ?? [];
-const versionOf = (script: string) => String(execFileSync(process.execPath, [script, "--version"], { cwd: root }));
+const versionOutput = (script: string) => String(execFileSync(process.execPath, [script, "--version"], { cwd: root }));
 
 it("prints no hint before the version", () => {
-  expect(versionOf("scripts/start.mjs")).toBe(versionOf("bin/litecd.js"));
+  expect(versionOutput("scripts/start.mjs")).toBe(versionOutput("bin/litecd.js"));
 });
 
 it("starts a development cluster, and prints the README's put and get", async () => {

@@ -49,7 +49,7 @@ export const programs: readonly TypedProgram[] = [
 ];
 
 /** Returns a program that imports only one entry point, so that its types cannot depend on another's. */
-export function aloneWith(entry: string): TypedProgram {
+export function singleEntryProgram(entry: string): TypedProgram {
   const file = `${entry.replace("/", "-")}.mts`;
   return {
     name: entry,
@@ -80,21 +80,21 @@ export async function writeProgram(directory: string, { options, file, text }: T
 }
 
 /** Cache of parsed files, by module format and path. Most files are shared by all programs. */
-const read = new Map<string, ts.SourceFile | undefined>();
+const sourceFileCache = new Map<string, ts.SourceFile | undefined>();
 
 /**
  * Returns TypeScript 5.9's errors for the program and for the litecd declarations that it uses. Declarations of other packages are skipped,
  * since they would take most of the time.
  */
-export function complaints(directory: string, { options, file, text }: TypedProgram): readonly string[] {
+export function typeErrors(directory: string, { options, file, text }: TypedProgram): readonly string[] {
   const parsed = ts.convertCompilerOptionsFromJson({ ...strict, ...options }, directory);
   const main = join(directory, file);
   const disk = ts.createCompilerHost(parsed.options);
   const getSourceFile: ts.CompilerHost["getSourceFile"] = (path, how) => {
     if (path === main) return ts.createSourceFile(path, text, how);
     const key = `${typeof how === "object" ? how.impliedNodeFormat : how} ${path}`;
-    if (!read.has(key)) read.set(key, disk.getSourceFile(path, how));
-    return read.get(key);
+    if (!sourceFileCache.has(key)) sourceFileCache.set(key, disk.getSourceFile(path, how));
+    return sourceFileCache.get(key);
   };
   const fileExists = (path: string): boolean => path === main || disk.fileExists(path);
   const program = ts.createProgram([main], parsed.options, { ...disk, getSourceFile, fileExists });

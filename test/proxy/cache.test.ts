@@ -2,8 +2,8 @@
 import { expect, it, onTestFinished, vi } from "vitest";
 import { RangeRequest } from "../../proto/gen/etcd/rpc.js";
 import { Cache } from "../../src/proxy/cache.js";
-import { Feeds } from "../../src/proxy/feeds.js";
 import type { Members } from "../../src/proxy/members.js";
+import { Feeds } from "../../src/proxy/watch-feeds.js";
 
 function startCache() {
   vi.useFakeTimers({ toFake: ["setInterval", "setTimeout", "clearInterval", "clearTimeout", "performance"] });

@@ -4,61 +4,61 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { litectl } from "../cli/captured.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
-import { Front } from "../support/front.js";
 import { etcdIn } from "../support/member.js";
+import { ProxyProcess } from "../support/proxy-process.js";
 import { type CallExtras, rawClient } from "../support/raw-client.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { bytes, create, type Stage, startStage, text, watching } from "./stage.js";
+import { bytes, create, type ProxyFixture, startProxyFixture, text, watching } from "./fixture.js";
 
 const hits = "etcd_grpc_proxy_cache_hits_total";
 
 onClusterTargets("calls through the proxy", (target) => {
-  let stage: Stage;
+  let fixture: ProxyFixture;
   beforeAll(async () => {
-    stage = await startStage(target);
+    fixture = await startProxyFixture(target);
   });
-  afterAll(() => stage[Symbol.asyncDispose]());
+  afterAll(() => fixture[Symbol.asyncDispose]());
 
   const read = async (key: string, serializable = true, extras: CallExtras = {}): Promise<string> =>
-    text((await stage.client.range({ key: bytes(key), serializable }, extras)).kvs[0]?.value);
+    text((await fixture.client.range({ key: bytes(key), serializable }, extras)).kvs[0]?.value);
   /** Reads until the response is cached. */
   const warm = async (key: string, extras: CallExtras = {}): Promise<void> => {
-    const before = await stage.atProxy(hits);
-    await expect.poll(() => read(key, true, extras).then(() => stage.atProxy(hits))).toBeGreaterThan(before);
+    const before = await fixture.proxyMetric(hits);
+    await expect.poll(() => read(key, true, extras).then(() => fixture.proxyMetric(hits))).toBeGreaterThan(before);
   };
-  const proxyWith = (...flags: string[]): Promise<Front> =>
-    Front.start("grpc-proxy", [`--endpoints=${stage.member.endpoint}`, ...flags]);
+  const proxyWith = (...flags: string[]): Promise<ProxyProcess> =>
+    ProxyProcess.start("grpc-proxy", [`--endpoints=${fixture.member.endpoint}`, ...flags]);
 
   it("are served from the cache if serializable, and never if linearizable", async () => {
-    await stage.put("kept", "1");
+    await fixture.put("kept", "1");
     await warm("kept");
-    stage.link.flow({ replies: "hold" });
-    await stage.put("kept", "2");
+    fixture.link.flow({ replies: "hold" });
+    await fixture.put("kept", "2");
     const linearizable = read("kept", false);
     expect(await read("kept")).toBe("1");
-    stage.link.flow({ replies: "pass" });
+    fixture.link.flow({ replies: "pass" });
     expect(await linearizable).toBe("2");
   });
 
   it("get a fresh response as soon as a watch event invalidates the cache, before the TTL expires", async () => {
-    await stage.put("told", "1");
+    await fixture.put("told", "1");
     await warm("told");
-    const stream = stage.client.watch();
+    const stream = fixture.client.watch();
     await create(stream, "told/", { key: bytes("told"), rangeEnd: bytes("") });
-    await stage.put("told", "2");
+    await fixture.put("told", "2");
     await stream.next();
     expect(await read("told")).toBe("2");
   });
 
   it("read their own writes", async () => {
     const key = bytes("own");
-    const { ID } = await stage.client.leaseGrant({ TTL: 60n });
+    const { ID } = await fixture.client.leaseGrant({ TTL: 60n });
     const requestPut = { $case: "requestPut", value: { key, value: bytes("txn"), lease: ID } } as const;
     const writes = [
-      ["put", () => stage.client.put({ key, value: bytes("put") })],
-      ["", () => stage.client.deleteRange({ key: bytes("o"), rangeEnd: bytes("p") })],
-      ["txn", () => stage.client.txn({ success: [{ request: requestPut }] })],
-      ["", () => stage.client.leaseRevoke({ ID })],
+      ["put", () => fixture.client.put({ key, value: bytes("put") })],
+      ["", () => fixture.client.deleteRange({ key: bytes("o"), rangeEnd: bytes("p") })],
+      ["txn", () => fixture.client.txn({ success: [{ request: requestPut }] })],
+      ["", () => fixture.client.leaseRevoke({ ID })],
     ] as const;
     for (const [value, write] of writes) {
       await warm("own");
@@ -68,51 +68,51 @@ onClusterTargets("calls through the proxy", (target) => {
   });
 
   it("renew leases on one upstream stream, coalesce renewals of the same lease, and get their responses in order", async () => {
-    const ids = await Promise.all([30n, 40n].map(async (TTL) => (await stage.client.leaseGrant({ TTL })).ID));
-    const renewals = (name: string): Promise<number> => stage.atMember(name, "LeaseKeepAlive");
-    const streams = Array.from({ length: 30 }, () => stage.client.leaseKeepAlive());
-    stage.link.delay(30);
+    const ids = await Promise.all([30n, 40n].map(async (TTL) => (await fixture.client.leaseGrant({ TTL })).ID));
+    const renewals = (name: string): Promise<number> => fixture.memberMetric(name, "LeaseKeepAlive");
+    const streams = Array.from({ length: 30 }, () => fixture.client.leaseKeepAlive());
+    fixture.link.delay(30);
     for (const stream of streams) for (const ID of [...ids, 77n]) stream.send({ ID });
     for (const stream of streams) stream.halfClose();
     for (const stream of streams) expect((await stream.drain()).messages.map(({ TTL }) => TTL)).toEqual([30n, 40n, 0n]);
-    stage.link.delay(0);
+    fixture.link.delay(0);
     expect(await renewals("grpc_server_started_total")).toBe(1);
     expect(await renewals("grpc_server_msg_received_total")).toBeLessThan(45);
-    const after = stage.client.leaseKeepAlive();
-    stage.link.cut();
+    const after = fixture.client.leaseKeepAlive();
+    fixture.link.cut();
     after.send({ ID: ids[0] ?? 0n });
     expect(await after.next()).toMatchObject({ TTL: 30n });
   });
 
   it("are confined to the namespace: keys, watches, leases and locks", async () => {
     await using proxy = await proxyWith("--namespace=team/");
-    const client = stage.connect(proxy.endpoint);
+    const client = fixture.connect(proxy.endpoint);
     const stream = await watching(client, "app/");
     const { ID: lease } = await client.leaseGrant({ TTL: 60n });
     await client.put({ key: bytes("app/k"), value: bytes("in"), lease });
-    await stage.put("app/k", "out");
+    await fixture.put("app/k", "out");
     expect(await read("team/app/k", false)).toBe("in");
     expect(text((await stream.next()).events[0]?.kv?.key)).toBe("app/k");
     const { kvs } = await client.range({ key: Buffer.of(0), rangeEnd: Buffer.of(0) });
     expect(kvs.map(({ key, value }) => [text(key), text(value)])).toEqual([["app/k", "in"]]);
     expect((await client.leaseTimeToLive({ ID: lease, keys: true })).keys.map(text)).toEqual(["app/k"]);
     const { key } = await client.lock({ name: bytes("door"), lease });
-    expect((await stage.direct.range({ key: bytes(`team/${text(key)}`) })).count).toBe(1n);
+    expect((await fixture.direct.range({ key: bytes(`team/${text(key)}`) })).count).toBe(1n);
     await expect(client.put({})).rejects.toThrow("etcdserver: key is not provided");
   });
 
   it("use a different lock key than through etcd's proxy with the same namespace, as the guide warns", async () => {
-    const flags = [`--endpoints=${stage.member.endpoint}`, "--namespace=team/"];
-    await using proxy = await Front.start("grpc-proxy", flags, etcdIn(realEtcdDirectory));
-    const { ID: lease } = await stage.direct.leaseGrant({ TTL: 60n });
-    const { key } = await stage.connect(proxy.endpoint).lock({ name: bytes("gate"), lease });
+    const flags = [`--endpoints=${fixture.member.endpoint}`, "--namespace=team/"];
+    await using proxy = await ProxyProcess.start("grpc-proxy", flags, etcdIn(realEtcdDirectory));
+    const { ID: lease } = await fixture.direct.leaseGrant({ TTL: 60n });
+    const { key } = await fixture.connect(proxy.endpoint).lock({ name: bytes("gate"), lease });
     expect(text(key)).toMatch(/^gate\//);
-    expect((await stage.direct.range({ key })).count).toBe(1n);
+    expect((await fixture.direct.range({ key })).count).toBe(1n);
   });
 
   it("are logged if enabled, without values, passwords or tokens", async () => {
     await using proxy = await proxyWith("--experimental-enable-grpc-logging");
-    const client = stage.connect(proxy.endpoint);
+    const client = fixture.connect(proxy.endpoint);
     await client.put({ key: bytes("logged"), value: bytes("hush") });
     const login = client.authenticate({ name: "ada", password: "hush" }, { metadata: { token: "hush" } });
     await expect(login).rejects.toThrow("authentication is not enabled");
@@ -125,18 +125,18 @@ onClusterTargets("calls through the proxy", (target) => {
   });
 
   it("get the proxy or all registered proxies as the member list, registered in etcd's format", async () => {
-    const { members } = await stage.client.memberList();
-    expect(members).toMatchObject([{ name: hostname(), clientURLs: [stage.proxy.endpoint] }]);
+    const { members } = await fixture.client.memberList();
+    expect(members).toMatchObject([{ name: hostname(), clientURLs: [fixture.proxy.endpoint] }]);
     const flags = ["--resolver-prefix=proxies", "--resolver-ttl=60"];
     await using one = await proxyWith(...flags);
     await using other = await proxyWith(...flags);
-    const client = stage.connect(one.endpoint);
+    const client = fixture.connect(one.endpoint);
     const listed = async () => (await client.memberList()).members.flatMap(({ clientURLs }) => clientURLs).toSorted();
     await expect.poll(listed).toEqual([one.endpoint, other.endpoint].toSorted());
     const Metadata = JSON.stringify({ name: hostname() });
     expect(JSON.parse(await read(`proxies/${one.endpoint}`))).toEqual({ Op: 0, Addr: one.endpoint, Metadata });
     // The proxy must shut down cleanly with a cached response and an open watch.
-    const leaving = stage.connect(other.endpoint);
+    const leaving = fixture.connect(other.endpoint);
     for (let count = 0; count < 3; count += 1) await leaving.range({ key: bytes("k"), serializable: true });
     await watching(leaving, "k/");
     expect(await other.end("SIGTERM")).toBe(0);
@@ -144,14 +144,14 @@ onClusterTargets("calls through the proxy", (target) => {
   });
 
   it("do not make doctor mistake the proxy for a cluster without a quorum", async () => {
-    const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", stage.proxy.endpoint]);
+    const { exitCode, stdout, stderr } = await litectl(["doctor", "--endpoints", fixture.proxy.endpoint]);
     expect({ exitCode, stdout }).toEqual({ exitCode: 2, stdout: "" });
     expect(stderr).toContain("is a gRPC proxy and does not list the cluster's members");
   });
 
   it("share a port with health and metrics endpoints, and fail clearly when no member is reachable", async () => {
     const page = async (path: string): Promise<[number, string]> => {
-      const response = await fetch(`http://${stage.proxy.endpoint}${path}`);
+      const response = await fetch(`http://${fixture.proxy.endpoint}${path}`);
       return [response.status, await response.text()];
     };
     for (const path of ["/health", "/proxy/health"])
@@ -159,21 +159,21 @@ onClusterTargets("calls through the proxy", (target) => {
     expect((await page("/metrics"))[1]).toMatch(/^etcd_server_has_leader 1$[^]*^etcd_grpc_proxy_cache_keys_total /m);
     expect((await page("/proxy/metrics"))[1]).not.toContain("etcd_server_has_leader");
     expect((await page("/debug/pprof/"))[0]).toBe(404);
-    stage.link.admit("refuse");
-    stage.link.cut();
+    fixture.link.admit("refuse");
+    fixture.link.cut();
     await expect
       .poll(() => page("/health"))
       .toEqual([503, expect.stringContaining("RANGE ERROR:etcdserver: no leader")]);
     await expect(read("k", false, { metadata: { hasleader: "true" } })).rejects.toThrow("etcdserver: no leader");
     const waiting = read("kept", false);
-    stage.link.admit("all");
+    fixture.link.admit("all");
     expect(await waiting).toBe("2");
   });
 
   // This must be the last test that uses the shared member, because it enables authentication.
   it("never share a cached response or a watch between users", async () => {
-    const { direct, client } = stage;
-    await stage.put("secret/k", "s");
+    const { direct, client } = fixture;
+    await fixture.put("secret/k", "s");
     for (const name of ["root", "guest"]) await direct.userAdd({ name, password: "p" });
     await direct.userGrantRole({ user: "root", role: "root" });
     await direct.authEnable();
@@ -188,13 +188,16 @@ onClusterTargets("calls through the proxy", (target) => {
     const refused = await create(client.watch(guest), "secret/");
     expect(refused).toMatchObject({ canceled: true, cancelReason: expect.stringContaining("permission denied") });
     expect(await create(client.watch(), "secret/")).toMatchObject({ canceled: true });
-    expect((await fetch(`http://${stage.proxy.endpoint}/health`)).status).toBe(200);
+    expect((await fetch(`http://${fixture.proxy.endpoint}/health`)).status).toBe(200);
   });
 
   it("fail over, along with watches, to a member found by auto-sync when their member hangs", async () => {
     await using cluster = await Cluster.start({ ...target, size: 3, flags: [...target.flags, ...quickTicks] });
     const flags = ["--endpoints-auto-sync-interval=1ms", "--experimental-serializable-ordering"];
-    await using proxy = await Front.start("grpc-proxy", [`--endpoints=http://${cluster.member(1).endpoint}`, ...flags]);
+    await using proxy = await ProxyProcess.start("grpc-proxy", [
+      `--endpoints=http://${cluster.member(1).endpoint}`,
+      ...flags,
+    ]);
     const client = rawClient(proxy.endpoint);
     try {
       const stream = await watching(client, "k/");

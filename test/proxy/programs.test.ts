@@ -7,14 +7,14 @@ import { text } from "node:stream/consumers";
 import { createServer as createTlsServer } from "node:tls";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { createClient } from "../../src/client/index.js";
+import { Coalescer } from "../../src/proxy/coalescer.js";
 import { pick } from "../../src/proxy/gateway.js";
-import { Rounds } from "../../src/proxy/rounds.js";
-import { Authority } from "../support/certificates.js";
+import { TestCa } from "../support/certificates.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { startDnsStub } from "../support/dns-stub.js";
 import { freePort } from "../support/free-ports.js";
-import { Front } from "../support/front.js";
 import { etcdIn, litecd, Member, type Program } from "../support/member.js";
+import { ProxyProcess } from "../support/proxy-process.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
 function run({ command, args }: Program, line: string) {
@@ -22,11 +22,11 @@ function run({ command, args }: Program, line: string) {
 }
 
 /** Starts a TCP server that replies with its name and the received data once the client half-closes. */
-async function greeter(name: string, port = 0): Promise<Server & { endpoint: string; port: number }> {
+async function startEchoServer(name: string, port = 0): Promise<Server & { endpoint: string; port: number }> {
   const server = createServer({ allowHalfOpen: true }, (socket) => {
-    let heard = "";
-    socket.on("data", (chunk) => (heard += chunk.toString()));
-    socket.on("end", () => socket.end(name + heard)).on("error", () => socket.destroy());
+    let received = "";
+    socket.on("data", (chunk) => (received += chunk.toString()));
+    socket.on("end", () => socket.end(name + received)).on("error", () => socket.destroy());
   });
   onTestFinished(() => void server.close());
   await once(server.listen(port, "127.0.0.1"), "listening");
@@ -34,18 +34,18 @@ async function greeter(name: string, port = 0): Promise<Server & { endpoint: str
   return Object.assign(server, { endpoint: `127.0.0.1:${bound}`, port: bound });
 }
 
-function dial({ endpoint }: Front) {
+function dial({ endpoint }: ProxyProcess) {
   return connect({ host: "127.0.0.1", port: Number(endpoint.split(":")[1]), allowHalfOpen: true });
 }
 
-async function answers(front: Front, count: number): Promise<string> {
+async function respondingMembers(front: ProxyProcess, count: number): Promise<string> {
   let all = "";
   for (let at = 0; at < count; at += 1) all += await text(dial(front).end());
   return all.split("").toSorted().join("");
 }
 
 /** Returns a litecd program that uses the given DNS server. */
-function askingAt(address: string): Program {
+function withDnsServer(address: string): Program {
   const resolver = `import dns from "node:dns"; dns.setServers(["${address}"]);`;
   return { ...litecd, args: ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...litecd.args] };
 }
@@ -82,13 +82,13 @@ describe("the proxy commands", () => {
     ["grpc-proxy start --tls-min-version=x", 'must be one of "TLS1.2", "TLS1.3"'],
     ["grpc-proxy start --cacert=/no/such", "open /no/such: no such file or directory"],
     ["grpc-proxy start --experimental-leasing-prefix=p", "is not supported"],
-  ])("reject %s", (line, words) => {
-    expect(run(litecd, line)).toMatchObject({ status: 1, stderr: expect.stringContaining(words) });
+  ])("reject %s", (line, message) => {
+    expect(run(litecd, line)).toMatchObject({ status: 1, stderr: expect.stringContaining(message) });
   });
 
   it.each(["gateway", "grpc-proxy"] as const)("%s does not log the password in an endpoint URL", async (name) => {
-    const { endpoint } = await greeter("");
-    await using front = await Front.start(name, [`--endpoints=http://ada:hush,hush@${endpoint}`]);
+    const { endpoint } = await startEchoServer("");
+    await using front = await ProxyProcess.start(name, [`--endpoints=http://ada:hush,hush@${endpoint}`]);
     expect(front.log).toContain(endpoint);
     expect(front.log).not.toContain("hush");
     expect(run(litecd, `${name} start --endpoints=http://ada:hush"@${endpoint}`).stderr).not.toContain("hush");
@@ -106,7 +106,7 @@ describe("the proxy commands", () => {
   });
 
   it.each(["gateway", "grpc-proxy"])("%s reports that its port is in use", async (name) => {
-    const [{ endpoint }, member] = [await greeter(""), await greeter("")];
+    const [{ endpoint }, member] = [await startEchoServer(""), await startEchoServer("")];
     const stderr = expect.stringContaining(`listen tcp ${endpoint}: bind: address already in use\n`);
     expect(run(litecd, `${name} start --listen-addr=${endpoint} --endpoints=${member.endpoint}`)).toMatchObject({
       status: 1,
@@ -117,23 +117,23 @@ describe("the proxy commands", () => {
 
 describe("the gateway", () => {
   it("balances connections, skips a dead member, and retries it later", async () => {
-    const [a, port] = [await greeter("a"), await freePort()];
-    const b = await greeter("b", port);
-    await using front = await Front.start("gateway", [
+    const [a, port] = [await startEchoServer("a"), await freePort()];
+    const b = await startEchoServer("b", port);
+    await using front = await ProxyProcess.start("gateway", [
       `--endpoints=${a.endpoint},http://${b.endpoint}`,
       "--retry-delay=300ms",
     ]);
-    expect(await answers(front, 4)).toBe("aabb");
+    expect(await respondingMembers(front, 4)).toBe("aabb");
     b.close();
-    expect(await answers(front, 4)).toBe("aaaa");
+    expect(await respondingMembers(front, 4)).toBe("aaaa");
     await expect.poll(() => front.log).toContain("deactivated endpoint");
-    await greeter("b", port);
-    await expect.poll(() => answers(front, 2)).toBe("ab");
+    await startEchoServer("b", port);
+    await expect.poll(() => respondingMembers(front, 2)).toBe("ab");
   });
 
   it("keeps forwarding in both directions after SIGTERM, and then closes the remaining connections", async () => {
-    const member = await greeter("a");
-    await using front = await Front.start("gateway", [`--endpoints=${member.endpoint}`]);
+    const member = await startEchoServer("a");
+    await using front = await ProxyProcess.start("gateway", [`--endpoints=${member.endpoint}`]);
     const idle = dial(front);
     await once(member, "connection");
     const client = dial(front);
@@ -144,31 +144,37 @@ describe("the gateway", () => {
   });
 
   it("uses the SRV targets with the lowest priority value, and plaintext ones only with --insecure-discovery", async () => {
-    const members = [await greeter("a"), await greeter("b")];
+    const members = [await startEchoServer("a"), await startEchoServer("b")];
     const records = members.map(({ port }, priority) => ({ target: "localhost", port, priority }));
     await using names = await startDnsStub(new Map([["_etcd-client._tcp.x.test", records]]));
-    const program = askingAt(names.address);
-    await expect(Front.start("gateway", ["--discovery-srv=x.test"], program)).rejects.toThrow("--insecure-discovery");
-    await using front = await Front.start("gateway", ["--discovery-srv=x.test", "--insecure-discovery"], program);
-    expect(await answers(front, 3)).toBe("aaa");
+    const program = withDnsServer(names.address);
+    await expect(ProxyProcess.start("gateway", ["--discovery-srv=x.test"], program)).rejects.toThrow(
+      "--insecure-discovery",
+    );
+    await using front = await ProxyProcess.start(
+      "gateway",
+      ["--discovery-srv=x.test", "--insecure-discovery"],
+      program,
+    );
+    expect(await respondingMembers(front, 3)).toBe("aaa");
     members[0]?.close();
-    expect(await answers(front, 2)).toBe("bb");
+    expect(await respondingMembers(front, 2)).toBe("bb");
   });
 
   it("uses only the SRV targets that have a certificate for the domain", async () => {
-    const authority = await Authority.create("ca");
-    onTestFinished(() => authority.remove());
+    const testCa = await TestCa.create("ca");
+    onTestFinished(() => testCa.remove());
     const records = [];
     for (const name of ["x.test", "other.test"]) {
-      const { cert, key } = await authority.issue({ commonName: "m", names: [`DNS:${name}`] });
+      const { cert, key } = await testCa.issue({ commonName: "m", names: [`DNS:${name}`] });
       const server = createTlsServer({ cert, key }, (socket) => socket.on("error", () => socket.destroy()));
       onTestFinished(() => void server.close());
       await once(server.listen(0, "127.0.0.1"), "listening");
       records.push({ target: "localhost", port: (server.address() as AddressInfo).port });
     }
     await using names = await startDnsStub(new Map([["_etcd-client-ssl._tcp.x.test", records]]));
-    const flags = ["--discovery-srv=x.test", `--trusted-ca-file=${authority.caFile}`];
-    await using front = await Front.start("gateway", flags, askingAt(names.address));
+    const flags = ["--discovery-srv=x.test", `--trusted-ca-file=${testCa.caFile}`];
+    await using front = await ProxyProcess.start("gateway", flags, withDnsServer(names.address));
     expect(front.log).toContain(`"ready to proxy client requests","endpoints":["localhost:${records[0]?.port}"]`);
   });
 
@@ -181,36 +187,44 @@ describe("the gateway", () => {
 
 describe("the coalescer", () => {
   it("never returns the result of a run that started before the call, and shares one run among waiting calls", async () => {
-    const rounds = new Rounds<number>();
+    const rounds = new Coalescer<number>();
     let runs = 0;
-    const ask = (): Promise<number> => rounds.run("k", async () => ++runs);
-    expect(await Promise.all([ask(), ask(), ask()])).toEqual([1, 2, 2]);
+    const call = (): Promise<number> => rounds.run("k", async () => ++runs);
+    expect(await Promise.all([call(), call(), call()])).toEqual([1, 2, 2]);
     await expect(rounds.run("k", () => Promise.reject(new Error("no")))).rejects.toThrow("no");
-    expect(await ask()).toBe(3);
+    expect(await call()).toBe(3);
   });
 });
 
 onClusterTargets("TLS in front of a member", ({ program, flags }) => {
   it("is passed through by the gateway and terminated by the proxy, which requires client certificates and presents one without a common name", async () => {
-    const authority = await Authority.create("ca");
-    onTestFinished(() => authority.remove());
-    const ca = authority.caFile;
-    const [served, nameless] = [await authority.issue({ commonName: "server" }), await authority.issue()];
+    const testCa = await TestCa.create("ca");
+    onTestFinished(() => testCa.remove());
+    const ca = testCa.caFile;
+    const [served, nameless] = [await testCa.issue({ commonName: "server" }), await testCa.issue()];
     const serving = [`--cert-file=${served.certFile}`, `--key-file=${served.keyFile}`, `--trusted-ca-file=${ca}`];
     await using member = await Member.create(program, [...flags, ...serving, "--client-cert-auth"], "https");
     await member.start();
     const toMember = [`--endpoints=https://${member.endpoint}`, `--cacert=${ca}`];
-    const named = Front.start("grpc-proxy", [...toMember, `--cert=${served.certFile}`, `--key=${served.keyFile}`]);
+    const named = ProxyProcess.start("grpc-proxy", [
+      ...toMember,
+      `--cert=${served.certFile}`,
+      `--key=${served.keyFile}`,
+    ]);
     await expect(named).rejects.toThrow("cert has non empty Common Name (server)");
     toMember.push(`--cert=${nameless.certFile}`, `--key=${nameless.keyFile}`);
-    await using proxy = await Front.start("grpc-proxy", [...toMember, ...serving]);
-    await using gateway = await Front.start("gateway", [`--endpoints=${proxy.endpoint}`]);
+    await using proxy = await ProxyProcess.start("grpc-proxy", [...toMember, ...serving]);
+    await using gateway = await ProxyProcess.start("gateway", [`--endpoints=${proxy.endpoint}`]);
     const endpoints = `https://${gateway.endpoint}`;
     await using client = createClient({ endpoints, tls: { ca: { file: ca }, cert: served.cert, key: served.key } });
     await client.put("k", "v");
-    await using stranger = createClient({ endpoints, tls: { ca: { file: ca } } });
-    await expect(stranger.get("k")).rejects.toThrow(/certificate/);
-    await using auto = await Front.start("grpc-proxy", [...toMember, "--auto-tls", `--data-dir=${member.directory}`]);
+    await using withoutCertificate = createClient({ endpoints, tls: { ca: { file: ca } } });
+    await expect(withoutCertificate.get("k")).rejects.toThrow(/certificate/);
+    await using auto = await ProxyProcess.start("grpc-proxy", [
+      ...toMember,
+      "--auto-tls",
+      `--data-dir=${member.directory}`,
+    ]);
     const made = { file: join(member.directory, "fixtures/client/cert.pem") };
     await using trusting = createClient({ endpoints: `https://${auto.endpoint}`, tls: { ca: made } });
     expect(await trusting.get("k")).toMatchObject({ value: "v" });

@@ -1,9 +1,9 @@
 /** The memory that watches actually use in the proxy, measured after garbage collection. */
 import { expect, it } from "vitest";
-import { Front, metricAt } from "../support/front.js";
-import { isSingleFile, litecd, Member, residentLitecd } from "../support/member.js";
+import { isStandalone, litecd, Member, residentLitecd } from "../support/member.js";
+import { metricAt, ProxyProcess } from "../support/proxy-process.js";
 import { rawClient } from "../support/raw-client.js";
-import { create } from "./stage.js";
+import { create } from "./fixture.js";
 
 /** Collects twice: the second collection runs after the first one's buffers are freed. */
 const reporter = `process.on("SIGUSR2", () => {
@@ -14,18 +14,18 @@ const reporter = `process.on("SIGUSR2", () => {
 });`;
 const nodeFlags = ["--expose-gc", "--import", `data:text/javascript,${encodeURIComponent(reporter)}`];
 
-async function liveBytes(proxy: Front): Promise<number> {
+async function liveBytes(proxy: ProxyProcess): Promise<number> {
   proxy.log = "";
   process.kill(proxy.pid, "SIGUSR2");
   await expect.poll(() => proxy.log).toMatch(/live bytes \d+\./);
   return Number(/live bytes (\d+)/.exec(proxy.log)?.[1]);
 }
 
-it.skipIf(isSingleFile)("accounts for about as much memory as watches and their events actually use", async () => {
+it.skipIf(isStandalone)("accounts for about as much memory as watches and their events actually use", async () => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   const program = { ...litecd, args: [...nodeFlags, ...litecd.args] };
-  await using proxy = await Front.start("grpc-proxy", [`--endpoints=${member.endpoint}`], program);
+  await using proxy = await ProxyProcess.start("grpc-proxy", [`--endpoints=${member.endpoint}`], program);
   const client = rawClient(proxy.endpoint);
   try {
     const counted = (): Promise<number> =>

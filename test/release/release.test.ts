@@ -9,11 +9,11 @@ import { Ajv } from "ajv";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { parse } from "yaml";
 import { archive } from "../../scripts/release/archive.mjs";
-import { contentsOf } from "../../scripts/release/contents.mjs";
 import { debianPackage } from "../../scripts/release/debian.mjs";
-import { licencesOf } from "../../scripts/release/licences.mjs";
-import { notesOf } from "../../scripts/release/notes.mjs";
-import { refusal } from "../../scripts/release/refusals.mjs";
+import { collectLicences } from "../../scripts/release/licences.mjs";
+import { extractReleaseNotes } from "../../scripts/release/notes.mjs";
+import { checkClone } from "../../scripts/release/preflight.mjs";
+import { buildSbom } from "../../scripts/release/sbom.mjs";
 import { isInstalled } from "../support/programs.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -73,7 +73,7 @@ describe("a clone", () => {
 
   it("can be released if its version is new and has release notes", () => {
     git("tag", "v1.1.0");
-    expect(refusal(folder)).toBe(undefined);
+    expect(checkClone(folder)).toBe(undefined);
   });
 
   it("with uncommitted changes is rejected, and nothing is built", () => {
@@ -89,13 +89,13 @@ describe("a clone", () => {
 
   it("whose version is already tagged is rejected", () => {
     git("tag", "v1.2.0");
-    expect(refusal(folder)).toContain("tag v1.2.0 already exists");
+    expect(checkClone(folder)).toContain("tag v1.2.0 already exists");
   });
 
   it("with inconsistent version numbers is rejected", () => {
     writeFileSync(join(folder, "src/base/versions.ts"), 'export const litecdVersion = "1.1.0";');
     git("commit", "--quiet", "--all", "--message", "Go back");
-    expect(refusal(folder)).toContain("package.json has version 1.2.0, but src/base/versions.ts has 1.1.0");
+    expect(checkClone(folder)).toContain("package.json has version 1.2.0, but src/base/versions.ts has 1.1.0");
   });
 
   it.each([
@@ -104,15 +104,17 @@ describe("a clone", () => {
   ])("whose changelog %s is rejected", (_, text) => {
     writeFileSync(join(folder, "CHANGELOG.md"), text);
     git("commit", "--quiet", "--all", "--message", "Write less");
-    expect(refusal(folder)).toContain('add them under "## [1.2.0] - YYYY-MM-DD"');
+    expect(checkClone(folder)).toContain('add them under "## [1.2.0] - YYYY-MM-DD"');
   });
 });
 
 describe("the release notes", () => {
   it("are the version's section of the changelog, one line for each item", () => {
-    expect(notesOf(changelog, "1.2.0")).toBe("### Added\n\n- One thing, which takes two lines.\n  - A part of it.\n");
-    expect(notesOf(changelog, "1.1.0")).toBe("- Another.\n");
-    expect(notesOf(changelog, "1.1")).toBe(undefined);
+    expect(extractReleaseNotes(changelog, "1.2.0")).toBe(
+      "### Added\n\n- One thing, which takes two lines.\n  - A part of it.\n",
+    );
+    expect(extractReleaseNotes(changelog, "1.1.0")).toBe("- Another.\n");
+    expect(extractReleaseNotes(changelog, "1.1")).toBe(undefined);
   });
 });
 
@@ -125,26 +127,26 @@ describe("bundled packages", () => {
       ajv.addSchema({ ...schema(name), $id: `http://cyclonedx.org/schema/${name}.SNAPSHOT.schema.json` });
     }
     const isValid = ajv.compile(schema("bom-1.6"));
-    const contents = contentsOf("1.2.0", packages);
+    const contents = buildSbom("1.2.0", packages);
     isValid(contents);
     expect(isValid.errors).toBe(null);
     expect(isValid({ ...contents, components: [{ name: "no type" }] })).toBe(false);
     expect(contents.components.map(({ name }) => name)).toEqual(
       expect.arrayContaining(["@bufbuild/protobuf", "@grpc/grpc-js", "ws"]),
     );
-    expect(contentsOf("1.2.0", packages)).toEqual(contents);
+    expect(buildSbom("1.2.0", packages)).toEqual(contents);
   });
 
   it("have their licences collected, and a missing licence text is an error", () => {
-    const text = licencesOf(packages);
+    const text = collectLicences(packages);
     for (const holder of ["Buf Technologies", "Google Inc.", "Einar Otto Stangvik"]) expect(text).toContain(holder);
     writeFileSync(join(folder, "package.json"), JSON.stringify({ name: "secretive", version: "1.0.0" }));
-    expect(() => licencesOf([folder])).toThrow("secretive has no licence text");
+    expect(() => collectLicences([folder])).toThrow("secretive has no licence text");
   });
 });
 
 /** Returns packaging options with a tiny stub program and fresh work and output directories. */
-function small(): { program: string; licences: string; time: string; work: string; out: string } {
+function stubOptions(): { program: string; licences: string; time: string; work: string; out: string } {
   const program = join(folder, "litecd");
   writeFileSync(program, '#!/bin/sh\necho "this is ${0##*/}"\n', { mode: 0o755 });
   const [work, out] = [join(folder, "work"), join(folder, "out")];
@@ -156,13 +158,13 @@ function small(): { program: string; licences: string; time: string; work: strin
 }
 
 async function archived(): Promise<Buffer> {
-  await archive({ ...small(), name: "litecd-1.2.0-linux-x64" });
+  await archive({ ...stubOptions(), name: "litecd-1.2.0-linux-x64" });
   return readFileSync(join(folder, "out/litecd-1.2.0-linux-x64.tar.gz"));
 }
 
 async function packaged(version: string, name: string): Promise<Buffer> {
-  const licences = `${licencesOf(["node_modules/@grpc/grpc-js", "node_modules/@bufbuild/protobuf"])}Theirs\n`;
-  await debianPackage({ ...small(), version, architecture: "arm64", email: "ada@example.org", licences });
+  const licences = `${collectLicences(["node_modules/@grpc/grpc-js", "node_modules/@bufbuild/protobuf"])}Theirs\n`;
+  await debianPackage({ ...stubOptions(), version, architecture: "arm64", email: "ada@example.org", licences });
   return readFileSync(join(folder, "out", name));
 }
 

@@ -1,6 +1,6 @@
 /** Type declarations for the release scripts, which are plain JavaScript. */
 
-interface Packed {
+interface PackagingOptions {
   readonly program: string;
   readonly licences: string;
   readonly time: string;
@@ -9,25 +9,25 @@ interface Packed {
 }
 
 declare module "*/release/archive.mjs" {
-  export function archive(parts: Packed & { readonly name: string }): Promise<void>;
+  export function archive(parts: PackagingOptions & { readonly name: string }): Promise<void>;
 }
 declare module "*/release/sbom.mjs" {
-  export function contentsOf(
+  export function buildSbom(
     version: string,
     folders: readonly string[],
   ): { readonly components: readonly { readonly name: string }[] };
 }
 declare module "*/release/debian.mjs" {
   export function debianPackage(
-    parts: Packed & { readonly version: string; readonly architecture: string; readonly email: string },
+    parts: PackagingOptions & { readonly version: string; readonly architecture: string; readonly email: string },
   ): Promise<void>;
 }
 declare module "*/release/licences.mjs" {
-  export function licencesOf(folders: readonly string[]): string;
+  export function collectLicences(folders: readonly string[]): string;
 }
 declare module "*/release/notes.mjs" {
-  export function notesOf(changelog: string, version: string): string | undefined;
+  export function extractReleaseNotes(changelog: string, version: string): string | undefined;
 }
 declare module "*/release/preflight.mjs" {
-  export function refusal(folder: string): string | undefined;
+  export function checkClone(folder: string): string | undefined;
 }

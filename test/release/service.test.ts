@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { debianPackage } from "../../scripts/release/debian.mjs";
-import { licencesOf } from "../../scripts/release/licences.mjs";
+import { collectLicences } from "../../scripts/release/licences.mjs";
 import { isInPath } from "../support/programs.js";
 import { programsDirectory } from "../support/settings.js";
 
@@ -57,7 +57,7 @@ describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { tim
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), "litecd-service-"));
     const programs = programsDirectory ?? join(root, `dist/single/linux-${process.arch}`);
-    if (programsDirectory === undefined) execFileSync(process.execPath, ["scripts/single-file.mjs"], { cwd: root });
+    if (programsDirectory === undefined) execFileSync(process.execPath, ["scripts/standalone.mjs"], { cwd: root });
     const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
     const [work, out] = [join(folder, "work"), join(folder, "machine")];
     for (const made of [work, out]) mkdirSync(made);
@@ -65,7 +65,7 @@ describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { tim
       program: join(programs, "litecd"),
       architecture,
       version: "1.2.0",
-      licences: licencesOf(JSON.parse(readFileSync(join(programs, "packages.json"), "utf8")) as string[]),
+      licences: collectLicences(JSON.parse(readFileSync(join(programs, "packages.json"), "utf8")) as string[]),
       email: "ada@example.org",
       time: "1700000000",
       work,

@@ -46,7 +46,7 @@ beforeAll(async () => {
 });
 
 /** Returns the errors that GitHub's parser finds in a workflow. */
-async function faults(name: string, content: string): Promise<readonly string[]> {
+async function parseErrors(name: string, content: string): Promise<readonly string[]> {
   const { convertWorkflowTemplate, NoOperationTraceWriter, parseWorkflow } = parser;
   const { context, value } = parseWorkflow({ name, content }, new NoOperationTraceWriter());
   if (value !== undefined) await convertWorkflowTemplate(context, value);
@@ -54,7 +54,7 @@ async function faults(name: string, content: string): Promise<readonly string[]>
 }
 
 /** Whether a `run` line is a single project command: a script in the repository or in package.json. */
-function isOurs(line: string): boolean {
+function isProjectCommand(line: string): boolean {
   const [, script, path] =
     /^(?:npm ci|npm run ([\w:-]+)|(\.ci\/\w+)(?: release)?)(?:(?: --)? \$\{\{ matrix\.\w+ \}\})?$/.exec(line) ?? [];
   if (script !== undefined) return Object.hasOwn(scripts, script);
@@ -67,13 +67,13 @@ describe.each(readdirSync(folder))("the workflow %s", (name) => {
   const steps = Object.values(jobs).flatMap((job) => job.steps);
 
   it("is accepted by GitHub's parser", async () => {
-    expect(await faults(name, text)).toEqual([]);
+    expect(await parseErrors(name, text)).toEqual([]);
   });
 
   it("runs only existing project scripts", () => {
     const lines = steps.flatMap(({ run }) => run ?? []);
     expect(lines.length).toBeGreaterThan(0);
-    expect(lines.filter((line) => !isOurs(line))).toEqual([]);
+    expect(lines.filter((line) => !isProjectCommand(line))).toEqual([]);
   });
 
   it("pins actions to a commit, with the version in a comment", () => {
@@ -106,7 +106,7 @@ describe("the workflows", () => {
   });
 
   it("are checked by functions that reject invalid input", async () => {
-    expect(await faults("x.yml", "on: push\njobs:\n  a:\n    steps:\n      - rum: x\n")).not.toEqual([]);
-    expect(["npm run nothing", ".ci/nothing", "curl x | sh", "npm ci && ls"].filter(isOurs)).toEqual([]);
+    expect(await parseErrors("x.yml", "on: push\njobs:\n  a:\n    steps:\n      - rum: x\n")).not.toEqual([]);
+    expect(["npm run nothing", ".ci/nothing", "curl x | sh", "npm ci && ls"].filter(isProjectCommand)).toEqual([]);
   });
 });

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { parseConfig } from "../../src/server/config/parse.js";
 import { createLayout } from "../../src/server/dev/layout.js";
-import { snapshotFilesIn } from "../../src/server/replica/snapshots.js";
+import { snapshotFilesIn } from "../../src/server/replica/snapshot-files.js";
 import type { Logger } from "../../src/server/runtime/logger.js";
 import { type RunningServer, startServerWith } from "../../src/server/server.js";
 import { makeCertificates } from "../../src/server/testing/server.js";
@@ -31,7 +31,7 @@ const logger: Logger = {
   in: () => logger,
 };
 
-const flagsOf = (name: string, clientPort: number, peerPort: number): string[] => [
+const memberFlags = (name: string, clientPort: number, peerPort: number): string[] => [
   `--name=${name}`,
   `--data-dir=${join(directory, name)}`,
   `--listen-client-urls=https://127.0.0.1:${clientPort}`,
@@ -54,13 +54,13 @@ async function start(flags: readonly string[]): Promise<RunningServer> {
   return server;
 }
 
-interface Found {
+interface Entry {
   readonly path: string;
   readonly mode: string;
 }
 
 /** Lists a directory and everything under it with permissions, skipping entries that disappear meanwhile. */
-function walk(root: string): Found[] {
+function walk(root: string): Entry[] {
   const inside = readdirSync(root, { recursive: true, encoding: "utf8" }).toSorted();
   return ["", ...inside].flatMap((path) => {
     const found = lstatSync(join(root, path), { throwIfNoEntry: false });
@@ -69,9 +69,9 @@ function walk(root: string): Found[] {
   });
 }
 
-const paths = (found: readonly Found[]): string[] => found.map(({ path }) => path);
+const paths = (found: readonly Entry[]): string[] => found.map(({ path }) => path);
 
-function expectPrivate(found: readonly Found[]): void {
+function expectPrivate(found: readonly Entry[]): void {
   expect(found.filter(({ mode }) => mode !== "directory 700" && mode !== "file 600")).toEqual([]);
 }
 
@@ -83,7 +83,7 @@ let ports: readonly number[];
 beforeAll(async () => {
   ports = await freePorts(4);
   peerUrls = { m1: `https://127.0.0.1:${ports[1]}`, m2: `https://127.0.0.1:${ports[3]}` };
-  await start([...flagsOf("m1", ports[0] ?? 0, ports[1] ?? 0), `--initial-cluster=m1=${peerUrls.m1}`]);
+  await start([...memberFlags("m1", ports[0] ?? 0, ports[1] ?? 0), `--initial-cluster=m1=${peerUrls.m1}`]);
   endpoint = `https://127.0.0.1:${ports[0]}`;
   client = createClient({ endpoints: endpoint, tls: { insecureSkipVerify: true } });
   await client.put("k", "v".repeat(300_000));
@@ -125,7 +125,7 @@ describe("a member", () => {
   it("creates the state received from another member as owner-only", async () => {
     await client.cluster.addLearner([peerUrls.m2]);
     await start([
-      ...flagsOf("m2", ports[2] ?? 0, ports[3] ?? 0),
+      ...memberFlags("m2", ports[2] ?? 0, ports[3] ?? 0),
       `--initial-cluster=m1=${peerUrls.m1},m2=${peerUrls.m2}`,
       "--initial-cluster-state=existing",
     ]);
@@ -148,7 +148,7 @@ describe("a member", () => {
     mkdirSync(loose, { mode: 0o755 });
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     const initial = `--initial-cluster=loose=https://127.0.0.1:${peerPort}`;
-    await start([...flagsOf("loose", clientPort, peerPort), initial]);
+    await start([...memberFlags("loose", clientPort, peerPort), initial]);
     expect(warnings.filter(({ message }) => message === "check file permission")).toEqual([
       {
         message: "check file permission",
@@ -211,13 +211,13 @@ describe("development tooling", () => {
   });
 });
 
-interface Surroundings {
+interface ProcessLike {
   readonly env: Readonly<Record<string, string>>;
   readonly getuid: () => number;
 }
 
 const { keepCompiledCode } = createRequire(import.meta.url)("../../bin/compile-cache.js") as {
-  keepCompiledCode: (surroundings: Surroundings, enable: (directory: string) => void) => void;
+  keepCompiledCode: (surroundings: ProcessLike, enable: (directory: string) => void) => void;
 };
 
 const getuid = (): number => process.getuid?.() ?? 0;

@@ -22,7 +22,7 @@ beforeEach(() => {
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
 /** A fake `process` object. */
-class FakeWorld implements World {
+class FakeProcess implements World {
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
   out = "";
@@ -85,49 +85,49 @@ describe("informational output", () => {
       ["--version", "etcd Version: 3.7.0\n"],
       ["--help", "Usage: litecd [flags]\n"],
     ] as const) {
-      const world = new FakeWorld(line);
-      await main(world, neverStarted);
-      expect(world.out.slice(0, start.length)).toBe(start);
-      expect([world.err, world.exitCode, world.exits]).toEqual(["", undefined, []]);
+      const fake = new FakeProcess(line);
+      await main(fake, neverStarted);
+      expect(fake.out.slice(0, start.length)).toBe(start);
+      expect([fake.err, fake.exitCode, fake.exits]).toEqual(["", undefined, []]);
     }
   });
 });
 
 describe("errors", () => {
   it("report an unknown flag in one plain line, with exit code 2", async () => {
-    const world = new FakeWorld("--bogus");
-    await main(world, neverStarted);
-    expect(world.err).toBe("litecd: unknown flag --bogus (see litecd --help)\n");
-    expect([world.exitCode, world.out]).toEqual([2, ""]);
+    const fake = new FakeProcess("--bogus");
+    await main(fake, neverStarted);
+    expect(fake.err).toBe("litecd: unknown flag --bogus (see litecd --help)\n");
+    expect([fake.exitCode, fake.out]).toEqual([2, ""]);
   });
 
   it("report conflicting flags in one log line, with exit code 1", async () => {
-    const world = new FakeWorld("--election-timeout=200");
-    await main(world, neverStarted);
-    expect(world.log).toHaveLength(1);
-    expect(world.log[0]).toMatchObject({
+    const fake = new FakeProcess("--election-timeout=200");
+    await main(fake, neverStarted);
+    expect(fake.log).toHaveLength(1);
+    expect(fake.log[0]).toMatchObject({
       level: "error",
       msg: "failed to verify flags",
       error: "--election-timeout (200 ms) must be at least 5 times --heartbeat-interval (100 ms)",
     });
-    expect(world.exitCode).toBe(1);
+    expect(fake.exitCode).toBe(1);
   });
 
   it("include a hint if the member is missing from --initial-cluster", async () => {
-    const world = new FakeWorld("--name m1 --initial-cluster m2=http://127.0.0.1:2380");
+    const fake = new FakeProcess("--name m1 --initial-cluster m2=http://127.0.0.1:2380");
     const error = `couldn't find local name "m1" in the initial cluster configuration`;
     const refusing = program(() => Promise.reject(Object.assign(new Error(error), { reason: "refused" })));
-    await main(world, refusing);
+    await main(fake, refusing);
     const hint = expect.stringContaining("add this member to --initial-cluster");
-    expect(world.line("member stopped with an error")).toMatchObject({ error, hint });
+    expect(fake.line("member stopped with an error")).toMatchObject({ error, hint });
   });
 
   it("are preceded by a warning that shows how an earlier litecd read an unquoted number", async () => {
     const path = join(directory, "litecd.yaml");
     writeFileSync(path, "name: 1e3\n");
-    const world = new FakeWorld(`--config-file ${path}`);
-    await main(world, neverStarted);
-    expect(world.log).toMatchObject([
+    const fake = new FakeProcess(`--config-file ${path}`);
+    await main(fake, neverStarted);
+    expect(fake.log).toMatchObject([
       { level: "warn", written: "name: 1e3", keeps: 'name: "1000"' },
       {
         level: "error",
@@ -135,36 +135,36 @@ describe("errors", () => {
         error: expect.stringMatching(/quoted string: name: "1e3"$/) as string,
       },
     ]);
-    expect(world.exitCode).toBe(1);
+    expect(fake.exitCode).toBe(1);
   });
 
   it("report a log file that cannot be opened, with exit code 1", async () => {
-    const world = new FakeWorld(`--log-outputs ${join(directory, "none", "log")}`);
-    await main(world, neverStarted);
-    expect(world.line("failed to open a log output")?.["error"]).toContain("ENOENT");
-    expect(world.exitCode).toBe(1);
+    const fake = new FakeProcess(`--log-outputs ${join(directory, "none", "log")}`);
+    await main(fake, neverStarted);
+    expect(fake.line("failed to open a log output")?.["error"]).toContain("ENOENT");
+    expect(fake.exitCode).toBe(1);
   });
 
   it("report the reason for a failed start, with exit code 1", async () => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     await main(
-      world,
+      fake,
       program(() => Promise.reject(Object.assign(new Error("listen EADDRINUSE"), { code: "EADDRINUSE" }))),
     );
-    expect(world.line("member stopped with an error")?.["error"]).toBe("listen EADDRINUSE");
-    expect(world.exits).toEqual([1]);
+    expect(fake.line("member stopped with an error")?.["error"]).toBe("listen EADDRINUSE");
+    expect(fake.exits).toEqual([1]);
   });
 
   it.each([
     ["a storage failure", Object.assign(new Error("disk"), { name: "StorageFailure", exitCode: 70 })],
     ["a violated invariant", new InvariantError("cannot be", {})],
   ])("report %s with exit code 70", async (_what, error) => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     await main(
-      world,
+      fake,
       program(() => Promise.reject(error)),
     );
-    expect(world.exits).toEqual([70]);
+    expect(fake.exits).toEqual([70]);
   });
 });
 
@@ -178,32 +178,32 @@ function failing(error: object): () => Promise<Program> {
 }
 
 /** Runs litecd with this command line on a TTY and returns its stderr. */
-async function typed(line: string, load: () => Promise<Program>): Promise<string> {
-  const world = new FakeWorld(line);
-  const stderr = { isTTY: true, write: world.stderr.write };
-  const ended = main(Object.assign(world, { stderr }), load);
-  await expect.poll(() => /litectl|nother/.test(world.err)).toBe(true);
-  world.emit("SIGTERM");
+async function runOnTty(line: string, load: () => Promise<Program>): Promise<string> {
+  const fake = new FakeProcess(line);
+  const stderr = { isTTY: true, write: fake.stderr.write };
+  const ended = main(Object.assign(fake, { stderr }), load);
+  await expect.poll(() => /litectl|nother/.test(fake.err)).toBe(true);
+  fake.emit("SIGTERM");
   await ended;
-  return world.err;
+  return fake.err;
 }
 
 describe("on a terminal", () => {
   it("logs in the console format, and prints the client URLs and the commands to try", async () => {
-    const text = await typed("", serving);
+    const text = await runOnTty("", serving);
     expect(text).toMatch(/^\S+Z\tinfo\tmain\tstarting litecd\t\{/);
     expect(text).toContain(
       "litecd is serving clients at http://localhost:2379. Stop it with Ctrl-C. In another terminal:\n  litectl put",
     );
     const elsewhere = "--listen-client-urls=http://10.0.0.7:1 --advertise-client-urls=http://a:1";
-    const other = await typed(elsewhere, serving);
+    const other = await runOnTty(elsewhere, serving);
     expect(other).toContain("\n  export ETCDCTL_ENDPOINTS=http://a:1\n");
     const https = "--listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://a:1 --data-dir=/d";
-    expect(await typed(`${https} --auto-tls`, serving)).toContain(
+    expect(await runOnTty(`${https} --auto-tls`, serving)).toContain(
       "=https://a:1\n  export ETCDCTL_CACERT=/d/fixtures/client/cert.pem\n  litectl put",
     );
     const files = "--cert-file=/c --key-file=/k --trusted-ca-file=/ca --client-cert-auth";
-    expect(await typed(`${https} ${files}`, serving)).toContain(
+    expect(await runOnTty(`${https} ${files}`, serving)).toContain(
       "\n  export ETCDCTL_CACERT=/ca\n  export ETCDCTL_CERT=YOUR-CERTIFICATE ETCDCTL_KEY=YOUR-KEY\n",
     );
   });
@@ -214,11 +214,11 @@ describe("on a terminal", () => {
     { when: "has invalid flags", flags: "--election-timeout=1", load: serving, last: /failed to verify flags/ },
     { when: "cannot open its log", flags: "--log-outputs=/dev/null/log", load: serving, last: /failed to open/ },
   ])("writes only JSON with --log-format=json when it $when", async ({ flags, load, last }) => {
-    const world = new FakeWorld(`--log-format=json ${flags}`.trim());
-    const stderr = { isTTY: true, write: world.stderr.write };
-    const send = (): void => void setImmediate(() => world.emit("SIGTERM"));
-    await main(Object.assign(world, { stderr, send }), load);
-    const lines = world.err.trimEnd().split("\n");
+    const fake = new FakeProcess(`--log-format=json ${flags}`.trim());
+    const stderr = { isTTY: true, write: fake.stderr.write };
+    const send = (): void => void setImmediate(() => fake.emit("SIGTERM"));
+    await main(Object.assign(fake, { stderr, send }), load);
+    const lines = fake.err.trimEnd().split("\n");
     expect(lines.filter((line) => !line.startsWith('{"level"'))).toEqual([]);
     expect(lines.at(-1)).toMatch(last);
   });
@@ -235,8 +235,8 @@ describe("on a terminal", () => {
     ],
     [{ reason: "unusable", flag: "--wal-dir" }, "Fix the directory, or choose another one with --wal-dir."],
   ])("names the flag to change after the startup error %j", async (error, advice) => {
-    expect(await typed("", failing(error))).toContain(advice);
-    const piped = new FakeWorld("");
+    expect(await runOnTty("", failing(error))).toContain(advice);
+    const piped = new FakeProcess("");
     await main(piped, failing(error));
     expect(piped.log.at(-1)).toMatchObject({ level: "error", hint: expect.stringContaining(advice) as string });
   });
@@ -246,16 +246,16 @@ describe("a member", () => {
   it("gets its config from the file given in --config-file", async () => {
     const path = join(directory, "litecd.yaml");
     writeFileSync(path, "name: from-file\nmax-wals: 7\n");
-    const world = new FakeWorld(`--config-file ${path}`);
+    const fake = new FakeProcess(`--config-file ${path}`);
     const configs: ServerConfig[] = [];
     const running = main(
-      world,
+      fake,
       program(async ({ config }) => (configs.push(config), { close: async () => undefined })),
     );
-    world.emit("SIGTERM");
+    fake.emit("SIGTERM");
     await running;
     expect(configs.map(({ name }) => name)).toEqual(["from-file"]);
-    expect(world.line("this flag does not apply to litecd and is ignored")).toMatchObject({
+    expect(fake.line("this flag does not apply to litecd and is ignored")).toMatchObject({
       level: "warn",
       flag: "--max-wals",
     });
@@ -264,12 +264,12 @@ describe("a member", () => {
   it.each(markedEncodings)("reads a config file in %s", async (_name, encode) => {
     const path = join(directory, "litecd.yaml");
     writeFileSync(path, encode("name: größe\r\nelection-timeout: 200\r\n"));
-    const world = new FakeWorld(`--config-file ${path}`);
-    await main(world, neverStarted);
-    expect(world.log).toMatchObject([{ error: expect.stringMatching(/^--election-timeout \(200 ms\)/) as string }]);
+    const fake = new FakeProcess(`--config-file ${path}`);
+    await main(fake, neverStarted);
+    expect(fake.log).toMatchObject([{ error: expect.stringMatching(/^--election-timeout \(200 ms\)/) as string }]);
     writeFileSync(path, encode("name: größe\r\nlog-level: warn\r\n"));
     const names: string[] = [];
-    const member = new FakeWorld(`--config-file ${path}`);
+    const member = new FakeProcess(`--config-file ${path}`);
     const running = main(
       member,
       program(async ({ config }) => (names.push(config.name), { close: async () => undefined })),
@@ -280,27 +280,27 @@ describe("a member", () => {
   });
 
   it.each(["SIGTERM", "SIGINT"])("closes on %s and exits with code 0", async (signal) => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     let closed = 0;
     const running = main(
-      world,
+      fake,
       program(async () => ({ close: async () => void (closed += 1) })),
     );
-    await expect.poll(() => world.line("starting litecd")).toBeDefined();
-    expect([closed, world.exits]).toEqual([0, []]);
-    world.emit(signal);
+    await expect.poll(() => fake.line("starting litecd")).toBeDefined();
+    expect([closed, fake.exits]).toEqual([0, []]);
+    fake.emit(signal);
     await running;
-    expect([closed, world.exits]).toEqual([1, [0]]);
-    expect(world.line("received a signal")).toMatchObject({ signal });
+    expect([closed, fake.exits]).toEqual([1, [0]]);
+    expect(fake.line("received a signal")).toMatchObject({ signal });
   });
 
   it("finishes starting before it closes if the signal arrives early", async () => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     const events: string[] = [];
     const running = main(
-      world,
+      fake,
       program(async () => {
-        world.emit("SIGTERM");
+        fake.emit("SIGTERM");
         events.push("started");
         return { close: async () => void events.push("closed") };
       }),
@@ -310,117 +310,117 @@ describe("a member", () => {
   });
 
   it("cancels a pending start on a signal, and exits with code 0", async () => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     const running = main(
-      world,
+      fake,
       program(
         ({ signal }) =>
           new Promise((_resolve, reject) => {
             signal.addEventListener("abort", () => reject(signal.reason as Error), { once: true });
-            world.emit("SIGTERM");
+            fake.emit("SIGTERM");
           }),
       ),
     );
     await running;
-    expect(world.exits).toEqual([0]);
-    expect(world.log.filter(({ level }) => level === "error")).toEqual([]);
+    expect(fake.exits).toEqual([0]);
+    expect(fake.log.filter(({ level }) => level === "error")).toEqual([]);
   });
 
   it("reports readiness over an IPC channel, and exits when the channel disconnects", async () => {
-    const said: string[] = [];
-    const world = Object.assign(new FakeWorld(""), { send: (message: string) => said.push(message) });
+    const messages: string[] = [];
+    const fake = Object.assign(new FakeProcess(""), { send: (message: string) => messages.push(message) });
     let closed = 0;
     const running = main(
-      world,
+      fake,
       program(async () => ({ close: async () => void (closed += 1) })),
     );
-    await expect.poll(() => said).toEqual(["ready"]);
-    world.emit("disconnect");
+    await expect.poll(() => messages).toEqual(["ready"]);
+    fake.emit("disconnect");
     await running;
-    expect([closed, world.exits]).toEqual([1, [0]]);
+    expect([closed, fake.exits]).toEqual([1, [0]]);
   });
 
   it.each(["while running", "before"])("exits with code 0 and etcd's messages if it was removed %s", async (when) => {
-    const world = new FakeWorld("--data-dir d");
+    const fake = new FakeProcess("--data-dir d");
     let closed = 0;
     await main(
-      world,
+      fake,
       program(async () => {
         if (when === "before") throw Object.assign(new Error("gone"), { reason: "memberRemoved", exitCode: 0 });
         return { removed: Promise.resolve(), close: async () => void (closed += 1) };
       }),
     );
-    expect([closed, world.exits]).toEqual([when === "before" ? 0 : 1, [0]]);
-    expect(world.line("server error")).toMatchObject({
+    expect([closed, fake.exits]).toEqual([when === "before" ? 0 : 1, [0]]);
+    expect(fake.line("server error")).toMatchObject({
       level: "warn",
       error: "the member has been permanently removed from the cluster",
       hint: expect.stringContaining("'litectl member add'"),
     });
-    expect(world.line("data-dir used by this member must be removed")).toMatchObject({ "data-dir": "d" });
+    expect(fake.line("data-dir used by this member must be removed")).toMatchObject({ "data-dir": "d" });
   });
 
   it("exits immediately on a second signal", async () => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     const closing = main(
-      world,
+      fake,
       program(async () => ({ close: () => new Promise<void>(() => undefined) })),
     );
-    await expect.poll(() => world.line("starting litecd")).toBeDefined();
-    world.emit("SIGINT");
-    expect(world.exits).toEqual([]);
-    world.emit("SIGTERM");
-    expect(world.exits).toEqual([143]);
+    await expect.poll(() => fake.line("starting litecd")).toBeDefined();
+    fake.emit("SIGINT");
+    expect(fake.exits).toEqual([]);
+    fake.emit("SIGTERM");
+    expect(fake.exits).toEqual([143]);
     expect(closing).toBeInstanceOf(Promise); // never settles, since a real process would have exited
   });
 
   it.each(["uncaughtException", "unhandledRejection"])("exits with code 70 on %s", async (event) => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     const running = main(
-      world,
+      fake,
       program(async () => ({ close: async () => undefined })),
     );
-    world.emit(event, new Error("a bug"));
-    expect(world.exits).toEqual([70]);
-    expect(world.log.at(-1)).toMatchObject({ level: "error", error: expect.stringContaining("a bug") as string });
-    world.emit("SIGTERM");
+    fake.emit(event, new Error("a bug"));
+    expect(fake.exits).toEqual([70]);
+    expect(fake.log.at(-1)).toMatchObject({ level: "error", error: expect.stringContaining("a bug") as string });
+    fake.emit("SIGTERM");
     await running;
   });
 
   it("exits with code 70 when the server reports a fatal error", async () => {
-    const world = new FakeWorld("");
+    const fake = new FakeProcess("");
     const running = main(
-      world,
+      fake,
       program(async ({ onFatal }) => (onFatal(new Error("lost")), { close: async () => undefined })),
     );
-    await expect.poll(() => world.exits).toEqual([70]);
-    world.emit("SIGTERM");
+    await expect.poll(() => fake.exits).toEqual([70]);
+    fake.emit("SIGTERM");
     await running;
   });
 
   it("logs to the configured outputs at the configured level", async () => {
     const path = join(directory, "log");
-    const world = new FakeWorld(`--log-outputs stdout,${path} --log-level warn --max-wals 1`);
+    const fake = new FakeProcess(`--log-outputs stdout,${path} --log-level warn --max-wals 1`);
     const running = main(
-      world,
+      fake,
       program(async ({ logger }) => (logger.warn("a warning"), { close: async () => undefined })),
     );
-    world.emit("SIGTERM");
+    fake.emit("SIGTERM");
     await running;
-    expect(world.err).toBe("");
-    expect(world.out).toBe(readFileSync(path, "utf8"));
-    expect(world.out.split("\n").filter(Boolean)).toHaveLength(2);
-    expect(world.out).toContain("a warning");
+    expect(fake.err).toBe("");
+    expect(fake.out).toBe(readFileSync(path, "utf8"));
+    expect(fake.out.split("\n").filter(Boolean)).toHaveLength(2);
+    expect(fake.out).toContain("a warning");
   });
 
   it("logs in the console format with --log-format console", async () => {
-    const world = new FakeWorld("--log-format console");
+    const fake = new FakeProcess("--log-format console");
     const running = main(
-      world,
+      fake,
       program(async () => ({ close: async () => undefined })),
     );
-    world.emit("SIGTERM");
+    fake.emit("SIGTERM");
     await running;
-    expect(world.err).toMatch(/^\S+\tinfo\tmain\tstarting litecd\t\{"version"/);
+    expect(fake.err).toMatch(/^\S+\tinfo\tmain\tstarting litecd\t\{"version"/);
   });
 });
 

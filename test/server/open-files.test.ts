@@ -30,7 +30,7 @@ describe.skipIf(process.platform !== "linux")("a member with more clients than i
     await member.start();
     client = rawClient(member.endpoint);
     await client.put({ key: Buffer.from("before") });
-    crowd = await crowdAt(member.endpoint);
+    crowd = await connectMany(member.endpoint);
   });
 
   afterEach(async () => {
@@ -66,7 +66,7 @@ async function textAt({ endpoint }: Member, path: string): Promise<string> {
 }
 
 /** Opens many connections and sends the preface on each. Resolves when each has received a response or been closed. */
-async function crowdAt(endpoint: string): Promise<Socket[]> {
+async function connectMany(endpoint: string): Promise<Socket[]> {
   const [host = "", port] = endpoint.split(":");
   const sockets = Array.from({ length: crowdSize }, () => connect(Number(port), host));
   const settled = sockets.map((socket) => {
@@ -78,7 +78,7 @@ async function crowdAt(endpoint: string): Promise<Socket[]> {
   return sockets;
 }
 
-function numbered(fd: number): Socket {
+function socketWithFd(fd: number): Socket {
   return Object.assign(new EventEmitter(), { _handle: { fd } }) as unknown as Socket;
 }
 
@@ -89,7 +89,10 @@ function reserve(openFilesMax: number | undefined, others: Partial<FileReserveOp
 describe("the file descriptor reserve", () => {
   it("restricts clients to short HTTP/1 requests, then refuses clients, and refuses peers last", () => {
     const files = reserve(1024);
-    const entries = [873, 874, 948, 949, 973, 974].map((fd) => [files.client(numbered(fd)), files.peer(numbered(fd))]);
+    const entries = [873, 874, 948, 949, 973, 974].map((fd) => [
+      files.client(socketWithFd(fd)),
+      files.peer(socketWithFd(fd)),
+    ]);
     expect(entries).toEqual([
       ["stays", "stays"],
       ["visits", "stays"],
@@ -102,26 +105,26 @@ describe("the file descriptor reserve", () => {
 
   it("admits 30 short-lived connections at a time, however many files the member has open", () => {
     const files = reserve(1024);
-    const visitors = Array.from({ length: 31 }, (_, at) => numbered(900 + at));
+    const visitors = Array.from({ length: 31 }, (_, at) => socketWithFd(900 + at));
     expect(visitors.map((socket) => files.client(socket))).toEqual([...Array(30).fill("visits"), "refused"]);
     visitors[0]?.emit("close");
-    expect([900, 930].map((fd) => files.client(numbered(fd)))).toEqual(["visits", "refused"]);
+    expect([900, 930].map((fd) => files.client(socketWithFd(fd)))).toEqual(["visits", "refused"]);
   });
 
   it("leaves most of a small limit to clients, and refuses no connection if there is no limit", () => {
-    expect(reserve(90).client(numbered(59))).toBe("stays");
-    expect(reserve(Infinity).client(numbered(1_000_000))).toBe("stays");
-    expect(reserve(undefined).client(numbered(1_000_000))).toBe("stays");
+    expect(reserve(90).client(socketWithFd(59))).toBe("stays");
+    expect(reserve(Infinity).client(socketWithFd(1_000_000))).toBe("stays");
+    expect(reserve(undefined).client(socketWithFd(1_000_000))).toBe("stays");
   });
 
   it("reports that it is full once, and again only after a minute without excess connections", () => {
     let nowMs = 0;
-    const news: unknown[] = [];
-    const files = reserve(1024, { nowMs: () => nowMs, onFull: (limits) => news.push(limits) });
-    for (nowMs = 0; nowMs <= 300_000; nowMs += 60_000) files.client(numbered(1000));
-    expect(news).toEqual([{ openFilesMax: 1024, kept: 150 }]);
+    const reports: unknown[] = [];
+    const files = reserve(1024, { nowMs: () => nowMs, onFull: (limits) => reports.push(limits) });
+    for (nowMs = 0; nowMs <= 300_000; nowMs += 60_000) files.client(socketWithFd(1000));
+    expect(reports).toEqual([{ openFilesMax: 1024, kept: 150 }]);
     nowMs += 60_001;
-    files.client(numbered(1000));
-    expect(news).toHaveLength(2);
+    files.client(socketWithFd(1000));
+    expect(reports).toHaveLength(2);
   });
 });

@@ -9,7 +9,7 @@ import { preface } from "../http2/wire.js";
 
 const lines: string[] = [];
 /** Returns the messages that the server has logged. */
-const said = (): readonly unknown[] => lines.map((line) => (JSON.parse(line) as { msg: unknown }).msg);
+const loggedMessages = (): readonly unknown[] => lines.map((line) => (JSON.parse(line) as { msg: unknown }).msg);
 
 let server: TestServer;
 beforeAll(async () => {
@@ -44,6 +44,6 @@ describe("a server with custom settings", () => {
 
   it("warns about calls and applied requests that exceed the --warning-* durations", async () => {
     await server.client().put("k", "v");
-    await expect.poll(said).toEqual(expect.arrayContaining(["request stats", "apply request took too long"]));
+    await expect.poll(loggedMessages).toEqual(expect.arrayContaining(["request stats", "apply request took too long"]));
   });
 });

@@ -13,7 +13,7 @@ function onFatal(error: unknown): void {
   throw error;
 }
 
-function ask(socketPath: string, path: string): Promise<string> {
+function httpGet(socketPath: string, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
     get({ socketPath, path, agent: false }, (reply) => {
       reply.setEncoding("utf8").once("data", resolve);
@@ -25,20 +25,20 @@ it("serves gRPC, HTTP and metrics on Unix sockets, and removes the socket files 
   const directory = mkdtempSync(join(tmpdir(), "litecd-sockets-"));
   const at = (name: string): string => join(directory, name);
   const [clients, peers, metrics] = ["clients", "peers", "metrics"].map((name) => `unix://${at(name)}`);
-  const places = [
+  const flags = [
     `--data-dir=${at("data")} --unsafe-no-fsync`,
     `--listen-client-urls=${clients} --advertise-client-urls=${clients} --listen-metrics-urls=${metrics}`,
     `--listen-peer-urls=${peers} --initial-advertise-peer-urls=${peers} --initial-cluster=default=${peers}`,
   ];
-  const config = configOf(places.join(" "));
+  const config = configOf(flags.join(" "));
   const server = await startServerWith({ config, logger: silentLogger, onFatal }, "inline");
   try {
     await using client = createClient({ endpoints: clients ?? "" });
     await client.put("by", "socket");
     const [self] = await client.cluster.members();
     expect([self?.clientUrls, self?.peerUrls]).toEqual([[clients], [peers]]);
-    expect(await ask(at("clients"), "/version")).toContain('"etcdserver"');
-    expect(await ask(at("metrics"), "/livez")).toBe("ok\n");
+    expect(await httpGet(at("clients"), "/version")).toContain('"etcdserver"');
+    expect(await httpGet(at("metrics"), "/livez")).toBe("ok\n");
   } finally {
     await server.close();
   }
@@ -56,9 +56,9 @@ describe("a socket path", () => {
     "that is too long for --%s fails startup with an error that states the limit, and leaves no files",
     async (flag) => {
       const directory = mkdtempSync(join(tmpdir(), "litecd-sockets-"));
-      const path = pathOf(directory, pathBytesMax + 1);
-      const places = `--data-dir=${join(directory, "data")} --advertise-client-urls=http://127.0.0.1:2379`;
-      const config = configOf(`${places} --${flag}=unix://${path}`);
+      const path = pathOfLength(directory, pathBytesMax + 1);
+      const flags = `--data-dir=${join(directory, "data")} --advertise-client-urls=http://127.0.0.1:2379`;
+      const config = configOf(`${flags} --${flag}=unix://${path}`);
       await expect(startServerWith({ config, logger: silentLogger, onFatal }, "inline")).rejects.toMatchObject({
         code: "ENAMETOOLONG",
         message: expect.stringMatching(
@@ -72,15 +72,15 @@ describe("a socket path", () => {
 
   it("of the maximum length works for server and client, and the client rejects one more byte", async () => {
     const directory = mkdtempSync(join(tmpdir(), "litecd-sockets-"));
-    const url = `unix://${pathOf(directory, pathBytesMax)}`;
+    const url = `unix://${pathOfLength(directory, pathBytesMax)}`;
     const flags = `--data-dir=${join(directory, "data")} --unsafe-no-fsync --listen-peer-urls=http://127.0.0.1:0`;
     const config = configOf(`${flags} --listen-client-urls=${url} --advertise-client-urls=${url}`);
     const server = await startServerWith({ config, logger: silentLogger, onFatal }, "inline");
     try {
       await using client = createClient({ endpoints: url });
       await client.put("by", "socket");
-      await using cut = createClient({ endpoints: `${url}x` });
-      await expect(cut.get("by")).rejects.toThrow(`the socket path is ${pathBytesMax + 1} bytes long`);
+      await using tooLong = createClient({ endpoints: `${url}x` });
+      await expect(tooLong.get("by")).rejects.toThrow(`the socket path is ${pathBytesMax + 1} bytes long`);
     } finally {
       await server.close();
     }
@@ -89,6 +89,6 @@ describe("a socket path", () => {
   });
 });
 
-function pathOf(directory: string, bytes: number): string {
+function pathOfLength(directory: string, bytes: number): string {
   return join(directory, "s".repeat(bytes - directory.length - 1));
 }

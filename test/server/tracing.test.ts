@@ -30,7 +30,10 @@ class Collector {
     this.server.addService(
       { export: method },
       {
-        export: ({ request }: { request: ExportTraceServiceRequest }, done: (error: null, answer: object) => void) => {
+        export: (
+          { request }: { request: ExportTraceServiceRequest },
+          done: (error: null, response: object) => void,
+        ) => {
           for (const { resource, scopeSpans } of request.resourceSpans) {
             for (const { key, value } of resource?.attributes ?? []) {
               if (value?.value?.$case === "stringValue") this.services.add(`${key}=${value.value.value}`);
@@ -83,15 +86,15 @@ afterAll(async () => {
 
 const key = Buffer.from("a");
 const traceId = (n: number): string => String(n).padStart(32, "0");
-const invited = (n: number, flags = "01") => ({
+const withTraceparent = (n: number, flags = "01") => ({
   metadata: { traceparent: `00-${traceId(n)}-00000000000000ff-${flags}` },
 });
 
 describe("a traced call", () => {
   it("joins the caller's trace, with a child span for each phase", async () => {
-    await client.put({ key, value: key }, invited(1));
-    await client.range({ key }, invited(2));
-    await expect(client.put({ key, lease: 5n }, invited(3))).rejects.toThrow("lease not found");
+    await client.put({ key, value: key }, withTraceparent(1));
+    await client.range({ key }, withTraceparent(2));
+    await expect(client.put({ key, lease: 5n }, withTraceparent(3))).rejects.toThrow("lease not found");
     await expect.poll(() => collector.of(traceId(3)).length).toBeGreaterThan(0);
 
     const put = collector.of(traceId(1));
@@ -119,10 +122,10 @@ describe("a traced call", () => {
 
   it("produces no spans if the caller's trace is unsampled, missing or malformed", async () => {
     const before = collector.spans.length;
-    await client.put({ key, value: key }, invited(4, "00"));
+    await client.put({ key, value: key }, withTraceparent(4, "00"));
     await client.put({ key, value: key });
     await client.put({ key, value: key }, { metadata: { traceparent: "nonsense" } });
-    await client.put({ key, value: key }, invited(5));
+    await client.put({ key, value: key }, withTraceparent(5));
     await expect.poll(() => collector.of(traceId(5)).length).toBe(3);
     expect(collector.spans.length).toBe(before + 3);
   });

@@ -30,7 +30,7 @@ export async function buildSimulator(mutationName: string | undefined): Promise<
     packages: "external",
     sourcemap: "inline",
     logLevel: "warning",
-    plugins: [simulatedWorld(mutation, applied)],
+    plugins: [simulationPlugin(mutation, applied)],
   });
   const missed = mutation?.patches.filter(({ file }) => !applied.has(file)) ?? [];
   if (missed.length > 0) throw new Error(`the simulator does not contain ${missed.map(({ file }) => file).join(", ")}`);
@@ -44,14 +44,14 @@ function findMutation(name: string): Mutation {
   return mutation;
 }
 
-function simulatedWorld(mutation: Mutation | undefined, applied: Set<string>): Plugin {
+function simulationPlugin(mutation: Mutation | undefined, applied: Set<string>): Plugin {
   return {
     name: "simulated-world",
     setup: (setup) => {
       setup.onResolve({ filter: /^node:fs(\/promises)?$/ }, ({ importer }) => {
         const from = relative(root, importer);
-        const isInWorld = from.startsWith("src/server/") || /^src\/base\/(directories|disk-sync)\.ts$/.test(from);
-        return isInWorld ? { path: join(root, "test/sim/disk/virtual-fs.ts") } : undefined;
+        const isSimulated = from.startsWith("src/server/") || /^src\/base\/(directories|disk-sync)\.ts$/.test(from);
+        return isSimulated ? { path: join(root, "test/sim/disk/virtual-fs.ts") } : undefined;
       });
       setup.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
         const file = relative(root, path);

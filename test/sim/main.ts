@@ -102,14 +102,14 @@ async function shrink(settings: SimOptions, { seed, faults, violation }: RunResu
     const result = await runSeed({ ...runOptions(settings, seed), only, clientsMax, onTrace: undefined });
     return result.violation?.check === violation?.check;
   };
-  let kept = faults;
+  let remaining = faults;
   for (const kind of faults) {
-    const fewer = kept.filter((one) => one !== kind);
-    if (await fails(fewer, settings.clientsMax)) kept = fewer;
+    const fewer = remaining.filter((one) => one !== kind);
+    if (await fails(fewer, settings.clientsMax)) remaining = fewer;
   }
   let clients = settings.clientsMax;
-  for (const fewer of [4, 2, 1]) if (await fails(kept, fewer)) clients = fewer;
-  process.stdout.write(`  shrunk: ${command(settings, seed, kept, clients)}\n`);
+  for (const fewer of [4, 2, 1]) if (await fails(remaining, fewer)) clients = fewer;
+  process.stdout.write(`  shrunk: ${command(settings, seed, remaining, clients)}\n`);
 }
 
 interface Total {

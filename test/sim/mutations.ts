@@ -38,7 +38,7 @@ export const mutations: readonly Mutation[] = [
     bug: "an entry counts towards the quorum and is acknowledged before it is durable (etcd 14370)",
     patches: [
       {
-        file: "src/server/replica/turn.ts",
+        file: "src/server/replica/raft-driver.ts",
         find: "this.writes.push(write);",
         replace: "this.writes.push(write); if (append.install === undefined) this.finished(write);",
       },
@@ -53,7 +53,7 @@ export const mutations: readonly Mutation[] = [
     bug: "a restarted member forgets which revisions are still waiting for a timestamp from their term",
     patches: [
       {
-        file: "src/server/state/times.ts",
+        file: "src/server/state/timestamp-recorder.ts",
         find: 'if (waitingFrom !== this.#waitingFrom) meta.putNumber("time_waiting", waitingFrom);',
         replace: "",
       },
@@ -83,7 +83,7 @@ export const mutations: readonly Mutation[] = [
     only: ["pause", "split", "reorder"],
     patches: [
       {
-        file: "src/server/replica/reads.ts",
+        file: "src/server/replica/linearizable-reads.ts",
         find: "if (round !== undefined) round.index ??= index;",
         replace: "if (round !== undefined) for (const other of this.rounds) other.index ??= index;",
       },
@@ -99,10 +99,10 @@ export const mutations: readonly Mutation[] = [
     only: ["island", "pause"],
     patches: [
       {
-        file: "src/server/raft/reads.ts",
+        file: "src/server/raft/read-index.ts",
         find: "if (state.isAlone) confirmReads(state);",
         replace:
-          "if (state.role === 'leader') { for (const read of reads.round.reads) answer(state, read, reads.round.index); reads.round = undefined; }",
+          "if (state.role === 'leader') { for (const read of reads.round.reads) completeRead(state, read, reads.round.index); reads.round = undefined; }",
       },
     ],
   },
@@ -114,7 +114,9 @@ export const mutations: readonly Mutation[] = [
     minutes: 3,
     bug: "a new leader serves reads before it has committed an entry in its term (etcd 14258)",
     only: ["delay", "crashAll", "bridge", "reorder"],
-    patches: [{ file: "src/server/raft/reads.ts", find: "|| !state.committedInTerm) return;", replace: ") return;" }],
+    patches: [
+      { file: "src/server/raft/read-index.ts", find: "|| !state.committedInTerm) return;", replace: ") return;" },
+    ],
   },
   {
     name: "stale-leader-revokes",

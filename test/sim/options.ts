@@ -39,10 +39,10 @@ export function readOptions(args: readonly string[]): SimOptions {
     },
   });
   return {
-    seeds: seedsOf(values.seed, values.seeds),
+    seeds: parseSeeds(values.seed, values.seeds),
     minutes: Number(values.minutes),
     opsPerSecond: Number(values.ops),
-    only: values.only === undefined ? undefined : faultsOf(values.only),
+    only: values.only === undefined ? undefined : parseFaults(values.only),
     clientsMax: values.clients === undefined ? undefined : Number(values.clients),
     trace: values.trace,
     shrink: values.shrink,
@@ -53,13 +53,13 @@ export function readOptions(args: readonly string[]): SimOptions {
   };
 }
 
-function seedsOf(seed: string | undefined, seeds: string | undefined): SimOptions["seeds"] {
+function parseSeeds(seed: string | undefined, seeds: string | undefined): SimOptions["seeds"] {
   if (seed !== undefined) return { first: Number(seed), last: Number(seed) };
   const [first = "1", last = "10"] = (seeds ?? "1..10").split("..");
   return { first: Number(first), last: Number(last) };
 }
 
-function faultsOf(list: string): readonly FaultKind[] {
+function parseFaults(list: string): readonly FaultKind[] {
   return list
     .split(",")
     .filter((name) => name !== "" && name !== "none")

@@ -4,12 +4,12 @@
  */
 import { setImmediate } from "node:timers/promises";
 import { StorageFailure } from "../../src/server/sqlite/failure.js";
-import { LeaseValidator } from "../check/lease-validators.js";
-import { LockValidator } from "../check/lock-validator.js";
+import { LeaseValidator } from "../checkers/lease-validators.js";
+import { LockValidator } from "../checkers/lock-validator.js";
 import { HistoryChecks } from "./checks/history-checks.js";
 import { name, RaftChecks } from "./checks/raft-checks.js";
 import { call } from "./clients/call.js";
-import { type ClientCounts, type ClientWorld, KvClient } from "./clients/kv-client.js";
+import { type ClientContext, type ClientCounts, KvClient } from "./clients/kv-client.js";
 import { LeaseClient } from "./clients/lease-client.js";
 import { LockClient, lockPrefix } from "./clients/lock-client.js";
 import { anchorKey, putRequest } from "./clients/requests.js";
@@ -52,7 +52,7 @@ export interface RunResult {
 
 /** Faults that may lose unsynced data. */
 const powerKinds: readonly FaultKind[] = ["power", "crashAll", "hostDown", "cutWrite"];
-const foundedIndex = 1;
+const bootstrapIndex = 1;
 /** Time limit for each recovery step after healing, such as electing a leader, serving a write and converging. */
 const settleMs = 60_000;
 const lateLeaseMs = 6000;
@@ -94,7 +94,7 @@ class Run {
   private readonly cluster: SimCluster;
   private readonly operator: Operator;
   private readonly nemesis: Nemesis;
-  private readonly shared: ClientWorld;
+  private readonly shared: ClientContext;
   private readonly kvClients: KvClient[] = [];
   private readonly watchers: WatchClient[] = [];
   private readonly locks: LockValidator;
@@ -108,11 +108,11 @@ class Run {
     const random = this.world.random("run");
     this.tuning = tune(this.world.random("tuning"), options.opsPerSecond);
     // `lowDisk` is drawn from a separate random stream, so that it does not change the recorded seeds that find the planted bugs.
-    const streamOf = (kind: FaultKind) => (kind === "lowDisk" ? this.world.random("low disk") : random);
-    this.faults = options.only ?? faultKinds.filter((kind) => streamOf(kind).chance(0.3));
-    const voters = SimCluster.founderIds(this.tuning.memberCount);
-    this.raft = new RaftChecks({ voters, learners: [] }, foundedIndex, (what) => this.world.tally(what));
-    this.history = new HistoryChecks(foundedIndex, this.leases, () => this.world.nowMs);
+    const randomFor = (kind: FaultKind) => (kind === "lowDisk" ? this.world.random("low disk") : random);
+    this.faults = options.only ?? faultKinds.filter((kind) => randomFor(kind).chance(0.3));
+    const voters = SimCluster.initialMemberIds(this.tuning.memberCount);
+    this.raft = new RaftChecks({ voters, learners: [] }, bootstrapIndex, (what) => this.world.tally(what));
+    this.history = new HistoryChecks(bootstrapIndex, this.leases, () => this.world.nowMs);
     this.locks = new LockValidator(this.history.model, lockPrefix);
     disk.random = this.world.random("disk");
     disk.copyChance = this.faults.some((kind) => powerKinds.includes(kind)) ? 0.05 : 0;
@@ -133,7 +133,7 @@ class Run {
       operator: this.operator,
       kinds: this.faults,
       everyMs: this.nemesisMs,
-      revision: () => this.history.toldRevision,
+      revision: () => this.history.observedRevision,
     });
     this.shared = {
       world: this.world,
@@ -163,10 +163,10 @@ class Run {
   }
 
   async perform(): Promise<void> {
-    this.cluster.found();
-    const story = this.story();
+    this.cluster.bootstrapCluster();
+    const scenario = this.scenario();
     let ended = false;
-    story.then(
+    scenario.then(
       () => (ended = true),
       (error: unknown) => this.world.fail(error as Error),
     );
@@ -175,11 +175,11 @@ class Run {
     if (!ended) throw new Violation("liveness", "the run did not finish");
   }
 
-  private async story(): Promise<void> {
+  private async scenario(): Promise<void> {
     await this.until("the first write", 30_000, () => this.write(anchorKey));
     this.startClients();
     this.background(this.nemesis.run());
-    this.background(this.watchBounds());
+    this.background(this.checkBounds());
     await this.world.sleep(this.options.minutes * 60_000);
     this.nemesis.heal();
     await this.recover();
@@ -204,7 +204,7 @@ class Run {
   }
 
   /** Checks every second that each member's in-memory log and number of watch streams are within bounds. */
-  private async watchBounds(): Promise<void> {
+  private async checkBounds(): Promise<void> {
     const { replica, raft } = this.tuning;
     const tailEntries = replica.catchUpEntries + replica.logSlackEntries + raft.applyEntriesMax;
     // A snapshot may pin the log at up to four times its limit. Uncommitted entries are in addition to that.
@@ -232,12 +232,15 @@ class Run {
     const untilMs = this.world.nowMs + withinMs;
     while (!(await done())) {
       if (this.world.nowMs > untilMs)
-        throw new Violation("liveness", `timed out after ${withinMs} ms waiting for ${what}; ${this.situation()}`);
+        throw new Violation(
+          "liveness",
+          `timed out after ${withinMs} ms waiting for ${what}; ${this.describeCluster()}`,
+        );
       await this.world.sleep(100);
     }
   }
 
-  private situation(): string {
+  private describeCluster(): string {
     const { voters, learners } = this.raft.current;
     const members = this.cluster.members.map(({ id, state, parts }) => {
       const core =
@@ -325,7 +328,7 @@ class Run {
 
   /** Checks that no streams, events or proposals remain after the clients have disconnected. */
   private async checkLeaks(): Promise<void> {
-    for (const watcher of this.watchers) watcher.leave();
+    for (const watcher of this.watchers) watcher.close();
     await this.until("all streams and proposals to be released", 30_000, () =>
       this.cluster.up.every(({ parts }) => {
         if (parts === undefined) return true;

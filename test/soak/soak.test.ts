@@ -8,19 +8,19 @@ import { Cluster } from "../support/cluster.js";
 import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { isNightly, onlyServer } from "../support/settings.js";
-import { type Vitals, vitalsOf } from "./vitals.js";
+import { measureVitals, type Vitals } from "./vitals.js";
 import { Workload } from "./workload.js";
 
 const minutes = isNightly ? 60 : 0.25;
 const perSecond = 300;
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 /** Sampling interval: one minute, or a fifth of a short run. */
-const lookMs = Math.min(60_000, (minutes * 60_000) / 5);
+const sampleIntervalMs = Math.min(60_000, (minutes * 60_000) / 5);
 const mebibyte = 2 ** 20;
 /** 64 MiB for the log plus 256 MiB for the state, the sizes to which SQLite truncates their WALs. */
 const walBytesMax = 320 * mebibyte;
 /** Warm-up time, during which a process is still JIT-compiling and filling its caches. */
-const settledMinutes = 15;
+const warmUpMinutes = 15;
 
 /** `part` is 0 for the minimum, 0.5 for the median and 1 for the maximum. */
 function quantile(numbers: readonly number[], part: number): number {
@@ -46,16 +46,16 @@ describe("a cluster under a mixed load", { timeout: minutes * 60_000 + 120_000 }
     const before = await terms();
     await workload.start();
     const history: (readonly Vitals[])[] = [];
-    for (let look = 1; look * lookMs <= minutes * 60_000; look += 1) {
-      await new Promise((resolve) => setTimeout(resolve, lookMs));
+    for (let sample = 1; sample * sampleIntervalMs <= minutes * 60_000; sample += 1) {
+      await new Promise((resolve) => setTimeout(resolve, sampleIntervalMs));
       await workload.compact(10_000n);
-      if (look % 10 === 0)
-        await observer.maintenance.defragment({ target: { endpoint: cluster.member((look % 3) + 1).endpoint } });
-      const vitals = cluster.members.map(vitalsOf);
+      if (sample % 10 === 0)
+        await observer.maintenance.defragment({ target: { endpoint: cluster.member((sample % 3) + 1).endpoint } });
+      const vitals = cluster.members.map(measureVitals);
       history.push(vitals);
       const { operations, latenciesMs, errors } = workload.report;
       console.log(
-        `${((look * lookMs) / 60_000).toFixed(1)} min: ${operations} operations, p50 ${quantile(latenciesMs, 0.5).toFixed(1)} ms,`,
+        `${((sample * sampleIntervalMs) / 60_000).toFixed(1)} min: ${operations} operations, p50 ${quantile(latenciesMs, 0.5).toFixed(1)} ms,`,
         `p99 ${quantile(latenciesMs, 0.99).toFixed(1)} ms, longest ${quantile(latenciesMs, 1).toFixed(0)} ms;`,
         `memory ${inMebibytes(vitals.map((one) => one.residentBytes))} MiB, WAL ${inMebibytes(vitals.map((one) => one.walBytes))} MiB,`,
         `disk ${inMebibytes(vitals.map((one) => one.diskBytes))} MiB; ${errors.length} errors`,
@@ -69,9 +69,9 @@ describe("a cluster under a mixed load", { timeout: minutes * 60_000 + 120_000 }
     for (const [number] of cluster.members.entries()) {
       const walBytes = history.map((vitals) => vitals[number]?.walBytes ?? 0);
       expect(Math.max(...walBytes)).toBeLessThan(walBytesMax);
-      if (minutes < 2 * settledMinutes) continue;
+      if (minutes < 2 * warmUpMinutes) continue;
       const memory = history.map((vitals) => vitals[number]?.residentBytes ?? 0);
-      const settled = quantile(memory.slice(settledMinutes, 2 * settledMinutes), 0.5);
+      const settled = quantile(memory.slice(warmUpMinutes, 2 * warmUpMinutes), 0.5);
       expect(quantile(memory.slice(-10), 0.5)).toBeLessThan(settled * 1.15);
     }
   });

@@ -10,7 +10,7 @@ export interface Vitals {
   readonly diskBytes: number;
 }
 
-export function vitalsOf(member: Member): Vitals {
+export function measureVitals(member: Member): Vitals {
   const files = readdirSync(member.dataDir, { recursive: true, encoding: "utf8" });
   const sizeBytes = (name: string): number =>
     statSync(join(member.dataDir, name), { throwIfNoEntry: false })?.size ?? 0;

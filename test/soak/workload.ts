@@ -30,7 +30,7 @@ export class Workload implements AsyncDisposable {
   /** For each watcher, the revisions of the writes that it must receive. */
   private readonly expected = Array.from({ length: watcherCount }, () => [] as bigint[]);
   private readonly seen = Array.from({ length: watcherCount }, () => [] as bigint[]);
-  private turn = 0;
+  private sequence = 0;
 
   /** `perSecond` is the total operation rate of all callers, if the cluster keeps up. */
   constructor(endpoints: readonly string[], perSecond: number) {
@@ -68,8 +68,8 @@ export class Workload implements AsyncDisposable {
     return this.expected.flatMap((revisions, number) => {
       // Callers record a revision when the response arrives, which may differ from the order of the writes.
       const due = revisions.toSorted((a, b) => Number(a - b)).join();
-      const told = this.seen[number]?.join();
-      return told === due
+      const received = this.seen[number]?.join();
+      return received === due
         ? []
         : [`watcher ${number} received ${this.seen[number]?.length} of ${revisions.length} events`];
     });
@@ -97,8 +97,8 @@ export class Workload implements AsyncDisposable {
     while (!this.ending.signal.aborted) {
       const startedMs = performance.now();
       const client = this.client(caller);
-      const turn = this.turn++;
-      await this.measured(`operation ${turn % 20}`, () => this.operation(client, turn));
+      const sequence = this.sequence++;
+      await this.measured(`operation ${sequence % 20}`, () => this.operation(client, sequence));
       await pause(Math.max(0, this.pauseMs - (performance.now() - startedMs)));
     }
   }
@@ -114,27 +114,27 @@ export class Workload implements AsyncDisposable {
     }
   }
 
-  private async operation(client: EtcdClient, turn: number): Promise<unknown> {
-    const key = `soak/${(turn * 7919) % keyCount}`;
-    switch (turn % 20) {
+  private async operation(client: EtcdClient, sequence: number): Promise<unknown> {
+    const key = `soak/${(sequence * 7919) % keyCount}`;
+    switch (sequence % 20) {
       case 0:
         return client.delete(key);
       case 1:
-        return this.count(client, turn);
+        return this.count(client, sequence);
       case 2:
-        return this.lease(client, turn);
+        return this.lease(client, sequence);
       case 3:
-        return client.list({ prefix: `soak/${turn % 100}` });
+        return client.list({ prefix: `soak/${sequence % 100}` });
       case 4:
       case 5:
-        return this.writeWatched(client, turn % watcherCount);
+        return this.writeWatched(client, sequence % watcherCount);
       case 6:
       case 7:
       case 8:
       case 9:
       case 10:
       case 11:
-        return client.put(key, "v".repeat(valueBytes[turn % valueBytes.length] ?? 0));
+        return client.put(key, "v".repeat(valueBytes[sequence % valueBytes.length] ?? 0));
       case 12:
         return client.get(key, { consistency: "serializable" });
       default:
@@ -148,18 +148,22 @@ export class Workload implements AsyncDisposable {
   }
 
   /** Increments a counter with compare-and-swap. Does nothing if another caller wrote first. */
-  private async count(client: EtcdClient, turn: number): Promise<void> {
-    const key = `counter/${turn % 10}`;
+  private async count(client: EtcdClient, sequence: number): Promise<void> {
+    const key = `counter/${sequence % 10}`;
     const now = await client.get(key);
-    const guard = now === undefined ? cmp.createRevision(key).equal(0n) : cmp.modRevision(key).equal(now.modRevision);
-    await client.txn({ if: [guard], then: [op.put(key, String(Number(now?.value ?? "0") + 1))], else: [op.get(key)] });
+    const compare = now === undefined ? cmp.createRevision(key).equal(0n) : cmp.modRevision(key).equal(now.modRevision);
+    await client.txn({
+      if: [compare],
+      then: [op.put(key, String(Number(now?.value ?? "0") + 1))],
+      else: [op.get(key)],
+    });
   }
 
   /** Grants a lease with one key. Every second lease is revoked, and the others expire. */
-  private async lease(client: EtcdClient, turn: number): Promise<void> {
+  private async lease(client: EtcdClient, sequence: number): Promise<void> {
     const lease = await client.leases.grant(5, { keepAlive: false });
-    await client.put(`leased/${turn}`, "v", { lease });
-    if (turn % 40 === 2) await lease.revoke();
+    await client.put(`leased/${sequence}`, "v", { lease });
+    if (sequence % 40 === 2) await lease.revoke();
   }
 }
 

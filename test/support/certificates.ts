@@ -26,14 +26,14 @@ export interface CertificateOptions {
 type Usage = "server" | "client" | "any";
 
 /** Constraints on an intermediate CA. By default there are none. */
-export interface AuthorityLimits extends Pick<CertificateOptions, "usages" | "validHours"> {
+export interface CaConstraints extends Pick<CertificateOptions, "usages" | "validHours"> {
   /** Maximum number of intermediate CAs below this one. */
   readonly intermediatesMax?: number;
   readonly more?: readonly X509.Extension[];
 }
 
 /** A certificate with its key. */
-export interface Issued {
+export interface IssuedCertificate {
   readonly cert: string;
   readonly key: string;
   readonly certFile: string;
@@ -54,7 +54,7 @@ const rsa = {
 const hourMs = 3_600_000;
 
 /** A test CA. Call `remove` on a root CA to delete its files and those of its intermediates. */
-export class Authority {
+export class TestCa {
   /** The CA's certificate in PEM. */
   readonly ca: string;
   readonly caFile: string;
@@ -78,37 +78,37 @@ export class Authority {
     this.caFile = this.write("ca.crt", this.ca);
   }
 
-  static async create(name: string): Promise<Authority> {
+  static async create(name: string): Promise<TestCa> {
     const keys = await webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
     const certificate = await x509.X509CertificateGenerator.createSelfSigned({
-      ...frame({}),
+      ...commonFields({}),
       name: `CN=${name}`,
       keys,
-      extensions: authorityExtensions({}),
+      extensions: caExtensions({}),
     });
-    return new Authority(mkdtempSync(join(tmpdir(), "litecd-ca-")), { certificate, keys, chain: "" });
+    return new TestCa(mkdtempSync(join(tmpdir(), "litecd-ca-")), { certificate, keys, chain: "" });
   }
 
   /** Creates an intermediate CA signed by this one. Its files are deleted together with this CA's. */
-  async intermediate(name: string, limits: AuthorityLimits = {}): Promise<Authority> {
+  async intermediate(name: string, limits: CaConstraints = {}): Promise<TestCa> {
     const keys = await webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
     const certificate = await x509.X509CertificateGenerator.create({
-      ...frame(limits),
+      ...commonFields(limits),
       subject: `CN=${name}`,
       issuer: this.#certificate.subject,
       publicKey: keys.publicKey,
       signingKey: this.#keys.privateKey,
-      extensions: authorityExtensions(limits),
+      extensions: caExtensions(limits),
     });
     const chain = `${certificate.toString("pem")}\n${this.#chain}`;
-    return new Authority(mkdtempSync(join(this.directory, "intermediate-")), { certificate, keys, chain });
+    return new TestCa(mkdtempSync(join(this.directory, "intermediate-")), { certificate, keys, chain });
   }
 
-  async issue(options: CertificateOptions = {}): Promise<Issued> {
+  async issue(options: CertificateOptions = {}): Promise<IssuedCertificate> {
     const { commonName, names = loopbackNames, usages = ["server", "client"], algorithm = "EC", keyUsage } = options;
     const keys = await webcrypto.subtle.generateKey(algorithm === "EC" ? curve : rsa, true, ["sign", "verify"]);
     const certificate = await x509.X509CertificateGenerator.create({
-      ...frame(options),
+      ...commonFields(options),
       ...(commonName === undefined ? {} : { subject: `CN=${commonName}` }),
       issuer: this.#certificate.subject,
       publicKey: keys.publicKey,
@@ -129,7 +129,7 @@ export class Authority {
   }
 
   /** Returns a revocation list of these certificates, in PEM. */
-  async revocationList(revoked: readonly Issued[]): Promise<string> {
+  async revocationList(revoked: readonly IssuedCertificate[]): Promise<string> {
     const list = await x509.X509CrlGenerator.create({
       issuer: this.#certificate.subject,
       thisUpdate: new Date(Date.now() - hourMs),
@@ -154,7 +154,7 @@ export class Authority {
 }
 
 /** Returns the fields common to all certificates: a serial number with no leading zero, the validity and the signing algorithm. */
-function frame({ validHours = { from: -1, until: 24 } }: Pick<CertificateOptions, "validHours">) {
+function commonFields({ validHours = { from: -1, until: 24 } }: Pick<CertificateOptions, "validHours">) {
   const nowMs = Date.now();
   return {
     serialNumber: `5e${randomBytes(8).toString("hex")}`,
@@ -164,7 +164,7 @@ function frame({ validHours = { from: -1, until: 24 } }: Pick<CertificateOptions
   };
 }
 
-function authorityExtensions({ usages = [], intermediatesMax, more = [] }: AuthorityLimits): X509.Extension[] {
+function caExtensions({ usages = [], intermediatesMax, more = [] }: CaConstraints): X509.Extension[] {
   const { keyCertSign, cRLSign } = x509.KeyUsageFlags;
   return [
     new x509.BasicConstraintsExtension(true, intermediatesMax, true),

@@ -23,6 +23,6 @@ export function onClusterTargets(area: string, define: (target: ClusterTarget) =
 }
 
 /** Defines a block of tests for litecd only. */
-export function onOurCluster(area: string, define: (target: ClusterTarget) => void): void {
+export function onLitecdCluster(area: string, define: (target: ClusterTarget) => void): void {
   describe(area, () => define(ours));
 }

@@ -21,7 +21,7 @@ export interface ClusterOptions {
    * Inserts a proxy between the members. Takes the peer URL that a member will listen on and returns the URL to advertise. Called once per
    * member, before any member starts.
    */
-  readonly between?: (listenPeerUrl: string, name: string) => Promise<string>;
+  readonly peerProxy?: (listenPeerUrl: string, name: string) => Promise<string>;
 }
 
 /** Short Raft timeouts for tests that do not depend on timing. An election takes a fraction of a second. */
@@ -39,9 +39,9 @@ export class Cluster {
   /** Allocates directories and ports for the initial members, without starting them. */
   static async create(options: ClusterOptions): Promise<Cluster> {
     const cluster = new Cluster(options);
-    const plans: Plan[] = [];
+    const plans: MemberPlan[] = [];
     for (let number = 1; number <= options.size; number += 1) plans.push(await cluster.#plan(`m${number}`));
-    for (const plan of plans) cluster.#settle(plan, plans, ["--initial-cluster-state=new"]);
+    for (const plan of plans) cluster.#addMember(plan, plans, ["--initial-cluster-state=new"]);
     return cluster;
   }
 
@@ -72,7 +72,7 @@ export class Cluster {
   /** Allocates a member that will join `others`, without starting it. The caller must add its peer URL to the cluster. */
   async prepare(name: string, others: readonly Member[] = this.members): Promise<Member> {
     const plan = await this.#plan(name);
-    return this.#settle(plan, [...others, plan], ["--initial-cluster-state=existing"]);
+    return this.#addMember(plan, [...others, plan], ["--initial-cluster-state=existing"]);
   }
 
   async dispose(): Promise<void> {
@@ -83,17 +83,17 @@ export class Cluster {
     await this.dispose();
   }
 
-  async #plan(name: string): Promise<Plan> {
-    const { program, between, scheme = "http" } = this.options;
+  async #plan(name: string): Promise<MemberPlan> {
+    const { program, peerProxy, scheme = "http" } = this.options;
     const directory = await mkdtemp(join(tmpdir(), `litecd-${program.name}-${name}-`));
     const [clientPort = 0, peerPort] = await freePorts(2);
     const listenPeerUrl = `${scheme}://127.0.0.1:${peerPort}`;
-    const peerUrl = (await between?.(listenPeerUrl, name)) ?? listenPeerUrl;
+    const peerUrl = (await peerProxy?.(listenPeerUrl, name)) ?? listenPeerUrl;
     return { name, directory, clientPort, scheme, listenPeerUrl, peerUrl };
   }
 
-  #settle(
-    plan: Plan,
+  #addMember(
+    plan: MemberPlan,
     all: readonly { readonly name: string; readonly peerUrl: string }[],
     extra: readonly string[],
   ): Member {
@@ -106,7 +106,7 @@ export class Cluster {
   }
 }
 
-interface Plan {
+interface MemberPlan {
   readonly name: string;
   readonly directory: string;
   readonly clientPort: number;

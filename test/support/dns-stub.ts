@@ -15,7 +15,7 @@ export interface DnsStub extends AsyncDisposable {
   /** `127.0.0.1:port` */
   readonly address: string;
   /** The queried names, in order. */
-  readonly questions: readonly string[];
+  readonly queries: readonly string[];
 }
 
 const noError = 0;
@@ -25,11 +25,11 @@ const noSuchName = 3;
 /** Starts the server and makes it Node's only name server until it is disposed of. */
 export async function startDnsStub(zone: Zone): Promise<DnsStub> {
   const socket = createSocket("udp4");
-  const questions: string[] = [];
+  const queries: string[] = [];
   socket.on("message", (query, { address, port }) => {
     const name = nameIn(query);
-    questions.push(name);
-    socket.send(answerTo(query, zone.get(name)), port, address);
+    queries.push(name);
+    socket.send(buildResponse(query, zone.get(name)), port, address);
   });
   await new Promise<void>((resolve) => void socket.bind(0, "127.0.0.1", resolve));
   const { port } = socket.address();
@@ -37,7 +37,7 @@ export async function startDnsStub(zone: Zone): Promise<DnsStub> {
   dns.setServers([`127.0.0.1:${port}`]);
   return {
     address: `127.0.0.1:${port}`,
-    questions,
+    queries,
     [Symbol.asyncDispose]: async () => {
       dns.setServers(before);
       await new Promise<void>((resolve) => void socket.close(resolve));
@@ -57,7 +57,7 @@ function nameIn(query: Buffer): string {
 }
 
 /** Builds a response (RFC 1035 4.1): the query's ID and question section, a response code, and the records. */
-function answerTo(query: Buffer, found: readonly Srv[] | "broken" | undefined): Buffer {
+function buildResponse(query: Buffer, found: readonly Srv[] | "broken" | undefined): Buffer {
   const records = found === "broken" ? [] : (found ?? []);
   const code = found === "broken" ? serverFailure : found === undefined ? noSuchName : noError;
   const header = Buffer.alloc(12);
@@ -66,11 +66,11 @@ function answerTo(query: Buffer, found: readonly Srv[] | "broken" | undefined): 
   header.writeUInt16BE(1, 4);
   header.writeUInt16BE(records.length, 6);
   const questionEnd = query.indexOf(0, 12) + 5;
-  return Buffer.concat([header, query.subarray(12, questionEnd), ...records.map(recordOf)]);
+  return Buffer.concat([header, query.subarray(12, questionEnd), ...records.map(encodeRecord)]);
 }
 
 /** Encodes an SRV record whose name is a pointer to the name in the question section. */
-function recordOf({ target, port, priority = 0, weight = 0 }: Srv): Buffer {
+function encodeRecord({ target, port, priority = 0, weight = 0 }: Srv): Buffer {
   const labels = target.split(".").filter((label) => label !== "");
   const name = Buffer.concat([
     ...labels.map((label) => Buffer.concat([Buffer.of(label.length), Buffer.from(label)])),

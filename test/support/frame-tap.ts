@@ -1,6 +1,6 @@
 /** A proxy for plaintext HTTP/2 that records the frames that the server sends. */
 import { connect, createServer, type Server, type Socket } from "node:net";
-import { framesIn, type WholeFrame } from "../server/attacks/frames.js";
+import { parseFrames, type WholeFrame } from "../server/attacks/frames.js";
 
 /** The caller must dispose of it. */
 export class FrameTap implements AsyncDisposable {
@@ -31,7 +31,7 @@ export class FrameTap implements AsyncDisposable {
 
   /** The frames that the server has sent so far, ordered by connection. */
   get frames(): readonly WholeFrame[] {
-    return this.#connections.flatMap(({ chunks }) => framesIn(Buffer.concat(chunks)));
+    return this.#connections.flatMap(({ chunks }) => parseFrames(Buffer.concat(chunks)));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -11,7 +11,7 @@ export interface GrpcStubOptions {
   /** Listens on this address instead of a free port of 127.0.0.1. */
   readonly at?: { readonly host: string; readonly port: number };
   /** The response message, empty by default. With null, calls stay open. */
-  readonly answer?: Uint8Array | null;
+  readonly response?: Uint8Array | null;
   /** How many times a streaming call sends the response. Defaults to 1. */
   readonly streamLength?: number;
 }
@@ -30,7 +30,7 @@ export interface GrpcStub extends AsyncDisposable {
 
 /** Starts a stub server. The caller must dispose of it. */
 export async function startGrpcStub(options: GrpcStubOptions = {}): Promise<GrpcStub> {
-  const { tls, path, at = { host: "127.0.0.1", port: 0 }, answer = new Uint8Array(), streamLength = 1 } = options;
+  const { tls, path, at = { host: "127.0.0.1", port: 0 }, response = new Uint8Array(), streamLength = 1 } = options;
   const server = tls === undefined ? http2.createServer() : http2.createSecureServer(tls);
   const sessions = new Set<http2.ServerHttp2Session>();
   const headers: http2.IncomingHttpHeaders[] = [];
@@ -47,7 +47,7 @@ export async function startGrpcStub(options: GrpcStubOptions = {}): Promise<Grpc
     headers.push(received);
     stream.on("error", () => stream.destroy());
     const isStream = String(received[":path"]).endsWith("Stream");
-    if (answer !== null) respond(stream, answer, isStream ? streamLength : 1);
+    if (response !== null) respond(stream, response, isStream ? streamLength : 1);
   });
   await new Promise<void>((resolve) => {
     if (path === undefined) server.listen(at.port, at.host, resolve);
@@ -72,12 +72,12 @@ export async function startGrpcStub(options: GrpcStubOptions = {}): Promise<Grpc
   };
 }
 
-function respond(stream: http2.ServerHttp2Stream, answer: Uint8Array, times: number): void {
+function respond(stream: http2.ServerHttp2Stream, response: Uint8Array, times: number): void {
   stream.resume();
   stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
   stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
-  const frame = Buffer.alloc(5 + answer.length);
-  frame.writeUInt32BE(answer.length, 1);
-  frame.set(answer, 5);
+  const frame = Buffer.alloc(5 + response.length);
+  frame.writeUInt32BE(response.length, 1);
+  frame.set(response, 5);
   stream.end(Buffer.concat(Array.from({ length: times }, () => frame)));
 }

@@ -5,14 +5,14 @@ import type { Cluster } from "./cluster.js";
 import type { Member } from "./member.js";
 import { rawClient } from "./raw-client.js";
 
-const askMsMax = 500;
+const statusTimeoutMs = 500;
 const pauseMs = 20;
 
 /** Returns a member's status, or undefined if it is dead, paused or unreachable. */
-export async function statusOf({ endpoint }: Member): Promise<StatusResponse | undefined> {
+export async function getStatus({ endpoint }: Member): Promise<StatusResponse | undefined> {
   const client = rawClient(endpoint);
   try {
-    return await client.status({}, { timeoutMs: askMsMax });
+    return await client.status({}, { timeoutMs: statusTimeoutMs });
   } catch {
     // Treat every error as no response.
     return undefined;
@@ -22,9 +22,9 @@ export async function statusOf({ endpoint }: Member): Promise<StatusResponse | u
 }
 
 /** Returns the member that claims leadership in the highest term, or undefined if none claims it. */
-export async function leaderOf({ members }: Pick<Cluster, "members">): Promise<Member | undefined> {
-  const answers = await Promise.all(members.map(async (member) => ({ member, status: await statusOf(member) })));
-  const leading = answers.filter(({ status }) => status !== undefined && status.leader === status.header?.memberId);
+export async function findLeader({ members }: Pick<Cluster, "members">): Promise<Member | undefined> {
+  const responses = await Promise.all(members.map(async (member) => ({ member, status: await getStatus(member) })));
+  const leading = responses.filter(({ status }) => status !== undefined && status.leader === status.header?.memberId);
   leading.sort((a, b) => Number((b.status?.raftTerm ?? 0n) - (a.status?.raftTerm ?? 0n)));
   return leading[0]?.member;
 }
@@ -36,12 +36,12 @@ export async function leaderOf({ members }: Pick<Cluster, "members">): Promise<M
 export async function settled({ members }: Pick<Cluster, "members">, msMax = 30_000): Promise<Member> {
   const deadlineMs = performance.now() + msMax;
   for (;;) {
-    const statuses = await Promise.all(members.map(statusOf));
+    const statuses = await Promise.all(members.map(getStatus));
     const leader = leaderIn(members, statuses);
     if (leader !== undefined) return leader;
     if (performance.now() > deadlineMs) {
-      const words = statuses.map((status) => `leader ${status?.leader}, applied ${status?.raftAppliedIndex}`);
-      throw new Error(`the members did not settle within ${msMax} ms: ${words.join("; ")}`);
+      const states = statuses.map((status) => `leader ${status?.leader}, applied ${status?.raftAppliedIndex}`);
+      throw new Error(`the members did not settle within ${msMax} ms: ${states.join("; ")}`);
     }
     await delay(pauseMs);
   }

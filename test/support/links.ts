@@ -8,7 +8,7 @@ import { readFile } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 
 /** The conditions of one direction of a link. */
-export interface Weather {
+export interface LinkConditions {
   /** Whether data, and also the closing of a connection, is held back. */
   readonly blocked: boolean;
   readonly delayMs: number;
@@ -19,11 +19,11 @@ export interface Weather {
 /** The name that identifies all clients. */
 export const clients = "clients";
 
-const fair: Weather = { blocked: false, delayMs: 0, bytesPerSecondMax: Number.POSITIVE_INFINITY };
+const healthy: LinkConditions = { blocked: false, delayMs: 0, bytesPerSecondMax: Number.POSITIVE_INFINITY };
 /** Bytes that a pump buffers before it applies backpressure, as a network would. */
 const heldBytesMax = 1 << 20;
 /** Maximum chunk size, so that a slow link delivers data gradually. */
-const pieceBytesMax = 16 << 10;
+const chunkBytesMax = 16 << 10;
 
 /** Returns the names of the processes that may connect, by process ID. */
 type Dialers = () => ReadonlyMap<number, string>;
@@ -31,7 +31,7 @@ type Dialers = () => ReadonlyMap<number, string>;
 /** The proxies of one cluster. The creator must dispose of it. */
 export class Links {
   readonly #dialers: Dialers;
-  readonly #weather = new Map<string, Weather>();
+  readonly #conditions = new Map<string, LinkConditions>();
   readonly #servers: Server[] = [];
   readonly #connections = new Set<Connection>();
   readonly #inodes = new SocketInodes();
@@ -45,7 +45,7 @@ export class Links {
   /** Starts a proxy in front of a member's peer port and returns the URL to advertise. */
   async inFrontOfPeers(listenPeerUrl: string, name: string): Promise<string> {
     const { port } = new URL(listenPeerUrl);
-    return `http://127.0.0.1:${await this.#serve(Number(port), name, (socket) => this.#whoDialled(socket))}`;
+    return `http://127.0.0.1:${await this.#serve(Number(port), name, (socket) => this.#identifyDialer(socket))}`;
   }
 
   /** Starts a proxy in front of a member's client port ("host:port") and returns the "host:port" for clients. */
@@ -55,20 +55,20 @@ export class Links {
   }
 
   /** Changes the conditions of one direction of a link. */
-  set(from: string, to: string, change: Partial<Weather>): void {
-    this.#weather.set(wayOf(from, to), { ...this.#at(from, to), ...change });
+  set(from: string, to: string, change: Partial<LinkConditions>): void {
+    this.#conditions.set(directionKey(from, to), { ...this.#at(from, to), ...change });
     for (const connection of this.#connections) connection.wake();
   }
 
   /** Changes the conditions of both directions of a link. */
-  setBoth(one: string, other: string, change: Partial<Weather>): void {
+  setBoth(one: string, other: string, change: Partial<LinkConditions>): void {
     this.set(one, other, change);
     this.set(other, one, change);
   }
 
   /** Clears all faults and delivers the data that was held back. */
   heal(): void {
-    this.#weather.clear();
+    this.#conditions.clear();
     for (const connection of this.#connections) connection.wake();
   }
 
@@ -85,8 +85,8 @@ export class Links {
     await Promise.all(this.#servers.map((server) => new Promise((resolve) => server.close(resolve))));
   }
 
-  #at(from: string, to: string): Weather {
-    return this.#weather.get(wayOf(from, to)) ?? fair;
+  #at(from: string, to: string): LinkConditions {
+    return this.#conditions.get(directionKey(from, to)) ?? healthy;
   }
 
   async #serve(targetPort: number, name: string, dialler: Dialler): Promise<number> {
@@ -109,7 +109,7 @@ export class Links {
     void connection.closed.then(() => this.#connections.delete(connection));
   }
 
-  async #whoDialled(socket: Socket): Promise<string | undefined> {
+  async #identifyDialer(socket: Socket): Promise<string | undefined> {
     const inode = await this.#inodes.of(socket.remotePort ?? 0, socket.localPort ?? 0);
     if (inode === undefined) return undefined;
     for (const [pid, name] of this.#dialers()) if (holds(pid, `socket:[${inode}]`)) return name;
@@ -120,7 +120,7 @@ export class Links {
 /** Identifies the member at the other end of a socket. */
 type Dialler = (socket: Socket) => Promise<string | undefined>;
 
-function wayOf(from: string, to: string): string {
+function directionKey(from: string, to: string): string {
   return `${from}>${to}`;
 }
 
@@ -157,14 +157,14 @@ function hex(port: number): string {
 function holds(pid: number, link: string): boolean {
   const directory = `/proc/${pid}/fd`;
   try {
-    return readdirSync(directory).some((descriptor) => linkOf(`${directory}/${descriptor}`) === link);
+    return readdirSync(directory).some((descriptor) => tryReadLink(`${directory}/${descriptor}`) === link);
   } catch {
     // The process has exited.
     return false;
   }
 }
 
-function linkOf(path: string): string | undefined {
+function tryReadLink(path: string): string | undefined {
   try {
     return readlinkSync(path);
   } catch {
@@ -187,14 +187,14 @@ class Connection {
   readonly #sockets: readonly [Socket, Socket];
   readonly #pumps: readonly [Pump, Pump];
 
-  constructor({ from, to, socket, targetPort }: Ends, weather: (from: string, to: string) => Weather) {
+  constructor({ from, to, socket, targetPort }: Ends, conditions: (from: string, to: string) => LinkConditions) {
     const target = connect({ port: targetPort, host: "127.0.0.1", allowHalfOpen: true });
     for (const one of [socket, target]) one.setNoDelay(true);
     this.#ends = [from, to];
     this.#sockets = [socket, target];
     this.#pumps = [
-      new Pump(socket, target, () => weather(from, to)),
-      new Pump(target, socket, () => weather(to, from)),
+      new Pump(socket, target, () => conditions(from, to)),
+      new Pump(target, socket, () => conditions(to, from)),
     ];
     this.closed = new Promise((resolve) => {
       let open = 2;
@@ -219,7 +219,7 @@ class Connection {
 class Pump {
   readonly #source: Socket;
   readonly #sink: Socket;
-  readonly #weather: () => Weather;
+  readonly #conditions: () => LinkConditions;
   readonly #held: { readonly chunk: Buffer; readonly dueMs: number }[] = [];
   #heldBytes = 0;
   /** The earliest time at which the bandwidth limit allows the next chunk. */
@@ -228,10 +228,10 @@ class Pump {
   #ended: "end" | "reset" | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(source: Socket, sink: Socket, weather: () => Weather) {
+  constructor(source: Socket, sink: Socket, conditions: () => LinkConditions) {
     this.#source = source;
     this.#sink = sink;
-    this.#weather = weather;
+    this.#conditions = conditions;
     source.on("data", (chunk: Buffer) => this.#take(chunk));
     source.on("end", () => this.#end("end"));
     source.on("error", () => this.#end("reset"));
@@ -241,9 +241,9 @@ class Pump {
   }
 
   #take(chunk: Buffer): void {
-    const dueMs = performance.now() + this.#weather().delayMs;
-    for (let from = 0; from < chunk.length; from += pieceBytesMax) {
-      this.#held.push({ chunk: chunk.subarray(from, from + pieceBytesMax), dueMs });
+    const dueMs = performance.now() + this.#conditions().delayMs;
+    for (let from = 0; from < chunk.length; from += chunkBytesMax) {
+      this.#held.push({ chunk: chunk.subarray(from, from + chunkBytesMax), dueMs });
     }
     this.#heldBytes += chunk.length;
     if (this.#heldBytes > heldBytesMax) this.#source.pause();
@@ -259,7 +259,7 @@ class Pump {
   /** Forwards all data that is due. */
   flush(): void {
     clearTimeout(this.#timer);
-    if (this.#weather().blocked || this.#sink.destroyed) return;
+    if (this.#conditions().blocked || this.#sink.destroyed) return;
     const nowMs = performance.now();
     while (this.#sink.writableLength < heldBytesMax) {
       const next = this.#held[0];
@@ -269,7 +269,7 @@ class Pump {
         this.#timer = setTimeout(() => this.flush(), readyMs - nowMs);
         break;
       }
-      this.#freeMs = nowMs + (1_000 * next.chunk.length) / this.#weather().bytesPerSecondMax;
+      this.#freeMs = nowMs + (1_000 * next.chunk.length) / this.#conditions().bytesPerSecondMax;
       this.#held.shift();
       this.#heldBytes -= next.chunk.length;
       this.#sink.write(next.chunk);

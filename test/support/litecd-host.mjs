@@ -25,7 +25,7 @@ async function host(number, { argv, env }) {
     for (const server of servers) await server.close();
     process.send({ number, exitCode });
   };
-  const world = {
+  const fakeProcess = {
     argv: [process.execPath, "litecd", ...argv],
     env,
     stdout: { write: () => undefined },
@@ -38,6 +38,6 @@ async function host(number, { argv, env }) {
     servers.push(server);
     return server;
   };
-  await main(world, async () => ({ startServer }));
-  await ended(world.exitCode ?? 0);
+  await main(fakeProcess, async () => ({ startServer }));
+  await ended(fakeProcess.exitCode ?? 0);
 }

@@ -22,23 +22,23 @@ export interface Program {
 }
 
 /** Whether the tests run the standalone binary, which is built with Bun. docs/guides/operations.md lists the differences. */
-export const isSingleFile: boolean = programsDirectory !== undefined;
+export const isStandalone: boolean = programsDirectory !== undefined;
 
-function ours(name: "litecd" | "litectl"): Program {
+function litecdProgram(name: "litecd" | "litectl"): Program {
   if (programsDirectory !== undefined) return { name, command: join(programsDirectory, name), args: [] };
   const file = fileURLToPath(new URL(`../../bin/${name}.js`, import.meta.url));
   return { name, command: process.execPath, args: [file] };
 }
 
 /**
- * The programs under test: the package's `bin` scripts, which need `dist`, or the standalone binaries that `npm run single-file` builds, if
+ * The programs under test: the package's `bin` scripts, which need `dist`, or the standalone binaries that `npm run standalone` builds, if
  * LITECD_TEST_PROGRAMS names their folder.
  */
-export const litecd: Program = ours("litecd");
-export const litectl: Program = ours("litectl");
+export const litecd: Program = litecdProgram("litecd");
+export const litectl: Program = litecdProgram("litectl");
 
 /** Puts the program behind a gRPC proxy if LITECD_TEST_PROXY is set. */
-export function asAsked(program: Program): Program {
+export function withProxyIfEnabled(program: Program): Program {
   if (!isProxied) return program;
   const wrapper = fileURLToPath(new URL("behind-proxy.py", import.meta.url));
   const args = [wrapper, litecd.command, ...litecd.args, "--", program.command, ...program.args];
@@ -55,7 +55,7 @@ export function inShell({ command, args }: Program): string {
 
 /** Starts a server with these flags. */
 export function launch(program: Program, flags: readonly string[]): ServerProcess {
-  const { command, args, resident } = asAsked(program);
+  const { command, args, resident } = withProxyIfEnabled(program);
   return resident === true
     ? startResident(flags)
     : spawn(command, [...args, ...flags], { stdio: ["ignore", "ignore", "pipe"] });
@@ -71,7 +71,7 @@ const readyMsMax = 20_000;
 const logBytesMax = 64 * 1024;
 
 /** The directory, URLs and flags of a member. */
-export interface Home {
+export interface MemberConfig {
   readonly name: string;
   /** Contains the data directory. Deleted when the member is disposed of. */
   readonly directory: string;
@@ -98,8 +98,8 @@ export class Member {
   readonly #flags: readonly string[];
   #running: Running | undefined;
 
-  constructor(program: Program, home: Home) {
-    const { name, directory, clientPort, scheme = "http", listenPeerUrl, peerUrl, flags } = home;
+  constructor(program: Program, config: MemberConfig) {
+    const { name, directory, clientPort, scheme = "http", listenPeerUrl, peerUrl, flags } = config;
     const client = `${scheme}://127.0.0.1:${clientPort}`;
     this.program = program;
     this.name = name;
@@ -214,8 +214,8 @@ interface Running {
 
 function run(program: Program, flags: readonly string[]): Running {
   const child = launch(program, flags);
-  const killWithUs = (): void => void child.kill("SIGKILL");
-  process.once("exit", killWithUs);
+  const killOnExit = (): void => void child.kill("SIGKILL");
+  process.once("exit", killOnExit);
   const gone = new Promise<void>((resolve) => {
     child.once("close", () => resolve());
     child.once("error", () => resolve());
@@ -223,7 +223,7 @@ function run(program: Program, flags: readonly string[]): Running {
   const running: Running = { child, gone, exited: false, log: "" };
   void gone.then(() => {
     running.exited = true;
-    process.off("exit", killWithUs);
+    process.off("exit", killOnExit);
   });
   child.stderr?.on("data", (chunk: Buffer) => {
     running.log = (running.log + chunk.toString()).slice(-logBytesMax);
@@ -235,16 +235,16 @@ function readiness(running: Running, msMax: number, lines: readonly string[] = [
   return new Promise((resolve, reject) => {
     const settle = (problem?: string): void => {
       clearTimeout(timer);
-      running.child.stderr?.off("data", look);
+      running.child.stderr?.off("data", checkLog);
       if (problem === undefined) resolve();
       else reject(new Error(`the member ${problem}; its log:\n${running.log}`));
     };
-    const look = (): void => {
+    const checkLog = (): void => {
       if (lines.some((line) => running.log.includes(line))) settle();
     };
     const timer = setTimeout(() => settle(`was not ready within ${msMax} ms`), msMax);
-    running.child.stderr?.on("data", look);
-    look();
+    running.child.stderr?.on("data", checkLog);
+    checkLog();
     running.child.once("error", (error) => settle(`could not be started (${error.message})`));
     void running.gone.then(() => settle(`ended with ${running.child.exitCode ?? running.child.signalCode}`));
   });

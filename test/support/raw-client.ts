@@ -72,8 +72,8 @@ export class Channel {
 
   /** Connects in plaintext, or over TLS if `ca` holds the PEM certificate of the server's CA. */
   constructor(endpoint: string, ca?: string) {
-    const way = ca === undefined ? credentials.createInsecure() : credentials.createSsl(Buffer.from(ca));
-    this.#client = new Client(endpoint, way, {
+    const channelCredentials = ca === undefined ? credentials.createInsecure() : credentials.createSsl(Buffer.from(ca));
+    this.#client = new Client(endpoint, channelCredentials, {
       "grpc.max_receive_message_length": -1,
       "grpc.max_send_message_length": -1,
       "grpc.use_local_subchannel_pool": 1,
@@ -93,8 +93,8 @@ export class Channel {
         (value) => Buffer.from(method.requestType.encode(value).finish()),
         (bytes) => method.responseType.decode(bytes),
         request,
-        metadataOf(extras),
-        optionsOf(extras),
+        toMetadata(extras),
+        toCallOptions(extras),
         (error, response) => {
           if (error !== null) reject(error);
           else if (response === undefined) reject(new Error("neither an error nor a response"));
@@ -106,7 +106,7 @@ export class Channel {
 
   /** Sends raw bytes as the request message and returns the raw response message. */
   callRaw(path: string, request: Uint8Array): Promise<Buffer> {
-    return this.call<Uint8Array, Buffer>({ path, requestType: asItIs, responseType: asItIs }, request);
+    return this.call<Uint8Array, Buffer>({ path, requestType: identityCodec, responseType: identityCodec }, request);
   }
 
   read<Req, Res>(method: Method<Req, Res>, request: Req, extras: CallExtras = {}): StreamReader<Res> {
@@ -115,8 +115,8 @@ export class Channel {
       (value) => Buffer.from(method.requestType.encode(value).finish()),
       (bytes) => method.responseType.decode(bytes),
       request,
-      metadataOf(extras),
-      extras.timeoutMs === undefined ? {} : optionsOf(extras),
+      toMetadata(extras),
+      extras.timeoutMs === undefined ? {} : toCallOptions(extras),
     );
     return new StreamReader(call);
   }
@@ -126,8 +126,8 @@ export class Channel {
       method.path,
       (value) => Buffer.from(method.requestType.encode(value).finish()),
       (bytes) => method.responseType.decode(bytes),
-      metadataOf(extras),
-      extras.timeoutMs === undefined ? {} : optionsOf(extras),
+      toMetadata(extras),
+      extras.timeoutMs === undefined ? {} : toCallOptions(extras),
     );
     return new DuplexReader(call, {
       send: (request) => void call.write(message.fromPartial(request as never)),
@@ -148,18 +148,18 @@ export class Channel {
 }
 
 /** A codec that passes bytes through unchanged. */
-const asItIs = {
+const identityCodec = {
   encode: (message: Uint8Array) => ({ finish: () => message }),
   decode: (bytes: Uint8Array) => Buffer.from(bytes),
 };
 
-function metadataOf({ metadata = {} }: CallExtras): Metadata {
+function toMetadata({ metadata = {} }: CallExtras): Metadata {
   const result = new Metadata();
   for (const [key, value] of Object.entries(metadata)) result.set(key, value);
   return result;
 }
 
-function optionsOf({ timeoutMs = DEADLINE_MS }: CallExtras): CallOptions {
+function toCallOptions({ timeoutMs = DEADLINE_MS }: CallExtras): CallOptions {
   return { deadline: Date.now() + timeoutMs };
 }
 
@@ -176,7 +176,7 @@ export function rawClient(endpoint: string, ca?: string) {
     ...members(channel),
     ...maintenance(channel),
     ...auth(channel),
-    ...helpers(channel),
+    ...concurrencyAndHealth(channel),
   };
 }
 
@@ -253,7 +253,7 @@ function auth(channel: Channel) {
   };
 }
 
-function helpers(channel: Channel) {
+function concurrencyAndHealth(channel: Channel) {
   return {
     lock: channel.unary(methodsOf(lock.LockDefinition).lock, lock.LockRequest),
     unlock: channel.unary(methodsOf(lock.LockDefinition).unlock, lock.UnlockRequest),

@@ -5,11 +5,11 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { feed } from "./feed.js";
 import { freePort } from "./free-ports.js";
 import { etcdIn, launch, Member, type Program } from "./member.js";
 import type { ServerProcess } from "./resident-litecd.js";
 import { cacheDirectory } from "./settings.js";
+import { writeStdin } from "./write-stdin.js";
 
 /** The folder with etcd 3.5, etcdctl and etcdutl. scripts/etcd.mjs fills the default one. */
 export const realEtcdDirectory: string = process.env["LITECD_TEST_ETCD"] || join(cacheDirectory, "etcd-3.5");
@@ -195,6 +195,6 @@ function run(file: string, args: readonly string[], input = ""): Promise<Command
     const child = execFile(file, args, { env: { PATH: process.env["PATH"] } }, (error, stdout, stderr) => {
       resolve({ code: typeof error?.code === "number" ? error.code : error === null ? 0 : 1, stdout, stderr });
     });
-    feed(child, input);
+    writeStdin(child, input);
   });
 }

@@ -16,7 +16,7 @@ export interface ServerProcess {
 }
 
 /** A message from the host about a member: a chunk of its log, or its exit code. */
-interface News {
+interface HostMessage {
   readonly number: number;
   readonly text?: string;
   readonly exitCode?: number;
@@ -33,7 +33,7 @@ class Resident extends EventEmitter implements ServerProcess {
   readonly signalCode = null;
   readonly stderr = new EventEmitter();
   readonly #number: number;
-  #isTold = false;
+  #isStopping = false;
 
   constructor(number: number) {
     super();
@@ -42,8 +42,8 @@ class Resident extends EventEmitter implements ServerProcess {
 
   /** Shuts the member down as on SIGTERM, whatever the signal, since it has no process to kill or pause. */
   kill(): boolean {
-    if (this.#isTold || host === undefined) return false;
-    this.#isTold = true;
+    if (this.#isStopping || host === undefined) return false;
+    this.#isStopping = true;
     return host.send({ number: this.#number, signal: "SIGTERM" });
   }
 
@@ -68,8 +68,8 @@ function startHost(): ChildProcess {
   const child = fork(program, { cwd: dirname(program), execArgv: [], stdio: ["ignore", "inherit", "inherit", "ipc"] });
   child.unref();
   child.channel?.unref();
-  child.on("message", (news) => {
-    const { number, text, exitCode } = news as News;
+  child.on("message", (message) => {
+    const { number, text, exitCode } = message as HostMessage;
     const resident = residents.get(number);
     if (text !== undefined) resident?.stderr.emit("data", Buffer.from(text));
     if (exitCode !== undefined) resident?.end(exitCode);

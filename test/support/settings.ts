@@ -39,8 +39,8 @@ if (seed !== undefined && !/^\d{1,9}$/.test(seed)) {
 }
 
 /** Returns the seed of a randomized test: LITECD_TEST_SEED if it is set, otherwise the test's default. */
-export function seedOr(usual: number): number {
-  return seed === undefined ? usual : Number(seed);
+export function seedOr(defaultSeed: number): number {
+  return seed === undefined ? defaultSeed : Number(seed);
 }
 
 /** Consecutive seeds, from 1 or from LITECD_TEST_SEED. */

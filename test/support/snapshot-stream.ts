@@ -7,7 +7,7 @@ export interface MemoryStream extends SnapshotStream {
   cancel(reason: Error): void;
 }
 
-export function streamOf(bytes: Uint8Array, sizeBytes = bytes.length): MemoryStream {
+export function memorySnapshot(bytes: Uint8Array, sizeBytes = bytes.length): MemoryStream {
   const cancelled = new AbortController();
   let position = 0;
   const stream = {

@@ -8,7 +8,7 @@ import { Code, type StatusName, status } from "../../proto/status.js";
 import { type Connection, type Method, type Transport, TransportError } from "../../src/client/transport/transport.js";
 
 /** How a RangeStream call goes: it completes, is unimplemented, or breaks, ends early or hangs after some chunks. */
-export type StreamFate =
+export type StreamScript =
   | "whole"
   | "unimplemented"
   | { readonly breakAfter: number }
@@ -29,14 +29,17 @@ export class StoreTransport implements Transport {
   keysCounted = 0;
   /** Keys per chunk of a stream. */
   partKeys = 3;
-  private readonly fates: StreamFate[];
-  private readonly otherwise: StreamFate;
+  private readonly scripts: StreamScript[];
+  private readonly otherwise: StreamScript;
   /** The keys as of each revision, in order. */
   private readonly history: (readonly KeyValue[])[] = [[], []];
   private compacted = 0n;
 
-  constructor(streams: { readonly first?: readonly StreamFate[]; readonly always?: StreamFate } = {}, clusterId = 7n) {
-    this.fates = [...(streams.first ?? [])];
+  constructor(
+    streams: { readonly first?: readonly StreamScript[]; readonly always?: StreamScript } = {},
+    clusterId = 7n,
+  ) {
+    this.scripts = [...(streams.first ?? [])];
     this.otherwise = streams.always ?? "whole";
     this.clusterId = clusterId;
   }
@@ -55,7 +58,7 @@ export class StoreTransport implements Transport {
       isReady: () => true,
       ready: () => Promise.resolve(),
       unary: async (method, request) => {
-        const response = this.answer(method, request);
+        const response = this.respond(method, request);
         const meanwhile = this.loseNextWrite;
         if (meanwhile === undefined || method.kind !== "write") return response;
         this.loseNextWrite = undefined;
@@ -75,12 +78,12 @@ export class StoreTransport implements Transport {
   }
 
   private at(revision: bigint): readonly KeyValue[] {
-    if (revision > this.revision) throw refusal("FutureRev");
-    if (revision > 0n && revision < this.compacted) throw refusal("Compacted");
+    if (revision > this.revision) throw statusError("FutureRev");
+    if (revision > 0n && revision < this.compacted) throw statusError("Compacted");
     return this.history[Number(revision === 0n ? this.revision : revision)] ?? [];
   }
 
-  private answer<Req, Res>(method: Method<Req, Res>, request: Req): Res {
+  private respond<Req, Res>(method: Method<Req, Res>, request: Req): Res {
     const name = method.path.slice(method.path.lastIndexOf("/") + 1);
     const bytes = method.encode(request);
     const reply = (response: Uint8Array): Res => method.decode(response);
@@ -106,7 +109,7 @@ export class StoreTransport implements Transport {
   }
 
   private range(request: rpc.RangeRequest): rpc.RangeResponse {
-    const { count, ...found } = rangeOf(this.at(request.revision), request);
+    const { count, ...found } = evaluateRange(this.at(request.revision), request);
     this.keysCounted += Number(count);
     return { header: this.header(), ...found, count: count * this.countedAs };
   }
@@ -121,8 +124,8 @@ export class StoreTransport implements Transport {
   }
 
   /** Applies a write, creating one revision if anything changed. */
-  private write<T extends { header: rpc.ResponseHeader | undefined }>(change: (work: Work) => T): T {
-    const work = new Work(this.at(0n), this.revision + 1n);
+  private write<T extends { header: rpc.ResponseHeader | undefined }>(change: (work: PendingWrite) => T): T {
+    const work = new PendingWrite(this.at(0n), this.revision + 1n);
     const response = change(work);
     if (work.changed) this.history.push(work.kvs);
     response.header = this.header();
@@ -144,16 +147,16 @@ export class StoreTransport implements Transport {
     signal: AbortSignal | undefined,
   ): AsyncGenerator<Res> {
     this.requests.push({ name: "RangeStream", limit: 0 });
-    const fate = this.fates.shift() ?? this.otherwise;
-    if (fate === "unimplemented") {
+    const script = this.scripts.shift() ?? this.otherwise;
+    if (script === "unimplemented") {
       const facts = { grpcStatus: Code.UNIMPLEMENTED, sent: true };
       throw new TransportError("unknown method RangeStream for service etcdserverpb.KV", facts);
     }
     const { kvs, ...ending } = this.range(rpc.RangeRequest.decode(method.encode(request)));
     const parts = Math.ceil(kvs.length / this.partKeys);
     for (let part = 0; part <= parts; part++) {
-      if (typeof fate === "object") await meet(fate, part, signal);
-      if (typeof fate === "object" && "endAfter" in fate && part === fate.endAfter) return;
+      if (typeof script === "object") await injectStreamFault(script, part, signal);
+      if (typeof script === "object" && "endAfter" in script && part === script.endAfter) return;
       const some = kvs.slice(part * this.partKeys, (part + 1) * this.partKeys);
       const end = part === parts ? ending : { header: undefined, count: 0n, more: false };
       const response = { rangeResponse: { ...end, kvs: some } };
@@ -162,16 +165,20 @@ export class StoreTransport implements Transport {
   }
 }
 
-async function meet(fate: Exclude<StreamFate, string>, part: number, signal: AbortSignal | undefined): Promise<void> {
-  if ("breakAfter" in fate && part === fate.breakAfter) {
+async function injectStreamFault(
+  script: Exclude<StreamScript, string>,
+  part: number,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  if ("breakAfter" in script && part === script.breakAfter) {
     throw new TransportError("Connection dropped", { grpcStatus: Code.UNAVAILABLE, sent: true });
   }
-  if (!("hangAfter" in fate) || part !== fate.hangAfter) return;
+  if (!("hangAfter" in script) || part !== script.hangAfter) return;
   await new Promise<void>((resolve) => signal?.addEventListener("abort", () => resolve()));
   throw new TransportError("Call cancelled", { grpcStatus: Code.CANCELLED, sent: true });
 }
 
-function refusal(name: StatusName): TransportError {
+function statusError(name: StatusName): TransportError {
   return new TransportError(status[name].message, { grpcStatus: status[name].code, sent: true });
 }
 
@@ -182,8 +189,8 @@ function contains({ key, rangeEnd }: { key: Uint8Array; rangeEnd: Uint8Array }, 
   return order >= 0 && (endless || Buffer.compare(candidate, rangeEnd) < 0);
 }
 
-function rangeOf(all: readonly KeyValue[], request: rpc.RangeRequest): Omit<rpc.RangeResponse, "header"> {
-  if (request.key.length === 0) throw refusal("EmptyKey");
+function evaluateRange(all: readonly KeyValue[], request: rpc.RangeRequest): Omit<rpc.RangeResponse, "header"> {
+  if (request.key.length === 0) throw statusError("EmptyKey");
   const found = all.filter(({ key }) => contains(request, key));
   if (request.sortOrder === rpc.RangeRequest_SortOrder.DESCEND) found.reverse();
   const limit = request.limit > 0n ? Number(request.limit) : found.length;
@@ -193,7 +200,7 @@ function rangeOf(all: readonly KeyValue[], request: rpc.RangeRequest): Omit<rpc.
 }
 
 /** Applies one write to a copy of the keys. */
-class Work {
+class PendingWrite {
   kvs: readonly KeyValue[];
   changed = false;
   private readonly revision: bigint;
@@ -204,7 +211,7 @@ class Work {
   }
 
   put(request: rpc.PutRequest): rpc.PutResponse {
-    if (request.key.length === 0) throw refusal("EmptyKey");
+    if (request.key.length === 0) throw statusError("EmptyKey");
     const old = this.kvs.find(({ key }) => Buffer.compare(key, request.key) === 0);
     const kv: KeyValue = {
       key: request.key,
@@ -221,7 +228,7 @@ class Work {
   }
 
   delete(request: rpc.DeleteRangeRequest): rpc.DeleteRangeResponse {
-    if (request.key.length === 0) throw refusal("EmptyKey");
+    if (request.key.length === 0) throw statusError("EmptyKey");
     const gone = this.kvs.filter(({ key }) => contains(request, key));
     this.kvs = this.kvs.filter((kv) => !gone.includes(kv));
     this.changed ||= gone.length > 0;
@@ -237,7 +244,7 @@ class Work {
   private operation(request: rpc.RequestOp["request"]): rpc.ResponseOp["response"] {
     switch (request?.$case) {
       case "requestRange":
-        return { $case: "responseRange", value: { header: undefined, ...rangeOf(this.kvs, request.value) } };
+        return { $case: "responseRange", value: { header: undefined, ...evaluateRange(this.kvs, request.value) } };
       case "requestPut":
         return { $case: "responsePut", value: this.put(request.value) };
       case "requestDeleteRange":
@@ -251,15 +258,15 @@ class Work {
 
   /** Evaluates a compare. */
   private holds(compare: rpc.Compare): boolean {
-    if (compare.key.length === 0) throw refusal("EmptyKey");
+    if (compare.key.length === 0) throw statusError("EmptyKey");
     const kvs = this.kvs.filter(({ key }) => contains(compare, key));
     if (kvs.length === 0 && compare.targetUnion?.$case === "value") return false;
-    const orders = (kvs.length === 0 ? [undefined] : kvs).map((kv) => orderOf(kv, compare.targetUnion));
+    const orders = (kvs.length === 0 ? [undefined] : kvs).map((kv) => compareToOperand(kv, compare.targetUnion));
     return orders.every((order) => fits(order, compare.result));
   }
 }
 
-function orderOf(kv: KeyValue | undefined, operand: rpc.Compare["targetUnion"]): number {
+function compareToOperand(kv: KeyValue | undefined, operand: rpc.Compare["targetUnion"]): number {
   switch (operand?.$case) {
     case "value":
       return Buffer.compare(kv?.value ?? Buffer.alloc(0), operand.value);
@@ -272,7 +279,7 @@ function orderOf(kv: KeyValue | undefined, operand: rpc.Compare["targetUnion"]):
     case "lease":
       return compareNumbers(kv?.lease ?? 0n, operand.value);
     case undefined:
-      throw refusal("EmptyKey");
+      throw statusError("EmptyKey");
   }
 }
 

@@ -23,7 +23,7 @@ export interface Target {
 export const litecdTarget: Target = {
   name: "litecd",
   isEtcd35: false,
-  start: (flags = {}, brief = false) => startMember(brief ? residentLitecd : litecd, words(flags)),
+  start: (flags = {}, brief = false) => startMember(brief ? residentLitecd : litecd, toArgs(flags)),
 };
 
 export const etcdTarget: Target = {
@@ -32,13 +32,13 @@ export const etcdTarget: Target = {
   start: (flags = {}) => {
     const all = Object.entries({ ...quickTicks, ...flags });
     const known = Object.fromEntries(all.map(([name, value]) => [oldName(name), value]));
-    return startMember(etcdIn(realEtcdDirectory), ["--unsafe-no-fsync", ...words(known)]);
+    return startMember(etcdIn(realEtcdDirectory), ["--unsafe-no-fsync", ...toArgs(known)]);
   },
 };
 
 export const targets: readonly Target[] = underTest([litecdTarget, etcdTarget]);
 
-function words(flags: Flags): string[] {
+function toArgs(flags: Flags): string[] {
   return Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
 }
 

@@ -129,7 +129,7 @@ export class WatchTransport implements Transport {
     return {
       isReady: () => true,
       ready: () => Promise.resolve(),
-      unary: async (method, request) => this.answer(method, request),
+      unary: async (method, request) => this.respond(method, request),
       serverStream: () => {
         throw new Error("this fake does not support server streams");
       },
@@ -143,7 +143,7 @@ export class WatchTransport implements Transport {
     };
   }
 
-  private answer<Req, Res>(method: Method<Req, Res>, request: Req): Res {
+  private respond<Req, Res>(method: Method<Req, Res>, request: Req): Res {
     const header = { revision: this.revision, clusterId: 1n, memberId: 1n, raftTerm: 1n };
     const { revision = 0n } = request as Partial<rpc.RangeRequest>;
     if (revision === 0n && method.path.endsWith("/Range")) this.reads++;

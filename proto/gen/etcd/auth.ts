@@ -12,8 +12,8 @@ export const protobufPackage = "authpb";
 export const protobufFileName = "etcd/auth.proto";
 
 /**
- * Users, roles and permissions as they are stored.
- * Written from the facts of the wire format; names and numbers are those of etcd 3.7.
+ * The stored form of users, roles and permissions.
+ * Written independently from the wire format. Names and field numbers match etcd 3.7.
  */
 
 export interface UserAddOptions {

@@ -14,8 +14,8 @@ export const protobufPackage = "v3electionpb";
 export const protobufFileName = "etcd/election.proto";
 
 /**
- * Leader election among clients, served by the server.
- * Written from the facts of the wire format; names and numbers are those of etcd 3.7.
+ * The server-side API for leader election among clients.
+ * Written independently from the wire format. Names and field numbers match etcd 3.7.
  */
 
 export interface CampaignRequest {

@@ -3,13 +3,13 @@
 export interface JsonField {
   readonly number: number;
   readonly name: string;
-  /** The other name that JSON may use. */
+  /** The lowerCamelCase name, which JSON input may also use. */
   readonly alias?: string;
   readonly kind: "bool" | "bytes" | "string" | "message" | "enum" | "int64" | "uint64" | "uint32";
-  /** Of a message or an enum. */
+  /** The type name of a message or enum field. */
   readonly type?: string;
   readonly repeated?: true;
-  /** At most one field of these may be set. */
+  /** The oneof group. At most one field in a group may be set. */
   readonly oneof?: string;
 }
 
@@ -558,12 +558,12 @@ export const enums: Readonly<Record<string, Readonly<Record<string, number>>>> =
 
 export interface JsonMethod {
   readonly kind: "unary" | "serverStream" | "duplex";
-  /** Names of messages. */
+  /** Message type names. */
   readonly request: string;
   readonly response: string;
 }
 
-/** By gRPC's path. */
+/** Keyed by gRPC path. */
 export const methods: Readonly<Record<string, JsonMethod>> = {
   "/etcdserverpb.KV/Range": {"kind":"unary","request":"etcdserverpb.RangeRequest","response":"etcdserverpb.RangeResponse"},
   "/etcdserverpb.KV/RangeStream": {"kind":"serverStream","request":"etcdserverpb.RangeRequest","response":"etcdserverpb.RangeStreamResponse"},

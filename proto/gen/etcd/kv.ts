@@ -13,7 +13,7 @@ export const protobufFileName = "etcd/kv.proto";
 
 /**
  * Key-value pairs and the events that change them.
- * Written from the facts of the wire format; names and numbers are those of etcd 3.7.
+ * Written independently from the wire format. Names and field numbers match etcd 3.7.
  */
 
 export interface KeyValue {

@@ -12,8 +12,8 @@ export const protobufPackage = "leasepb";
 export const protobufFileName = "etcd/lease.proto";
 
 /**
- * A lease as etcd stores it; for reading its files.
- * Written from the facts of the wire format; names and numbers are those of etcd 3.7.
+ * etcd's stored form of a lease, used to read etcd's data files.
+ * Written independently from the wire format. Names and field numbers match etcd 3.7.
  */
 
 export interface Lease {

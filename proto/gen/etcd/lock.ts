@@ -13,8 +13,8 @@ export const protobufPackage = "v3lockpb";
 export const protobufFileName = "etcd/lock.proto";
 
 /**
- * Locks held by a lease, served by the server.
- * Written from the facts of the wire format; names and numbers are those of etcd 3.7.
+ * The server-side API for lease-based locks.
+ * Written independently from the wire format. Names and field numbers match etcd 3.7.
  */
 
 export interface LockRequest {

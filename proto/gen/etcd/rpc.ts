@@ -16,7 +16,7 @@ export const protobufFileName = "etcd/rpc.proto";
 
 /**
  * The etcd v3 API: KV, Watch, Lease, Cluster, Maintenance, Auth.
- * Written from the facts of the wire format; names and numbers are those of etcd 3.7.
+ * Written independently from the wire format. Names and field numbers match etcd 3.7.
  */
 
 export const AlarmType = { NONE: 0, NOSPACE: 1, CORRUPT: 2 } as const;
@@ -34,7 +34,7 @@ export interface ResponseHeader {
   memberId: bigint;
   revision: bigint;
   raftTerm: bigint;
-  /** Who leads, as the answering member believes: advice. Absent or 0 is no hint; no release sends it yet. */
+  /** A hint: the leader according to the responding member. Absent or 0 means no hint. No release sends it yet. */
   leaderId?: bigint | undefined;
 }
 

@@ -29,22 +29,22 @@ export const protobufPackage = "litecd.internal";
 export const protobufFileName = "internal/command.proto";
 
 /**
- * What the Raft log holds: one replicated command an entry.
- * Everything that could differ between members (time, ids, hashes) is decided before proposing and rides in here.
+ * The commands in the Raft log, one per entry.
+ * Anything that could differ between members (time, IDs, hashes) is chosen before proposing and included in the command.
  *
- * How it may change. A log outlives the version that wrote it, and members of two minor versions share one:
- * - Numbers, types and meanings stay for ever. What is no longer written can still be read.
- * - A member stops at a command, or at a field however deep inside one, that it does not know. So a proposal of something new
- *   (a value of an enum counts) first looks whether the cluster's version says that all members know it.
- * - Applying the same command differently is something new, too: let the cluster's version in the state decide.
+ * Compatibility rules. A log outlives the version that wrote it, and members of two minor versions can share a log:
+ * - Field numbers, types and meanings never change. Obsolete fields must remain readable.
+ * - A member stops on an unknown command or an unknown field at any depth. Before proposing anything new, including a new
+ *   enum value, check that the cluster version guarantees that all members support it.
+ * - Changing how a command is applied also counts as new. Gate the change on the cluster version stored in the state.
  */
 
 export interface Command {
-  /** Who waits for the result: the member that proposed, its start counter, and the number of the call since that start. */
+  /** Identifies the waiting request: the proposing member, its start counter, and the request's sequence number since that start. */
   origin: bigint;
   boot: number;
   sequence: bigint;
-  /** On whose behalf; whether the user may is decided when the command is applied. Absent: somebody without credentials. */
+  /** The caller, whose permissions are checked when the command is applied. Absent for an unauthenticated client. */
   caller: Caller | undefined;
   body:
     | { $case: "put"; value: PutRequest }
@@ -58,7 +58,7 @@ export interface Command {
     | { $case: "clusterVersionSet"; value: ClusterVersionSet }
     | { $case: "downgrade"; value: DowngradeRequest }
     | //
-    /** The four changes of the membership travel in entries of kind "change", never in plain commands. */
+    /** The four membership changes appear only in entries of kind "change", never in ordinary entries. */
     { $case: "memberAdd"; value: MemberAdd }
     | { $case: "memberRemove"; value: MemberRemove }
     | { $case: "memberUpdate"; value: MemberUpdate }
@@ -74,16 +74,16 @@ export interface Command {
 export interface Caller {
   user: string;
   /**
-   * Revision of the auth store when the caller's credentials were looked at.
-   * In a TimeMark, whose caller is the server: 100 * the leader's clock in ms since 1970 + the number of ms that the mark covers.
-   * That is a hint, 0 if absent, which the first members of version 3.8 ignore.
+   * The auth store revision at which the caller's credentials were verified.
+   * A TimeMark, whose caller is the server, reuses this field as a hint: 100 * the leader's Unix time in ms + the number of ms that
+   * the mark covers. 0 means no hint. The earliest members of version 3.8 ignore it.
    */
   authRevision: bigint;
-  /** A member itself (an expired lease, an alarm, a compaction), which may do anything; then there is no user. */
+  /** True if a member issued the command (lease expiry, alarm, compaction). It has no user and bypasses permission checks. */
   server: boolean;
 }
 
-/** What changes the auth store, or gives out a token. */
+/** A command that changes the auth store or issues a token. */
 export interface Auth {
   op:
     | { $case: "enable"; value: AuthEnableRequest }
@@ -101,7 +101,7 @@ export interface Auth {
     | undefined;
 }
 
-/** A user with the hash of the password: the password itself never enters the log. */
+/** Adds a user with a password hash. The password itself is never written to the log. */
 export interface UserAdd {
   name: string;
   passwordHash: string;
@@ -113,16 +113,16 @@ export interface UserChangePassword {
   passwordHash: string;
 }
 
-/** A token for a user whose password was right. The token is a secret and the index of this entry. */
+/** Issues a token to a user whose password was verified. The token consists of a secret and this entry's index. */
 export interface TokenAssign {
   user: string;
-  /** SHA-256 of the secret: the log shows no token. */
+  /** SHA-256 of the secret, so that the log does not reveal the token. */
   secretDigest: Uint8Array;
-  /** Revision of the auth store at which the password was right; with another one the token is refused. */
+  /** The auth store revision at which the password was verified. If the revision has changed, no token is issued. */
   authRevision: bigint;
 }
 
-/** A lease with its final id and time to live (seconds): chosen by the member that received the request. */
+/** Grants a lease. The member that received the request chooses the final ID and TTL (in seconds). */
 export interface LeaseGrant {
   id: bigint;
   ttlSeconds: bigint;
@@ -130,11 +130,11 @@ export interface LeaseGrant {
 
 export interface LeaseRevoke {
   id: bigint;
-  /** Set by expiry: the revocation holds only if the entry itself was written in this term. 0: asked for by a client. */
+  /** Set for expiry: the lease is revoked only if this entry was written in this term. 0 for a client request. */
   onlyInTerm: bigint;
 }
 
-/** A member makes its name and client URLs known after it has started. */
+/** Publishes a member's name and client URLs after it starts. */
 export interface MemberPublish {
   id: bigint;
   name: string;
@@ -155,7 +155,7 @@ export interface MemberRemove {
   id: bigint;
 }
 
-/** Only the peer URLs change. */
+/** Changes a member's peer URLs. */
 export interface MemberUpdate {
   id: bigint;
   peerUrls: string[];
@@ -165,22 +165,22 @@ export interface MemberPromote {
   id: bigint;
 }
 
-/** The time of all revisions that follow, up to the next mark: the clock of the leader, which alone writes marks. */
+/** Sets the timestamp of all revisions up to the next mark. Only the leader writes marks, using its own clock. */
 export interface TimeMark {
-  /** Since 1970; 0 if the leader does not trust its clock. Caller.auth_revision has the milliseconds. */
+  /** Unix time, or 0 if the leader does not trust its clock. Caller.auth_revision has the milliseconds. */
   seconds: bigint;
 }
 
-/** What is left of long leases, so that a new leader does not start them anew. */
+/** Records the remaining TTL of long leases, so that a new leader does not reset them to their full TTL. */
 export interface LeaseCheckpoint {
   leases: LeaseCheckpoint_Remaining[];
-  /** Holds only if the entry itself was written in this term. */
+  /** The checkpoint applies only if this entry was written in this term. */
   onlyInTerm: bigint;
 }
 
 export interface LeaseCheckpoint_Remaining {
   id: bigint;
-  /** Rounded up; 0 takes an earlier checkpoint back. */
+  /** Rounded up. 0 clears an earlier checkpoint. */
   remainingSeconds: bigint;
 }
 

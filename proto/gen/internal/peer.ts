@@ -12,19 +12,19 @@ export const protobufPackage = "litecd.internal";
 export const protobufFileName = "internal/peer.proto";
 
 /**
- * What members ask each other besides Raft messages: a question has one answer, or a failure with etcd's code and text.
- * Every call carries the cluster's id and the asking member's id as metadata.
+ * Peer RPCs other than Raft messages. Each request (Question) gets one response (Answer), or a failure with etcd's code and text.
+ * Every call carries the cluster ID and the sender's member ID as metadata.
  */
 
 export interface Question {
   kind:
     | //
-    /** What a new member needs to know to join: may be asked by anybody who reaches the peer URL. */
+    /** Requests the information that a new member needs to join. Open to any client that can reach the peer URL. */
     { $case: "clusterView"; value: ClusterViewQuestion }
     | { $case: "leaseRenew"; value: LeaseRenewQuestion }
     | { $case: "leaseTime"; value: LeaseTimeQuestion }
     | //
-    /** Changes are decided by the leader, whichever member received the request. */
+    /** Membership changes are forwarded to the leader, which decides them. */
     { $case: "memberAdd"; value: MemberAddQuestion }
     | { $case: "memberRemove"; value: MemberRemoveQuestion }
     | { $case: "memberUpdate"; value: MemberUpdateQuestion }
@@ -46,7 +46,7 @@ export interface Answer {
     | undefined;
 }
 
-/** etcd's code and text; the asking member gives them to its client unchanged. */
+/** etcd's error code and text, which the requesting member passes to its client unchanged. */
 export interface Failure {
   code: number;
   message: string;
@@ -58,11 +58,11 @@ export interface ClusterViewQuestion {
 export interface ClusterViewAnswer {
   clusterId: bigint;
   members: MemberRecord[];
-  /** As members know it, like the one below. Empty as long as it is not decided. */
+  /** In the internal member version format, like server_version. Empty until the cluster version is decided. */
   clusterVersion: string;
-  /** The answering member's. */
+  /** The responding member's version. */
   serverVersion: string;
-  /** Ids that must not come back. */
+  /** IDs of removed members, which must not be reused. */
   removed: bigint[];
   /** The history that the responding member's data belongs to; a joining member adopts it. Absent if unknown. */
   origin?: string | undefined;
@@ -81,7 +81,7 @@ export interface LeaseRenewQuestion {
 }
 
 export interface LeaseRenewAnswer {
-  /** 0: the lease is gone. */
+  /** 0 if the lease does not exist. */
   ttlSeconds: bigint;
 }
 
@@ -90,7 +90,7 @@ export interface LeaseTimeQuestion {
 }
 
 export interface LeaseTimeAnswer {
-  /** -1: the lease is gone. */
+  /** -1 if the lease does not exist. */
   remainingSeconds: bigint;
   grantedSeconds: bigint;
 }
@@ -114,13 +114,13 @@ export interface MemberPromoteQuestion {
 }
 
 export interface MemberChangeAnswer {
-  /** The entry of the change: the member that asked answers its client once it has applied it. */
+  /** The log index of the change. The requesting member responds to its client after applying this entry. */
   index: bigint;
   /** The member that was added. */
   added: MemberRecord | undefined;
 }
 
-/** Hashes of everything applied up to some indexes, the newest last. */
+/** Requests the hashes of everything applied up to certain log indexes, oldest first. */
 export interface StateMarksQuestion {
 }
 
@@ -133,7 +133,7 @@ export interface StateMark {
   hash: number;
 }
 
-/** The hash of what is stored, as a reader at this revision sees it; it can be compared where the compact revision is the same. */
+/** Requests the hash of the store at a revision. Hashes are comparable only between members with the same compact revision. */
 export interface HashKvQuestion {
   revision: bigint;
 }

@@ -13,8 +13,8 @@ export const protobufPackage = "litecd.internal";
 export const protobufFileName = "internal/raft.proto";
 
 /**
- * What members say to each other: Raft messages, snapshots, and questions (peer.proto).
- * Who speaks, in which cluster and to whom, travels as metadata when a call begins. Numbers are below 2^53.
+ * The peer protocol: Raft messages, snapshots and other peer RPCs (peer.proto).
+ * The sender, cluster and recipient are sent as metadata at the start of each call. Numbers are below 2^53.
  */
 
 export const EntryKind = {
@@ -34,7 +34,7 @@ export namespace EntryKind {
 }
 
 export const QuorumSpace = {
-  /** QUORUM_SPACE_UNSPECIFIED - The leader does not know this field. */
+  /** QUORUM_SPACE_UNSPECIFIED - The leader's version does not support this field. */
   QUORUM_SPACE_UNSPECIFIED: 0,
   QUORUM_SPACE_ENOUGH: 1,
   QUORUM_SPACE_SHORT: 2,
@@ -76,22 +76,22 @@ export namespace ProposeRejectReason {
   export type PROPOSE_REJECT_REASON_CHANGE_INVALID = typeof ProposeRejectReason.PROPOSE_REJECT_REASON_CHANGE_INVALID;
 }
 
-/** All messages of one turn that go to one member in one lane. */
+/** All messages from one iteration of the Ready loop for one peer and lane. */
 export interface Frame {
-  /** The member that it is meant for. */
+  /** The recipient's member ID. */
   to: bigint;
   messages: RaftMessage[];
-  /** The sender's clock in milliseconds; 0: no receipt is wanted. */
+  /** The sender's clock in milliseconds, or 0 if no receipt is requested. */
   pingMs: number;
   /**
-   * The data of all entries and forwarded proposals, in the order of the messages: at the end and not within them, so
-   * that bytes are copied once when a frame is made.
+   * The payloads of all entries and forwarded proposals, in message order. They are kept outside the messages so that
+   * encoding a frame copies them only once.
    */
   data: Uint8Array[];
 }
 
 export interface Receipt {
-  /** As in the frame. */
+  /** Echoes Frame.ping_ms. */
   pingMs: number;
 }
 
@@ -117,19 +117,19 @@ export interface RaftMessage {
 export interface VoteRequest {
   lastIndex: bigint;
   lastTerm: bigint;
-  /** The leader asked for this election. */
+  /** True if the leader requested this election (leadership transfer). */
   forced: boolean;
-  /** Absent if the sender does not tell. */
+  /** Absent if the sender does not report it. */
   committed: CommittedEntry | undefined;
 }
 
 export interface VoteReply {
   granted: boolean;
-  /** Absent if the sender does not tell. */
+  /** Absent if the sender does not report it. */
   committed: CommittedEntry | undefined;
 }
 
-/** The last entry that the sender knows to be committed: a receiver that holds the same one learns it. */
+/** The sender's last committed entry. A receiver that has the same entry can mark it as committed. */
 export interface CommittedEntry {
   index: bigint;
   term: bigint;
@@ -138,21 +138,18 @@ export interface CommittedEntry {
 export interface TimeoutNow {
 }
 
-/**
- * Entries follow each other without a gap from previous_index + 1 on, so that their indexes need not be told. Their data
- * are in the frame.
- */
+/** Entries are consecutive from previous_index + 1, so their indexes are not sent. Their payloads are in Frame.data. */
 export interface AppendRequest {
   previousIndex: bigint;
   previousTerm: bigint;
   commit: bigint;
   /** Terms and kinds of the entries, in order. */
   runs: EntryRun[];
-  /** Only a rejection is to be answered. */
+  /** If true, the receiver responds only to reject the request. */
   quiet: boolean;
 }
 
-/** So many entries in a row have this term and kind. */
+/** A run of consecutive entries with the same term and kind. */
 export interface EntryRun {
   term: bigint;
   kind: EntryKind;
@@ -169,13 +166,13 @@ export interface AppendReply {
 export interface Heartbeat {
   commit: bigint;
   readRound: bigint;
-  /** A hint: members that are low on disk space take no entries while a quorum has space without them. */
+  /** A hint: members that are low on disk space stop accepting entries if the other members form a quorum with enough space. */
   space: QuorumSpace;
 }
 
 export interface HeartbeatReply {
   readRound: bigint;
-  /** Hints: the sender is low on disk space, and takes no entries for that reason. */
+  /** Hints: whether the sender is low on disk space, and whether it has stopped accepting entries as a result. */
   diskLow: boolean;
   paused: boolean;
 }
@@ -191,7 +188,7 @@ export interface ReadReply {
   index: bigint;
 }
 
-/** Its data are in the frame. */
+/** A proposal forwarded to the leader. Its payload is in Frame.data. */
 export interface ProposeForward {
   boot: bigint;
   sequence: bigint;
@@ -202,7 +199,7 @@ export interface ProposeRejected {
   boot: bigint;
   requestId: bigint;
   reason: ProposeRejectReason;
-  /** No quorum has disk space. Not a reason of its own, since older members refuse a reason that they do not know. */
+  /** True if no quorum has enough disk space. This is not a `reason` value, because older members reject unknown reasons. */
   noSpace: boolean;
 }
 
@@ -216,7 +213,7 @@ export interface SnapshotPart {
 export interface SnapshotStart {
   from: bigint;
   senderTerm: bigint;
-  /** Of the last entry that the state holds. */
+  /** The index of the last entry included in the snapshot. */
   index: bigint;
   term: bigint;
   sizeBytes: bigint;
@@ -2093,7 +2090,7 @@ export const PeerDefinition = {
   name: "Peer",
   fullName: "litecd.internal.Peer",
   methods: {
-    /** Messages in one direction; each member opens streams of its own to each other member. */
+    /** Carries Raft messages in one direction. Each member opens its own streams to every peer. */
     raft: {
       name: "Raft",
       requestType: Frame as typeof Frame,
@@ -2102,7 +2099,7 @@ export const PeerDefinition = {
       responseStream: true,
       options: {},
     },
-    /** One state file: a head, the bytes in order, an end. The answer comes when it is installed; a failure says why. */
+    /** Transfers a state file: a header, the data in order, and an end marker. Returns once it is installed, or fails with the reason. */
     snapshot: {
       name: "Snapshot",
       requestType: SnapshotPart as typeof SnapshotPart,

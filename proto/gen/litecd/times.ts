@@ -12,12 +12,12 @@ export const protobufPackage = "litecdpb";
 
 export const protobufFileName = "litecd/times.proto";
 
-/** What litecd knows beyond etcd's API: when the revisions of its history came to be, and through whom. */
+/** A litecd extension to etcd's API: the time and user of each revision in the history. */
 
 export interface RevisionAtRequest {
-  /** Since 1970. */
+  /** Unix time. */
   seconds: bigint;
-  /** From 0 to 999. If absent, the time is the whole second. */
+  /** From 0 to 999. If absent, the time covers the whole second. */
   milliseconds?: number | undefined;
 }
 
@@ -25,34 +25,34 @@ export interface RevisionAtResponse {
   header:
     | ResponseHeader
     | undefined;
-  /** 0 if nothing is left of that time, or if it is not known. */
+  /** 0 if the history for that time has been compacted or is unknown. */
   revision: bigint;
-  /** Further changes may have been made by then: they have no reliable time, or are missing from a restored backup. */
+  /** True if more changes may have been made by then, which have no reliable timestamp or are missing from a restored backup. */
   uncertain: boolean;
-  /** The first time of which the answer is known, and 0 if there is none. */
+  /** The earliest Unix time that can be resolved to a revision, or 0 if there is none. */
   earliestSeconds: bigint;
   earliestMilliseconds?:
     | number
     | undefined;
   /**
-   * The newest revision that was surely written before the time. Those after it, up to `revision`, were written so close to the time
-   * that they may be later. Absent if `revision` is 0, or if the server records whole seconds and has ignored `milliseconds`.
+   * The latest revision that was certainly written before the time. Later revisions, up to `revision`, are too close to the time to
+   * be ordered. Absent if `revision` is 0, or if the server records only whole seconds and ignored `milliseconds`.
    */
   orderedRevision?:
     | bigint
     | undefined;
   /**
-   * Present if the cluster was restored from a backup that ends before the time, and started after it: the backup's last timestamp, in
-   * milliseconds since 1970.
+   * The backup's last timestamp, as Unix time in ms. Present only if the cluster was restored from a backup and the requested time
+   * falls between the end of the backup and the start of the restored cluster.
    */
   backupEndMs?: bigint | undefined;
 }
 
 export interface MomentsRequest {
-  /** The keys whose changes are asked for, as in a RangeRequest. */
+  /** The key range, as in a RangeRequest. */
   key: Uint8Array;
   rangeEnd: Uint8Array;
-  /** A thousand at most. */
+  /** At most 1000 revisions. */
   revisions: bigint[];
 }
 
@@ -60,21 +60,21 @@ export interface MomentsResponse {
   header:
     | ResponseHeader
     | undefined;
-  /** In the order that was asked for. Revisions that changed none of the keys, or of which nothing is left, are missing. */
+  /** In request order. Omits revisions that changed none of the keys or have been compacted. */
   moments: Moment[];
 }
 
 export interface Moment {
   revision: bigint;
-  /** Since 1970; 0 if the time is not known. */
+  /** Unix time, or 0 if unknown. */
   seconds: bigint;
-  /** A clock was wrong at that time. */
+  /** True if the timestamp is unreliable because a clock was wrong. */
   uncertain: boolean;
-  /** Empty if nobody had to log in. */
+  /** Empty if authentication was disabled. */
   user: string;
-  /** The lease whose end has deleted the keys, and otherwise 0. */
+  /** The lease whose expiry or revocation deleted the keys, otherwise 0. */
   lease: bigint;
-  /** Within the second; absent if 0 or not known. */
+  /** Milliseconds within the second. Absent if 0 or unknown. */
   milliseconds?: number | undefined;
 }
 
@@ -597,7 +597,7 @@ export const TimesDefinition = {
   name: "Times",
   fullName: "litecdpb.Times",
   methods: {
-    /** Which revision was the newest one at a time. */
+    /** Returns the revision that was current at a given time. */
     revisionAt: {
       name: "RevisionAt",
       requestType: RevisionAtRequest as typeof RevisionAtRequest,
@@ -606,7 +606,7 @@ export const TimesDefinition = {
       responseStream: false,
       options: {},
     },
-    /** When, and through whom, keys were changed that the caller may read. */
+    /** Returns the time and user of revisions that changed keys which the caller may read. */
     moments: {
       name: "Moments",
       requestType: MomentsRequest as typeof MomentsRequest,

@@ -12,8 +12,8 @@ export const protobufPackage = "opentelemetry.proto.collector.trace.v1";
 export const protobufFileName = "otlp/trace.proto";
 
 /**
- * What OpenTelemetry's protocol (OTLP) asks for to hand over spans. Only what litecd fills in; names of messages do not travel,
- * numbers of fields and the path of the service do.
+ * The subset of the OpenTelemetry protocol (OTLP) that litecd uses to export spans. Field numbers and the service path must match
+ * OTLP; message names are not sent on the wire.
  */
 
 export const SpanKind = { SPAN_KIND_UNSPECIFIED: 0, SPAN_KIND_INTERNAL: 1, SPAN_KIND_SERVER: 2 } as const;

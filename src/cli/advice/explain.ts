@@ -3,13 +3,13 @@
  * cause of a timeout or an "EOF", formatted like etcdctl's own log lines so that the script ignores it.
  */
 import { status } from "../../../proto/status.js";
+import { CertificateFileProblem } from "../../admin/connection/certificate-files.js";
+import { deadlineAdvice, deadlineCause, deadlineText, errorText } from "../../admin/error-text.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
 import { isEtcdError } from "../../client/index.js";
-import { CertificateFileProblem } from "../../explore/connection/certificate-files.js";
-import { deadlineAdvice, deadlineCause, deadlineText, errorText } from "../../explore/error-text.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
 import type { Root } from "../command-line/command-nodes.js";
-import { isReadByPerson, writeError, writeLog } from "../terminal/streams.js";
-import type { FailedLine } from "./failed-line.js";
+import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
+import type { FailedLine } from "./diagnostics.js";
 import { advice, tlsAdvice } from "./known-failures.js";
 
 const pauseAdvice =
@@ -18,21 +18,21 @@ const quorumAdvice = "Start the missing members, or check the network between th
 
 /** Prints the hints for `error`. `argv` is the command line that failed. */
 export async function explain(error: unknown, tree: Root, argv: readonly string[]): Promise<void> {
-  if (!isReadByPerson()) {
-    const facts = await deadlineFacts(error, tree, argv);
+  if (!isStderrInteractive()) {
+    const facts = await timeoutLogFields(error, tree, argv);
     if (facts !== undefined) await writeLog("warn", "the request timed out", facts);
-    const cause = error instanceof Failure && error.message === "EOF" ? textsOf(error)[1] : undefined;
+    const cause = error instanceof Failure && error.message === "EOF" ? errorMessages(error)[1] : undefined;
     if (cause !== undefined)
       await writeLog("warn", cause, { hint: "a blank line must end the compares and the success requests" });
     return;
   }
-  const { failedLine } = await import("./failed-line.js");
+  const { failedLine } = await import("./diagnostics.js");
   const lines = await hints(error, await failedLine(tree, argv));
   if (lines.length > 0) await writeError(lines.join("\n").replace(/^/gm, "  "));
 }
 
 /** Returns the log fields that explain a timeout, or undefined if the error is not a timeout or its cause is unknown. */
-async function deadlineFacts(
+async function timeoutLogFields(
   error: unknown,
   tree: Root,
   argv: readonly string[],
@@ -46,7 +46,7 @@ async function deadlineFacts(
 }
 
 async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<"error" | "hint", string> | undefined> {
-  const { failedLine } = await import("./failed-line.js");
+  const { failedLine } = await import("./diagnostics.js");
   const found = await pauseOrLostQuorum(await failedLine(tree, argv));
   return found && { error: found.lines.join(" "), hint: found.hint };
 }
@@ -56,7 +56,7 @@ async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<
  * reports no leader, so a pause takes precedence.
  */
 async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly string[]; hint: string } | undefined> {
-  const { lostQuorum, pausedEndpoints } = await import("./failed-line.js");
+  const { lostQuorum, pausedEndpoints } = await import("./diagnostics.js");
   const [paused, quorum] = await Promise.all([pausedEndpoints(line), lostQuorum(line)]);
   if (paused.length > 0) return { lines: paused, hint: pauseAdvice };
   return quorum === undefined ? undefined : { lines: [quorum], hint: quorumAdvice };
@@ -64,9 +64,9 @@ async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly st
 
 async function hints(error: unknown, line: FailedLine): Promise<readonly string[]> {
   if (error instanceof Failure && error.cause instanceof CertificateFileProblem) return [error.cause.message];
-  const texts = textsOf(error);
-  if (texts.some((text) => text.includes(deadlineText)) || asksEach(error, line)) {
-    const reasons = await unanswered(error, line);
+  const texts = errorMessages(error);
+  if (texts.some((text) => text.includes(deadlineText)) || isPerEndpointFailure(error, line)) {
+    const reasons = await timeoutHints(error, line);
     if (reasons.length > 0) return reasons;
   }
   for (const text of texts) {
@@ -74,7 +74,7 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
     if (known === undefined) continue;
     const member = text.includes(status.Timeout.message) ? await pauseOrLostQuorum(line) : undefined;
     if (member !== undefined) return [known, ...member.lines, member.hint];
-    return (await diskHints(text, known, line)) ?? [known, ...(await revisions(text, line))];
+    return (await diskHints(text, known, line)) ?? [known, ...(await revisionHints(text, line))];
   }
   const isUsage =
     error instanceof Failure && error.exitCode === ExitCode.BadArguments && !error.message.startsWith("exit status");
@@ -82,37 +82,37 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
 }
 
 /** Returns the messages of an error and of its cause. */
-function textsOf(error: unknown): readonly string[] {
+function errorMessages(error: unknown): readonly string[] {
   const texts = [errorText(error)];
   if (error instanceof Error && error.cause instanceof Error) texts.push(errorText(error.cause));
   return texts.filter((text) => text !== "");
 }
 
 /** Whether the failure comes from a per-endpoint command, which has already printed which endpoints failed, but not why. */
-function asksEach(error: unknown, { circumstances: { path } }: FailedLine): boolean {
+function isPerEndpointFailure(error: unknown, { circumstances: { path } }: FailedLine): boolean {
   const isByEndpoint = path[0] === "endpoint" || path[0] === "defrag";
   return isByEndpoint && error instanceof Failure && error.exitCode === ExitCode.Error && error.cause === undefined;
 }
 
 /** Explains a timeout: by probing the endpoints, or else with the cause that the client recorded. */
-async function unanswered(error: unknown, line: FailedLine): Promise<readonly string[]> {
+async function timeoutHints(error: unknown, line: FailedLine): Promise<readonly string[]> {
   const cause = deadlineCause(error instanceof Failure ? error.cause : error);
   // For a failed TLS handshake, the client's own error is the most precise.
   if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? deadlineAdvice];
-  const { troubleWith } = await import("./failed-line.js");
-  const asked = pauseOrLostQuorum(line);
-  const seen = await troubleWith(line);
-  const member = await asked;
+  const { probeEndpoints } = await import("./diagnostics.js");
+  const memberCheck = pauseOrLostQuorum(line);
+  const seen = await probeEndpoints(line);
+  const member = await memberCheck;
   if (member !== undefined) return [...seen, ...member.lines, member.hint];
-  if (seen.length === 0 && cause === undefined) return asksEach(error, line) ? [] : [deadlineAdvice];
+  if (seen.length === 0 && cause === undefined) return isPerEndpointFailure(error, line) ? [] : [deadlineAdvice];
   return [...(seen.length > 0 ? seen : [cause ?? ""]), deadlineAdvice];
 }
 
 /** A nearly full disk causes the same errors as an exceeded quota or a lost quorum. Returns undefined if the disk is not the cause. */
-async function diskHints(text: string, usual: string, line: FailedLine): Promise<readonly string[] | undefined> {
+async function diskHints(text: string, defaultHint: string, line: FailedLine): Promise<readonly string[] | undefined> {
   const isNoSpace = text.includes(status.NoSpace.message);
   if (!isNoSpace && !text.includes(status.NoLeader.message)) return undefined;
-  const { fullDisks, pausedEndpoints } = await import("./failed-line.js");
+  const { fullDisks, pausedEndpoints } = await import("./diagnostics.js");
   const disks = await fullDisks(line);
   if (disks === undefined) {
     const paused = isNoSpace ? [] : await pausedEndpoints(line);
@@ -122,15 +122,15 @@ async function diskHints(text: string, usual: string, line: FailedLine): Promise
   const { lines, isAnyPaused, hasAlarm } = disks;
   if (!isNoSpace) return isAnyPaused ? [...lines, pauseAdvice] : undefined;
   return hasAlarm
-    ? [...lines, usual]
+    ? [...lines, defaultHint]
     : [...lines, "Free some space or enlarge the disk. Writes then resume automatically."];
 }
 
-async function revisions(text: string, line: FailedLine): Promise<readonly string[]> {
+async function revisionHints(text: string, line: FailedLine): Promise<readonly string[]> {
   const isCompacted = text.includes(status.Compacted.message);
   if (!isCompacted && !text.includes(status.FutureRev.message)) return [];
-  const { oldestRevision, presentRevision } = await import("./failed-line.js");
-  const revision = await (isCompacted ? oldestRevision(line) : presentRevision(line));
+  const { oldestRevision, currentRevision } = await import("./diagnostics.js");
+  const revision = await (isCompacted ? oldestRevision(line) : currentRevision(line));
   if (revision === undefined) return [];
   return [`The ${isCompacted ? "oldest readable revision" : "current revision"} is ${revision}.`];
 }

@@ -1,10 +1,10 @@
 /** Hints for known errors, looked up by error message. Hints that need to query the servers are in `explain.ts`. */
 import { status } from "../../../proto/status.js";
-import { nearest } from "../../base/nearest.js";
+import { closestMatch } from "../../base/did-you-mean.js";
 import { formats } from "../output/formats.js";
 
 /** Details of the failed command line that hints can use. */
-export interface Circumstances {
+export interface FailedCommand {
   /** The unabbreviated command path; empty if the line names no command. */
   readonly path: readonly string[];
   readonly args: readonly string[];
@@ -16,7 +16,7 @@ export interface Circumstances {
 }
 
 /** Returns the hint for an error message, or undefined if there is none. */
-export function advice(text: string, circumstances: Circumstances): string | undefined {
+export function advice(text: string, circumstances: FailedCommand): string | undefined {
   for (const [problem, remedy] of remedies) {
     const parts = typeof problem === "string" ? text.includes(problem) && [text] : problem.exec(text);
     if (parts) return typeof remedy === "string" ? remedy : remedy(parts, circumstances);
@@ -27,10 +27,10 @@ export function advice(text: string, circumstances: Circumstances): string | und
 /** A substring or pattern of an error message, and its hint. `parts` is the regex match with its groups. */
 type Remedy = readonly [
   problem: string | RegExp,
-  remedy: string | ((parts: readonly string[], on: Circumstances) => string),
+  remedy: string | ((parts: readonly string[], on: FailedCommand) => string),
 ];
 
-const help = ({ path }: Circumstances): string => `'litectl ${["help", ...path].join(" ")}'`;
+const help = ({ path }: FailedCommand): string => `'litectl ${["help", ...path].join(" ")}'`;
 
 const usage: readonly Remedy[] = [
   [/^unknown flag: --(.*)$/s, ([, name = ""], on) => unknownFlag(name, on)],
@@ -59,21 +59,21 @@ const usage: readonly Remedy[] = [
       `--${name.toLowerCase().replaceAll("_", "-")} and ${variable} are both set. Remove the flag, or run: unset ${variable}`,
   ],
   [/^required flag\(s\) (.*) not set$/, (_, on) => `Run ${help(on)} for a description of the flags.`],
-  ["unsupported output format", (_, on) => oneOf("--write-out", on.format, formats)],
+  ["unsupported output format", (_, on) => choiceHint("--write-out", on.format, formats)],
   [/ not supported as output format$/, "-w json works with every command that prints a response."],
-  [/^bad sort order (.*)$/s, ([, typed = ""]) => oneOf("--order", typed, ["ASCEND", "DESCEND"])],
+  [/^bad sort order (.*)$/s, ([, typed = ""]) => choiceHint("--order", typed, ["ASCEND", "DESCEND"])],
   [
     /^bad sort target (.*)$/s,
-    ([, typed = ""]) => oneOf("--sort-by", typed, ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"]),
+    ([, typed = ""]) => choiceHint("--sort-by", typed, ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"]),
   ],
   [
     /^unknown consistency flag /,
     "--consistency must be l (linearizable, the default) or s (serializable, which needs no quorum).",
   ],
-  [/^unknown load option (.*)$/s, ([, typed = ""]) => oneOf("--load", typed, ["s", "m", "l", "xl"])],
+  [/^unknown load option (.*)$/s, ([, typed = ""]) => choiceHint("--load", typed, ["s", "m", "l", "xl"])],
   [
     /^invalid permission type: (.*)$/s,
-    ([, typed = ""]) => oneOf("the permission", typed, ["read", "write", "readwrite"]),
+    ([, typed = ""]) => choiceHint("the permission", typed, ["read", "write", "readwrite"]),
   ],
   [/bad lease ID/, "Lease IDs are hexadecimal, as printed by 'litectl lease list'."],
   [/bad member ID/, "Give a member's hexadecimal ID or its name. To see both, run: litectl member list"],
@@ -86,13 +86,13 @@ const authentication: readonly Remedy[] = [
   [
     status.AuthFailed.message,
     (_, { user }) =>
-      `Wrong user name or password${user === "" ? "" : ` (user ${quoted(nameOf(user))})`}. Check --user and --password.`,
+      `Wrong user name or password${user === "" ? "" : ` (user ${quoted(userName(user))})`}. Check --user and --password.`,
   ],
   [
     status.InvalidAuthToken.message,
     "The token is invalid or has expired. Log in with --user, or pass a new token in --auth-jwt-token.",
   ],
-  [status.PermissionDenied.message, (_, on) => denied(on)],
+  [status.PermissionDenied.message, (_, on) => permissionHint(on)],
   [status.AuthNotEnabled.message, "Remove --user, or enable authentication with 'litectl auth enable'."],
   [status.RootUserNotExist.message, "Authentication requires the root user. To create it, run: litectl user add root"],
   [status.RootRoleNotExist.message, "To grant the role, run: litectl user grant-role root root"],
@@ -218,24 +218,24 @@ const remedies: readonly Remedy[] = [...usage, ...authentication, ...data, ...cl
 
 /** Returns the hint for a word that is not among the `known` subcommands of `where`. */
 export function unknownWord(word: string, where: string, known: readonly string[]): string {
-  const near = nearest(word, known);
+  const near = closestMatch(word, known);
   return `'${where}' has no command ${quoted(word)}${near === undefined ? "" : `; did you mean '${where} ${near}'?`}`;
 }
 
-function unknownFlag(name: string, on: Circumstances): string {
-  const near = nearest(name, on.flags);
+function unknownFlag(name: string, on: FailedCommand): string {
+  const near = closestMatch(name, on.flags);
   return near === undefined
     ? `Run ${help(on)} for this command's flags, or 'litectl options' for the global flags.`
     : `Did you mean --${near}?`;
 }
 
-function oneOf(what: string, typed: string, known: readonly string[]): string {
-  const near = nearest(typed, known);
-  const question = near === undefined ? "" : `Did you mean ${near}? `;
-  return `${question}${what[0]?.toUpperCase()}${what.slice(1)} must be ${known.slice(0, -1).join(", ")} or ${known.at(-1)}.`;
+function choiceHint(what: string, typed: string, known: readonly string[]): string {
+  const near = closestMatch(typed, known);
+  const suggestion = near === undefined ? "" : `Did you mean ${near}? `;
+  return `${suggestion}${what[0]?.toUpperCase()}${what.slice(1)} must be ${known.slice(0, -1).join(", ")} or ${known.at(-1)}.`;
 }
 
-const rights: ReadonlyMap<string, string> = new Map([
+const permissionByCommand: ReadonlyMap<string, string> = new Map([
   ["get", "read"],
   ["watch", "read"],
   ["put", "write"],
@@ -243,25 +243,26 @@ const rights: ReadonlyMap<string, string> = new Map([
   ["wait", "read"],
 ]);
 /** Commands that need both read and write permission. */
-const ofManyRights: readonly string[] = ["copy", "edit", "move", "revert", "txn"];
+const readWriteCommands: readonly string[] = ["copy", "edit", "move", "revert", "txn"];
 
 /** Returns the hint for "permission denied". It names the user only if `--user` is set: the user of a certificate or token is unknown. */
-function denied({ path, args, user }: Circumstances): string {
-  const name = user === "" ? undefined : nameOf(user);
+function permissionHint({ path, args, user }: FailedCommand): string {
+  const name = user === "" ? undefined : userName(user);
   const who = name === undefined ? "The user of the certificate or token" : `User ${quoted(name)}`;
   const command = path.join(" ");
-  const right = rights.get(command);
+  const permission = permissionByCommand.get(command);
   const [key = ""] = args;
-  const look = `To see the user's permissions, run: litectl user get ${name ?? "NAME"} --detail`;
-  if (right !== undefined) {
-    const grant = `litectl role grant-permission ROLE ${right} ${key === "" ? '"" --prefix' : key}`;
-    return `${who} has no ${right} permission on ${key === "" ? "the whole keyspace" : key}. As root, run: ${grant}\n${look}`;
+  const inspectHint = `To see the user's permissions, run: litectl user get ${name ?? "NAME"} --detail`;
+  if (permission !== undefined) {
+    const grant = `litectl role grant-permission ROLE ${permission} ${key === "" ? '"" --prefix' : key}`;
+    return `${who} has no ${permission} permission on ${key === "" ? "the whole keyspace" : key}. As root, run: ${grant}\n${inspectHint}`;
   }
-  if (ofManyRights.includes(command)) return `${who} lacks read or write permission on one of the keys.\n${look}`;
-  return `${who} has no permission for this command. Cluster-wide operations require the root role.\n${look}`;
+  if (readWriteCommands.includes(command))
+    return `${who} lacks read or write permission on one of the keys.\n${inspectHint}`;
+  return `${who} has no permission for this command. Cluster-wide operations require the root role.\n${inspectHint}`;
 }
 
-function nameOf(user: string): string {
+function userName(user: string): string {
   return user.split(":")[0] ?? user;
 }
 
@@ -275,12 +276,12 @@ export function tlsAdvice(text: string): string | undefined {
   return tlsRemedies.find(([finding]) => finding.test(text))?.[1];
 }
 
-const ownCertificate = "Set the client certificate with --cert and --key (ETCDCTL_CERT, ETCDCTL_KEY).";
-const trust =
+const clientCertificateHint = "Set the client certificate with --cert and --key (ETCDCTL_CERT, ETCDCTL_KEY).";
+const caHint =
   "Set the trusted CA with --cacert FILE (ETCDCTL_CACERT). For tests only, --insecure-skip-tls-verify skips the check.";
 
 const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
-  [/was not issued by a CA in|was not signed with the key of/, trust],
+  [/was not issued by a CA in|was not signed with the key of/, caHint],
   [
     /is not valid for .*, only for/,
     "Use one of those names in --endpoints, or issue a certificate that includes the name you use.",
@@ -293,9 +294,9 @@ const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
     /is not valid yet: check the clocks/,
     "Check the clocks of this machine and of the machine that issued the certificate.",
   ],
-  [/the server requires a client certificate|may require a client certificate/, ownCertificate],
-  [/the client certificate /, ownCertificate],
-  [/the server uses TLS/, `Add https:// to the endpoint. ${trust}`],
+  [/the server requires a client certificate|may require a client certificate/, clientCertificateHint],
+  [/the client certificate /, clientCertificateHint],
+  [/the server uses TLS/, `Add https:// to the endpoint. ${caHint}`],
   [
     /does not use TLS|it may use plaintext/,
     "Use http:// in the endpoint, and remove --cacert, --cert, --key and --insecure-transport=false.",

@@ -1,7 +1,8 @@
 /** Validation of arguments and flag values that several commands share: keys and ranges, IDs, peer URLs and versions. */
-import { bytesOf, goQuote, InputError, parseInteger } from "../../base/go.js";
+
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { byteTextToBytes, goQuote, InputError, parseInteger } from "../../base/go-formats.js";
 import { prefixEnd } from "../../base/keys.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
 import { boolean, type FlagTable, type FlagValues } from "./flags.js";
 
 /** A key range as given on the command line. */
@@ -15,10 +16,10 @@ interface RangeSelection {
 /** Returns the `key` and `rangeEnd` of a request. An empty key with `prefix` or `fromKey` selects all keys. */
 export function keyRange({ key, end, prefix, fromKey }: RangeSelection): { key: Uint8Array; rangeEnd: Uint8Array } {
   if (prefix !== true && fromKey !== true) {
-    return { key: bytesOf(key), rangeEnd: end === undefined ? new Uint8Array() : bytesOf(end) };
+    return { key: byteTextToBytes(key), rangeEnd: end === undefined ? new Uint8Array() : byteTextToBytes(end) };
   }
   if (key === "") return { key: zeroByte, rangeEnd: zeroByte };
-  return { key: bytesOf(key), rangeEnd: fromKey === true ? zeroByte : prefixEnd(bytesOf(key)) };
+  return { key: byteTextToBytes(key), rangeEnd: fromKey === true ? zeroByte : prefixEnd(byteTextToBytes(key)) };
 }
 
 /** A single zero byte. As a key it is the smallest possible key; as a range end it means "no upper bound". */
@@ -42,7 +43,7 @@ export function permissionRange(args: readonly string[], flags: PermissionFlags)
   if (end !== undefined && key !== "") {
     if (prefix) throw badArguments("unexpected endkey argument with --prefix flag");
     if (fromKey) throw badArguments("unexpected endkey argument with --from-key flag");
-    return { key: bytesOf(key), rangeEnd: bytesOf(end) };
+    return { key: byteTextToBytes(key), rangeEnd: byteTextToBytes(end) };
   }
   if (prefix && fromKey) throw badArguments("--from-key and --prefix flags are mutually exclusive");
   return keyRange({ key: key === "" ? (prefix || fromKey ? "" : "\0") : key, prefix, fromKey });
@@ -70,12 +71,12 @@ export function transfereeArgument(text: string): bigint {
   return hexArgument(text, "unsigned", String);
 }
 
-function hexArgument(text: string, sign: "signed" | "unsigned", words: (problem: string) => string): bigint {
+function hexArgument(text: string, sign: "signed" | "unsigned", formatError: (problem: string) => string): bigint {
   try {
     return parseInteger(text, { base: 16, sign });
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
-    throw badArguments(words(error.message));
+    throw badArguments(formatError(error.message));
   }
 }
 
@@ -94,7 +95,7 @@ export function peerUrls(flag: string): string[] {
 export function peerUrlProblem(url: string): string | undefined {
   const syntax = syntaxProblem(url);
   if (syntax !== undefined) return `parse ${goQuote(url)}: ${syntax}`;
-  const { scheme, host, path } = partsOf(url);
+  const { scheme, host, path } = splitUrl(url);
   if (scheme === "unix" || scheme === "unixs") return undefined;
   if (scheme !== "http" && scheme !== "https") return `URL scheme must be http, https, unix, or unixs: ${url}`;
   if (!/^(?:\[[^\]]*\]|[^:[\]]*):\d*$/.test(host)) return `URL address does not have the form "host:port": ${url}`;
@@ -104,7 +105,7 @@ export function peerUrlProblem(url: string): string | undefined {
 function syntaxProblem(url: string): string | undefined {
   if (/\p{Cc}/u.test(url)) return "net/url: invalid control character in URL";
   if (url.startsWith(":")) return "missing protocol scheme";
-  const { scheme, rest, host } = partsOf(url);
+  const { scheme, rest, host } = splitUrl(url);
   if (scheme === "" && rest.split("/")[0]?.includes(":")) return "first path segment in URL cannot contain colon";
   const escape = /%(?![0-9a-fA-F]{2}).{0,2}/su.exec(rest)?.[0];
   if (escape !== undefined) return `invalid URL escape ${goQuote(escape)}`;
@@ -116,7 +117,7 @@ function syntaxProblem(url: string): string | undefined {
 }
 
 /** Splits a URL into its lowercase scheme and the rest, and extracts the host and path from the rest. */
-function partsOf(url: string): { scheme: string; rest: string; host: string; path: string } {
+function splitUrl(url: string): { scheme: string; rest: string; host: string; path: string } {
   const [, scheme = "", rest = ""] = /^(?:([a-zA-Z][a-zA-Z0-9+.-]*):)?([^?#]*)/s.exec(url) ?? [];
   const [, authority = "", path = ""] = /^\/\/([^/]*)(.*)$/s.exec(rest) ?? [];
   return { scheme: scheme.toLowerCase(), rest, host: authority.slice(authority.lastIndexOf("@") + 1), path };

@@ -7,7 +7,7 @@ import type { FlagTable } from "./flags.js";
 export interface Program {
   readonly tree: Root;
   /** Runs a command line, prints any error, and returns the exit code. */
-  readonly exitCodeOf: (words: readonly string[]) => Promise<number>;
+  readonly runCommandLine: (words: readonly string[]) => Promise<number>;
 }
 
 /** The default export of a file in `commands/`. */

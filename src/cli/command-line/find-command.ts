@@ -2,9 +2,10 @@
  * Resolves a command line to a command: skips flags, expands abbreviated names and suggests similar ones. Also splits the input lines of
  * `txn` and `watch -i` into words. No I/O.
  */
-import { goQuote, InputError, unquote } from "../../base/go.js";
-import { suggestions } from "../../base/nearest.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
+
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { suggestions } from "../../base/did-you-mean.js";
+import { goQuote, InputError, unquote } from "../../base/go-formats.js";
 import type { FlagTable } from "./flags.js";
 
 /** The properties of a command or group that resolution needs. */
@@ -18,7 +19,7 @@ export interface CommandNode {
    * Marks a command that etcdctl does not have. If an abbreviation also matches an unmarked command, that command wins. Marked commands are
    * never suggested.
    */
-  readonly givesWay?: true;
+  readonly isExtension?: true;
 }
 
 /** Thrown when a word is not the name of a command. */
@@ -59,7 +60,7 @@ export function resolveCommand<Node extends CommandNode>(
     if (full === undefined || child === undefined) {
       const program = found.path.length === 0 ? "etcdctl" : found.node.program;
       if (name !== undefined && program !== undefined) {
-        throw new UnknownCommand(program, name, suggestions(name, ownNames(children)));
+        throw new UnknownCommand(program, name, suggestions(name, primaryNames(children)));
       }
       return found;
     }
@@ -90,15 +91,15 @@ function takesNextWord(word: string, flags: FlagTable): boolean {
 /** Returns the full name for an exact name or an unambiguous prefix. */
 function match(children: Readonly<Record<string, CommandNode>>, name: string): string | undefined {
   if (Object.hasOwn(children, name)) return name;
-  const fitting = Object.keys(children).filter((child) => child.startsWith(name));
-  const older = ownNames(children).filter((child) => fitting.includes(child));
-  const candidates = older.length === 0 ? fitting.filter((child) => children[child]?.givesWay) : older;
+  const matching = Object.keys(children).filter((child) => child.startsWith(name));
+  const primary = primaryNames(children).filter((child) => matching.includes(child));
+  const candidates = primary.length === 0 ? matching.filter((child) => children[child]?.isExtension) : primary;
   return candidates.length === 1 ? candidates[0] : undefined;
 }
 
 /** Returns the names that take precedence for abbreviations and are suggested, so that litectl resolves and suggests as etcdctl does. */
-function ownNames(children: Readonly<Record<string, CommandNode>>): string[] {
-  return Object.keys(children).filter((name) => !children[name]?.givesWay && children[name]?.program === undefined);
+function primaryNames(children: Readonly<Record<string, CommandNode>>): string[] {
+  return Object.keys(children).filter((name) => !children[name]?.isExtension && children[name]?.program === undefined);
 }
 
 /** Matches a "…" literal, a '…' string, or anything up to the next whitespace. An unclosed quote character is dropped. */

@@ -8,15 +8,15 @@ interface FlagBase<Kind extends string, Value> {
   readonly summary: string;
 }
 /** With `counts: "seconds"`, an integer or duration flag accepts both `60` and `60s`. */
-interface Counting {
+interface UnitOption {
   readonly counts?: "seconds";
 }
 export type BooleanFlag = FlagBase<"boolean", boolean>;
 /** A 64-bit integer in Go's literal syntax, signed by default. */
-export type IntegerFlag = FlagBase<"integer", bigint> & Counting & { readonly sign?: "unsigned" };
+export type IntegerFlag = FlagBase<"integer", bigint> & UnitOption & { readonly sign?: "unsigned" };
 export type StringFlag = FlagBase<"string", string>;
 /** A duration in nanoseconds. `days` allows the unit "d". */
-export type DurationFlag = FlagBase<"duration", bigint> & Counting & { readonly days?: boolean };
+export type DurationFlag = FlagBase<"duration", bigint> & UnitOption & { readonly days?: boolean };
 /** A comma-separated list. The first use replaces the default, and later uses append. */
 export type ListFlag = FlagBase<"list", readonly string[]>;
 
@@ -32,7 +32,7 @@ export function boolean(summary: string, options: { short?: string; initial?: bo
 
 export function integer(
   summary: string,
-  options: { initial?: bigint; sign?: "unsigned" } & Counting = {},
+  options: { initial?: bigint; sign?: "unsigned" } & UnitOption = {},
 ): IntegerFlag {
   return { kind: "integer", summary, initial: 0n, ...options };
 }
@@ -42,12 +42,12 @@ export function text(summary: string, options: { short?: string; initial?: strin
 }
 
 /** A duration in Go's syntax, for a flag that etcd also has. */
-export function duration(summary: string, seconds: bigint, options: Counting = {}): DurationFlag {
+export function duration(summary: string, seconds: bigint, options: UnitOption = {}): DurationFlag {
   return { kind: "duration", summary, initial: seconds * 1_000_000_000n, ...options };
 }
 
 /** A duration that also accepts days, as in `7d`, for a flag that etcd does not have. */
-export function durationWithDays(summary: string, seconds: bigint, options: Counting = {}): DurationFlag {
+export function durationWithDays(summary: string, seconds: bigint, options: UnitOption = {}): DurationFlag {
   return { ...duration(summary, seconds, options), days: true };
 }
 
@@ -100,7 +100,7 @@ export const contextFlags = {
 } as const satisfies FlagTable;
 
 /** The flags that select a cluster and a user. A context, or a line in `litectl shell`, overrides all of them together. */
-export const placeFlags: readonly string[] = [
+export const connectionFlags: readonly string[] = [
   ["auth-jwt-token", "cacert", "cert", "discovery-srv", "discovery-srv-name", "endpoints", "insecure-discovery"],
   ["insecure-skip-tls-verify", "insecure-transport", "key", "password", "user"],
   Object.keys(contextFlags),

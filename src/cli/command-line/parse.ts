@@ -2,7 +2,7 @@
  * Parses flags from the command line and the environment with etcdctl's grammar instead of oclif's: flags and arguments in any order,
  * `-wjson`, combined short flags, `--flag=false` and `--`. No I/O.
  */
-import { goQuote, InputError, parseBoolean, parseDuration, parseInteger } from "../../base/go.js";
+import { goQuote, InputError, parseBoolean, parseDuration, parseInteger } from "../../base/go-formats.js";
 import { environmentName, type Flag, type FlagTable, type FlagValue, type FlagValues } from "./flags.js";
 
 export interface CommandLine {
@@ -20,7 +20,7 @@ export function parseCommandLine(words: readonly string[], table: FlagTable): Co
 }
 
 /** Returns the value of every flag in the table, using the default for flags that were not given. */
-export function valuesOf<Table extends FlagTable>(table: Table, given: ReadonlyMap<string, FlagValue>) {
+export function flagValues<Table extends FlagTable>(table: Table, given: ReadonlyMap<string, FlagValue>) {
   const entries = Object.entries(table).map(([name, flag]) => [name, given.get(name) ?? flag.initial]);
   return Object.fromEntries(entries) as FlagValues<Table>;
 }
@@ -118,7 +118,7 @@ function parseValue(flag: Flag, value: string, before?: FlagValue): FlagValue {
 
 /** Converts a duration with a unit to seconds. Returns undefined if it is invalid or not a whole number of seconds. */
 function wholeSeconds(value: string): bigint | undefined {
-  const ns = /[a-z]$/.test(value) ? attempt(() => parseDuration(value, { days: true })) : undefined;
+  const ns = /[a-z]$/.test(value) ? tryParse(() => parseDuration(value, { days: true })) : undefined;
   return ns === undefined || ns % second !== 0n ? undefined : ns / second;
 }
 
@@ -147,7 +147,7 @@ function plainField(line: string, start: number): Field {
   const comma = line.indexOf(",", start);
   const end = comma === -1 ? line.length : comma;
   const quote = line.slice(start, end).indexOf('"');
-  if (quote !== -1) throw misplaced(line, start + quote, 'bare " in non-quoted-field');
+  if (quote !== -1) throw csvError(line, start + quote, 'bare " in non-quoted-field');
   return { value: line.slice(start, end), end };
 }
 
@@ -156,17 +156,17 @@ function quotedField(line: string, start: number): Field {
   let at = start + 1;
   for (;;) {
     const quote = line.indexOf('"', at);
-    if (quote === -1) throw misplaced(line, line.length, 'extraneous or missing " in quoted-field');
+    if (quote === -1) throw csvError(line, line.length, 'extraneous or missing " in quoted-field');
     value += line.slice(at, quote);
     const next = line[quote + 1];
     if (next === undefined || next === ",") return { value, end: quote + 1 };
-    if (next !== '"') throw misplaced(line, quote, 'extraneous or missing " in quoted-field');
+    if (next !== '"') throw csvError(line, quote, 'extraneous or missing " in quoted-field');
     value += '"';
     at = quote + 2;
   }
 }
 
-function misplaced(line: string, index: number, problem: string): InputError {
+function csvError(line: string, index: number, problem: string): InputError {
   const column = Buffer.byteLength(line.slice(0, index)) + 1;
   return new InputError(`parse error on line 1, column ${column}: ${problem}`);
 }
@@ -202,19 +202,19 @@ export function readEnvironment(
     names.add(variable);
     if (value === "") continue;
     if (given.has(name)) conflicts.push(variable);
-    const parsed = flag.kind === "boolean" ? truth(value) : attempt(() => parseValue(flag, value));
+    const parsed = flag.kind === "boolean" ? parseBooleanOrFalse(value) : tryParse(() => parseValue(flag, value));
     if (parsed !== undefined) values.set(name, parsed);
   }
   const unknown = Object.keys(env).filter((name) => name.startsWith("ETCDCTL_") && !names.has(name));
   return { values, conflicts, unknown };
 }
 
-function truth(value: string): boolean {
-  return attempt(() => parseBoolean(value)) ?? false;
+function parseBooleanOrFalse(value: string): boolean {
+  return tryParse(() => parseBoolean(value)) ?? false;
 }
 
 /** Returns the result of `parse`, or undefined if it throws InputError. */
-export function attempt<Value>(parse: () => Value): Value | undefined {
+export function tryParse<Value>(parse: () => Value): Value | undefined {
   try {
     return parse();
   } catch (error) {

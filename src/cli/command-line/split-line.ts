@@ -2,7 +2,7 @@
  * Splits a line into words like a POSIX shell: whitespace, quotes, backslashes, comments, and ~ for the home directory. Other shell syntax,
  * such as pipes and variables, is rejected so that no line means something different than in a shell. No I/O.
  */
-import { InputError } from "../../base/go.js";
+import { InputError } from "../../base/go-formats.js";
 
 /** The quote or escape that is still open at the end of the line. */
 type Open = "'" | '"' | "\\" | undefined;
@@ -15,7 +15,7 @@ export interface SplitLine {
 }
 
 /** Splits a complete line. Throws InputError for unsupported shell syntax or an unclosed quote. */
-export function wordsOf(line: string, home = ""): readonly string[] {
+export function splitShellWords(line: string, home = ""): readonly string[] {
   const { words, open } = splitLine(line, home);
   if (open === "\\") throw new InputError("the line ends with a backslash");
   if (open !== undefined) throw new InputError(`unclosed quote: ${open}`);
@@ -28,7 +28,7 @@ export function splitLine(line: string, home = ""): SplitLine {
 }
 
 /** Escapes a word with backslashes so that it parses as one word. */
-export function typedWord(word: string): string {
+export function escapeWord(word: string): string {
   if (word === "") return "''";
   return word.replace(/[^\w@%+=:,./*?[\]{}!^-]/gu, (character) =>
     character > "\u007f" ? character : `\\${character}`,
@@ -81,7 +81,7 @@ class Splitter {
     else if (character === '"') this.doublyQuoted();
     else if (character === "\\") this.escaped();
     else if (isFirst && /^~(?:[/\s]|$)/.test(rest)) this.word = this.home === "" ? "~" : this.home;
-    else if (special.includes(character) || expanded.test(rest)) throw shellOnly(character);
+    else if (special.includes(character) || expanded.test(rest)) throw unsupportedSyntax(character);
     else this.word += character;
   }
 
@@ -98,7 +98,7 @@ class Splitter {
       const character = this.line[this.at] ?? "";
       if (character === '"') return;
       if (character === "`" || expanded.test(this.line.slice(this.at).replace(/^\$["']/, "$ ")))
-        throw shellOnly(character);
+        throw unsupportedSyntax(character);
       const following = this.line[this.at + 1] ?? "";
       const isEscape = character === "\\" && following !== "" && '"\\$`'.includes(following);
       if (isEscape) this.at++;
@@ -115,6 +115,6 @@ class Splitter {
   }
 }
 
-function shellOnly(character: string): InputError {
+function unsupportedSyntax(character: string): InputError {
   return new InputError(`shell syntax ${character} is not supported: put it in single quotes to use it literally`);
 }

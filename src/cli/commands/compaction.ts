@@ -1,6 +1,7 @@
 /** `compaction`: drops the history before a revision. */
-import { InputError, parseInteger } from "../../base/go.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
+
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { InputError, parseInteger } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean } from "../command-line/flags.js";
 import { writeOut } from "../terminal/streams.js";
@@ -17,7 +18,7 @@ export default class Compaction extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: { physical } }: Call<typeof flags>): Promise<void> {
     const [text] = args;
     if (text === undefined || args.length !== 1) throw badArguments("compaction command needs 1 argument");
-    const revision = revisionOf(text);
+    const revision = parseRevision(text);
     await using session = await this.connect();
     await session.raw.kv.compact({ revision, physical }, session.deadline());
     await writeOut(`compacted revision ${revision}\n`);
@@ -25,7 +26,7 @@ export default class Compaction extends BaseCommand<typeof flags> {
 }
 
 /** Parses the revision. Unlike other invalid arguments, an invalid revision exits with code 1. */
-function revisionOf(text: string): bigint {
+function parseRevision(text: string): bigint {
   try {
     return parseInteger(text, { base: 10, sign: "signed" });
   } catch (error) {

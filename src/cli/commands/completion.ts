@@ -23,8 +23,8 @@ export default class Completion extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    const answer = scriptFor(args, { name: "litectl", prefix: [] }, "etcdctl");
-    if (answer.kind === "refused") throw await this.refusal(answer.message);
-    await writeOut(answer.text);
+    const result = scriptFor(args, { name: "litectl", prefix: [] }, "etcdctl");
+    if (result.kind === "refused") throw await this.usageError(result.message);
+    await writeOut(result.text);
   }
 }

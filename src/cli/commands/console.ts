@@ -1,15 +1,16 @@
 /** `console`: serves the web console. etcdctl has no such command. */
-import { aborted, interruption } from "../../base/signals.js";
+
+import type { NamedContext } from "../../admin/connection/contexts.js";
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import { isSystemError } from "../../base/system-errors.js";
-import type { Clusters, ClustersPlan } from "../../console/host/clusters.js";
-import type { Console, Serving } from "../../console/host/serve.js";
-import type { NamedContext } from "../../explore/connection/contexts.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
+import type { Clusters, ClustersOptions } from "../../console/host/clusters.js";
+import type { Console, ServeOptions } from "../../console/host/serve.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
-import { remark } from "../output/person-or-pipe.js";
+import { printNote } from "../output/report.js";
 import type { Session } from "../session/session.js";
-import { hasScreen, openBrowser } from "../terminal/browser.js";
+import { hasDisplay, openBrowser } from "../terminal/browser.js";
 
 const flags = {
   "link-port": integer("port that redirects shared links to this console; 0 disables it", {
@@ -42,22 +43,22 @@ export default class ConsoleCommand extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
-    const wishes = wishesOf(args, values);
+    const options = parseOptions(args, values);
     await using session = await this.connect("report");
-    const connect = values["no-contexts"] ? undefined : (context: NamedContext) => sessionIn(context, session);
-    await show(session, { separator: values.separator, canWrite: values.write, connect }, wishes);
+    const connect = values["no-contexts"] ? undefined : (context: NamedContext) => openContextSession(context, session);
+    await show(session, { separator: values.separator, canWrite: values.write, connect }, options);
   }
 }
 
-interface Wishes extends Serving {
+interface ConsoleOptions extends ServeOptions {
   readonly linkPort: number;
-  readonly opens: boolean;
+  readonly opensBrowser: boolean;
   /** The parts of the URL before and after the secret that open the console at a linked key. */
-  readonly link: { readonly query: string; readonly place: string };
+  readonly link: { readonly query: string; readonly route: string };
 }
 
 /** Throws Failure (128). */
-function wishesOf(args: readonly string[], values: FlagValues<typeof flags>): Wishes {
+function parseOptions(args: readonly string[], values: FlagValues<typeof flags>): ConsoleOptions {
   const link = /^[^?#]*(\?context=[\w.-]+)?#(\/\w+\/[\w%/.!~*'()-]*)$/.exec(args[0] ?? "");
   if (args.length > (link === null ? 0 : 1)) {
     throw badArguments("console takes only a link to a key as its argument: select the cluster with --endpoints");
@@ -74,45 +75,45 @@ function wishesOf(args: readonly string[], values: FlagValues<typeof flags>): Wi
     port: Number(values.port),
     url: isAddress ? new URL(values.url.replace(/\/?$/, "/")) : undefined,
     linkPort: Number(values["link-port"]),
-    opens: !values["no-open"],
-    link: { query: link?.[1] ?? "", place: link?.[2] ?? "" },
+    opensBrowser: !values["no-open"],
+    link: { query: link?.[1] ?? "", route: link?.[2] ?? "" },
   };
 }
 
 /** Opens a session for another context. Throws Failure if that would prompt for a password, or if the login fails. */
-async function sessionIn({ name, user, passwordCommand }: NamedContext, first: Session): Promise<Session> {
+async function openContextSession({ name, user, passwordCommand }: NamedContext, first: Session): Promise<Session> {
   if (user !== undefined && passwordCommand === undefined) {
-    const way = `set a --password-command for it, or run litectl --context ${name} console`;
-    throw new Failure(ExitCode.BadConnection, `context ${name} needs the password of ${user}: ${way}`);
+    const hint = `set a --password-command for it, or run litectl --context ${name} console`;
+    throw new Failure(ExitCode.BadConnection, `context ${name} needs the password of ${user}: ${hint}`);
   }
-  const { openContext } = await import("../transfer/key-move.js");
+  const { openContext } = await import("../transfer/destination.js");
   return await openContext(first, name);
 }
 
 /** Serves the console, prints its URL and opens it, then waits for a signal. Throws Failure if the port is in use. */
-async function show(session: Session, plan: Omit<ClustersPlan, "cluster">, wishes: Wishes): Promise<void> {
+async function show(session: Session, plan: Omit<ClustersOptions, "cluster">, options: ConsoleOptions): Promise<void> {
   const { Clusters: ClustersClass } = await import("../../console/host/clusters.js");
-  const { putUpSignpost } = await import("../../console/host/signpost.js");
+  const { startRedirectServer } = await import("../../console/host/redirect-server.js");
   await using clusters = new ClustersClass({ cluster: session, ...plan });
-  await clusters.answersFor("");
-  await using served = await serve(clusters, wishes);
-  const { linkPort, url, link } = wishes;
-  const hasSignpost = linkPort !== 0 && url === undefined;
-  using _ = hasSignpost ? putUpSignpost(linkPort, served.page) : undefined;
-  if (hasSignpost) clusters.linkBase = `http://127.0.0.1:${linkPort}/`;
-  const address = `${served.page}${link.query}#${served.secret}${link.place}`;
+  await clusters.handlersFor("");
+  await using served = await serve(clusters, options);
+  const { linkPort, url, link } = options;
+  const hasRedirect = linkPort !== 0 && url === undefined;
+  using _ = hasRedirect ? startRedirectServer(linkPort, served.page) : undefined;
+  if (hasRedirect) clusters.linkBase = `http://127.0.0.1:${linkPort}/`;
+  const address = `${served.page}${link.query}#${served.secret}${link.route}`;
   await session.print({ kind: "report", text: `${address}\n`, data: { address } });
-  const power = plan.canWrite
+  const modeText = plan.canWrite
     ? "The console can change keys."
     : "The console is read-only; use --write to allow changes.";
-  await remark(session, `${power} Press Ctrl-C to stop it.`);
-  const signal = interruption();
-  const forget = wishes.opens && session.isForPerson && hasScreen() ? openBrowser(address) : undefined;
+  await printNote(session, `${modeText} Press Ctrl-C to stop it.`);
+  const signal = abortOnInterrupt();
+  const cleanUp = options.opensBrowser && session.isHumanReadable && hasDisplay() ? openBrowser(address) : undefined;
   await aborted(signal);
-  forget?.();
+  cleanUp?.();
 }
 
-async function serve(clusters: Clusters, serving: Serving): Promise<Console> {
+async function serve(clusters: Clusters, serving: ServeOptions): Promise<Console> {
   const { serveConsole } = await import("../../console/host/serve.js");
   try {
     return await serveConsole(clusters, serving);

@@ -1,10 +1,11 @@
 /** `copy`: copies a key or a prefix. `move` takes the same arguments. etcdctl has no such command. */
-import { bytesOf, goQuote } from "../../base/go.js";
-import { badArguments } from "../../explore/failure.js";
-import type { Relocation } from "../../explore/transfer/relocation.js";
+
+import { badArguments } from "../../admin/failure.js";
+import type { Relocation } from "../../admin/transfer/copy-and-move.js";
+import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, type FlagValues } from "../command-line/flags.js";
-import { destContextFlag, endsInName, openDestination, openToChange } from "../transfer/key-move.js";
+import { destContextFlag, endsInName, openDestination, openDestinationForWrite } from "../transfer/destination.js";
 
 export const relocationFlags = {
   "dry-run": boolean("report what would change without writing"),
@@ -35,12 +36,12 @@ export default class Copy extends BaseCommand<typeof copyFlags> {
   protected readonly tables = { own: copyFlags };
 
   protected async execute({ args, flags: values }: Call<typeof copyFlags>): Promise<void> {
-    const isElsewhere = values["dest-context"] !== "";
-    const relocation = relocationOf(args, values, isElsewhere ? "elsewhere" : "copy");
+    const isOtherCluster = values["dest-context"] !== "";
+    const relocation = parseRelocation(args, values, isOtherCluster ? "elsewhere" : "copy");
     await using session = await this.connect("report");
     const { relocate } = await import("../transfer/copy-and-move.js");
-    if (!isElsewhere) return await relocate(session, relocation);
-    const open = values["dry-run"] ? openDestination : openToChange;
+    if (!isOtherCluster) return await relocate(session, relocation);
+    const open = values["dry-run"] ? openDestination : openDestinationForWrite;
     await using destination = await open(session, undefined, values);
     await relocate(session, relocation, destination);
   }
@@ -50,23 +51,23 @@ export default class Copy extends BaseCommand<typeof copyFlags> {
  * Parses the arguments of `copy` and `move`. "elsewhere" is a copy to another cluster. Throws Failure (128) for an invalid source or
  * destination.
  */
-export function relocationOf(
+export function parseRelocation(
   args: readonly string[],
   flags: FlagValues<typeof relocationFlags>,
   how: Relocation["kind"] | "elsewhere",
 ): Relocation {
-  const isElsewhere = how === "elsewhere";
-  const kind = isElsewhere ? "copy" : how;
-  const [from, typed = isElsewhere ? from : undefined] = args;
+  const isOtherCluster = how === "elsewhere";
+  const kind = isOtherCluster ? "copy" : how;
+  const [from, typed = isOtherCluster ? from : undefined] = args;
   if (from === undefined || typed === undefined || args.length > 2)
     throw badArguments(`${kind} takes two keys: FROM TO`);
   const to = flags.prefix && from.endsWith("/") && endsInName(typed) ? `${typed}/` : typed;
   if (!flags.prefix && (from === "" || to === "")) throw badArguments("a key cannot be empty");
-  if (!isElsewhere) checkNames(from, to, flags.prefix);
+  if (!isOtherCluster) checkNames(from, to, flags.prefix);
   return {
     kind,
     range: flags.prefix ? "prefix" : "key",
-    move: { prefix: bytesOf(from), destPrefix: bytesOf(to) },
+    move: { prefix: byteTextToBytes(from), destPrefix: byteTextToBytes(to) },
     existing: flags.overwrite ? "overwrite" : "refuse",
     leases: flags["no-leases"] ? "drop" : "keep",
     mode: flags["dry-run"] ? "look" : "write",

@@ -1,6 +1,7 @@
 /** `defrag`: releases the unused disk space in each member's database. */
-import { formatDuration } from "../../base/go.js";
-import { ExitCode, quietFailure } from "../../explore/failure.js";
+
+import { ExitCode, quietFailure } from "../../admin/failure.js";
+import { formatDuration } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean } from "../command-line/flags.js";
 import { chosenEndpoints, elapsedNs } from "../session/each-endpoint.js";

@@ -1,9 +1,9 @@
 /** `del`: removes a key or a range of keys. `txn` takes the same flags and arguments in its request lines. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { goQuote } from "../../base/go.js";
-import { counted } from "../../base/shown-numbers.js";
-import { badArguments } from "../../explore/failure.js";
+import { badArguments } from "../../admin/failure.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { boolean, type FlagTable, type FlagValues } from "../command-line/flags.js";
@@ -37,11 +37,11 @@ export default class Del extends BaseCommand<typeof commandFlags> {
   protected readonly tables = { own: commandFlags };
 
   protected async execute({ args, flags: given }: Call<typeof commandFlags>): Promise<void> {
-    const { request, warning } = deletion(args, given);
+    const { request, warning } = parseDeletion(args, given);
     if (given["dry-run"]) {
       await using session = await this.connect("report");
-      const { rehearseDeletion } = await import("../tasks/dry-run.js");
-      return await rehearseDeletion(session, request);
+      const { dryRunDeletion } = await import("../tasks/dry-run.js");
+      return await dryRunDeletion(session, request);
     }
     if (warning !== undefined) {
       await writeError(warning);
@@ -49,27 +49,27 @@ export default class Del extends BaseCommand<typeof commandFlags> {
     }
     await using session = await this.connect("deleteRange");
     const response = await session.raw.kv.deleteRange(request, session.deadline());
-    if (!session.isForPerson || request.rangeEnd.length === 0) {
+    if (!session.isHumanReadable || request.rangeEnd.length === 0) {
       return await session.print({ kind: "deleteRange", response });
     }
-    const deleted = counted(Number(response.deleted), "key");
+    const deleted = formatCount(Number(response.deleted), "key");
     await writeOut(`Deleted ${deleted} from ${session.endpoints.join(",")}\n`);
     const { header, prevKvs: kvs } = response;
     await session.print({ kind: "range", response: { header, kvs, more: false, count: response.deleted } });
     if (response.deleted > 0n && (given.prefix || args[0] === "")) {
-      const { remark } = await import("../output/person-or-pipe.js");
-      await remark(session, wayBack(session, args[0] ?? "", (header?.revision ?? 0n) - 1n));
+      const { printNote } = await import("../output/report.js");
+      await printNote(session, restoreHint(session, args[0] ?? "", (header?.revision ?? 0n) - 1n));
     }
   }
 }
 
 /** Returns a hint with the command that restores the deleted prefix. */
-function wayBack({ context, endpoints, given }: Session, prefix: string, revision: bigint): string {
+function restoreHint({ context, endpoints, given }: Session, prefix: string, revision: bigint): string {
   // Omit `--endpoints` if its variable is set, because setting both is an error.
-  const isAimed = given.has("endpoints") && process.env["ETCDCTL_ENDPOINTS"] === undefined;
-  const aim = isAimed ? ["--endpoints", endpoints.join(",")] : [];
-  const place = context === undefined ? aim : ["--context", context.name];
-  const words = ["litectl", "revert", "--prefix", prefix, "--to", String(revision), ...place];
+  const hasEndpointsFlag = given.has("endpoints") && process.env["ETCDCTL_ENDPOINTS"] === undefined;
+  const endpointFlags = hasEndpointsFlag ? ["--endpoints", endpoints.join(",")] : [];
+  const targetFlags = context === undefined ? endpointFlags : ["--context", context.name];
+  const words = ["litectl", "revert", "--prefix", prefix, "--to", String(revision), ...targetFlags];
   return `To restore the keys before the next compaction (except locks and keys whose lease has ended), run: ${words.map(shellWord).join(" ")}`;
 }
 
@@ -87,7 +87,7 @@ interface Deletion {
 }
 
 /** Builds the request from the arguments and flags. Throws Failure if they are invalid. */
-export function deletion(args: readonly string[], flags: FlagValues<typeof deleteFlags>): Deletion {
+export function parseDeletion(args: readonly string[], flags: FlagValues<typeof deleteFlags>): Deletion {
   const [key, end] = args;
   if (key === undefined || args.length > 2) {
     throw badArguments("del command needs one argument as key and an optional argument as range_end");

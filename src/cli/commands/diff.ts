@@ -1,21 +1,21 @@
 /** `diff`: compares the keys of two clusters, or of two revisions of one cluster. etcdctl has no such command. */
 
-import { counted } from "../../base/shown-numbers.js";
-import { badArguments, ExitCode, quietFailure } from "../../explore/failure.js";
-import type { Comparison, ComparisonState } from "../../explore/keys/comparison.js";
-import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
+import { badArguments, ExitCode, quietFailure } from "../../admin/failure.js";
+import type { Comparison, ComparisonState } from "../../admin/keys/comparison.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../command.js";
 import { atFlag, boolean, integer, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
-import { harmlessLine } from "../terminal/control-characters.js";
+import { escapeToOneLine } from "../terminal/control-characters.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import {
-  comparisonOf,
+  createComparison,
   destinationAddress,
   destinationFlags,
-  keyMoveOf,
   moveFlags,
   openDestination,
-} from "../transfer/key-move.js";
+  parseKeyMove,
+} from "../transfer/destination.js";
 
 const flags = {
   at: atFlag,
@@ -47,28 +47,28 @@ export default class DiffCommand extends BaseCommand<typeof flags> {
     try {
       await super.run();
     } catch (error) {
-      throw await asTrouble(error);
+      throw await toErrorExitCode(error);
     }
     if (this.isDifferent) throw quietFailure(ExitCode.Error);
   }
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
-    const isWithPast = values.at !== "" || values.rev !== 0n;
-    const isElsewhere = args.length > 0 || values["dest-context"] !== "" || !isWithPast;
+    const isHistorical = values.at !== "" || values.rev !== 0n;
+    const hasDestination = args.length > 0 || values["dest-context"] !== "" || !isHistorical;
     const missing = "diff takes one destination argument, or --at or --rev to compare with an earlier revision";
     if (args.length > 1) throw badArguments(missing);
-    const address = isElsewhere ? destinationAddress(args[0], values, missing) : undefined;
-    const move = keyMoveOf(values);
-    const then = await this.lookBack({ revision: values.rev, at: values.at });
+    const address = hasDestination ? destinationAddress(args[0], values, missing) : undefined;
+    const move = parseKeyMove(values);
+    const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using source = await this.connect("difference");
-    await using other = isElsewhere ? await openDestination(source, address, values) : undefined;
-    const plan = { ...move, withLeases: values.leases, revision: await then(source) };
-    const { readersOfBoth } = await import("../session/readable-keys.js");
-    const readers = await readersOfBoth(source, other ?? source, move);
-    const diff = await comparisonOf(source, other ?? source, plan, readers);
+    await using other = hasDestination ? await openDestination(source, address, values) : undefined;
+    const plan = { ...move, withLeases: values.leases, revision: await resolveRevision(source) };
+    const { comparisonReaders } = await import("../session/readable-keys.js");
+    const readers = await comparisonReaders(source, other ?? source, move);
+    const diff = await createComparison(source, other ?? source, plan, readers);
     await report(source, diff);
     const { state } = diff;
-    await source.print({ kind: "summary", message: sentence(state), counts: { ...state } });
+    await source.print({ kind: "summary", message: formatSummary(state), counts: { ...state } });
     this.isDifferent = state.missing + state.surplus + state.changed > 0;
   }
 }
@@ -82,8 +82,8 @@ async function report(session: Session, diff: Comparison): Promise<void> {
   for await (const differences of diff.run()) {
     if (differences.length > 0) progress.clear();
     for (const { difference, key } of differences) {
-      const isEscaped = session.isForPerson && !session.values.hex;
-      await session.print({ kind: "difference", difference, key: isEscaped ? Buffer.from(harmlessLine(key)) : key });
+      const isEscaped = session.isHumanReadable && !session.values.hex;
+      await session.print({ kind: "difference", difference, key: isEscaped ? Buffer.from(escapeToOneLine(key)) : key });
     }
   }
 }
@@ -92,9 +92,9 @@ function comparedKeys({ same, missing, surplus, changed }: ComparisonState): num
   return same + missing + surplus + changed;
 }
 
-function sentence(state: ComparisonState): string {
+function formatSummary(state: ComparisonState): string {
   const { same, missing, surplus, changed } = state;
-  if (comparedKeys(state) === same) return `${counted(same, "key")} compared, all identical`;
+  if (comparedKeys(state) === same) return `${formatCount(same, "key")} compared, all identical`;
   const parts = [`${missing} missing`, `${surplus} surplus`, `${changed} changed`];
-  return `${counted(comparedKeys(state), "key")} compared: ${same} identical, ${parts.join(", ")}`;
+  return `${formatCount(comparedKeys(state), "key")} compared: ${same} identical, ${parts.join(", ")}`;
 }

@@ -1,17 +1,18 @@
 /** `doctor`: checks a cluster for common problems. */
-import { bytesOf } from "../../base/go.js";
-import { counted } from "../../base/shown-numbers.js";
-import { badArguments, quietFailure } from "../../explore/failure.js";
-import type { Diagnosis, Named } from "../../explore/health/diagnosis.js";
-import type { Unseen } from "../../explore/health/facts.js";
-import { listed } from "../../explore/health/judging.js";
-import type { ReportData } from "../../explore/values/report-json.js";
-import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
-import { columnsOf, filled } from "../output/help.js";
+
+import { badArguments, quietFailure } from "../../admin/failure.js";
+import { listed } from "../../admin/health/check.js";
+import type { Diagnosis, Named } from "../../admin/health/diagnosis.js";
+import type { SkippedCheck } from "../../admin/health/facts.js";
+import type { ReportData } from "../../admin/values/report-json.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../command.js";
+import { maxLineWidth, wrapParagraphs } from "../output/help.js";
 import { type ResultOf } from "../output/results.js";
-import type { Session, SessionFacts } from "../session/session.js";
-import { painted } from "../terminal/colours.js";
-import { escapeLineFeeds, harmless } from "../terminal/control-characters.js";
+import type { Session, SessionConfig } from "../session/session.js";
+import { styled } from "../terminal/colours.js";
+import { escapeControls, escapeLineFeeds } from "../terminal/control-characters.js";
 import { ProgressLine } from "../terminal/progress-line.js";
 import { writeStyled } from "../terminal/streams.js";
 
@@ -41,15 +42,15 @@ and "members" is 0 if the number is unknown.`;
     try {
       await super.run();
     } catch (error) {
-      throw await asTrouble(error);
+      throw await toErrorExitCode(error);
     }
     if (this.exitCode !== 0) throw quietFailure(this.exitCode);
   }
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     if (args.length > 0) throw badArguments("doctor takes no arguments: select the cluster with --endpoints");
-    const { examine, examineWithoutLogin } = await import("../../explore/health/diagnosis.js");
-    const facts = await this.sessionFacts("report");
+    const { examine, examineWithoutLogin } = await import("../../admin/health/diagnosis.js");
+    const facts = await this.sessionConfig("report");
     let isExamined = false;
     try {
       await using session = await this.connect("report", facts);
@@ -68,29 +69,29 @@ and "members" is 0 if the number is unknown.`;
   }
 
   private async show(session: Session, diagnosis: Diagnosis): Promise<void> {
-    await (session.isForPerson ? writeStyled(styledText(diagnosis)) : session.print(reportOf(diagnosis)));
-    this.exitCode = exitCodeOf(diagnosis);
+    await (session.isHumanReadable ? writeStyled(styledText(diagnosis)) : session.print(toReport(diagnosis)));
+    this.exitCode = diagnosisExitCode(diagnosis);
   }
 }
 
 const progressText = (): string => "checking the members";
 
 /** Removes the user, and also `--member`, which needs the member list. */
-function withoutLogin(facts: SessionFacts): SessionFacts {
+function withoutLogin(facts: SessionConfig): SessionConfig {
   const given = new Map([...facts.given].filter(([name]) => name !== "member"));
   return { ...facts, given, values: { ...facts.values, user: "" } };
 }
 
 /** Returns 0 if the cluster is healthy, 1 if something needs attention, and 2 if its health could not be determined. */
-export function exitCodeOf({ findings, isOpen }: Diagnosis): 0 | 1 | 2 {
+export function diagnosisExitCode({ findings, isOpen }: Diagnosis): 0 | 1 | 2 {
   if (findings.length > 0) return 1;
   return isOpen ? 2 : 0;
 }
 
-export function reportOf(diagnosis: Diagnosis): ResultOf<"report"> {
+export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
   const { findings, unseen, memberCount } = diagnosis;
   const data: ReportData = {
-    well: exitCodeOf(diagnosis) === 0,
+    well: diagnosisExitCode(diagnosis) === 0,
     members: memberCount,
     findings: findings.map(({ name, level, member, what, meaning, help }) => {
       return { name, level, member, what, meaning, help };
@@ -100,7 +101,7 @@ export function reportOf(diagnosis: Diagnosis): ResultOf<"report"> {
   const rows = findings.map(({ level, name, member = "", what }) => [level, name, member, what]);
   return {
     kind: "report",
-    text: textOf(diagnosis, (_, text) => text),
+    text: formatDiagnosis(diagnosis, (_, text) => text),
     data,
     table: { columns: ["LEVEL", "NAME", "MEMBER", "FINDING"], rows },
   };
@@ -108,38 +109,38 @@ export function reportOf(diagnosis: Diagnosis): ResultOf<"report"> {
 
 /** Formats the diagnosis for `writeStyled`, word-wrapped to the terminal width. */
 export function styledText(diagnosis: Diagnosis): string {
-  const columns = columnsOf("stdout");
-  return textOf(diagnosis, (paint, text) => {
-    const lines = folded(escapeLineFeeds(text), columns);
-    return paint === undefined ? harmless(bytesOf(lines)) : painted(paint, lines);
+  const columns = maxLineWidth("stdout");
+  return formatDiagnosis(diagnosis, (paint, text) => {
+    const lines = wrapText(escapeLineFeeds(text), columns);
+    return paint === undefined ? escapeControls(byteTextToBytes(lines)) : styled(paint, lines);
   });
 }
 
-const solidBlank = "\u00a0";
+const nonBreakingSpace = "\u00a0";
 
 /** Wraps text, keeping each quoted litectl command on one line where possible so that it can be copied. */
-function folded(text: string, columns: number): string {
-  const solid = text.replaceAll(/'litectl [^']*'/g, (command) => command.replaceAll(" ", solidBlank));
-  return filled(solid, columns, 2).replaceAll(solidBlank, " ");
+function wrapText(text: string, columns: number): string {
+  const unbreakable = text.replaceAll(/'litectl [^']*'/g, (command) => command.replaceAll(" ", nonBreakingSpace));
+  return wrapParagraphs(unbreakable, columns, 2).replaceAll(nonBreakingSpace, " ");
 }
 
 /** Applies a colour to text; undefined leaves it plain. */
 type Paint = (paint: "red" | "yellow" | "green" | "dim" | undefined, text: string) => string;
 
-function textOf(diagnosis: Diagnosis, paint: Paint): string {
+function formatDiagnosis(diagnosis: Diagnosis, paint: Paint): string {
   const found = diagnosis.findings.map(({ name, level, what, meaning, help }) => {
     const head = `${paint(level === "critical" ? "red" : "yellow", level)} ${paint("dim", name)}`;
     const lines = [`${what}.`, meaning, help].map((line) => paint(undefined, `  ${line}`));
     return `${head}\n${lines.join("\n")}\n`;
   });
-  const unseen = unseenLines(diagnosis.unseen).map((line) => paint("dim", line));
+  const unseen = skippedCheckLines(diagnosis.unseen).map((line) => paint("dim", line));
   return [...found, ...(unseen.length === 0 ? [] : [`${unseen.join("\n")}\n`]), `${summary(diagnosis, paint)}\n`].join(
     "",
   );
 }
 
 /** Lists the skipped checks, one line per reason. */
-function unseenLines(unseen: readonly Named<Unseen>[]): readonly string[] {
+function skippedCheckLines(unseen: readonly Named<SkippedCheck>[]): readonly string[] {
   const names = new Map<string, string[]>();
   for (const { name, member, why } of unseen) {
     const reason = `${member === undefined ? "" : `${member}, `}${why}`;
@@ -150,14 +151,14 @@ function unseenLines(unseen: readonly Named<Unseen>[]): readonly string[] {
 
 function summary(diagnosis: Diagnosis, paint: Paint): string {
   const { findings, memberCount } = diagnosis;
-  const members = memberCount === 0 ? "The cluster" : counted(memberCount, "member");
+  const members = memberCount === 0 ? "The cluster" : formatCount(memberCount, "member");
   const critical = findings.filter(({ level }) => level === "critical").length;
   const warnings = findings.length - critical;
   const parts = [
     ...(critical === 0 ? [] : [`${critical} critical`]),
-    ...(warnings === 0 ? [] : [counted(warnings, "warning")]),
+    ...(warnings === 0 ? [] : [formatCount(warnings, "warning")]),
   ];
   if (parts.length > 0) return `${members}: ${listed(parts)}.`;
-  if (exitCodeOf(diagnosis) === 0) return paint("green", `${members}: no problems found.`);
+  if (diagnosisExitCode(diagnosis) === 0) return paint("green", `${members}: no problems found.`);
   return `${members}: some checks could not run; the others found no problems.`;
 }

@@ -1,18 +1,19 @@
 /** `edit`: opens a value in the user's editor and writes it back. etcdctl has no such command. */
-import { bytesOf, byteText, goQuote } from "../../base/go.js";
+
+import { badArguments, badFeature, ExitCode, Failure } from "../../admin/failure.js";
+import { apply, isSameValue, type KeyChange, type State } from "../../admin/keys/key-change.js";
+import type { Merged } from "../../admin/values/merge.js";
+import { type EditedForm, editedForm } from "../../admin/values/one-line-json.js";
+import { readableText } from "../../admin/values/report-json.js";
+import type { Syntax } from "../../admin/values/syntax.js";
+import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import type { ConflictError } from "../../client/index.js";
-import { badArguments, badFeature, ExitCode, Failure } from "../../explore/failure.js";
-import { apply, isSameValue, type KeyChange, type State } from "../../explore/keys/key-change.js";
-import type { Merged } from "../../explore/values/merge.js";
-import { type EditedForm, editedForm } from "../../explore/values/one-line-json.js";
-import { textOf } from "../../explore/values/report-json.js";
-import type { Syntax } from "../../explore/values/syntax.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
-import { changeLines, report, stateOf } from "../tasks/key-change.js";
+import { changeLines, readKeyState, report } from "../tasks/key-change.js";
 import { chosenEditor, Draft } from "../terminal/editor.js";
-import { canAnswer, confirm, wantsAgain } from "../terminal/questions.js";
+import { canPrompt, confirm, confirmRetry } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
 
 const flags = {
@@ -42,10 +43,10 @@ export default class Edit extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const [key] = args;
     if (key === undefined || key === "" || args.length !== 1) throw badArguments("edit takes one key");
-    const editor = chosenEditor() ?? (canAnswer() ? "vi" : undefined);
+    const editor = chosenEditor() ?? (canPrompt() ? "vi" : undefined);
     if (editor === undefined) throw badArguments("vi needs a terminal: set EDITOR to a program that edits the file");
     await using session = await this.connect("report");
-    await editKey(session, bytesOf(key), {
+    await editKey(session, byteTextToBytes(key), {
       editor,
       syntax: values["skip-syntax-check"] ? "ignore" : "keep",
       mode: values["dry-run"] ? "look" : "write",
@@ -64,32 +65,32 @@ interface EditOptions {
 
 /** Edits a key. Throws Failure, whose message includes the draft's path if the draft has unsaved changes. */
 export async function editKey(session: Session, key: Uint8Array, options: EditOptions): Promise<void> {
-  const before = await stateOf(session, key);
-  const text = textOf(before?.value ?? new Uint8Array());
-  if (text === undefined) throw badFeature(`the value of ${goQuote(key)} is not text. ${insteadOfEditing}`);
-  const { syntaxOf } = await import("../../explore/values/syntax.js");
-  const syntax = options.syntax === "keep" ? await syntaxOf(text) : undefined;
+  const before = await readKeyState(session, key);
+  const text = readableText(before?.value ?? new Uint8Array());
+  if (text === undefined) throw badFeature(`the value of ${goQuote(key)} is not text. ${binaryValueHint}`);
+  const { detectSyntax } = await import("../../admin/values/syntax.js");
+  const syntax = options.syntax === "keep" ? await detectSyntax(text) : undefined;
   const form = editedForm(text);
-  const draft = await Draft.create(Buffer.from(form.text), nameFor(key, syntax));
+  const draft = await Draft.create(Buffer.from(form.text), draftFileName(key, syntax));
   const task: Task = { form, syntax, editor: options.editor, draft };
   try {
-    const typed = await edited(task);
+    const typed = await editUntilValid(task);
     const after = before === undefined && typed === "" ? undefined : Buffer.from(form.stored(typed));
     await finish(session, { key, before, after }, { ...task, mode: options.mode });
   } catch (error) {
     throw await withDraft(session, error, task);
   }
   if (options.mode === "write") return await draft.remove();
-  const place = await settle(task);
-  if (place !== undefined) await writeError(place);
+  const draftNote = await keepOrRemoveDraft(task);
+  if (draftNote !== undefined) await writeError(draftNote);
 }
 
-const insteadOfEditing =
+const binaryValueHint =
   "Save it with 'litectl get KEY -w json | jq -r .kvs[0].value | base64 -d > FILE', edit the file with a suitable " +
   "program, and write it back with 'litectl put KEY < FILE'.";
 
 /** Returns the draft's file name: the last segment of the key, with an extension so that the editor detects the syntax. */
-function nameFor(key: Uint8Array, syntax: Syntax | undefined): string {
+function draftFileName(key: Uint8Array, syntax: Syntax | undefined): string {
   const name = byteText(key).split("/").at(-1) ?? "";
   return syntax === undefined || name.includes(".") ? name : `${name}.${syntax.toLowerCase()}`;
 }
@@ -103,37 +104,41 @@ interface Task {
 }
 
 /** Reopens the editor until the text is valid. Throws Failure (3) if the user gives up. */
-async function edited(task: Task, both?: Merged): Promise<string> {
+async function editUntilValid(task: Task, both?: Merged): Promise<string> {
   const { editor, draft } = task;
   for (;;) {
     await draft.edit(editor);
     const typed = Buffer.from(await draft.read()).toString();
-    const objection = await objectionTo(typed, task, both);
-    if (objection === undefined) return typed;
-    await writeError(`${objection.told}\nThe text is in ${draft.path}`);
-    if (await wantsAgain("Open the editor again?")) continue;
-    throw new Failure(ExitCode.InvalidInput, `${objection.why}, so nothing was written${objection.way}`);
+    const invalid = await validateEdit(typed, task, both);
+    if (invalid === undefined) return typed;
+    await writeError(`${invalid.message}\nThe text is in ${draft.path}`);
+    if (await confirmRetry("Open the editor again?")) continue;
+    throw new Failure(ExitCode.InvalidInput, `${invalid.reason}, so nothing was written${invalid.hint}`);
   }
 }
 
 /** The reason why the edited text cannot be written. */
-interface Objection {
-  readonly told: string;
-  readonly why: string;
-  readonly way: string;
+interface ValidationError {
+  readonly message: string;
+  readonly reason: string;
+  readonly hint: string;
 }
 
-async function objectionTo(typed: string, { form, syntax }: Task, both?: Merged): Promise<Objection | undefined> {
+async function validateEdit(
+  typed: string,
+  { form, syntax }: Task,
+  both?: Merged,
+): Promise<ValidationError | undefined> {
   if (both?.marks.some((mark) => typed.includes(mark)) === true) {
-    const told = "The text still contains conflict markers.";
-    return { told, why: "the conflict is unresolved", way: "" };
+    const message = "The text still contains conflict markers.";
+    return { message, reason: "the conflict is unresolved", hint: "" };
   }
   if (syntax === undefined || typed === form.text) return undefined;
-  const { syntaxProblem } = await import("../../explore/values/syntax.js");
+  const { syntaxProblem } = await import("../../admin/values/syntax.js");
   const problem = await syntaxProblem(syntax, typed);
   if (problem === undefined) return undefined;
-  const told = `The value was ${syntax}, but the edited text is not valid ${syntax}: ${problem}`;
-  return { told, why: `invalid ${syntax}`, way: " (use --skip-syntax-check to write it anyway)" };
+  const message = `The value was ${syntax}, but the edited text is not valid ${syntax}: ${problem}`;
+  return { message, reason: `invalid ${syntax}`, hint: " (use --skip-syntax-check to write it anyway)" };
 }
 
 async function finish(session: Session, change: KeyChange, task: Task & Pick<EditOptions, "mode">): Promise<void> {
@@ -147,7 +152,7 @@ async function finish(session: Session, change: KeyChange, task: Task & Pick<Edi
   } catch (error) {
     if (!session.isError(error, "Conflict")) throw error;
     const theirs = (error as ConflictError).current;
-    const next = await together(change, theirs, task);
+    const next = await mergeConcurrentChange(change, theirs, task);
     if (next !== undefined) return await finish(session, next, task);
     const problem = `${goQuote(change.key)} was changed while you edited it, so nothing was written`;
     throw new Failure(ExitCode.Error, problem, { cause: error });
@@ -158,33 +163,37 @@ async function finish(session: Session, change: KeyChange, task: Task & Pick<Edi
  * Resolves a concurrent change: merges automatically if the edits touch different lines, and otherwise opens both versions in the editor.
  * Returns undefined if the user gives up, if there is no terminal, or if one side deleted the key. Both changes have been printed by then.
  */
-async function together({ key, before, after }: KeyChange, theirs: State, task: Task): Promise<KeyChange | undefined> {
+async function mergeConcurrentChange(
+  { key, before, after }: KeyChange,
+  theirs: State,
+  task: Task,
+): Promise<KeyChange | undefined> {
   const [base, ours, others] = [before?.value, after, theirs?.value].map((value) => {
-    const text = value && textOf(value);
+    const text = value && readableText(value);
     return text === undefined ? undefined : editedForm(text).text;
   });
-  if (!canAnswer() || theirs === undefined || ours === undefined || others === undefined) {
+  if (!canPrompt() || theirs === undefined || ours === undefined || others === undefined) {
     await showBoth({ key, before, after }, theirs);
     return undefined;
   }
-  const { merged } = await import("../../explore/values/merge.js");
-  const { syntaxProblem } = await import("../../explore/values/syntax.js");
+  const { mergeTexts } = await import("../../admin/values/merge.js");
+  const { syntaxProblem } = await import("../../admin/values/syntax.js");
   const { form, syntax, draft } = task;
   const names = { ours: "yours", theirs: `theirs, revision ${theirs.modRevision}` };
-  const both = merged(base ?? "", ours, others, names);
-  const isSound =
+  const both = mergeTexts(base ?? "", ours, others, names);
+  const isCleanMerge =
     both.conflicts === 0 && (syntax === undefined || (await syntaxProblem(syntax, both.text)) === undefined);
   const name = goQuote(key);
-  if (isSound) {
+  if (isCleanMerge) {
     const next = { key, before: theirs, after: Buffer.from(form.stored(both.text)) };
     await writeError(`${name} was changed on other lines while you edited it. Merging would apply these changes:`);
     await writeError(changeLines(theirs.value, next.after).join("\n"));
     return (await confirm("Write this?")) === true ? next : undefined;
   }
   await showBoth({ key, before, after }, theirs);
-  if (!(await wantsAgain("Both changes affect the same lines. Open both versions in the editor?"))) return undefined;
+  if (!(await confirmRetry("Both changes affect the same lines. Open both versions in the editor?"))) return undefined;
   await draft.write(both.text);
-  return { key, before: theirs, after: Buffer.from(form.stored(await edited(task, both))) };
+  return { key, before: theirs, after: Buffer.from(form.stored(await editUntilValid(task, both))) };
 }
 
 /** Prints the concurrent change and the user's change. */
@@ -196,8 +205,8 @@ async function showBoth({ before, after }: KeyChange, theirs: State): Promise<vo
 }
 
 /** Keeps a draft with unsaved changes, converted to its stored form, and returns a message with its path. Deletes an unchanged draft. */
-async function settle({ draft, form }: Task): Promise<string | undefined> {
-  const left = await draft.remains();
+async function keepOrRemoveDraft({ draft, form }: Task): Promise<string | undefined> {
+  const left = await draft.readIfExists();
   const typed = left && Buffer.from(left).toString();
   if (typed === undefined || typed === form.text) {
     await draft.remove();
@@ -209,8 +218,8 @@ async function settle({ draft, form }: Task): Promise<string | undefined> {
 
 /** Adds the path of a draft with unsaved changes to the error. */
 async function withDraft(session: Session, error: unknown, task: Task): Promise<unknown> {
-  const place = await settle(task);
-  if (place === undefined) return error;
+  const draftNote = await keepOrRemoveDraft(task);
+  if (draftNote === undefined) return error;
   const { exitCode, message } = session.failure(error, ExitCode.Error);
-  return new Failure(exitCode, `${message}\n${place}`, { cause: error });
+  return new Failure(exitCode, `${message}\n${draftNote}`, { cause: error });
 }

@@ -1,12 +1,13 @@
 /** `elect`: campaigns in an election and stays leader until interrupted, or observes the election. */
-import { bytesOf } from "../../base/go.js";
-import { aborted, interruption } from "../../base/signals.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
+
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean } from "../command-line/flags.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import { leaders, QueuePlace } from "../tasks/lock-queue.js";
+import { leaders, QueueEntry } from "../tasks/lock-queue.js";
 
 const flags = { listen: boolean("observation mode", { short: "l" }) } as const;
 
@@ -25,7 +26,7 @@ export default class Elect extends BaseCommand<typeof flags> {
     if (listen && proposal !== undefined) throw badArguments("proposal given but -l is set");
     if (!listen && proposal === undefined) throw badArguments("no proposal argument but -l not set");
     await using session = await this.connect("range");
-    await (proposal === undefined ? observe(session, name) : campaign(session, name, bytesOf(proposal)));
+    await (proposal === undefined ? observe(session, name) : campaign(session, name, byteTextToBytes(proposal)));
   }
 }
 
@@ -33,13 +34,13 @@ export default class Elect extends BaseCommand<typeof flags> {
 const sessionTtl = 60;
 
 async function campaign(session: Session, name: string, proposal: Uint8Array): Promise<void> {
-  await using lease = await session.client.leases.grant(sessionTtl, withoutLimit);
-  const signal = interruption();
-  const queue = new QueuePlace(session.raw, name, lease);
+  await using lease = await session.client.leases.grant(sessionTtl, noDeadline);
+  const signal = abortOnInterrupt();
+  const queue = new QueueEntry(session.raw, name, lease);
   const { key } = await queue.reachFront(proposal, signal).catch((error: unknown) => {
     throw lease.signal.aborted ? sessionExpired() : error;
   });
-  await session.print({ kind: "range", response: await session.raw.kv.range({ key }, withoutLimit) });
+  await session.print({ kind: "range", response: await session.raw.kv.range({ key }, noDeadline) });
   const end = await Promise.race([aborted(signal), lease.lost]);
   if (end !== "interrupted") throw sessionExpired();
   await queue.leave();
@@ -50,7 +51,7 @@ function sessionExpired(): Failure {
 }
 
 async function observe(session: Session, name: string): Promise<void> {
-  const signal = interruption();
+  const signal = abortOnInterrupt();
   try {
     for await (const { header, leader } of leaders(session.raw, name, signal)) {
       await session.print({ kind: "range", response: { header, kvs: [leader], more: false, count: 0n } });

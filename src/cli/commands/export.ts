@@ -1,9 +1,10 @@
 /** `export`: writes the keys at one revision as JSON Lines, for `import` into another cluster. etcdctl has no such command. */
+
+import { badArguments } from "../../admin/failure.js";
+import type { ExportState } from "../../admin/transfer/export.js";
 import { isStandardOutput } from "../../base/file-names.js";
-import { bytesOf } from "../../base/go.js";
-import { counted } from "../../base/shown-numbers.js";
-import { badArguments } from "../../explore/failure.js";
-import type { ExportState } from "../../explore/transfer/export.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
@@ -36,9 +37,9 @@ export default class ExportCommand extends BaseCommand<typeof flags> {
     const [path] = args;
     if (args.length > 1) throw badArguments("export takes at most one file name");
     if (values.rev < 0n) throw badArguments("--rev must not be negative");
-    const then = await this.lookBack({ revision: values.rev, at: values.at });
+    const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("summary");
-    const plan = { ...values, rev: await then(session) };
+    const plan = { ...values, rev: await resolveRevision(session) };
     if (path === undefined || isStandardOutput(path)) {
       await run(session, plan, { sink: writeOut, onSignal: "dies" });
       return;
@@ -46,7 +47,7 @@ export default class ExportCommand extends BaseCommand<typeof flags> {
     const { writeLines } = await import("../transfer/export.js");
     const state = await writeLines(path, (sink) => run(session, plan, { sink, onSignal: "ends-itself" }));
     const { keys, leases, revision } = state;
-    const message = `Exported ${counted(keys, "key")} and ${counted(leases, "lease")} at revision ${revision} to ${path}`;
+    const message = `Exported ${formatCount(keys, "key")} and ${formatCount(leases, "lease")} at revision ${revision} to ${path}`;
     await session.print({ kind: "summary", message, counts: { keys, leases, revision } });
   }
 }
@@ -57,13 +58,13 @@ async function run(
   { auth, prefix, rev, times }: FlagValues<typeof flags>,
   { sink, onSignal }: { sink: (lines: string) => Promise<void>; onSignal: "dies" | "ends-itself" },
 ): Promise<ExportState> {
-  const { Export } = await import("../../explore/transfer/export.js");
-  const { readerBelow } = await import("../session/readable-keys.js");
-  const reader = await readerBelow(session, bytesOf(prefix));
+  const { Export } = await import("../../admin/transfer/export.js");
+  const { readerForPrefix } = await import("../session/readable-keys.js");
+  const reader = await readerForPrefix(session, byteTextToBytes(prefix));
   const lines = new Export(
     session,
     reader,
-    { prefix: bytesOf(prefix), revision: rev, withAuth: auth, withTimes: times },
+    { prefix: byteTextToBytes(prefix), revision: rev, withAuth: auth, withTimes: times },
     sink,
   );
   const meter = new Meter(String);

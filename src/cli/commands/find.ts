@@ -1,10 +1,11 @@
 /** `find`: searches keys by glob pattern and values by regular expression. etcdctl has no such command. */
-import { bytesOf, InputError } from "../../base/go.js";
-import { badArguments, ExitCode, quietFailure } from "../../explore/failure.js";
-import type { FindPlan, Found, Search } from "../../explore/keys/search.js";
-import { asTrouble, BaseCommand, type Call, oclifFlags } from "../command.js";
+
+import { badArguments, ExitCode, quietFailure } from "../../admin/failure.js";
+import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
+import { byteTextToBytes, InputError } from "../../base/go-formats.js";
+import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../command.js";
 import { atFlag, type FlagValues, integer, text } from "../command-line/flags.js";
-import { remark, type Told } from "../output/person-or-pipe.js";
+import { printNote, type ReportItem } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 
@@ -40,35 +41,35 @@ export default class Find extends BaseCommand<typeof flags> {
     try {
       await super.run();
     } catch (error) {
-      throw await asTrouble(error);
+      throw await toErrorExitCode(error);
     }
     if (this.isMissing) throw quietFailure(ExitCode.Error);
   }
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
-    const plan = await planOf(args, values);
-    const then = await this.lookBack({ revision: values.rev, at: values.at });
+    const plan = await parsePlan(args, values);
+    const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("report");
-    const { Search: SearchClass } = await import("../../explore/keys/search.js");
-    const { readerBelow } = await import("../session/readable-keys.js");
-    const reader = await readerBelow(session, bytesOf(plan.prefix + plan.pattern.start));
+    const { Search: SearchClass } = await import("../../admin/keys/search.js");
+    const { readerForPrefix } = await import("../session/readable-keys.js");
+    const reader = await readerForPrefix(session, byteTextToBytes(plan.prefix + plan.pattern.start));
     const limit = values.limit === 0n ? Number.POSITIVE_INFINITY : Number(values.limit);
-    this.isMissing = (await print(session, new SearchClass(reader, plan), limit, await then(session))) === 0;
-    if (this.isMissing) await remark(session, nothingFits(args[0] ?? "", plan));
+    this.isMissing = (await print(session, new SearchClass(reader, plan), limit, await resolveRevision(session))) === 0;
+    if (this.isMissing) await printNote(session, noMatchHint(args[0] ?? "", plan));
   }
 }
 
 const matchMsMax = 5_000;
 
-async function planOf(args: readonly string[], values: FlagValues<typeof flags>): Promise<FindPlan> {
+async function parsePlan(args: readonly string[], values: FlagValues<typeof flags>): Promise<FindPlan> {
   const [pattern, prefix = ""] = args;
   if (pattern === undefined || args.length > 2) throw badArguments("find takes a pattern and an optional prefix");
   if (values.separator === "") throw badArguments("--separator must not be empty: use a separator such as / or .");
   if (values.limit < 0n) throw badArguments("--limit must be a positive number, or 0 for no limit");
-  const { globOf } = await import("../../explore/keys/glob.js");
+  const { compileGlob } = await import("../../admin/keys/glob.js");
   try {
     const value = values.value === "" ? undefined : new RegExp(values.value, "m");
-    return { prefix, pattern: globOf(pattern, values.separator), value, matchMsMax };
+    return { prefix, pattern: compileGlob(pattern, values.separator), value, matchMsMax };
   } catch (error) {
     if (error instanceof SyntaxError) throw badArguments(`invalid --value: ${error.message}`);
     throw error instanceof InputError ? badArguments(error.message) : error;
@@ -76,7 +77,7 @@ async function planOf(args: readonly string[], values: FlagValues<typeof flags>)
 }
 
 /** Returns a hint for a search without results. */
-function nothingFits(pattern: string, { value }: FindPlan): string {
+function noMatchHint(pattern: string, { value }: FindPlan): string {
   if (value !== undefined) return "no value matches: the regular expression is case-sensitive";
   if (pattern.includes("**")) return "no key matches";
   if (/[*?[]/.test(pattern)) return "no key matches: * matches within one level; use ** to match across levels";
@@ -85,14 +86,14 @@ function nothingFits(pattern: string, { value }: FindPlan): string {
 
 /** Prints the matches and returns their number. */
 async function print(session: Session, search: Search, limit: number, revision: bigint): Promise<number> {
-  const { tell } = await import("../output/person-or-pipe.js");
+  const { printReport } = await import("../output/report.js");
   const meter = new Meter(String);
   using progress = new ProgressLine(() => `searching keys: ${meter.text(search.state)}`);
   let count = 0;
   for await (const page of search.run({ ...session.longDeadline(), revision })) {
     const found = page.slice(0, limit - count);
     progress.clear();
-    await tell(session, found.map(told));
+    await printReport(session, found.map(formatMatch));
     count += found.length;
     if (count >= limit) break;
   }
@@ -100,11 +101,11 @@ async function print(session: Session, search: Search, limit: number, revision: 
 }
 
 /** Formats a result like grep: the key, then a colon and the matching line. */
-function told({ key, revision, match }: Found): Told {
+function formatMatch({ key, revision, match }: Found): ReportItem {
   if (match === undefined) return { text: (pen) => `${pen(key)}\n`, data: { key, revision } };
-  const { before, text: fitting, after, line } = match;
+  const { before, text: matchedText, after, line } = match;
   return {
-    text: (pen) => `${pen(key, "magenta")}: ${pen(before)}${pen(fitting, ["bold", "red"])}${pen(after)}\n`,
-    data: { key, revision, match: fitting, line: `${before}${fitting}${after}`, line_number: line },
+    text: (pen) => `${pen(key, "magenta")}: ${pen(before)}${pen(matchedText, ["bold", "red"])}${pen(after)}\n`,
+    data: { key, revision, match: matchedText, line: `${before}${matchedText}${after}`, line_number: line },
   };
 }

@@ -1,11 +1,11 @@
 /** `get`: prints a key or a range of keys. `txn` takes the same flags and arguments in its request lines. */
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { goQuote } from "../../base/go.js";
-import { badArguments, badFeature } from "../../explore/failure.js";
+import { badArguments, badFeature } from "../../admin/failure.js";
+import { goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer, text } from "../command-line/flags.js";
-import { decodeFlags, decodeText, decodingOf, pairView } from "../output/decode-flag.js";
+import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 
 export const getFlags = {
   consistency: text("l for linearizable, s for serializable", { initial: "l" }),
@@ -37,9 +37,9 @@ export default class Get extends BaseCommand<typeof ownFlags> {
   protected readonly tables = { own: ownFlags };
 
   protected async execute({ args, flags }: Call<typeof ownFlags>): Promise<void> {
-    const present = getRequest(args, flags);
-    const then = await this.lookBack({ revision: present.revision, at: flags.at });
-    const decoding = decodingOf(flags.decode);
+    const baseRequest = getRequest(args, flags);
+    const resolveRevision = await this.revisionResolver({ revision: baseRequest.revision, at: flags.at });
+    const decoding = parseDecoding(flags.decode);
     await using session = await this.connect();
     const { printer } = session;
     if (flags["count-only"] && printer.format !== "fields") {
@@ -50,7 +50,7 @@ export default class Get extends BaseCommand<typeof ownFlags> {
     }
     printer.mustSupport("range");
     const view = await pairView(session, decoding);
-    const request = { ...present, revision: await then(session) };
+    const request = { ...baseRequest, revision: await resolveRevision(session) };
     const { rangeParts, streamedParts } = await import("../tasks/range-parts.js"); // imported lazily, because it loads the client
     const parts = flags.stream ? streamedParts(session, request) : rangeParts(session, request);
     for await (const { place, response } of parts) {
@@ -92,9 +92,10 @@ export function getRequest(args: readonly string[], flags: GetFlags): RangeReque
   };
 }
 
-/** Parses `--consistency`. Throws Failure (4) for an unknown value, and quotes `blamed` in the message. */
-export function isSerializable(consistency: string, blamed: string): boolean {
-  if (consistency !== "l" && consistency !== "s") throw badFeature(`unknown consistency flag ${goQuote(blamed)}`);
+/** Parses `--consistency`. Throws Failure (4) for an unknown value, and quotes `reportedValue` in the message. */
+export function isSerializable(consistency: string, reportedValue: string): boolean {
+  if (consistency !== "l" && consistency !== "s")
+    throw badFeature(`unknown consistency flag ${goQuote(reportedValue)}`);
   return consistency === "s";
 }
 

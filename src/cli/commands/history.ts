@@ -1,9 +1,10 @@
 /** `history`: prints the revisions of a key that have not been compacted. etcdctl has no such command. */
-import { bytesOf } from "../../base/go.js";
-import { badArguments, badFeature } from "../../explore/failure.js";
+
+import { badArguments, badFeature } from "../../admin/failure.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean } from "../command-line/flags.js";
-import { decodeFlags, decodeText, decodingOf, pairView } from "../output/decode-flag.js";
+import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 
 const flags = {
   ...decodeFlags,
@@ -27,19 +28,19 @@ export default class History extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: { decode, diff } }: Call<typeof flags>): Promise<void> {
     const [key] = args;
     if (key === undefined || args.length > 1) throw badArguments("history takes one key");
-    const decoding = decodingOf(decode);
+    const decoding = parseDecoding(decode);
     await using session = await this.connect("report");
     if (diff && session.printer.format !== "simple") throw badFeature("--diff is only for `--write-out=simple`");
     const view = await pairView(session, decoding, diff ? "always" : "for a person");
-    const { pastTold } = await import("../output/change-lines.js");
-    const { historyOf } = await import("../../explore/keys/history.js");
-    const { remark, tell } = await import("../output/person-or-pipe.js");
-    const plan = { key: bytesOf(key), view, withDifferences: diff, isForPerson: session.isForPerson };
+    const { historyReport } = await import("../output/change-lines.js");
+    const { readHistory } = await import("../../admin/keys/history.js");
+    const { printNote, printReport } = await import("../output/report.js");
+    const plan = { key: byteTextToBytes(key), view, withDifferences: diff, isHumanReadable: session.isHumanReadable };
     let isEmpty = true;
-    for await (const past of historyOf(session.client, plan.key, session.longDeadline())) {
-      await tell(session, [pastTold(past, plan)]);
+    for await (const past of readHistory(session.client, plan.key, session.longDeadline())) {
+      await printReport(session, [historyReport(past, plan)]);
       isEmpty = false;
     }
-    if (isEmpty) await remark(session, "the key has no history: it never existed, or was deleted and compacted");
+    if (isEmpty) await printNote(session, "the key has no history: it never existed, or was deleted and compacted");
   }
 }

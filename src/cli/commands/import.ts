@@ -1,9 +1,9 @@
 /** `import`: writes the keys of an `export` to a cluster. etcdctl has no such command. */
-import { badArguments, badFeature } from "../../explore/failure.js";
-import type { ImportPlan } from "../../explore/transfer/import.js";
+import { badArguments, badFeature } from "../../admin/failure.js";
+import type { ImportPlan } from "../../admin/transfer/import.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
-import { keyMoveOf, moveFlags, warnOfUnevenPrefixes } from "../transfer/key-move.js";
+import { moveFlags, parseKeyMove, warnOfUnevenPrefixes } from "../transfer/destination.js";
 
 const flags = {
   auth: boolean("also import users and roles; new users get a random password"),
@@ -43,7 +43,7 @@ export default class Import extends BaseCommand<typeof flags> {
     if (args.length > 1) throw badArguments("import takes at most one file name");
     if ((path ?? "-") === "-" && process.stdin.isTTY)
       throw badArguments("import takes a file name, or an export on stdin");
-    const plan = planOf(values);
+    const plan = parsePlan(values);
     await warnOfUnevenPrefixes(plan.move);
     await using session = await this.connect("summary");
     const { importFrom } = await import("../transfer/import.js");
@@ -52,8 +52,8 @@ export default class Import extends BaseCommand<typeof flags> {
 }
 
 /** Throws Failure (4) for an unknown policy, and Failure (128) for conflicting flags. */
-function planOf(values: FlagValues<typeof flags>): ImportPlan {
-  const move = keyMoveOf(values);
+function parsePlan(values: FlagValues<typeof flags>): ImportPlan {
+  const move = parseKeyMove(values);
   const existing = (["refuse", "skip", "overwrite"] as const).find((policy) => policy === values.existing);
   if (existing === undefined) throw badFeature(`unknown --existing policy ${values.existing}`);
   if (values["max-txn-ops"] === 0n) throw badArguments("--max-txn-ops must be at least 1");

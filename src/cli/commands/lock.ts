@@ -1,14 +1,14 @@
 /** `lock`: holds a named lock until interrupted, or while a command runs. */
 import { status } from "../../../proto/status.js";
-import { byteText } from "../../base/go.js";
-import { aborted, interruption, leavingSignalsAlone } from "../../base/signals.js";
-import { exactEnvironment } from "../../base/typed-bytes.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { byteText } from "../../base/go-formats.js";
+import { exactEnvironment } from "../../base/raw-arguments.js";
+import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { integer } from "../command-line/flags.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import { QueuePlace, type QueuePosition } from "../tasks/lock-queue.js";
+import { QueueEntry, type QueuePosition } from "../tasks/lock-queue.js";
 import { runCommand } from "../terminal/run-command.js";
 
 const flags = { ttl: integer("session TTL in seconds", { initial: 10n, counts: "seconds" }) } as const;
@@ -32,14 +32,14 @@ export default class Lock extends BaseCommand<typeof flags> {
     // With a command nothing is printed, so any format is accepted.
     await using session = await this.connect(command.length === 0 ? "range" : undefined);
     // Disposing of the lease revokes it, which also deletes the lock's key.
-    await using lease = await session.client.leases.grant(ttl > 0n ? Number(ttl) : ttlFallback, withoutLimit);
-    const signal = interruption();
-    const queue = new QueuePlace(session.raw, name, lease);
-    const place = await queue.reachFront(new Uint8Array(), signal).catch((error: unknown) => {
+    await using lease = await session.client.leases.grant(ttl > 0n ? Number(ttl) : ttlFallback, noDeadline);
+    const signal = abortOnInterrupt();
+    const queue = new QueueEntry(session.raw, name, lease);
+    const position = await queue.reachFront(new Uint8Array(), signal).catch((error: unknown) => {
       throw lease.signal.aborted ? new Failure(ExitCode.Error, status.MutexSessionExpired.message) : error;
     });
-    if (command.length > 0) return await whileRunning(queue, place, command);
-    await show(session, place);
+    if (command.length > 0) return await runWithLock(queue, position, command);
+    await show(session, position);
     const end = await Promise.race([aborted(signal), lease.lost]);
     if (end !== "interrupted") throw new Failure(ExitCode.Error, "session expired");
     await queue.leave();
@@ -47,7 +47,7 @@ export default class Lock extends BaseCommand<typeof flags> {
 }
 
 async function show(session: Session, { key }: QueuePosition): Promise<void> {
-  const response = await session.raw.kv.range({ key }, withoutLimit);
+  const response = await session.raw.kv.range({ key }, noDeadline);
   if (response.kvs.length === 0) throw new Failure(ExitCode.Error, "lock lost on init");
   await session.print({ kind: "range", response });
 }
@@ -56,9 +56,9 @@ async function show(session: Session, { key }: QueuePosition): Promise<void> {
  * Runs the command and releases the lock. As in etcdctl, existing environment variables override the lock's. Throws Failure with the
  * command's exit code.
  */
-async function whileRunning(queue: QueuePlace, place: QueuePosition, command: readonly string[]): Promise<void> {
-  const variables = { ETCD_LOCK_KEY: byteText(place.key), ETCD_LOCK_REV: `${place.revision}` };
-  const ending = await leavingSignalsAlone(() => runCommand(command, { ...variables, ...exactEnvironment() }));
+async function runWithLock(queue: QueueEntry, position: QueuePosition, command: readonly string[]): Promise<void> {
+  const variables = { ETCD_LOCK_KEY: byteText(position.key), ETCD_LOCK_REV: `${position.revision}` };
+  const ending = await withSignalsIgnored(() => runCommand(command, { ...variables, ...exactEnvironment() }));
   await queue.leave();
   switch (ending.kind) {
     case "success":

@@ -1,23 +1,23 @@
 /** `make-mirror`: copies keys to another cluster and follows their changes. */
 import { setTimeout as delay } from "node:timers/promises";
-import { bytesOf, goQuote } from "../../base/go.js";
-import { counted, humanSize } from "../../base/shown-numbers.js";
-import { badArguments } from "../../explore/failure.js";
-import { type KeyMove } from "../../explore/transfer/moved-keys.js";
+import { badArguments } from "../../admin/failure.js";
+import { type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
+import { formatCount, humanSize } from "../../base/format-numbers.js";
+import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
-import { isReadByPerson, writeError, writeOut } from "../terminal/streams.js";
+import { isStderrInteractive, writeError, writeOut } from "../terminal/streams.js";
 import {
   destinationAddress,
   destinationFlags,
-  keyMoveOf,
   moveFlags,
   openDestination,
-  openToChange,
+  openDestinationForWrite,
+  parseKeyMove,
   warnOfUnevenPrefixes,
-} from "../transfer/key-move.js";
+} from "../transfer/destination.js";
 import type { Mirror, MirrorPlan, MirrorState } from "../transfer/mirror.js";
 
 const flags = {
@@ -57,20 +57,20 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
     const missing = "make-mirror takes one destination argument";
     if (args.length > 1) throw badArguments(missing);
     const address = destinationAddress(args[0], values, missing);
-    const move = keyMoveOf(values);
+    const move = parseKeyMove(values);
     checkFlags(values, move);
-    if (isReadByPerson()) await warnOfUnevenPrefixes(move);
-    const then = await this.lookBack({ revision: values.rev, at: values.at });
+    if (isStderrInteractive()) await warnOfUnevenPrefixes(move);
+    const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     if (values["dry-run"]) {
       await using source = await this.connect("report");
       await using destination = await openDestination(source, address, values);
-      const plan = planOf(values, move, await then(source));
-      const { rehearseMirror } = await import("../transfer/mirror-dry-run.js");
-      return await rehearseMirror(source, destination, plan);
+      const plan = buildPlan(values, move, await resolveRevision(source));
+      const { dryRunMirror } = await import("../transfer/mirror-dry-run.js");
+      return await dryRunMirror(source, destination, plan);
     }
     await using source = await this.connect(values.until === "" ? undefined : "summary");
-    await using destination = await openToChange(source, address, values);
-    const plan = planOf(values, move, await then(source));
+    await using destination = await openDestinationForWrite(source, address, values);
+    const plan = buildPlan(values, move, await resolveRevision(source));
     if (plan.until !== undefined && (await source.client.count(plan.until, source.longDeadline())) > 0) {
       await writeError(`Warning: ${goQuote(plan.until)} already exists; the mirror exits when the key is put again`);
     }
@@ -83,7 +83,7 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
 }
 
 /** Throws Failure (128) for conflicting flags. */
-function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: KeyMove): void {
+function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: PrefixMapping): void {
   const { auth, leases, until } = values;
   if (values["dry-run"] && (auth || leases || until !== "")) {
     throw badArguments("--dry-run only compares keys: remove --auth, --leases and --until");
@@ -100,7 +100,7 @@ function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: Ke
 async function summarize(source: Session, mirror: Mirror): Promise<void> {
   const { revision } = mirror.state;
   const { leases, users, roles } = mirror.counts;
-  const others = `${counted(leases, "lease")}, ${counted(users, "user")} and ${counted(roles, "role")}`;
+  const others = `${formatCount(leases, "lease")}, ${formatCount(users, "user")} and ${formatCount(roles, "role")}`;
   const message = `Mirrored the keys up to revision ${revision}, ${others}`;
   await source.print({ kind: "summary", message, counts: { revision, leases, users, roles } });
   if (mirror.newUsers.length > 0) {
@@ -112,14 +112,14 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
   }
 }
 
-function planOf(values: FlagValues<typeof flags>, move: KeyMove, revision: bigint): MirrorPlan {
+function buildPlan(values: FlagValues<typeof flags>, move: PrefixMapping, revision: bigint): MirrorPlan {
   // `--rev` is the first revision to copy. The revision that `--at` resolves to counts as already copied.
   const since = values.at === "" ? revision : revision + 1n;
   return {
     ...move,
     since: since > 1n ? since : undefined,
     opsMax: Number(values["max-txn-ops"]),
-    until: values.until === "" ? undefined : bytesOf(values.until),
+    until: values.until === "" ? undefined : byteTextToBytes(values.until),
     withLeases: values.leases,
     withAuth: values.auth,
   };

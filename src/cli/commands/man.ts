@@ -2,12 +2,12 @@
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { extname, join } from "node:path";
-import { textName } from "../../base/file-names.js";
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { utf8Path } from "../../base/file-names.js";
 import { packageFolder } from "../../base/package-folder.js";
-import { leavingSignalsAlone } from "../../base/signals.js";
+import { exactEnvironment } from "../../base/raw-arguments.js";
+import { withSignalsIgnored } from "../../base/signals.js";
 import { openFailure } from "../../base/system-errors.js";
-import { exactEnvironment } from "../../base/typed-bytes.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { text } from "../command-line/flags.js";
 import { runCommand } from "../terminal/run-command.js";
@@ -31,7 +31,7 @@ export default class Man extends BaseCommand<typeof flags> {
     const pages = join(packageFolder(), "man");
     if (to === "") return show(pages, args);
     if (args.length > 0) throw badArguments("--to installs all pages and cannot be combined with a command");
-    await install(pages, textName(to));
+    await install(pages, utf8Path(to));
   }
 }
 
@@ -45,7 +45,7 @@ async function show(pages: string, words: readonly string[]): Promise<void> {
   try {
     const path = join(directory, page);
     await writeFile(path, await readFile(join(pages, page)));
-    const ending = await leavingSignalsAlone(() => runCommand(["man", path], exactEnvironment(), "inherit"));
+    const ending = await withSignalsIgnored(() => runCommand(["man", path], exactEnvironment(), "inherit"));
     if (ending.kind === "notStarted") {
       const advice = `use '${["litectl", ...words].join(" ")} --help' instead`;
       throw new Failure(ExitCode.Error, `${ending.text}: ${advice}`);

@@ -1,6 +1,7 @@
 /** `move-leader`: transfers leadership to another member. */
-import { hexId } from "../../base/shown-numbers.js";
-import { badArguments } from "../../explore/failure.js";
+
+import { badArguments } from "../../admin/failure.js";
+import { hexId } from "../../base/format-numbers.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { transfereeArgument } from "../command-line/argument-checks.js";
 import { memberId } from "../session/member-argument.js";

@@ -1,6 +1,6 @@
 /** `move`: renames a key or a prefix. etcdctl has no such command and reads `move ID` as `move-leader ID`, so litectl does too. */
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
-import { relocationFlags, relocationOf } from "./copy.js";
+import { parseRelocation, relocationFlags } from "./copy.js";
 
 export default class Move extends BaseCommand<typeof relocationFlags> {
   static override summary = "Renames a key, or all keys with a prefix";
@@ -25,7 +25,7 @@ export default class Move extends BaseCommand<typeof relocationFlags> {
       const { default: MoveLeader } = await import("./move-leader.js");
       return await new MoveLeader(this.argv, this.config, this.program).run();
     }
-    const relocation = relocationOf(args, flags, "move");
+    const relocation = parseRelocation(args, flags, "move");
     await using session = await this.connect("report");
     const { relocate } = await import("../transfer/copy-and-move.js");
     await relocate(session, relocation);

@@ -1,7 +1,7 @@
 /** `options`: prints the global flags. */
 import { BaseCommand, oclifFlags } from "../command.js";
 import { contextFlags, globalFlags } from "../command-line/flags.js";
-import { columnsOf, flagLines } from "../output/help.js";
+import { flagLines, maxLineWidth } from "../output/help.js";
 import { writeOut } from "../terminal/streams.js";
 
 const flags = {} as const;
@@ -13,7 +13,7 @@ export default class Options extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute(): Promise<void> {
-    const lines = flagLines({ ...globalFlags, ...contextFlags }, columnsOf("stdout"));
+    const lines = flagLines({ ...globalFlags, ...contextFlags }, maxLineWidth("stdout"));
     await writeOut(`The following options can be passed to any command:\n\n${lines}`);
   }
 }

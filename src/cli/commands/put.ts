@@ -1,8 +1,8 @@
 /** `put`: sets a key, reading the value from stdin if none is given. `txn` takes the same flags and arguments in its request lines. */
 import type { PutRequest } from "../../../proto/gen/etcd/rpc.js";
-import { bytesOf, InputError, parseInteger } from "../../base/go.js";
-import { leaseId } from "../../base/shown-numbers.js";
-import { badArguments } from "../../explore/failure.js";
+import { badArguments } from "../../admin/failure.js";
+import { leaseId } from "../../base/format-numbers.js";
+import { byteTextToBytes, InputError, parseInteger } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, durationWithDays, type FlagTable, type FlagValues, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
@@ -42,15 +42,15 @@ export default class Put extends BaseCommand<typeof commandFlags> {
   protected readonly tables = { own: commandFlags };
 
   protected async execute({ args, flags }: Call<typeof commandFlags>): Promise<void> {
-    const ttl = ownLeaseSeconds(flags);
+    const ttl = parseTtlSeconds(flags);
     const request = await putRequest(args, flags, () => standardInput.rest());
     if (flags["dry-run"]) {
       await using session = await this.connect("report");
-      const { rehearsePut } = await import("../tasks/dry-run.js");
-      return await rehearsePut(session, request);
+      const { dryRunPut } = await import("../tasks/dry-run.js");
+      return await dryRunPut(session, request);
     }
     await using session = await this.connect("put");
-    if (ttl > 0n) return await putForAWhile(session, request, ttl);
+    if (ttl > 0n) return await putWithTtl(session, request, ttl);
     if (request.ignoreValue && !request.ignoreLease && request.lease === 0n) {
       await writeLog("info", "--ignore-value alone detaches the key from its lease; --ignore-lease keeps it");
     }
@@ -62,7 +62,7 @@ export default class Put extends BaseCommand<typeof commandFlags> {
 const second = 1_000_000_000n;
 
 /** Returns `--ttl` in seconds, or 0n for no lease. Throws Failure (128) for an invalid TTL, or if another flag also sets the lease. */
-function ownLeaseSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<typeof commandFlags>): bigint {
+function parseTtlSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<typeof commandFlags>): bigint {
   if (ttl === 0n) return 0n;
   if (ttl < 0n || ttl % second !== 0n) throw badArguments("--ttl must be a whole number of seconds, such as 30s or 1h");
   if (attachedLease(lease) !== 0n || keepsLease) {
@@ -71,11 +71,11 @@ function ownLeaseSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<
   return ttl / second;
 }
 
-async function putForAWhile(session: Session, request: PutRequest, seconds: bigint): Promise<void> {
+async function putWithTtl(session: Session, request: PutRequest, seconds: bigint): Promise<void> {
   const { putWithLease } = await import("../tasks/put-with-lease.js");
   const { response, lease, ttl } = await putWithLease(session, request, seconds);
   await session.print({ kind: "put", response });
-  if (!session.isForPerson) return;
+  if (!session.isHumanReadable) return;
   await writeOut(`The key expires in ${ttl}s (lease ${leaseId(lease)}).\n`);
 }
 
@@ -95,9 +95,9 @@ export async function putRequest(
   if (flags["ignore-value"] && args.length > 1) {
     throw badArguments("put command needs only 1 argument when 'ignore-value' is set");
   }
-  const value = flags["ignore-value"] ? new Uint8Array() : await valueOf(valueArgument, readValue);
+  const value = flags["ignore-value"] ? new Uint8Array() : await resolveValue(valueArgument, readValue);
   return {
-    key: bytesOf(key),
+    key: byteTextToBytes(key),
     value,
     lease: attachedLease(flags.lease),
     prevKv: flags["prev-kv"],
@@ -106,8 +106,8 @@ export async function putRequest(
   };
 }
 
-async function valueOf(argument: string | undefined, readValue: () => Promise<Uint8Array>): Promise<Uint8Array> {
-  if (argument !== undefined) return bytesOf(argument);
+async function resolveValue(argument: string | undefined, readValue: () => Promise<Uint8Array>): Promise<Uint8Array> {
+  if (argument !== undefined) return byteTextToBytes(argument);
   const value = await readValue();
   if (value.length === 0) throw badArguments(usage);
   return value;

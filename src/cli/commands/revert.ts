@@ -1,6 +1,7 @@
 /** `revert`: restores a key, or all keys with a prefix, to the values at an earlier revision. etcdctl has no such command. */
-import { bytesOf, goQuote } from "../../base/go.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
+
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, integer } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
@@ -41,7 +42,7 @@ export default class Revert extends BaseCommand<typeof flags> {
     const [name] = args;
     const {
       prefix: isPrefix,
-      "dry-run": isRehearsal,
+      "dry-run": isDryRun,
       "delete-new": deletesNew,
       "no-leases": ignoresLeases,
       at,
@@ -50,17 +51,17 @@ export default class Revert extends BaseCommand<typeof flags> {
     if (name === undefined || args.length !== 1 || (name === "" && !isPrefix))
       throw badArguments("revert takes one key");
     if (deletesNew && !isPrefix) throw badArguments("--delete-new requires --prefix");
-    const then = await this.lookBack({ revision: to, at, flag: "--to" });
+    const resolveRevision = await this.revisionResolver({ revision: to, at, flag: "--to" });
     if (at === "" && to <= 0n) throw badArguments("revert needs a revision of 1 or more in --to, or a time in --at");
     await using session = await this.connect("report");
-    const revision = await then(session);
-    if (!isPrefix) return await revertOne(session, { key: bytesOf(name), revision, isRehearsal, ignoresLeases });
+    const revision = await resolveRevision(session);
+    if (!isPrefix) return await revertOne(session, { key: byteTextToBytes(name), revision, isDryRun, ignoresLeases });
     const plan = {
-      prefix: bytesOf(name),
+      prefix: byteTextToBytes(name),
       revision,
       deletesNew,
       ignoresLeases,
-      isRehearsal,
+      isDryRun,
       options: session.longDeadline(),
     };
     const { revertPrefix } = await import("../tasks/key-change.js");
@@ -68,30 +69,33 @@ export default class Revert extends BaseCommand<typeof flags> {
   }
 }
 
-interface Step {
+interface RevertOptions {
   readonly key: Uint8Array;
   readonly revision: bigint;
-  readonly isRehearsal: boolean;
+  readonly isDryRun: boolean;
   readonly ignoresLeases: boolean;
 }
 
-async function revertOne(session: Session, { key, revision: to, isRehearsal, ignoresLeases }: Step): Promise<void> {
-  const { apply, isSameValue } = await import("../../explore/keys/key-change.js");
-  const { skipReasons } = await import("../../explore/keys/old-leases.js");
-  const { report, skipTexts, stateOf } = await import("../tasks/key-change.js");
-  const [old, before] = [await stateOf(session, key, to), await stateOf(session, key)];
+async function revertOne(
+  session: Session,
+  { key, revision: to, isDryRun, ignoresLeases }: RevertOptions,
+): Promise<void> {
+  const { apply, isSameValue } = await import("../../admin/keys/key-change.js");
+  const { skipReasons } = await import("../../admin/keys/revert-leases.js");
+  const { report, skipTexts, readKeyState } = await import("../tasks/key-change.js");
+  const [old, before] = [await readKeyState(session, key, to), await readKeyState(session, key)];
   const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
-  const refusal = (reason: keyof typeof skipTexts): Failure => {
+  const skipError = (reason: keyof typeof skipTexts): Failure => {
     const remedy = reason === "held" ? "use del to delete it anyway" : "use --no-leases to restore the value anyway";
     return new Failure(ExitCode.Error, `${goQuote(key)} was not reverted, because ${skipTexts[reason]}: ${remedy}`);
   };
   const seen = before?.modRevision ?? 0n;
   if (isSameValue(before?.value, change.after)) return await report(session, change, { revision: seen, mode: "done" });
   const [skipped] = await skipReasons(session.client, [change], session.deadline());
-  if (skipped !== undefined) throw refusal(skipped);
-  if (isRehearsal) return await report(session, change, { revision: seen, mode: "rehearsed" });
+  if (skipped !== undefined) throw skipError(skipped);
+  if (isDryRun) return await report(session, change, { revision: seen, mode: "rehearsed" });
   const revision = await apply(session.store, change, session.deadline()).catch((error: unknown) => {
-    if (session.isError(error, "LeaseNotFound")) throw refusal("expired");
+    if (session.isError(error, "LeaseNotFound")) throw skipError("expired");
     if (!session.isError(error, "Conflict")) throw error;
     const problem = `${goQuote(key)} was changed concurrently, so nothing was written: check it and try again`;
     throw new Failure(ExitCode.Error, problem, { cause: error });

@@ -1,5 +1,5 @@
 /** `shell`: an interactive shell that runs commands over one connection. etcdctl has no such command. */
-import { badArguments, quietFailure } from "../../explore/failure.js";
+import { badArguments, quietFailure } from "../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 
 const flags = {} as const;

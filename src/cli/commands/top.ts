@@ -1,10 +1,10 @@
 /** `top`: a live view of a cluster's activity. */
 import { setTimeout as delay } from "node:timers/promises";
-import { formatDuration, milliseconds } from "../../base/go.js";
+import { badArguments, Failure } from "../../admin/failure.js";
+import type { LoadSampler } from "../../admin/members/load.js";
+import { formatDuration, milliseconds } from "../../base/go-formats.js";
 import { aborted } from "../../base/signals.js";
 import { timerMsMax } from "../../base/timers.js";
-import { badArguments, Failure } from "../../explore/failure.js";
-import type { Measurer } from "../../explore/members/load.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { boolean, durationWithDays } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
@@ -37,32 +37,32 @@ counted with a watch on all keys, so every written value is sent to litectl.
     if (milliseconds(interval) > timerMsMax) throw badArguments("--interval must be at most 596h");
     if (interval < intervalMin) throw badArguments(`--interval must be at least ${formatDuration(intervalMin)}`);
     await using session = await this.connect("report");
-    await measureAgain(session, { intervalMs: milliseconds(interval), once });
+    await runTop(session, { intervalMs: milliseconds(interval), once });
   }
 }
 
-interface Rhythm {
+interface SamplingOptions {
   readonly intervalMs: number;
   /** Whether to stop after one sample. */
   readonly once: boolean;
 }
 
 /** Samples the cluster repeatedly. Throws Failure if no endpoint returns the member list. */
-export async function measureAgain(session: Session, { intervalMs, once }: Rhythm): Promise<void> {
-  const [{ WriteCounter }, { Measurer }, { reportOf }] = await Promise.all([
-    import("../../explore/keys/write-counter.js"),
-    import("../../explore/members/load.js"),
+export async function runTop(session: Session, { intervalMs, once }: SamplingOptions): Promise<void> {
+  const [{ WriteCounter }, { LoadSampler }, { measurementReport }] = await Promise.all([
+    import("../../admin/keys/write-counter.js"),
+    import("../../admin/members/load.js"),
     import("../output/top-lines.js"),
   ]);
   await using counter = await WriteCounter.start(session, watchMsMax);
-  const measurer = await Measurer.start(session, counter);
-  if (session.isForPerson && !once) {
-    session.hush();
+  const measurer = await LoadSampler.start(session, counter);
+  if (session.isHumanReadable && !once) {
+    session.muteNotices();
     return await live(measurer, intervalMs);
   }
   for (;;) {
     await delay(intervalMs);
-    await session.print(reportOf(await measurer.measure()));
+    await session.print(measurementReport(await measurer.measure()));
     if (once) return;
   }
 }
@@ -71,19 +71,19 @@ export async function measureAgain(session: Session, { intervalMs, once }: Rhyth
 const watchMsMax = 2_000;
 
 /** Draws samples until the user quits. A failed sample shows its error instead, because the next one may succeed. */
-async function live(measurer: Measurer, intervalMs: number): Promise<void> {
-  const { linesOf } = await import("../output/top-lines.js");
+async function live(measurer: LoadSampler, intervalMs: number): Promise<void> {
+  const { measurementLines } = await import("../output/top-lines.js");
   const { Screen } = await import("../terminal/full-screen.js");
   using screen = new Screen();
-  const left = aborted(screen.left);
+  const left = aborted(screen.quitSignal);
   screen.show(() => ["measuring ..."]);
   for (;;) {
     // Rejects only when the user quits.
-    await delay(intervalMs, undefined, { signal: screen.left }).catch(() => undefined);
-    if (screen.left.aborted) return;
+    await delay(intervalMs, undefined, { signal: screen.quitSignal }).catch(() => undefined);
+    if (screen.quitSignal.aborted) return;
     const result = await Promise.race([measurer.measure().catch(asFailure), left]);
     if (result === "interrupted") return;
-    screen.show((rows) => (result instanceof Failure ? result.message.split("\n") : linesOf(result, rows)));
+    screen.show((rows) => (result instanceof Failure ? result.message.split("\n") : measurementLines(result, rows)));
   }
 }
 

@@ -1,13 +1,14 @@
 /** `tree`: shows the key hierarchy with key counts. etcdctl has no such command. */
-import { bytesOf } from "../../base/go.js";
-import { intervalBelow, type KeyText, keyBytes, keyText } from "../../base/keys.js";
-import { counted, humanSize } from "../../base/shown-numbers.js";
-import { badArguments, badFeature } from "../../explore/failure.js";
-import { intervalRange, type KeyReader } from "../../explore/keys/ranges.js";
-import type { Branch, Order, Rest, Tree, TreePlan } from "../../explore/keys/tree.js";
+
+import { badArguments, badFeature } from "../../admin/failure.js";
+import { intervalRange, type KeyReader } from "../../admin/keys/ranges.js";
+import type { Branch, Order, Rest, Tree, TreePlan } from "../../admin/keys/tree.js";
+import { formatCount, humanSize } from "../../base/format-numbers.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { type KeyText, keyBytes, keyText, prefixInterval } from "../../base/keys.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
-import type { Pen, Told } from "../output/person-or-pipe.js";
+import type { ReportItem, TextFormatter } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 
@@ -38,22 +39,24 @@ export default class TreeCommand extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
-    const plan = planOf(args, values);
-    const then = await this.lookBack({ revision: values.rev, at: values.at });
+    const plan = parsePlan(args, values);
+    const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("report");
-    const { Tree: TreeClass } = await import("../../explore/keys/tree.js");
-    const revision = await then(session);
+    const { Tree: TreeClass } = await import("../../admin/keys/tree.js");
+    const revision = await resolveRevision(session);
     const past = revision === 0n ? {} : { revision };
-    const { readerBelow } = await import("../session/readable-keys.js");
-    const reader = await readerBelow(session, keyBytes(plan.prefix));
+    const { readerForPrefix } = await import("../session/readable-keys.js");
+    const reader = await readerForPrefix(session, keyBytes(plan.prefix));
     const options = { ...session.longDeadline(), ...past };
-    const isOfHistory = plan.order === "history";
-    const sized = isOfHistory ? { ...plan, compactRevision: await compacted(session, reader, plan.prefix) } : plan;
+    const withHistory = plan.order === "history";
+    const sized = withHistory
+      ? { ...plan, compactRevision: await fetchCompactRevision(session, reader, plan.prefix) }
+      : plan;
     await print(session, new TreeClass(reader, sized, options), sized);
   }
 }
 
-function planOf(args: readonly string[], values: FlagValues<typeof flags>): TreePlan {
+function parsePlan(args: readonly string[], values: FlagValues<typeof flags>): TreePlan {
   const [prefix = ""] = args;
   if (args.length > 1) throw badArguments("tree takes at most one prefix");
   if (values.depth < 1n) throw badArguments("--depth must be at least 1");
@@ -61,57 +64,57 @@ function planOf(args: readonly string[], values: FlagValues<typeof flags>): Tree
   const order = orders.find((known) => known === values.sort);
   if (order === undefined) throw badFeature(`unknown --sort "${values.sort}": expected name, count, size or history`);
   return {
-    prefix: keyText(bytesOf(prefix)),
-    separator: keyText(bytesOf(values.separator)),
+    prefix: keyText(byteTextToBytes(prefix)),
+    separator: keyText(byteTextToBytes(values.separator)),
     depth: Number(values.depth),
     order,
     withSizes: values.sizes || order === "size" || order === "history",
   };
 }
 
-async function compacted(session: Session, reader: KeyReader, prefix: KeyText): Promise<bigint> {
-  const { compactRevisionOf } = await import("../../explore/keys/kept-history.js");
-  return compactRevisionOf(reader, intervalRange(intervalBelow(prefix)), session.longDeadline());
+async function fetchCompactRevision(session: Session, reader: KeyReader, prefix: KeyText): Promise<bigint> {
+  const { fetchCompactRevision: compactRevisionOf } = await import("../../admin/keys/history-size.js");
+  return compactRevisionOf(reader, intervalRange(prefixInterval(prefix)), session.longDeadline());
 }
 
 /** Lines per write. On a terminal, each line is written immediately. */
-const linesTogether = 256;
+const linesPerWrite = 256;
 
 async function print(session: Session, tree: Tree, plan: TreePlan): Promise<void> {
-  const { remark, tell } = await import("../output/person-or-pipe.js");
+  const { printNote, printReport } = await import("../output/report.js");
   const meter = new Meter(String);
   using progress = new ProgressLine(() => `scanning keys: ${meter.text(tree.state)}`);
-  let lines: Told[] = [];
+  let lines: ReportItem[] = [];
   const flush = async (): Promise<void> => {
     progress.clear();
-    await tell(session, lines);
+    await printReport(session, lines);
     lines = [];
   };
   for await (const branch of tree.branches()) {
-    lines.push(told(branch, plan, String(tree.state.total).length));
-    if (session.isForPerson || lines.length >= linesTogether) await flush();
+    lines.push(formatBranch(branch, plan, String(tree.state.total).length));
+    if (session.isHumanReadable || lines.length >= linesPerWrite) await flush();
   }
   await flush();
   const { total, revision } = tree.state;
-  await remark(session, `${counted(total, "key")} at revision ${revision}`);
+  await printNote(session, `${formatCount(total, "key")} at revision ${revision}`);
 }
 
 /** Formats one entry: its key count, size, name and, for a prefix, its largest key. */
-function told(branch: Branch | Rest, { withSizes, compactRevision }: TreePlan, width: number): Told {
+function formatBranch(branch: Branch | Rest, { withSizes, compactRevision }: TreePlan, width: number): ReportItem {
   const { keys, bytes, historyBytes } = branch;
-  const isOfHistory = compactRevision !== undefined;
-  const sizes = [...(withSizes ? [bytes] : []), ...(isOfHistory ? [historyBytes] : [])];
+  const withHistory = compactRevision !== undefined;
+  const sizes = [...(withSizes ? [bytes] : []), ...(withHistory ? [historyBytes] : [])];
   const columns = sizes.map((size) => `${humanSize(BigInt(size)).padStart(7)}  `).join("");
   const start = `${String(keys).padStart(width)}  ${columns}`;
   const sums = {
     keys,
     bytes: withSizes ? bytes : undefined,
-    history_bytes: isOfHistory ? historyBytes : undefined,
+    history_bytes: withHistory ? historyBytes : undefined,
   };
   if (branch.kind === "rest") {
     const { branches: parts, below } = branch;
     const data = { below: keyBytes(below), parts, ...sums };
-    return { text: (pen) => `${start}${pen(`(${counted(parts, "other")})`, "dim")}\n`, data };
+    return { text: (pen) => `${start}${pen(`(${formatCount(parts, "other")})`, "dim")}\n`, data };
   }
   const largest = withSizes ? branch.largest : undefined;
   const data = {
@@ -120,13 +123,16 @@ function told(branch: Branch | Rest, { withSizes, compactRevision }: TreePlan, w
     largest_key: largest && keyBytes(largest.key),
     largest_bytes: largest?.bytes,
   };
-  const note = (pen: Pen): string => {
+  const note = (pen: TextFormatter): string => {
     if (largest === undefined || branch.kind === "key") return "";
     return `  ${pen("(largest: ", "dim")}${pen(keyBytes(largest.key))}${pen(`, ${humanSize(BigInt(largest.bytes))})`, "dim")}`;
   };
   return { text: (pen) => `${start}${nameText(pen, branch)}${note(pen)}\n`, data };
 }
 
-function nameText(pen: Pen, { kind, name }: { readonly kind: "key" | "prefix"; readonly name: KeyText }): string {
+function nameText(
+  pen: TextFormatter,
+  { kind, name }: { readonly kind: "key" | "prefix"; readonly name: KeyText },
+): string {
   return pen(keyBytes(name), kind === "prefix" ? "blue" : undefined);
 }

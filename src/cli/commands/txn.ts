@@ -1,15 +1,15 @@
 /** `txn`: reads compares and requests from stdin, one per line, and sends them as one transaction. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
-import { bytesOf, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { byteTextToBytes, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { type CommandNode, resolveCommand, splitWords } from "../command-line/find-command.js";
 import { boolean, type FlagTable } from "../command-line/flags.js";
-import { type CommandLine, parseCommandLine, valuesOf } from "../command-line/parse.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { type CommandLine, flagValues, parseCommandLine } from "../command-line/parse.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
-import { deleteFlags, deletion, pauseMs } from "./del.js";
+import { deleteFlags, parseDeletion, pauseMs } from "./del.js";
 import { getFlags, getRequest } from "./get.js";
 import { putFlags, putRequest } from "./put.js";
 
@@ -29,23 +29,23 @@ export default class Txn extends BaseCommand<typeof flags> {
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
 
-  protected async execute({ args, flags: { interactive, "dry-run": isRehearsal } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { interactive, "dry-run": isDryRun } }: Call<typeof flags>): Promise<void> {
     if (args.length > 0) throw badArguments("txn command does not accept argument");
     const prompt = (text: string): Promise<void> => (interactive ? writeOut(`${text}\n`) : Promise.resolve());
     await prompt("compares:");
-    const compare = await section((line) => Promise.resolve(parseCompare(line)), "compares");
+    const compare = await readSection((line) => Promise.resolve(parseCompare(line)), "compares");
     await prompt("success requests (get, put, del):");
-    const requestOp = isRehearsal ? lookedAt : warned;
-    const success = await section(requestOp, "success requests");
+    const requestOp = isDryRun ? parseWithoutWarning : parseWithWarning;
+    const success = await readSection(requestOp, "success requests");
     await prompt("failure requests (get, put, del):");
-    const failure = await section(requestOp, "failure requests");
-    if (isRehearsal) {
+    const failure = await readSection(requestOp, "failure requests");
+    if (isDryRun) {
       await using session = await this.connect("report");
-      const { rehearseTxn } = await import("../tasks/dry-run.js");
-      return await rehearseTxn(session, { compare, success, failure });
+      const { dryRunTxn } = await import("../tasks/dry-run.js");
+      return await dryRunTxn(session, { compare, success, failure });
     }
     await using session = await this.connect("txn");
-    const response = await session.raw.kv.txn({ compare, success, failure }, withoutLimit);
+    const response = await session.raw.kv.txn({ compare, success, failure }, noDeadline);
     await session.print({ kind: "txn", response });
   }
 }
@@ -54,7 +54,7 @@ export default class Txn extends BaseCommand<typeof flags> {
  * Reads lines up to a blank one, parsing each immediately so that errors are reported early. The end of input also ends the last section,
  * because files may lack the blank line. On a terminal, the end of input cancels the transaction.
  */
-async function section<T>(
+async function readSection<T>(
   parse: (line: string) => Promise<T>,
   name: "compares" | "success requests" | "failure requests",
 ) {
@@ -70,12 +70,12 @@ async function section<T>(
   }
 }
 
-async function lookedAt(line: string): Promise<RequestOp> {
+async function parseWithoutWarning(line: string): Promise<RequestOp> {
   return (await parseRequest(line)).op;
 }
 
 /** Parses a request. If it has a warning, prints it and pauses so that the user can interrupt. */
-async function warned(line: string): Promise<RequestOp> {
+async function parseWithWarning(line: string): Promise<RequestOp> {
   const { op, warning } = await parseRequest(line);
   if (warning !== undefined) {
     await writeError(warning);
@@ -89,15 +89,15 @@ export function parseCompare(line: string): Compare {
   const paren = line.indexOf("(");
   if (paren === -1) throw invalid(`malformed comparison: ${line}`);
   const target = line.slice(0, paren);
-  const { key, operator, value, isWhole } = scan(line.slice(paren + 1));
-  if (!isWhole) {
+  const { key, operator, value, isComplete } = scan(line.slice(paren + 1));
+  if (!isComplete) {
     throw invalid(`malformed comparison: ${line}; got ${target}(${goQuote(key)}) ${operator} ${goQuote(value)}`);
   }
   const what = comparison(target, value, line);
   const result = operators.get(operator);
   // etcdctl crashes here.
   if (result === undefined) throw invalid(`malformed comparison: ${line} (unknown operator ${operator})`);
-  return { result, ...what, key: bytesOf(key), rangeEnd: new Uint8Array() };
+  return { result, ...what, key: byteTextToBytes(key), rangeEnd: new Uint8Array() };
 }
 
 const operators: ReadonlyMap<string, Compare["result"]> = new Map([
@@ -112,16 +112,16 @@ interface Scanned {
   readonly key: string;
   readonly operator: string;
   readonly value: string;
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
 }
 
 function scan(text: string): Scanned {
   const key = leadingLiteral(text.trimStart());
-  if (key === undefined) return { key: "", operator: "", value: "", isWhole: false };
+  if (key === undefined) return { key: "", operator: "", value: "", isComplete: false };
   const [, operator = "", rest = ""] = /^\)\s+(\S+)(.*)$/su.exec(key.after) ?? [];
   const value = leadingLiteral(rest.trimStart());
-  const isWhole = value !== undefined && /^\s/.test(rest);
-  return { key: key.value, operator, value: isWhole ? value.value : "", isWhole };
+  const isComplete = value !== undefined && /^\s/.test(rest);
+  return { key: key.value, operator, value: isComplete ? value.value : "", isComplete };
 }
 
 function comparison(target: string, value: string, line: string): Pick<Compare, "target" | "targetUnion"> {
@@ -137,7 +137,7 @@ function comparison(target: string, value: string, line: string): Pick<Compare, 
       return { target: 2, targetUnion: { $case: "modRevision", value: number(value, 10, line) } };
     case "val":
     case "value":
-      return { target: 3, targetUnion: { $case: "value", value: bytesOf(value) } };
+      return { target: 3, targetUnion: { $case: "value", value: byteTextToBytes(value) } };
     case "lease":
       return { target: 4, targetUnion: { $case: "lease", value: number(value, 16, line) } };
     default:
@@ -189,7 +189,7 @@ const requests = {
     parse: async (words) => {
       const { args, given } = requestLine(words, putFlags);
       // The rest of the input belongs to the transaction, so a put without a value gets none.
-      const value = await putRequest(args, valuesOf(putFlags, given), () => Promise.resolve(new Uint8Array()));
+      const value = await putRequest(args, flagValues(putFlags, given), () => Promise.resolve(new Uint8Array()));
       return { op: { request: { $case: "requestPut", value } }, warning: undefined };
     },
   },
@@ -197,7 +197,7 @@ const requests = {
     flags: getFlags,
     parse: async (words) => {
       const { args, given } = requestLine(words, getFlags);
-      const value = getRequest(args, valuesOf(getFlags, given));
+      const value = getRequest(args, flagValues(getFlags, given));
       return { op: { request: { $case: "requestRange", value } }, warning: undefined };
     },
   },
@@ -205,7 +205,7 @@ const requests = {
     flags: deleteFlags,
     parse: async (words) => {
       const { args, given } = requestLine(words, deleteFlags);
-      const { request, warning } = deletion(args, valuesOf(deleteFlags, given));
+      const { request, warning } = parseDeletion(args, flagValues(deleteFlags, given));
       return { op: { request: { $case: "requestDeleteRange", value: request } }, warning };
     },
   },

@@ -1,11 +1,12 @@
 /** `wait`: blocks until a key exists, is deleted, changes or has a given value. etcdctl has no such command. */
-import { bytesOf, formatDuration, goQuote, milliseconds } from "../../base/go.js";
+
+import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { byteTextToBytes, formatDuration, goQuote, milliseconds } from "../../base/go-formats.js";
 import { after, timerMsMax } from "../../base/timers.js";
 import type { Delta, KeyValue, Snapshot } from "../../client/index.js";
-import { badArguments, ExitCode, Failure } from "../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { durationWithDays, text } from "../command-line/flags.js";
-import { hexBytes } from "../output/words.js";
+import { hexBytes } from "../output/etcdctl-text.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 
@@ -33,19 +34,19 @@ export default class Wait extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: { for: condition, timeout } }: Call<typeof flags>): Promise<void> {
     const [key] = args;
     if (key === undefined || key === "" || args.length !== 1) throw badArguments("wait takes one key");
-    const wanted = conditionOf(condition);
+    const wanted = parseCondition(condition);
     if (timeout < 0n || milliseconds(timeout) > timerMsMax) {
       throw badArguments("--timeout must be a duration such as 30s, at most 596h, or 0s to wait forever");
     }
     await using session = await this.connect("report");
-    await waitFor(session, bytesOf(key), { wanted, timeoutNs: timeout });
+    await waitFor(session, byteTextToBytes(key), { wanted, timeoutNs: timeout });
   }
 }
 
 /** Throws Failure (128). */
-function conditionOf(words: string): Condition {
+function parseCondition(words: string): Condition {
   const [, value] = /^value=(.*)$/s.exec(words) ?? [];
-  if (value !== undefined) return { kind: "value", value: bytesOf(value) };
+  if (value !== undefined) return { kind: "value", value: byteTextToBytes(value) };
   const kind = (["exists", "deleted", "changed"] as const).find((known) => known === words);
   if (kind === undefined) throw badArguments("--for must be exists, deleted, changed, or value=TEXT");
   return { kind };
@@ -59,39 +60,39 @@ export type Condition =
 type Pair = KeyValue<Uint8Array>;
 
 /** The state of the key at one revision. `pair` is undefined if the key did not exist. */
-interface Moment {
+interface KeyState {
   readonly revision: bigint;
   readonly pair: Pair | undefined;
   /** Whether the key has, or may have, changed since the first read. */
   readonly isChanged: boolean;
 }
 
-interface Waiting {
+interface WaitOptions {
   readonly wanted: Condition;
   /** 0n waits forever. */
   readonly timeoutNs: bigint;
 }
 
 /** Prints the key once the condition holds. Throws Failure (124) on timeout. */
-export async function waitFor(session: Session, key: Uint8Array, { wanted, timeoutNs }: Waiting): Promise<void> {
+export async function waitFor(session: Session, key: Uint8Array, { wanted, timeoutNs }: WaitOptions): Promise<void> {
   const startedMs = performance.now();
-  const over = new AbortController();
-  const timer = timeoutNs === 0n ? undefined : after(milliseconds(timeoutNs), () => over.abort());
-  const waited = (): string => {
+  const timeoutController = new AbortController();
+  const timer = timeoutNs === 0n ? undefined : after(milliseconds(timeoutNs), () => timeoutController.abort());
+  const progressText = (): string => {
     return `waiting for ${goQuote(key)}: ${humanSeconds((performance.now() - startedMs) / 1_000)}`;
   };
-  let hasLooked = false;
+  let hasRead = false;
   try {
-    await ProgressLine.during(waited, async () => {
-      for await (const moment of moments(session, key, over.signal)) {
-        hasLooked = true;
-        if (holds(wanted, moment)) return await show(session, key, { wanted, moment });
+    await ProgressLine.during(progressText, async () => {
+      for await (const state of keyStates(session, key, timeoutController.signal)) {
+        hasRead = true;
+        if (holds(wanted, state)) return await show(session, key, { wanted, state });
       }
       throw new Failure(ExitCode.Interrupted, "the watch ended unexpectedly");
     });
   } catch (error) {
-    if (!over.signal.aborted) throw error;
-    const problem = hasLooked ? `${goQuote(key)} ${unmet[wanted.kind]}` : "no server responded";
+    if (!timeoutController.signal.aborted) throw error;
+    const problem = hasRead ? `${goQuote(key)} ${unmet[wanted.kind]}` : "no server responded";
     throw new Failure(ExitCode.TimedOut, `${problem} within ${formatDuration(timeoutNs)}`, { cause: error });
   } finally {
     timer?.cancel();
@@ -106,22 +107,22 @@ const unmet: Readonly<Record<Condition["kind"], string>> = {
 };
 
 /** Yields the current state of the key, and then its state after each change. */
-async function* moments(session: Session, key: Uint8Array, signal: AbortSignal): AsyncGenerator<Moment> {
-  let first: Moment | undefined;
+async function* keyStates(session: Session, key: Uint8Array, signal: AbortSignal): AsyncGenerator<KeyState> {
+  let first: KeyState | undefined;
   const following = session.store.follow(key, { ...session.deadline(), signal });
-  for await (const news of following) {
-    for (const { revision, pair } of momentsIn(news)) {
-      const isChanged = first !== undefined && (news.kind === "delta" || mayDiffer(first.pair, pair));
-      const moment = { revision, pair, isChanged };
-      first ??= moment;
-      yield moment;
+  for await (const update of following) {
+    for (const { revision, pair } of statesInUpdate(update)) {
+      const isChanged = first !== undefined && (update.kind === "delta" || mayDiffer(first.pair, pair));
+      const state = { revision, pair, isChanged };
+      first ??= state;
+      yield state;
     }
   }
 }
 
-function momentsIn(news: Snapshot<Uint8Array> | Delta<Uint8Array>): readonly Omit<Moment, "isChanged">[] {
-  if (news.kind === "snapshot") return [{ revision: news.revision, pair: [...news.kvs.values()][0] }];
-  return news.events.map((event) => {
+function statesInUpdate(update: Snapshot<Uint8Array> | Delta<Uint8Array>): readonly Omit<KeyState, "isChanged">[] {
+  if (update.kind === "snapshot") return [{ revision: update.revision, pair: [...update.kvs.values()][0] }];
+  return update.events.map((event) => {
     return event.type === "put"
       ? { revision: event.kv.modRevision, pair: event.kv }
       : { revision: event.modRevision, pair: undefined };
@@ -136,7 +137,7 @@ function mayDiffer(before: Pair | undefined, now: Pair | undefined): boolean {
   return before === undefined || before.modRevision !== now?.modRevision;
 }
 
-function holds(wanted: Condition, { pair, isChanged }: Moment): boolean {
+function holds(wanted: Condition, { pair, isChanged }: KeyState): boolean {
   switch (wanted.kind) {
     case "exists":
       return pair !== undefined;
@@ -152,13 +153,13 @@ function holds(wanted: Condition, { pair, isChanged }: Moment): boolean {
 async function show(
   session: Session,
   key: Uint8Array,
-  { wanted, moment }: { readonly wanted: Condition; readonly moment: Moment },
+  { wanted, state }: { readonly wanted: Condition; readonly state: KeyState },
 ): Promise<void> {
-  const { revision, pair } = moment;
+  const { revision, pair } = state;
   const shown = (part: Uint8Array): Uint8Array => (session.values.hex ? Buffer.from(hexBytes(part)) : part);
   const lineFeed = Buffer.from("\n");
   const lines = pair === undefined ? [] : [shown(key), lineFeed, shown(pair.value), lineFeed];
-  const there = pair === undefined ? {} : { value: pair.value, lease: pair.lease };
-  const data = { key, condition: wanted.kind, exists: pair !== undefined, revision, ...there };
+  const valueFields = pair === undefined ? {} : { value: pair.value, lease: pair.lease };
+  const data = { key, condition: wanted.kind, exists: pair !== undefined, revision, ...valueFields };
   await session.print({ kind: "report", text: Buffer.concat(lines), data });
 }

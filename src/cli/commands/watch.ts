@@ -2,18 +2,18 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import { byteText, goQuote, InputError } from "../../base/go.js";
-import { exactEnvironment } from "../../base/typed-bytes.js";
+import { badArguments, ExitCode, Failure, quietFailure } from "../../admin/failure.js";
+import type { Decoding } from "../../admin/values/decoded.js";
+import { byteText, goQuote, InputError } from "../../base/go-formats.js";
+import { exactEnvironment } from "../../base/raw-arguments.js";
 import type { RawWatch } from "../../client/index.js";
-import { badArguments, ExitCode, Failure, quietFailure } from "../../explore/failure.js";
-import type { Decoding } from "../../explore/values/decoded.js";
 import { BaseCommand, type Call, oclifFlags } from "../command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { splitWords } from "../command-line/find-command.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer } from "../command-line/flags.js";
-import { parseCommandLine, valuesOf } from "../command-line/parse.js";
-import { decodeFlags, decodeText, decodingOf, pairView } from "../output/decode-flag.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { flagValues, parseCommandLine } from "../command-line/parse.js";
+import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { runCommand } from "../terminal/run-command.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
@@ -52,13 +52,13 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
 
   protected async execute({ flags, ...line }: Call<typeof watchFlags>): Promise<void> {
     const env = watchEnvironment(exactEnvironment());
-    const decoding = decodingOf(flags.decode);
+    const decoding = parseDecoding(flags.decode);
     if (flags.interactive) return this.interactive(env, decoding, flags);
-    const order = watchOrder(line, flags, env);
-    const then = await this.lookBack({ revision: flags.rev, at: flags.at });
+    const order = parseWatchSpec(line, flags, env);
+    const resolveRevision = await this.revisionResolver({ revision: flags.rev, at: flags.at });
     await using session = await this.connect("watch");
-    const dated = flags.at === "" ? order : startingAfter(order, await then(session));
-    const watch = new PrintedWatch(session, dated, await eventPrinter(session, decoding));
+    const resolved = flags.at === "" ? order : startingAfter(order, await resolveRevision(session));
+    const watch = new PrintedWatch(session, resolved, await eventPrinter(session, decoding));
     await watch.run();
     throw new Failure(ExitCode.Interrupted, "watch is canceled by the server", { cause: new Error(watch.reason) });
   }
@@ -68,15 +68,21 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
    * line.
    */
   private async interactive(env: WatchEnvironment, decoding: Decoding | undefined, flags: LineFlags): Promise<never> {
-    const byDefault = flags.at === "" ? undefined : await this.lookBack({ revision: flags.rev, at: flags.at });
+    const defaultResolver =
+      flags.at === "" ? undefined : await this.revisionResolver({ revision: flags.rev, at: flags.at });
     await using session = await this.connect("watch");
     const print = await eventPrinter(session, decoding);
     const watches: PrintedWatch[] = [];
     return await new Promise<never>((_, reject) => {
-      const begin = async (order: WatchOrder, at: string): Promise<void> => {
+      const begin = async (order: WatchSpec, at: string): Promise<void> => {
         const revision = order.request.startRevision;
-        const then = at === "" ? (revision === 0n ? byDefault : undefined) : await this.lookBack({ revision, at });
-        const watch = new PrintedWatch(session, then ? startingAfter(order, await then(session)) : order, print);
+        const resolveRevision =
+          at === "" ? (revision === 0n ? defaultResolver : undefined) : await this.revisionResolver({ revision, at });
+        const watch = new PrintedWatch(
+          session,
+          resolveRevision ? startingAfter(order, await resolveRevision(session)) : order,
+          print,
+        );
         watches.push(watch);
         watch.run().catch(reject);
       };
@@ -85,14 +91,14 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
   }
 }
 
-function startingAfter(order: WatchOrder, revision: bigint): WatchOrder {
+function startingAfter(order: WatchSpec, revision: bigint): WatchSpec {
   return { ...order, request: { ...order.request, startRevision: revision + 1n } };
 }
 
 /** Reads watch requests from stdin. Never returns: throws Failure at the end of input. */
 async function readLines(
   env: WatchEnvironment,
-  begin: (order: WatchOrder, at: string) => Promise<void>,
+  begin: (order: WatchSpec, at: string) => Promise<void>,
   watches: readonly PrintedWatch[],
 ): Promise<never> {
   for (let text = await standardInput.line(); text !== undefined; text = await standardInput.line()) {
@@ -104,34 +110,34 @@ async function readLines(
   throw new Failure(ExitCode.InvalidInput, "error reading watch request line: EOF");
 }
 
-type EventPrinter = (answer: WatchResponse, watch: Pick<PrintedWatch, "order" | "beganAt">) => Promise<void>;
+type EventPrinter = (response: WatchResponse, watch: Pick<PrintedWatch, "order" | "beganAt">) => Promise<void>;
 
 /** Returns the function that prints events, either in etcdctl's format or in the human-readable one. */
 async function eventPrinter(session: Session, decoding: Decoding | undefined): Promise<EventPrinter> {
   const view = await pairView(session, decoding);
-  if (session.isForPerson) {
-    const { momentsOf, writeEvents } = await import("../output/change-lines.js");
+  if (session.isHumanReadable) {
+    const { fetchEventTimestamps, writeEvents } = await import("../output/change-lines.js");
     return async ({ events }, { order, beganAt }) => {
       const from = { ...order.request, beganAt, options: session.deadline() };
-      const moments = await momentsOf(session.client, events, from);
+      const timestamps = await fetchEventTimestamps(session.client, events, from);
       await writeEvents(
         session,
         view,
-        events.map((event, at) => [event, moments[at] ?? {}] as const),
+        events.map((event, at) => [event, timestamps[at] ?? {}] as const),
       );
     };
   }
   const shown = (pair: KeyValue | undefined): KeyValue | undefined => pair && view(pair);
-  return (answer) => {
-    const events = answer.events.map((event) => ({ ...event, kv: shown(event.kv), prevKv: shown(event.prevKv) }));
-    return session.print({ kind: "watch", response: { ...answer, events } });
+  return (response) => {
+    const events = response.events.map((event) => ({ ...event, kv: shown(event.kv), prevKv: shown(event.prevKv) }));
+    return session.print({ kind: "watch", response: { ...response, events } });
   };
 }
 
 /** A watch whose events are printed. */
 class PrintedWatch {
   private readonly session: Session;
-  readonly order: WatchOrder;
+  readonly order: WatchSpec;
   /** The store's revision when the watch was created. Later revisions are live events. */
   beganAt = 0n;
   private readonly print: EventPrinter;
@@ -142,11 +148,11 @@ class PrintedWatch {
   private pendingProgress = 0;
   private isCreated = false;
 
-  constructor(session: Session, order: WatchOrder, print: EventPrinter) {
+  constructor(session: Session, order: WatchSpec, print: EventPrinter) {
     this.session = session;
     this.order = order;
     this.print = print;
-    this.watch = session.raw.watch(order.request, { ...withoutLimit, requireLeader: true });
+    this.watch = session.raw.watch(order.request, { ...noDeadline, requireLeader: true });
   }
 
   requestProgress(): void {
@@ -156,11 +162,11 @@ class PrintedWatch {
 
   /** Prints responses until the server cancels the watch. */
   async run(): Promise<void> {
-    for await (const answer of this.watch) {
-      if (answer.canceled) await this.ended(answer);
-      else if (answer.events.length > 0) await this.changed(answer);
-      else if (answer.created) this.created(answer);
-      else await this.progressed(answer);
+    for await (const response of this.watch) {
+      if (response.canceled) await this.ended(response);
+      else if (response.events.length > 0) await this.changed(response);
+      else if (response.created) this.created(response);
+      else await this.progressed(response);
     }
   }
 
@@ -170,25 +176,25 @@ class PrintedWatch {
     if (this.pendingProgress > 0) this.watch.requestProgress();
   }
 
-  private async changed(answer: WatchResponse): Promise<void> {
-    await this.print(answer, this);
-    if (this.order.command.length > 0) await runForEach(this.order.command, answer);
+  private async changed(response: WatchResponse): Promise<void> {
+    await this.print(response, this);
+    if (this.order.command.length > 0) await runForEach(this.order.command, response);
   }
 
   /** While catching up, the client sends progress requests of its own. Their responses are not printed. */
-  private async progressed(answer: WatchResponse): Promise<void> {
+  private async progressed(response: WatchResponse): Promise<void> {
     if (!this.order.request.progressNotify && this.pendingProgress === 0) return;
     this.pendingProgress = Math.max(0, this.pendingProgress - 1);
     if (this.pendingProgress > 0) this.watch.requestProgress();
-    await writeOut(`progress notify: ${answer.header?.revision ?? 0n}\n`);
-    await this.session.print({ kind: "watch", response: answer });
+    await writeOut(`progress notify: ${response.header?.revision ?? 0n}\n`);
+    await this.session.print({ kind: "watch", response });
   }
 
-  private async ended(answer: WatchResponse): Promise<void> {
-    this.reason = cancelReason(answer);
+  private async ended(response: WatchResponse): Promise<void> {
+    this.reason = cancelReason(response);
     await writeError(`watch was canceled (${this.reason})`);
     // etcdctl prints an empty response for a watch that is rejected at creation.
-    await this.session.print({ kind: "watch", response: answer.created ? refused : answer });
+    await this.session.print({ kind: "watch", response: response.created ? refused : response });
   }
 }
 
@@ -235,7 +241,7 @@ interface WatchEnvironment {
 }
 
 /** A watch request, and the command to run for every event (none if empty). */
-interface WatchOrder {
+interface WatchSpec {
   readonly request: Pick<WatchCreateRequest, "key" | "rangeEnd" | "startRevision" | "prevKv" | "progressNotify">;
   readonly command: readonly string[];
 }
@@ -257,7 +263,7 @@ export function watchEnvironment(env: Readonly<Record<string, string | undefined
 type LineFlags = FlagValues<typeof watchLineFlags>;
 
 /** Parses the command line of a non-interactive watch. Throws Failure (128). */
-export function watchOrder(line: DashedArguments, flags: LineFlags, env: WatchEnvironment): WatchOrder {
+export function parseWatchSpec(line: DashedArguments, flags: LineFlags, env: WatchEnvironment): WatchSpec {
   const { keys, command } = keysAndCommand(line, env);
   if (keys.length === 0) throw badArguments("bad number of arguments");
   const request = createRequest(keys, flags);
@@ -279,7 +285,7 @@ function keysAndCommand({ args, argsBeforeDashes }: DashedArguments, env: WatchE
 }
 
 /** Returns undefined if a range end is combined with `--prefix`. Given more than two keys, watches only the first. */
-function createRequest(keys: readonly string[], flags: LineFlags): WatchOrder["request"] | undefined {
+function createRequest(keys: readonly string[], flags: LineFlags): WatchSpec["request"] | undefined {
   const [key = "", end] = keys;
   const isRange = keys.length === 2;
   if (isRange && flags.prefix) return undefined;
@@ -293,7 +299,7 @@ function createRequest(keys: readonly string[], flags: LineFlags): WatchOrder["r
 
 /** One line of `watch -i`. */
 type WatchLine =
-  | { readonly kind: "watch"; readonly order: WatchOrder; readonly at?: string }
+  | { readonly kind: "watch"; readonly order: WatchSpec; readonly at?: string }
   | { readonly kind: "progress" }
   /** An invalid line. The message is printed to stderr and reading continues. */
   | { readonly kind: "wrong"; readonly message: string };
@@ -326,7 +332,7 @@ function watchWords(words: readonly string[]): DashedArguments & { readonly flag
   try {
     const { args, argsBeforeDashes, given, wantsHelp } = parseCommandLine(words, watchFlags);
     if (wantsHelp) throw new InputError("pflag: help requested");
-    return { args, argsBeforeDashes, flags: valuesOf(watchFlags, given) };
+    return { args, argsBeforeDashes, flags: flagValues(watchFlags, given) };
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
     throw badArguments(error.message);

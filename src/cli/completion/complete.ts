@@ -2,13 +2,13 @@
  * The hidden commands `__complete` and `__completeNoDesc`, which the completion scripts call with the words up to the cursor. They have a
  * time limit and return no candidates on failure, so that an error never disturbs the line being typed.
  */
-import { parseDuration } from "../../base/go.js";
+import { parseDuration } from "../../base/go-formats.js";
 import { acceptedFlags, childrenOf, type Root, type TreeNode } from "../command-line/command-nodes.js";
 import { resolveCommand } from "../command-line/find-command.js";
 import { type FlagTable, globalFlags } from "../command-line/flags.js";
-import { parseCommandLine, valuesOf } from "../command-line/parse.js";
+import { flagValues, parseCommandLine } from "../command-line/parse.js";
 import { helpSummary } from "../output/help.js";
-import { settingsOf } from "../session/settings.js";
+import { resolveSettings } from "../session/settings.js";
 import { argumentKind, type Candidate, type Source, valueKind, type WordKind } from "./word-kinds.js";
 
 /** Bit flags that control how the shell handles the candidates. The values match those of etcdctl's completion. */
@@ -22,40 +22,40 @@ const Directive = {
   KeepOrder: 32,
 } as const;
 
-interface Offer {
+interface Completions {
   readonly candidates: readonly Candidate[];
   readonly directive: number;
   /** Explains why candidates are missing or incomplete. */
   readonly remark?: string;
 }
 
-const noOffer: Offer = { candidates: [], directive: Directive.NoFiles };
+const noCompletions: Completions = { candidates: [], directive: Directive.NoFiles };
 
 /**
  * Returns the completions at the cursor. The last word of `typed` is the word at the cursor and may be empty. `startedMs` is when the user
  * began to wait (default: process start). Never rejects.
  */
-export async function complete(tree: Root, typed: readonly string[], startedMs = 0): Promise<Offer> {
+export async function complete(tree: Root, typed: readonly string[], startedMs = 0): Promise<Completions> {
   try {
     const line = { before: typed.slice(0, -1), partial: typed.at(-1) ?? "" };
     const found = { ...(await find(tree, line)), startedMs };
-    return await offerAt(tree, found, cursorPosition(found.line, found.table));
+    return await completeAt(tree, found, cursorPosition(found.line, found.table));
   } catch {
-    return noOffer; // e.g. an unknown command, an invalid flag value or an unreachable server
+    return noCompletions; // e.g. an unknown command, an invalid flag value or an unreachable server
   }
 }
 
 /** Formats completions for the completion scripts: one candidate per line, with the directive on the last line. */
-export function offerText({ candidates, directive, remark }: Offer, notes: "notes" | "words"): string {
+export function formatCompletions({ candidates, directive, remark }: Completions, notes: "notes" | "words"): string {
   const lines = candidates.map(({ word, note }) => {
     return note === "" || notes === "words" ? word : `${word}\t${note.split("\n")[0]}`;
   });
-  if (remark !== undefined) lines.push(remarkMark + remark.replaceAll(/\p{Cc}+/gu, " "));
+  if (remark !== undefined) lines.push(remarkPrefix + remark.replaceAll(/\p{Cc}+/gu, " "));
   return [...lines, `:${directive}\n`].join("\n");
 }
 
 /** Prefix of a remark line. etcdctl's completion scripts use the same prefix. */
-export const remarkMark = "_activeHelp_ ";
+export const remarkPrefix = "_activeHelp_ ";
 
 /** A line up to the cursor, without the words that name the command. */
 interface CursorLine {
@@ -66,7 +66,7 @@ interface CursorLine {
 }
 
 /** The command resolved from the words before the cursor, and the rest of the line. */
-interface Found {
+interface ResolvedLine {
   readonly node: TreeNode;
   readonly path: readonly string[];
   readonly line: CursorLine;
@@ -76,7 +76,7 @@ interface Found {
   readonly startedMs: number;
 }
 
-async function find(tree: Root, { before, partial }: CursorLine): Promise<Omit<Found, "startedMs">> {
+async function find(tree: Root, { before, partial }: CursorLine): Promise<Omit<ResolvedLine, "startedMs">> {
   const { node, path, words: typed } = resolveCommand<TreeNode>(tree, before);
   const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
   const table = acceptedFlags(tree, path, CommandClass);
@@ -84,7 +84,7 @@ async function find(tree: Root, { before, partial }: CursorLine): Promise<Omit<F
   return { node, path, line: { before: typed, partial }, table, usage };
 }
 
-async function offerAt(tree: Root, found: Found, position: CursorPosition): Promise<Offer> {
+async function completeAt(tree: Root, found: ResolvedLine, position: CursorPosition): Promise<Completions> {
   switch (position.kind) {
     case "foreign":
       return { candidates: [], directive: Directive.Files };
@@ -92,40 +92,40 @@ async function offerAt(tree: Root, found: Found, position: CursorPosition): Prom
       return startingWith(found.line.partial, flagCandidates(found.table));
     case "value": {
       const kind = valueKind(position.flag, found.table[position.flag]?.kind === "boolean");
-      const { candidates, ...rest } = await offerOf(kind, found, position.partial);
+      const { candidates, ...rest } = await completeWord(kind, found, position.partial);
       return { candidates: candidates.map(({ word, note }) => ({ word: position.lead + word, note })), ...rest };
     }
     case "argument":
-      return argumentOffer(tree, found, position.index);
+      return completeArgument(tree, found, position.index);
   }
 }
 
-async function argumentOffer(tree: Root, found: Found, index: number): Promise<Offer> {
+async function completeArgument(tree: Root, found: ResolvedLine, index: number): Promise<Completions> {
   const { node, path, usage, line } = found;
   switch (node.kind) {
     case "command":
       // The arguments are a command path, as for `help`.
       if (argumentKind(path, usage, 0).kind === "commands") return childrenAt(tree, line);
-      return offerOf(argumentKind(path, usage, index), found, line.partial);
+      return completeWord(argumentKind(path, usage, index), found, line.partial);
     case "root":
     case "group":
-      return index === 0 ? children(node, line.partial) : noOffer;
+      return index === 0 ? children(node, line.partial) : noCompletions;
     case "help":
       return childrenAt(tree, line);
   }
 }
 
-function childrenAt(tree: Root, { before, partial }: CursorLine): Promise<Offer> {
+function childrenAt(tree: Root, { before, partial }: CursorLine): Promise<Completions> {
   return children(resolveCommand<TreeNode>(tree, before).node, partial);
 }
 
-async function children(node: TreeNode, partial: string): Promise<Offer> {
+async function children(node: TreeNode, partial: string): Promise<Completions> {
   const entries = Object.entries(childrenOf(node));
-  const candidates = entries.map(async ([word, child]) => ({ word, note: await summaryOf(child) }));
+  const candidates = entries.map(async ([word, child]) => ({ word, note: await getSummary(child) }));
   return startingWith(partial, await Promise.all(candidates));
 }
 
-async function summaryOf(node: TreeNode): Promise<string> {
+async function getSummary(node: TreeNode): Promise<string> {
   switch (node.kind) {
     case "command":
       return (await node.load()).default.summary ?? "";
@@ -142,24 +142,28 @@ function flagCandidates(table: FlagTable): Candidate[] {
   return [...long, { word: "--help", note: "help for the command" }].toSorted((a, b) => (a.word < b.word ? -1 : 1));
 }
 
-function startingWith(partial: string, candidates: readonly Candidate[], directive: number = Directive.NoFiles): Offer {
+function startingWith(
+  partial: string,
+  candidates: readonly Candidate[],
+  directive: number = Directive.NoFiles,
+): Completions {
   return { candidates: candidates.filter(({ word }) => word.startsWith(partial)), directive };
 }
 
-async function offerOf(kind: WordKind, found: Found, partial: string): Promise<Offer> {
+async function completeWord(kind: WordKind, found: ResolvedLine, partial: string): Promise<Completions> {
   switch (kind.kind) {
     case "words": {
       const candidates = kind.words.map((word) => ({ word, note: "" }));
       return startingWith(partial, candidates);
     }
     case "cluster":
-      return clusterOffer(kind.source, found, partial);
+      return completeFromCluster(kind.source, found, partial);
     case "files":
       return { candidates: [], directive: Directive.Files };
     case "directories":
       return { candidates: [], directive: Directive.DirectoriesOnly };
     case "contexts": {
-      const { readContexts } = await import("../../explore/connection/contexts.js");
+      const { readContexts } = await import("../../admin/connection/contexts.js");
       const { contexts } = readContexts();
       return startingWith(
         partial,
@@ -168,42 +172,46 @@ async function offerOf(kind: WordKind, found: Found, partial: string): Promise<O
     }
     case "commands":
     case "nothing":
-      return noOffer;
+      return noCompletions;
   }
 }
 
 /** Queries the cluster with the connection settings of the line being typed, unless the time limit is 0. */
-async function clusterOffer(source: Source, { line, table, startedMs }: Found, partial: string): Promise<Offer> {
+async function completeFromCluster(
+  source: Source,
+  { line, table, startedMs }: ResolvedLine,
+  partial: string,
+): Promise<Completions> {
   const { given: onLine } = parseCommandLine(line.before, table);
-  const { given } = await settingsOf(onLine, globalFlags);
-  const values = valuesOf(globalFlags, given);
+  const { given } = await resolveSettings(onLine, globalFlags);
+  const values = flagValues(globalFlags, given);
   const directive = Directive.NoFiles | Directive.KeepOrder;
-  if (wholeMs() <= 0) return { candidates: [], directive };
-  const { askCluster } = await import("./cluster-words.js");
+  if (totalTimeoutMs() <= 0) return { candidates: [], directive };
+  const { fetchCandidates } = await import("./cluster-candidates.js");
   const timeoutMs = remainingMs(startedMs);
-  const answer = askCluster({ source, partial, values, given, timeoutMs });
+  const request = fetchCandidates({ source, partial, values, given, timeoutMs });
   // The RPC timeout does not interrupt a DNS lookup or a handshake, so race the request against a timer.
-  const found = await Promise.race([answer, expiry(timeoutMs)]).catch(troubleWith);
+  const found = await Promise.race([request, expiry(timeoutMs)]).catch(describeError);
   if (typeof found === "string")
     return { candidates: [], directive, remark: `${values.endpoints.join(",")}: ${found}` };
   const isOpen = found.candidates.some(({ word }) => word.endsWith("/"));
-  const offer = startingWith(partial, found.candidates, isOpen ? directive | Directive.NoSpace : directive);
-  return found.isWhole
-    ? offer
-    : { ...offer, remark: `${values.endpoints.join(",")}: timed out, so the list is incomplete` };
+  const completions = startingWith(partial, found.candidates, isOpen ? directive | Directive.NoSpace : directive);
+  return found.isComplete
+    ? completions
+    : { ...completions, remark: `${values.endpoints.join(",")}: timed out, so the list is incomplete` };
 }
 
-const late = "timed out";
+const timeoutText = "timed out";
 
-async function troubleWith(error: unknown): Promise<string> {
-  const { deadlineText, errorText } = await import("../../explore/error-text.js");
+async function describeError(error: unknown): Promise<string> {
+  const { deadlineText, errorText } = await import("../../admin/error-text.js");
   const text = errorText(error);
-  return text === deadlineText ? late : text;
+  return text === deadlineText ? timeoutText : text;
 }
 
 function expiry(timeoutMs: number): Promise<string> {
   return new Promise((resolve) => {
-    setTimeout(() => resolve(late), timeoutMs).unref();
+    setTimeout(() => resolve(timeoutText), timeoutMs).unref();
   });
 }
 
@@ -212,17 +220,17 @@ const timeLimitMs = 900;
 /** Overrides the time limit with a Go duration. 0 disables requests to the cluster. */
 const timeLimitVariable = "LITECTL_COMPLETION_TIMEOUT";
 
-function wholeMs(): number {
+function totalTimeoutMs(): number {
   const text = process.env[timeLimitVariable] ?? "";
   return text === "" ? timeLimitMs : Number(parseDuration(text)) / 1_000_000;
 }
 
 /** Minimum timeout of the cluster request. On a busy machine, process startup alone can exceed the total limit. */
-const leastMs = 500;
+const requestTimeoutMinMs = 500;
 
 function remainingMs(startedMs: number): number {
-  const wanted = wholeMs();
-  return Math.max(Math.min(leastMs, wanted), wanted - (performance.now() - startedMs));
+  const wanted = totalTimeoutMs();
+  return Math.max(Math.min(requestTimeoutMinMs, wanted), wanted - (performance.now() - startedMs));
 }
 
 /** The role of the word at the cursor. */

@@ -2,7 +2,7 @@
  * The scripts that `completion SHELL` prints. They contain no list of commands. Each passes the words up to the cursor to `__complete`,
  * literally and without evaluating anything in the line, and shows the result.
  */
-import { remarkMark } from "./complete.js";
+import { remarkPrefix } from "./complete.js";
 import { shells } from "./word-kinds.js";
 
 type Shell = (typeof shells)[number];
@@ -16,12 +16,12 @@ interface Program {
 }
 
 /** A script, or the error message for invalid arguments. */
-type ScriptAnswer =
+type ScriptResult =
   | { readonly kind: "script"; readonly text: string }
   | { readonly kind: "refused"; readonly message: string };
 
 /** Returns the script for the arguments of `completion`. `called` is the program name to use in etcd's error messages. */
-export function scriptFor(args: readonly string[], program: Program, called: "etcdctl" | "etcdutl"): ScriptAnswer {
+export function scriptFor(args: readonly string[], program: Program, called: "etcdctl" | "etcdutl"): ScriptResult {
   if (args.length !== 1) return { kind: "refused", message: `accepts 1 arg(s), received ${args.length}` };
   const shell = shells.find((known) => known === args[0]);
   if (shell === undefined) {
@@ -64,7 +64,7 @@ __${name}_complete() {
   out=$(${call("__completeNoDesc", program)} "\${words[@]:1}" 2>/dev/null) || return
   directive=\${out##*:}
   while IFS= read -r word; do
-    if [[ $word == "${remarkMark}"* ]]; then remark=\${word#"${remarkMark}"}; continue; fi
+    if [[ $word == "${remarkPrefix}"* ]]; then remark=\${word#"${remarkPrefix}"}; continue; fi
     [[ -n $word && $word == "$current"* ]] || continue
     __${name}_escape "\${word#"$kept"}" "$opening"
     COMPREPLY+=("$REPLY")
@@ -155,7 +155,7 @@ _${name}() {
   directive=\${out##*:}
   for line in "\${(@f)\${out%:*}}"; do
     [[ -n $line ]] || continue
-    if [[ $line == "${remarkMark}"* ]]; then compadd -x "\${line#"${remarkMark}"}"; return 0; fi
+    if [[ $line == "${remarkPrefix}"* ]]; then compadd -x "\${line#"${remarkPrefix}"}"; return 0; fi
     candidates+=("\${line%%$'\\t'*}")
     shown+=("\${line/$'\\t'/  -- }")
   done
@@ -187,8 +187,8 @@ function __${name}_complete
     test (count $lines) -gt 0; or return
     set -l directive (string replace : '' -- $lines[-1])
     set -e lines[-1]
-    if string match -q -- '${remarkMark}*' $lines[-1]
-        printf '\\n%s\\n' (string replace -- '${remarkMark}' '' $lines[-1]) >&2
+    if string match -q -- '${remarkPrefix}*' $lines[-1]
+        printf '\\n%s\\n' (string replace -- '${remarkPrefix}' '' $lines[-1]) >&2
         commandline -f repaint
         return
     end
@@ -225,7 +225,7 @@ Register-ArgumentCompleter -Native -CommandName '${name}' -ScriptBlock {
     }
     if ($current -eq '' -and $PSVersionTable.PSVersion -lt [version]'7.3') { $current = '""' }
     # The quotes keep PowerShell from expanding wildcards and ~ in the word.
-    $lines = @(${call("__complete", program)} @typed "$current" 2>$null | Where-Object { $_ -notlike '${remarkMark}*' })
+    $lines = @(${call("__complete", program)} @typed "$current" 2>$null | Where-Object { $_ -notlike '${remarkPrefix}*' })
     if ($lines.Count -lt 2) { return }
     foreach ($line in $lines[0..($lines.Count - 2)]) {
         $word, $note = $line -split "\`t", 2

@@ -1,8 +1,8 @@
 /** The `--decode` flag. By default, a pipe gets raw values as from etcdctl, and a terminal gets readable values. */
-import { badFeature } from "../../explore/failure.js";
-import type { Decoding } from "../../explore/values/decoded.js";
+import { badFeature } from "../../admin/failure.js";
+import type { Decoding } from "../../admin/values/decoded.js";
 import { type FlagTable, text } from "../command-line/flags.js";
-import type { Readers } from "./person-or-pipe.js";
+import type { OutputSettings } from "./report.js";
 
 export const decodings: readonly Decoding[] = ["json", "k8s", "gzip", "none"];
 
@@ -24,7 +24,7 @@ interface Pair {
 export type PairView = <Kv extends Pair>(pair: Kv) => Kv;
 
 /** Parses the value of `--decode`. Throws Failure (4) for an unknown decoding. */
-export function decodingOf(flag: string): Decoding | undefined {
+export function parseDecoding(flag: string): Decoding | undefined {
   const decoding = decodings.find((known) => known === flag);
   if (decoding === undefined && flag !== "") {
     throw badFeature(
@@ -39,16 +39,16 @@ export function decodingOf(flag: string): Decoding | undefined {
  * `readable` is `always`. Throws Failure (4) if a decoding is combined with an output format other than `simple`.
  */
 export async function pairView(
-  readers: Readers,
+  readers: OutputSettings,
   decoding: Decoding | undefined,
   readable: "always" | "for a person" = "for a person",
 ): Promise<PairView> {
   if (decoding !== undefined && readers.printer.format !== "simple") {
     throw badFeature("--decode is only for `--write-out=simple`");
   }
-  const isWanted = readable === "always" || (readers.isForPerson && !readers.values.hex);
+  const isWanted = readable === "always" || (readers.isHumanReadable && !readers.values.hex);
   const isReadable = isWanted && decoding !== "none";
   if (!isReadable && (decoding === undefined || decoding === "none")) return (pair) => pair;
-  const { shownValue } = await import("../../explore/values/decoded.js");
+  const { shownValue } = await import("../../admin/values/decoded.js");
   return (pair) => ({ ...pair, value: shownValue(pair, decoding, isReadable) });
 }

@@ -1,8 +1,9 @@
 /** The fields format: `"Name" : value` lines, strings quoted as Go's %q. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { formatDuration, goQuote } from "../../base/go.js";
-import { hexId, leaseId } from "../../base/shown-numbers.js";
+import { hexId, leaseId } from "../../base/format-numbers.js";
+import { formatDuration, goQuote } from "../../base/go-formats.js";
+import { alarmName } from "./etcdctl-text.js";
 import {
   type EndpointHash,
   type EndpointHealth,
@@ -12,7 +13,6 @@ import {
   type ResultOf,
   type Style,
 } from "./results.js";
-import { alarmName } from "./words.js";
 
 type Line = readonly [name: string, value: string | bigint | number | boolean];
 

@@ -1,19 +1,19 @@
 /** The output formats (etcdctl's five, plus `wide`) and their printers. */
-import { badFeature } from "../../explore/failure.js";
+import { badFeature } from "../../admin/failure.js";
 import type { Printer, Result, ResultKind, ResultOf, Style } from "./results.js";
 
 export const formats = ["simple", "fields", "json", "protobuf", "table", "wide"] as const;
 export type Format = (typeof formats)[number];
 
 /** Parses the value of `--write-out`. Throws Failure (4) for an unknown format. */
-export function formatOf(name: string): Format {
+export function parseFormat(name: string): Format {
   const format = formats.find((known) => known === name);
   if (format === undefined) throw badFeature("unsupported output format");
   return format;
 }
 
 /** Loads the printer of a format on demand, since a command uses only one printer and some printers import libraries. */
-export async function printerOf(format: Format): Promise<Printer> {
+export async function loadPrinter(format: Format): Promise<Printer> {
   switch (format) {
     case "simple":
       return (await import("./simple.js")).simplePrinter;

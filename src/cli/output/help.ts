@@ -1,5 +1,5 @@
 /** Help screens, generated from command metadata. Their text is not a stable interface for scripts. */
-import { formatDuration } from "../../base/go.js";
+import { formatDuration } from "../../base/go-formats.js";
 import type { Flag, FlagTable } from "../command-line/flags.js";
 
 /** The summary of `help`, the only command without a file of its own. */
@@ -15,10 +15,10 @@ export interface CommandHelp {
 }
 
 export function commandHelp({ usage, text, examples, flags, part }: CommandHelp): string {
-  const columns = columnsOf(part === "whole" ? "stdout" : "stderr");
+  const columns = maxLineWidth(part === "whole" ? "stdout" : "stderr");
   const sections = [
-    part === "whole" ? `${filled(text, columns)}\n` : "",
-    `Usage:\n${filled(`  litectl ${usage}`, columns, 6)}\n`,
+    part === "whole" ? `${wrapParagraphs(text, columns)}\n` : "",
+    `Usage:\n${wrapParagraphs(`  litectl ${usage}`, columns, 6)}\n`,
     examples.length === 0 || part === "usage" ? "" : `Examples:\n${examples.map((line) => `  ${line}\n`).join("")}`,
     Object.keys(flags).length === 0 ? "" : `Flags:\n${flagLines(flags, columns)}`,
     usage.startsWith(offlineTool) ? "" : "Use 'litectl options' for the flags that every command accepts.\n",
@@ -27,7 +27,7 @@ export function commandHelp({ usage, text, examples, flags, part }: CommandHelp)
 }
 
 /** Returns the maximum line width: the terminal width, or infinity for a pipe or a file. */
-export function columnsOf(stream: "stdout" | "stderr"): number {
+export function maxLineWidth(stream: "stdout" | "stderr"): number {
   const isTerminal = stream === "stdout" ? process.stdout.isTTY : process.stderr.isTTY;
   const columns = stream === "stdout" ? process.stdout.columns : process.stderr.columns;
   return isTerminal && columns > 0 ? Math.max(columnsMin, columns) : Number.POSITIVE_INFINITY;
@@ -39,7 +39,7 @@ const columnsMin = 40;
 const marginColumns = 108;
 
 /** Word-wraps text to `columns`, indenting continuation lines by `hang`. Lines that were hand-wrapped in the source are joined first. */
-export function filled(text: string, columns: number, hang = 0): string {
+export function wrapParagraphs(text: string, columns: number, hang = 0): string {
   if (!Number.isFinite(columns)) return text;
   const joined: string[] = [];
   let lineBefore = "";
@@ -49,16 +49,16 @@ export function filled(text: string, columns: number, hang = 0): string {
     joined.push(isForced ? `${joined.pop()} ${line}` : line);
     lineBefore = line;
   }
-  return joined.map((line) => broken(line, columns, hang)).join("\n");
+  return joined.map((line) => wrapLine(line, columns, hang)).join("\n");
 }
 
-function broken(line: string, columns: number, hang: number): string {
+function wrapLine(line: string, columns: number, hang: number): string {
   const lines: string[] = [];
   let rest = line;
   while (rest.length > columns) {
     const margin = /^ */.exec(rest)?.[0].length ?? 0;
-    const blank = rest.lastIndexOf(" ", columns);
-    const at = blank > margin ? blank : rest.indexOf(" ", columns);
+    const space = rest.lastIndexOf(" ", columns);
+    const at = space > margin ? space : rest.indexOf(" ", columns);
     if (at === -1) break;
     lines.push(rest.slice(0, at));
     rest = " ".repeat(hang) + rest.slice(at + 1);
@@ -74,11 +74,11 @@ export interface HelpSection {
 
 /** Returns the help of the root or of a group, which lists its commands. */
 export function listHelp(head: { text: string; usage: string }, sections: readonly HelpSection[]): string {
-  const columns = columnsOf("stdout");
+  const columns = maxLineWidth("stdout");
   const lists = sections.map(({ title, entries }) => `${title}:\n${aligned(entries, columns)}`);
   const isOffline = head.usage.startsWith(offlineTool);
   const parts = [
-    `${filled(head.text, columns)}\n`,
+    `${wrapParagraphs(head.text, columns)}\n`,
     `Usage:\n  litectl ${head.usage}\n`,
     ...lists,
     isOffline ? "Use 'litectl utl [command] --help' for more about a command.\n" : closing,
@@ -128,8 +128,8 @@ function aligned(entries: readonly (readonly [name: string, summary: string])[],
   const hang = isNarrow ? 10 : width + 4;
   return entries
     .map(([name, summary]) => {
-      if (isNarrow) return `  ${name}\n${filled(" ".repeat(hang) + summary, columns, hang)}\n`;
-      return `${filled(`  ${name.padEnd(width)}  ${summary}`, columns, hang)}\n`;
+      if (isNarrow) return `  ${name}\n${wrapParagraphs(" ".repeat(hang) + summary, columns, hang)}\n`;
+      return `${wrapParagraphs(`  ${name.padEnd(width)}  ${summary}`, columns, hang)}\n`;
     })
     .join("");
 }

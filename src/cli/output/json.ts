@@ -1,6 +1,8 @@
 /** The json format: Go's encoding/json of the client's response structs, one line each. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { readableText, reportText } from "../../admin/values/report-json.js";
+import { hexId } from "../../base/format-numbers.js";
 import {
   formatDuration,
   type JsonMember,
@@ -9,14 +11,12 @@ import {
   jsonObject,
   jsonString,
   optional,
-} from "../../base/go.js";
-import { hexId } from "../../base/shown-numbers.js";
-import { reportText, textOf } from "../../explore/values/report-json.js";
+} from "../../base/go-formats.js";
 import {
   type EndpointHash,
   type EndpointHealth,
   type EndpointStatus,
-  type EventFacts,
+  type EventFields,
   edges,
   type Printer,
   type ResultOf,
@@ -84,11 +84,11 @@ export const jsonPrinter: Printer = {
     return line([
       ["difference", jsonString(difference)],
       ["key", jsonBytes(key)],
-      ["key_text", maybe(textOf(key), jsonString)],
+      ["key_text", maybe(readableText(key), jsonString)],
     ]);
   },
   event: ({ level, message, time, facts }) => {
-    const all: EventFacts = { level, ts: time.toISOString(), msg: message, ...facts };
+    const all: EventFields = { level, ts: time.toISOString(), msg: message, ...facts };
     const members = Object.entries(all);
     return line(members.map(([name, value]) => [name, typeof value === "number" ? `${value}` : jsonString(value)]));
   },

@@ -15,10 +15,10 @@ export const protobufPrinter: Printer = {
     ).finish();
   },
   // etcdctl prints only the header for these four, because its Go structs embed the header and inherit its Marshal method.
-  leaseGrant: ({ response }) => headerAlone(response),
-  leaseTimeToLive: ({ response }) => headerAlone(response),
-  leaseList: ({ response }) => headerAlone(response),
-  leaseKeepAlive: ({ response }) => headerAlone(response),
+  leaseGrant: ({ response }) => encodeHeaderOnly(response),
+  leaseTimeToLive: ({ response }) => encodeHeaderOnly(response),
+  leaseList: ({ response }) => encodeHeaderOnly(response),
+  leaseKeepAlive: ({ response }) => encodeHeaderOnly(response),
   alarm: ({ response }) => rpc.AlarmResponse.encode(response).finish(),
   memberList: ({ response }) => rpc.MemberListResponse.encode(response).finish(),
   memberAdd: ({ response }) => rpc.MemberAddResponse.encode(response).finish(),
@@ -34,7 +34,7 @@ export const protobufPrinter: Printer = {
   change: ({ response }) => rpc.PutResponse.encode({ header: response.header, prevKv: undefined }).finish(),
 };
 
-function headerAlone({ header }: HeaderOnly): Uint8Array {
+function encodeHeaderOnly({ header }: HeaderOnly): Uint8Array {
   return header === undefined ? new Uint8Array() : rpc.ResponseHeader.encode(header).finish();
 }
 

@@ -1,8 +1,8 @@
 /** The results that commands pass to a printer, and the `Printer` type, which maps each kind of result to a formatting function. */
 
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import type { Difference } from "../../explore/keys/comparison.js";
-import type { ReportData } from "../../explore/values/report-json.js";
+import type { Difference } from "../../admin/keys/comparison.js";
+import type { ReportData } from "../../admin/values/report-json.js";
 
 /** Every printable result. `message` is the line that the simple format prints if the response has nothing to show. */
 export type Result =
@@ -34,7 +34,7 @@ export type Result =
       readonly names?: ReadonlyMap<bigint, string> | undefined;
     }
   | { readonly kind: "endpointHash"; readonly endpoints: readonly EndpointHash[] }
-  | { readonly kind: "snapshotStatus"; readonly status: SnapshotFacts }
+  | { readonly kind: "snapshotStatus"; readonly status: SnapshotSummary }
   | { readonly kind: "hashKv"; readonly hash: FileHash }
   | { readonly kind: "moveLeader"; readonly response: rpc.MoveLeaderResponse; readonly message: string }
   | { readonly kind: "roleGet"; readonly response: rpc.AuthRoleGetResponse; readonly role: string }
@@ -53,7 +53,7 @@ export type Result =
       readonly level: "info" | "warn";
       readonly message: string;
       readonly time: Date;
-      readonly facts: EventFacts;
+      readonly facts: EventFields;
     }
   /** Output that only litectl has: `text` for the simple format, `data` for JSON, and optionally a table. */
   | {
@@ -103,7 +103,7 @@ export interface EndpointHash {
 }
 
 /** The output of `snapshot status`. */
-export interface SnapshotFacts {
+export interface SnapshotSummary {
   readonly hash: number;
   readonly revision: number;
   /** Number of live keys. */
@@ -114,7 +114,7 @@ export interface SnapshotFacts {
 }
 
 /** The fields of a log event. Numbers stay numbers in JSON. */
-export type EventFacts = Readonly<Record<string, string | number>>;
+export type EventFields = Readonly<Record<string, string | number>>;
 
 /** A hash of a file's key history. */
 export interface FileHash {

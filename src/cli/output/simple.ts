@@ -1,9 +1,8 @@
 /** The simple format: text for users and for shell `read` loops. Keys and values are raw bytes. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { bytesOf, formatDuration, goQuote } from "../../base/go.js";
-import { leaseId } from "../../base/shown-numbers.js";
-import type { EndpointHealth, Printer, ResultOf, Style } from "./results.js";
+import { leaseId } from "../../base/format-numbers.js";
+import { byteTextToBytes, formatDuration, goQuote } from "../../base/go-formats.js";
 import {
   alarmName,
   endpointHashRows,
@@ -14,7 +13,8 @@ import {
   memberRows,
   roleText,
   snapshotRow,
-} from "./words.js";
+} from "./etcdctl-text.js";
+import type { EndpointHealth, Printer, ResultOf, Style } from "./results.js";
 
 /** The printer of `-w simple`. */
 export const simplePrinter: Printer = {
@@ -39,7 +39,7 @@ export const simplePrinter: Printer = {
   snapshotStatus: ({ status }) => lines([snapshotRow(status).join(", ")]),
   hashKv: ({ hash }) => lines([fileHashRow(hash).join(", ")]),
   moveLeader: ({ message }) => `${message}\n`,
-  roleGet: ({ response, role }) => bytesOf(roleText(role, response.perm)),
+  roleGet: ({ response, role }) => byteTextToBytes(roleText(role, response.perm)),
   roleList: ({ response }) => lines(response.roles),
   userGet: ({ response, user }) => `User: ${user}\n${["Roles:", ...response.roles].join(" ")}\n`,
   userList: ({ response }) => lines(response.users),
@@ -76,7 +76,7 @@ function bytesLines(values: readonly Uint8Array[]): Uint8Array {
 }
 
 function joined(parts: readonly (string | Uint8Array)[]): Uint8Array {
-  return Buffer.concat(parts.map((part) => (typeof part === "string" ? bytesOf(part) : part)));
+  return Buffer.concat(parts.map((part) => (typeof part === "string" ? byteTextToBytes(part) : part)));
 }
 
 function some<T>(value: T | undefined): readonly T[] {

@@ -1,10 +1,9 @@
 /** The table format: box characters, header centred, cells right-aligned, no rules between rows. */
 import Table from "cli-table3";
-import { bytesOf } from "../../base/go.js";
-import { harmlessLine } from "../terminal/control-characters.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { escapeToOneLine } from "../terminal/control-characters.js";
 import { isAtTerminal } from "../terminal/streams.js";
 import { cellWidth, cutToWidth } from "../terminal/width.js";
-import type { Printer } from "./results.js";
 import {
   endpointHashColumns,
   endpointHashRows,
@@ -23,7 +22,8 @@ import {
   narrowStatusRows,
   snapshotColumns,
   snapshotRow,
-} from "./words.js";
+} from "./etcdctl-text.js";
+import type { Printer } from "./results.js";
 
 /** The printer of `-w wide`, and of `-w table` when the output is not a terminal. */
 export const widePrinter: Printer = {
@@ -54,7 +54,9 @@ export const libraryRowsMax = 1_000;
 
 /** Renders a table whose cells are in column order. On a terminal, control characters are escaped before widths are measured. */
 export function table(columns: readonly string[], rows: readonly (readonly string[])[]): string {
-  const cells = process.stdout.isTTY ? rows.map((row) => row.map((cell) => harmlessLine(bytesOf(cell)))) : rows;
+  const cells = process.stdout.isTTY
+    ? rows.map((row) => row.map((cell) => escapeToOneLine(byteTextToBytes(cell))))
+    : rows;
   // In a pipe, control characters are printed raw, as in etcdctl. The library would alter cells that contain them.
   const isPlain = cells.every((row) => row.every((text) => !/\p{Cc}/u.test(text)));
   return isPlain && rows.length <= libraryRowsMax
@@ -66,7 +68,7 @@ export function table(columns: readonly string[], rows: readonly (readonly strin
 function narrowTable(columns: readonly NarrowColumn[], rows: readonly (readonly string[])[]): string {
   // Some terminals report a width of 0.
   const columnsMax = process.stdout.columns || 80;
-  const cells = rows.map((row) => row.map((cell) => harmlessLine(bytesOf(cell))));
+  const cells = rows.map((row) => row.map((cell) => escapeToOneLine(byteTextToBytes(cell))));
   const widths = columns.map(({ heading }, at) =>
     Math.max(cellWidth(heading), ...cells.map((row) => cellWidth(row[at] ?? ""))),
   );
@@ -97,8 +99,8 @@ function wrapped(text: string, columnsMax: number): string {
   const lines: string[] = [];
   for (let rest = text; rest !== ""; ) {
     const fitting = cutToWidth(rest, columnsMax);
-    const blank = fitting === rest ? -1 : rest.lastIndexOf(" ", fitting.length);
-    const part = blank > 0 ? rest.slice(0, blank) : fitting;
+    const space = fitting === rest ? -1 : rest.lastIndexOf(" ", fitting.length);
+    const part = space > 0 ? rest.slice(0, space) : fitting;
     lines.push(part);
     rest = rest.slice(part.length).trimStart();
   }
@@ -154,7 +156,7 @@ function rightAligned(text: string, width: number): string {
 
 /** With odd padding, the extra space goes on the right. */
 function centred(text: string, width: number): string {
-  const blanks = width - cellWidth(text);
-  const left = Math.floor(blanks / 2);
-  return " ".repeat(left) + text + " ".repeat(blanks - left);
+  const padding = width - cellWidth(text);
+  const left = Math.floor(padding / 2);
+  return " ".repeat(left) + text + " ".repeat(padding - left);
 }

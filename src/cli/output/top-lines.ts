@@ -1,18 +1,18 @@
 /** Formats a measurement of `litectl top` as text, JSON or a table. */
 
-import { counted, humanSize } from "../../base/shown-numbers.js";
-import type { WrittenPart } from "../../explore/keys/write-counter.js";
-import type { Measurement, MemberLoad } from "../../explore/members/load.js";
-import { memberName } from "../../explore/members/member-name.js";
-import type { ReportData } from "../../explore/values/report-json.js";
-import { harmlessLine } from "../terminal/control-characters.js";
+import type { PrefixWrites } from "../../admin/keys/write-counter.js";
+import type { Measurement, MemberLoad } from "../../admin/members/load.js";
+import { memberName } from "../../admin/members/member-name.js";
+import type { ReportData } from "../../admin/values/report-json.js";
+import { formatCount, humanSize } from "../../base/format-numbers.js";
+import { escapeToOneLine } from "../terminal/control-characters.js";
 import { cellWidth } from "../terminal/width.js";
 import { type ResultOf } from "./results.js";
 
 const memberColumns = ["MEMBER", "ROLE", "CALLS/S", "READ", "FSYNC", "SIZE", "IN USE", "QUOTA"];
 
 /** Formats the cluster summary, the members, and at most `partsMax` key prefixes. */
-export function linesOf(measurement: Measurement, partsMax: number): readonly string[] {
+export function measurementLines(measurement: Measurement, partsMax: number): readonly string[] {
   const { members } = measurement;
   return [
     headline(measurement),
@@ -37,7 +37,7 @@ function headline({ members, revision, revisionsPerSecond, time }: Measurement):
   const leader = members.find(({ role }) => role === "leader");
   const isUnknown = members.some(({ role }) => role === "unknown");
   return [
-    `${time.toISOString().slice(11, 19)}  ${counted(members.length, "member")}`,
+    `${time.toISOString().slice(11, 19)}  ${formatCount(members.length, "member")}`,
     ...(leader === undefined ? [isUnknown ? "unknown leader" : "no leader"] : [`leader ${memberName(leader)}`]),
     ...(revision === undefined ? [] : [`revision ${revision}`]),
     ...(revisionsPerSecond === undefined ? [] : [`${rate(revisionsPerSecond)} revisions/s`]),
@@ -56,8 +56,8 @@ function memberCells(member: MemberLoad): readonly string[] {
   ];
 }
 
-function partCells({ prefix, writes }: WrittenPart, seconds: number): readonly string[] {
-  return [rate(writes / seconds), prefix === undefined ? "(others)" : harmlessLine(prefix)];
+function partCells({ prefix, writes }: PrefixWrites, seconds: number): readonly string[] {
+  return [rate(writes / seconds), prefix === undefined ? "(others)" : escapeToOneLine(prefix)];
 }
 
 const absent = "-";
@@ -80,8 +80,8 @@ function aligned(rows: readonly (readonly string[])[], sides: readonly ("left" |
   const widths = rows[0]?.map((_, at) => Math.max(...rows.map((row) => cellWidth(row[at] ?? "")))) ?? [];
   return rows.map((row) => {
     const cells = row.map((cell, at) => {
-      const blanks = " ".repeat((widths[at] ?? 0) - cellWidth(cell));
-      return sides[at] === "left" ? cell + blanks : blanks + cell;
+      const padding = " ".repeat((widths[at] ?? 0) - cellWidth(cell));
+      return sides[at] === "left" ? cell + padding : padding + cell;
     });
     return cells.join("  ").trimEnd();
   });
@@ -90,7 +90,7 @@ function aligned(rows: readonly (readonly string[])[], sides: readonly ("left" |
 /** Maximum number of key prefixes printed outside full-screen mode. */
 const printedPartsMax = 10;
 
-export function reportOf(measurement: Measurement): ResultOf<"report"> {
+export function measurementReport(measurement: Measurement): ResultOf<"report"> {
   const { time, seconds, revision, revisionsPerSecond, members, parts, partsProblem } = measurement;
   const data: ReportData = {
     time: time.toISOString(),
@@ -105,7 +105,7 @@ export function reportOf(measurement: Measurement): ResultOf<"report"> {
   };
   return {
     kind: "report",
-    text: `${linesOf(measurement, printedPartsMax).join("\n")}\n`,
+    text: `${measurementLines(measurement, printedPartsMax).join("\n")}\n`,
     data,
     table: { columns: memberColumns, rows: members.map(memberCells) },
   };

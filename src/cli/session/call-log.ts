@@ -1,7 +1,8 @@
 /** The `--debug` log: prints connections, logins and calls to stderr as they happen. */
-import { formatDuration } from "../../base/go.js";
+
+import { errorText } from "../../admin/error-text.js";
+import { formatDuration } from "../../base/go-formats.js";
 import { observe } from "../../client/index.js";
-import { errorText } from "../../explore/error-text.js";
 import { writeLog } from "../terminal/streams.js";
 
 /** Logs until disposed. Never logs keys, values, passwords or tokens. */
@@ -19,21 +20,21 @@ export function logCalls(): Disposable {
   };
 }
 
-interface Happened {
+interface LogFields {
   readonly endpoint: string;
   readonly durationMs?: number | undefined;
   readonly error?: unknown;
 }
 
-function log(message: string, { endpoint, durationMs, error }: Happened): void {
+function log(message: string, { endpoint, durationMs, error }: LogFields): void {
   void writeLog("info", message, {
     endpoint,
-    ...(durationMs === undefined ? {} : { took: formatDuration(microseconds(durationMs)) }),
+    ...(durationMs === undefined ? {} : { took: formatDuration(toRoundedNs(durationMs)) }),
     ...(error === undefined ? {} : { error: errorText(error) }),
   });
 }
 
 /** Rounds to whole microseconds and returns nanoseconds, the unit of Go durations. */
-function microseconds(ms: number): bigint {
+function toRoundedNs(ms: number): bigint {
   return BigInt(Math.round(ms * 1_000)) * 1_000n;
 }

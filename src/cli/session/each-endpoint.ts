@@ -1,5 +1,5 @@
 /** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
-import { badArguments, ExitCode } from "../../explore/failure.js";
+import { badArguments, ExitCode } from "../../admin/failure.js";
 import type { Session } from "./session.js";
 
 /** Returns the configured endpoints or, with `cluster`, the client URLs of all members. Throws Failure (1). */
@@ -23,4 +23,4 @@ export function elapsedNs(startedNs: bigint): bigint {
 }
 
 /** Options for calls without a deadline. As in etcdctl, they wait forever for an unresponsive endpoint. */
-export const withoutLimit = { timeoutMs: Number.POSITIVE_INFINITY } as const;
+export const noDeadline = { timeoutMs: Number.POSITIVE_INFINITY } as const;

@@ -1,16 +1,16 @@
 /** Resolves a member argument, which is either an ID, as in etcdctl, or a name. */
-import { badArguments, Failure } from "../../explore/failure.js";
+import { badArguments, Failure } from "../../admin/failure.js";
 import type { Session } from "./session.js";
 
 /** A member ID has 16 hex digits, rarely a few less. A hex string shorter than this may be a name. */
 const idDigitsMin = 12;
 
 /**
- * Resolves `text` to a member ID. `idIn` parses an ID and throws Failure (128) if it is invalid. That error, which is etcdctl's, is thrown
+ * Resolves `text` to a member ID. `parseId` parses an ID and throws Failure (128) if it is invalid. That error, which is etcdctl's, is thrown
  * if no member has the name either.
  */
-export async function memberId(session: Session, text: string, idIn: (text: string) => bigint): Promise<bigint> {
-  const id = attemptId(text, idIn);
+export async function memberId(session: Session, text: string, parseId: (text: string) => bigint): Promise<bigint> {
+  const id = tryParseId(text, parseId);
   if (typeof id === "bigint" && text.length >= idDigitsMin) return id;
   const { members } = await session.raw.cluster
     .memberList({ linearizable: false }, session.deadline())
@@ -27,9 +27,9 @@ export async function memberId(session: Session, text: string, idIn: (text: stri
   throw id;
 }
 
-function attemptId(text: string, idIn: (text: string) => bigint): bigint | Failure {
+function tryParseId(text: string, parseId: (text: string) => bigint): bigint | Failure {
   try {
-    return idIn(text);
+    return parseId(text);
   } catch (error) {
     if (error instanceof Failure) return error;
     throw error;

@@ -1,22 +1,23 @@
 /** User interaction while a command connects: the password prompt, and notices about unreachable servers. */
+
+import type { UserInteraction } from "../../admin/connection/connection.js";
+import { withFlagNames } from "../../admin/error-text.js";
 import type { EtcdClient, StatusEvent } from "../../client/index.js";
-import type { Person } from "../../explore/connection/connection.js";
-import { inFlags } from "../../explore/error-text.js";
-import { harmlessLine } from "../terminal/control-characters.js";
+import { escapeToOneLine } from "../terminal/control-characters.js";
 import { askPassword } from "../terminal/passwords.js";
-import { isReadByPerson, writeError, writeLog, writeStyled } from "../terminal/streams.js";
+import { isStderrInteractive, writeError, writeLog, writeStyled } from "../terminal/streams.js";
 
 /** If set, `passwordCommand` supplies the password instead of a prompt. */
-export function personWith(passwordCommand: readonly string[] | undefined): Person {
+export function createPrompter(passwordCommand: readonly string[] | undefined): UserInteraction {
   return {
     passwordCommand,
     askPassword: () => askPassword("Password: "),
-    tell: writeError,
+    notify: writeError,
     noteWaiting: (client) => new OutageNotice(client),
   };
 }
 
-const patienceMs = 1_000;
+const noticeDelayMs = 1_000;
 
 /**
  * Reports on stderr why a client has no connection, without repeating a message. A terminal gets a notice after a short delay. A script
@@ -26,17 +27,17 @@ const patienceMs = 1_000;
 export class OutageNotice implements Disposable {
   private readonly client: EtcdClient;
   private readonly ending = new AbortController();
-  private readonly isForPerson = isReadByPerson();
+  private readonly isHumanReadable = isStderrInteractive();
   private timer: NodeJS.Timeout | undefined;
   private wasConnected = false;
   private reason = "";
-  private told: string | undefined;
+  private lastMessage: string | undefined;
 
   /** Create the notice just before the client is used. */
   constructor(client: EtcdClient) {
     this.client = client;
     this.wasConnected = client.state === "connected";
-    if (!this.wasConnected) this.tellSoon();
+    if (!this.wasConnected) this.scheduleNotice();
     void this.follow();
   }
 
@@ -46,26 +47,26 @@ export class OutageNotice implements Disposable {
   }
 
   private async follow(): Promise<void> {
-    for await (const event of this.client.status({ signal: this.ending.signal })) this.take(event);
+    for await (const event of this.client.status({ signal: this.ending.signal })) this.onStatusEvent(event);
   }
 
-  private take(event: StatusEvent): void {
+  private onStatusEvent(event: StatusEvent): void {
     if (event.type === "connected") {
       this.wasConnected = true;
-      this.told = undefined;
+      this.lastMessage = undefined;
       this.reason = "";
       clearTimeout(this.timer);
       this.timer = undefined;
     } else if (event.type === "unhealthy" && this.client.state !== "connected") {
       const { endpoint, cause } = event;
-      this.reason = inFlags(`${endpoint}: ${cause.message}`);
-      if (this.isForPerson) this.tellSoon();
-      else if (this.wasConnected && "lasting" in cause && cause.lasting === true) this.tellScript();
+      this.reason = withFlagNames(`${endpoint}: ${cause.message}`);
+      if (this.isHumanReadable) this.scheduleNotice();
+      else if (this.wasConnected && "lasting" in cause && cause.lasting === true) this.logForScript();
     }
   }
 
-  private tellSoon(): void {
-    if (!this.isForPerson) return;
+  private scheduleNotice(): void {
+    if (!this.isHumanReadable) return;
     this.timer ??= setTimeout(() => {
       this.timer = undefined;
       const { endpoints, state } = this.client;
@@ -73,18 +74,18 @@ export class OutageNotice implements Disposable {
       const reason = this.reason === "" ? `${endpoints.join(", ")}: no response yet` : this.reason;
       this.tell(reason, (text) => {
         // Erase any rest of a progress line.
-        void writeStyled(`waiting for ${harmlessLine(Buffer.from(text))}\u001b[K\n`, "stderr");
+        void writeStyled(`waiting for ${escapeToOneLine(Buffer.from(text))}\u001b[K\n`, "stderr");
       });
-    }, patienceMs).unref();
+    }, noticeDelayMs).unref();
   }
 
-  private tellScript(): void {
+  private logForScript(): void {
     this.tell(this.reason, (error) => void writeLog("warn", "waiting for a server", { error }));
   }
 
   private tell(text: string, write: (text: string) => void): void {
-    if (text === this.told) return;
-    this.told = text;
+    if (text === this.lastMessage) return;
+    this.lastMessage = text;
     write(text);
   }
 }

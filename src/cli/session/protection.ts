@@ -3,16 +3,16 @@
  * shell`, `del` asks for a yes.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { standIn } from "../../base/command-process.js";
+import { ExitCode, Failure, quietFailure } from "../../admin/failure.js";
+import { virtualProcess } from "../../base/command-process.js";
 import type { EtcdClient } from "../../client/index.js";
-import { ExitCode, Failure, quietFailure } from "../../explore/failure.js";
 import type { FlagValue } from "../command-line/flags.js";
-import { askLine, mayGoOn } from "../terminal/questions.js";
-import { isReadByPerson, writeError } from "../terminal/streams.js";
-import type { Session, SessionFacts } from "./session.js";
+import { askLine, requireConfirmation } from "../terminal/prompts.js";
+import { isStderrInteractive, writeError } from "../terminal/streams.js";
+import type { Session, SessionConfig } from "./session.js";
 
 /** The confirmation that a change requires. */
-type Caution =
+type Confirmation =
   /** No confirmation. */
   | { readonly kind: "none" }
   /** A yes/no prompt, in the interactive shell, where a typo would take effect immediately. */
@@ -21,18 +21,18 @@ type Caution =
   | { readonly kind: "name"; readonly name: string };
 
 /** Returns the required confirmation for a session or its configuration. A matching `--confirm-context` makes it "none". */
-function cautionOf({ context, given }: Pick<SessionFacts, "context" | "given">): Caution {
+function requiredConfirmation({ context, given }: Pick<SessionConfig, "context" | "given">): Confirmation {
   if (context?.protected === true) {
     return given.get("confirm-context") === context.name ? { kind: "none" } : { kind: "name", name: context.name };
   }
-  return standIn()?.ask !== undefined ? { kind: "yes" } : { kind: "none" };
+  return virtualProcess()?.ask !== undefined ? { kind: "yes" } : { kind: "none" };
 }
 
 /**
  * Commands that never delete or overwrite existing data. All others, including commands added later, need confirmation in a protected
  * context.
  */
-const harmless: ReadonlySet<string> = new Set(
+const nonDestructiveCommands: ReadonlySet<string> = new Set(
   [
     ["alarm list", "auth status", "diff", "downgrade validate", "elect", "export", "get", "lock", "make-mirror"],
     ["endpoint hashkv", "endpoint health", "endpoint status", "member list", "snapshot agent", "snapshot save"],
@@ -50,36 +50,36 @@ interface Line {
 }
 
 /** Whether the command may delete or overwrite data. `console --write` counts as destructive. */
-function changes({ usage, given }: Line): boolean {
+function isDestructive({ usage, given }: Line): boolean {
   // With `--dest-context`, this cluster is only read.
   if (given.get("dry-run") === true || given.has("dest-context")) return false;
-  return !harmless.has(commandOf(usage)) || given.get("write") === true;
+  return !nonDestructiveCommands.has(commandName(usage)) || given.get("write") === true;
 }
 
-function commandOf(usage: string): string {
+function commandName(usage: string): string {
   return /^[a-z-]+(?: [a-z-]+)*/.exec(usage)?.[0] ?? "";
 }
 
 /** Prompts for confirmation if required. Throws Failure if the command must not proceed. */
-export async function mustBeAllowed(line: Line, facts: SessionFacts): Promise<void> {
-  const caution = cautionOf(facts);
-  const isDeletion = commandOf(line.usage) === "del";
-  if (caution.kind === "none" || !changes(line)) return;
-  const deed = isDeletion ? deedOf(line.args, line.given) : "";
-  if (caution.kind === "name") await mustType({ name: caution.name, deed, isNamed: true });
-  else if (isDeletion) await mayGoOn({ deed, isAgreed: line.given.get("yes") === true });
+export async function confirmChange(line: Line, facts: SessionConfig): Promise<void> {
+  const confirmation = requiredConfirmation(facts);
+  const isDeletion = commandName(line.usage) === "del";
+  if (confirmation.kind === "none" || !isDestructive(line)) return;
+  const deed = isDeletion ? describeDeletion(line.args, line.given) : "";
+  if (confirmation.kind === "name") await promptForName({ name: confirmation.name, deed, isNamed: true });
+  else if (isDeletion) await requireConfirmation({ description: deed, isConfirmed: line.given.get("yes") === true });
 }
 
 /**
- * Like `mustBeAllowed`, for a cluster selected by address instead of by context. Returns the session, or closes it and throws if the
+ * Like `confirmChange`, for a cluster selected by address instead of by context. Returns the session, or closes it and throws if the
  * command must not proceed.
  */
-export async function mustBeAllowedThere(line: Line, session: Session): Promise<Session> {
+export async function confirmChangeByAddress(line: Line, session: Session): Promise<Session> {
   try {
-    if (session.isNamed) await learnIdentity(session);
-    else if (changes(line)) {
-      const deed = commandOf(line.usage) === "del" ? deedOf(line.args, line.given) : "";
-      await mayChangeAt(session, line.given, deed);
+    if (session.isNamed) await recordIdentity(session);
+    else if (isDestructive(line)) {
+      const deed = commandName(line.usage) === "del" ? describeDeletion(line.args, line.given) : "";
+      await confirmIfProtected(session, line.given, deed);
     }
     return session;
   } catch (error) {
@@ -89,46 +89,50 @@ export async function mustBeAllowedThere(line: Line, session: Session): Promise<
 }
 
 /** Prompts for confirmation if a command's destination cluster, given by context or by address, is protected. */
-export async function destinationMayChange(destination: Session, given: Line["given"]): Promise<void> {
+export async function confirmDestinationChange(destination: Session, given: Line["given"]): Promise<void> {
   const { context } = destination;
-  if (context === undefined) return mayChangeAt(destination, given, "");
+  if (context === undefined) return confirmIfProtected(destination, given, "");
   if (context.protected !== true || given.get("confirm-context") === context.name) return;
-  await mustType({ name: context.name, deed: "", isNamed: true });
+  await promptForName({ name: context.name, deed: "", isNamed: true });
 }
 
 /** Caches the protected contexts that match each client's cluster, because the commands of a shell share a client. */
-const found = new WeakMap<EtcdClient, readonly string[]>();
+const protectedContextCache = new WeakMap<EtcdClient, readonly string[]>();
 
-async function mayChangeAt(session: Session, given: Line["given"], deed: string): Promise<void> {
+async function confirmIfProtected(session: Session, given: Line["given"], deed: string): Promise<void> {
   if (session.endpoints.length === 0) return;
-  const { identityOf, protectorsOf } = await import("../../explore/connection/protected-clusters.js");
-  const { readContexts } = await import("../../explore/connection/contexts.js");
-  const ask = (): ReturnType<typeof identityOf> => identityOf(session.client, session.deadline());
-  const names = found.get(session.client) ?? (await protectorsOf(session.endpoints, readContexts(), ask));
-  found.set(session.client, names);
+  const { fetchIdentity: identityOf, findProtectedContexts } = await import(
+    "../../admin/connection/protected-clusters.js"
+  );
+  const { readContexts } = await import("../../admin/connection/contexts.js");
+  const fetchIdentity = (): ReturnType<typeof identityOf> => identityOf(session.client, session.deadline());
+  const names =
+    protectedContextCache.get(session.client) ??
+    (await findProtectedContexts(session.endpoints, readContexts(), fetchIdentity));
+  protectedContextCache.set(session.client, names);
   const [name] = names;
   if (name === undefined || names.includes(String(given.get("confirm-context")))) return;
-  await mustType({ name, deed, isNamed: false });
+  await promptForName({ name, deed, isNamed: false });
 }
 
-const learningMsMax = 1_000;
+const identityTimeoutMs = 1_000;
 
 /** Records the identity of a protected context's cluster, if the cluster was unreachable when the context was added. */
-async function learnIdentity(session: Session): Promise<void> {
+async function recordIdentity(session: Session): Promise<void> {
   const { context } = session;
   if (context?.protected !== true) return;
-  const { identityOf, isIdentityMissing, rememberCluster } = await import(
-    "../../explore/connection/protected-clusters.js"
+  const { fetchIdentity, isIdentityMissing, rememberCluster } = await import(
+    "../../admin/connection/protected-clusters.js"
   );
   const { name, ...rest } = context;
   if (!isIdentityMissing(name, rest)) return;
   // If the cluster is still unreachable, the command itself reports the error.
-  const identity = await identityOf(session.client, { timeoutMs: learningMsMax }).catch(() => undefined);
+  const identity = await fetchIdentity(session.client, { timeoutMs: identityTimeoutMs }).catch(() => undefined);
   if (identity !== undefined) await rememberCluster(name, rest, identity);
 }
 
 /** The parameters of the prompt for a protected context's name. */
-interface Demand {
+interface NamePrompt {
   readonly name: string;
   /** Description of the action, shown before the prompt; may be empty. */
   readonly deed: string;
@@ -136,8 +140,8 @@ interface Demand {
   readonly isNamed: boolean;
 }
 
-async function mustType({ name, deed, isNamed: wasNamed }: Demand): Promise<void> {
-  if (!process.stdin.isTTY || !isReadByPerson()) {
+async function promptForName({ name, deed, isNamed: wasNamed }: NamePrompt): Promise<void> {
+  if (!process.stdin.isTTY || !isStderrInteractive()) {
     const quoted = JSON.stringify(name);
     const what = wasNamed
       ? `context ${quoted} is protected`
@@ -145,25 +149,27 @@ async function mustType({ name, deed, isNamed: wasNamed }: Demand): Promise<void
     throw new Failure(ExitCode.Error, `${what}: pass --confirm-context ${name} to change it`);
   }
   const what = wasNamed ? `Context ${name} is protected.` : `This cluster belongs to the protected context ${name}.`;
-  const typed = await inTime(askLine(`${deed === "" ? "" : `${deed}? `}${what} Type its name to continue: `));
+  const typed = await withPromptTimeout(
+    askLine(`${deed === "" ? "" : `${deed}? `}${what} Type its name to continue: `),
+  );
   if (typed === name) return;
   if (typed === undefined) {
-    const way = `use --confirm-context ${name} to skip it`;
-    throw new Failure(ExitCode.Error, `the prompt timed out, so nothing was changed (${way})`);
+    const hint = `use --confirm-context ${name} to skip it`;
+    throw new Failure(ExitCode.Error, `the prompt timed out, so nothing was changed (${hint})`);
   }
   await writeError("The name does not match. Nothing was changed.");
   throw quietFailure(ExitCode.Error);
 }
 
 /** Prompt timeout, because a script that runs in a terminal would otherwise wait forever. It does not apply in `litectl shell`. */
-const patienceMs = 60_000;
+const promptTimeoutMs = 60_000;
 
-function inTime(answer: Promise<string>): Promise<string | undefined> {
-  if (standIn() !== undefined) return answer;
-  return Promise.race([answer, delay(patienceMs, undefined)]);
+function withPromptTimeout(input: Promise<string>): Promise<string | undefined> {
+  if (virtualProcess() !== undefined) return input;
+  return Promise.race([input, delay(promptTimeoutMs, undefined)]);
 }
 
-function deedOf([key = "", end]: readonly string[], given: Line["given"]): string {
+function describeDeletion([key = "", end]: readonly string[], given: Line["given"]): string {
   if (key === "" && (given.get("prefix") === true || given.get("from-key") === true)) return "Delete all keys";
   if (given.get("prefix") === true) return `Delete every key that starts with ${key}`;
   if (given.get("from-key") === true) return `Delete every key from ${key} on`;

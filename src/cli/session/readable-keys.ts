@@ -1,14 +1,15 @@
 /** Key readers for users with partial read permission: they read only the permitted ranges, and a warning lists those ranges. */
-import { common, type Interval, intervalBelow, isEmpty, keyText } from "../../base/keys.js";
+
+import type { KeyReader } from "../../admin/keys/ranges.js";
+import { everything, isEverything, ReadablePart, rangeText, readableBy } from "../../admin/keys/readable-keys.js";
+import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval } from "../../base/keys.js";
 import { isEtcdError } from "../../client/index.js";
-import type { KeyReader } from "../../explore/keys/ranges.js";
-import { everything, isEverything, ReadablePart, rangeText, readableBy } from "../../explore/keys/readable-keys.js";
-import { isReadByPerson, writeError, writeLog } from "../terminal/streams.js";
+import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
 /** Returns a reader for the keys with a prefix. */
-export async function readerBelow(session: Session, prefix: Uint8Array): Promise<KeyReader> {
-  return readerOf(session, await readableOf(session, intervalBelow(keyText(prefix))));
+export async function readerForPrefix(session: Session, prefix: Uint8Array): Promise<KeyReader> {
+  return createReader(session, await readableIntervals(session, prefixInterval(keyText(prefix))));
 }
 
 /** The source and destination prefixes of a comparison. */
@@ -21,29 +22,29 @@ interface Pairing {
  * Returns readers for both sides of a comparison, limited to the keys that both users may read, so that other keys do not show as
  * differences.
  */
-export async function readersOfBoth(
+export async function comparisonReaders(
   here: Session,
   there: Session,
   { prefix, destPrefix }: Pairing,
 ): Promise<{ readonly here: KeyReader; readonly there: KeyReader }> {
   const [from, to] = [keyText(prefix), keyText(destPrefix)];
-  const ours = await readableOf(here, intervalBelow(from));
-  const theirs = here === there && from === to ? ours : await readableOf(there, intervalBelow(to));
+  const ours = await readableIntervals(here, prefixInterval(from));
+  const theirs = here === there && from === to ? ours : await readableIntervals(there, prefixInterval(to));
   if (isEverything(ours) && isEverything(theirs)) return { here: here.client, there: there.client };
   const both = ours
-    .map((interval) => moved(interval, from, to))
-    .flatMap((one) => theirs.map((other) => common(one, other)))
+    .map((interval) => remapInterval(interval, from, to))
+    .flatMap((one) => theirs.map((other) => intersectIntervals(one, other)))
     .filter((interval) => !isEmpty(interval));
   return {
-    here: readerOf(
+    here: createReader(
       here,
-      both.map((interval) => moved(interval, to, from)),
+      both.map((interval) => remapInterval(interval, to, from)),
     ),
-    there: readerOf(there, both),
+    there: createReader(there, both),
   };
 }
 
-function readerOf({ client }: Session, intervals: readonly Interval[]): KeyReader {
+function createReader({ client }: Session, intervals: readonly Interval[]): KeyReader {
   return isEverything(intervals) ? client : new ReadablePart(client, intervals);
 }
 
@@ -51,30 +52,30 @@ function readerOf({ client }: Session, intervals: readonly Interval[]): KeyReade
  * Returns the ranges that the user may read. Returns `everything` if all or none of `wanted` is readable, or if the permissions are
  * unavailable. The server then reports any denial.
  */
-async function readableOf(session: Session, wanted: Interval): Promise<readonly Interval[]> {
+async function readableIntervals(session: Session, wanted: Interval): Promise<readonly Interval[]> {
   const { user, values } = session;
   if (user === "" && values.cert === "" && values["auth-jwt-token"] === "") return everything;
   const intervals = await readableBy(session).catch((error: unknown) => {
     if (!isEtcdError(error)) throw error;
     return everything;
   });
-  const parts = intervals.map((interval) => common(interval, wanted)).filter((part) => !isEmpty(part));
+  const parts = intervals.map((interval) => intersectIntervals(interval, wanted)).filter((part) => !isEmpty(part));
   const isWhole = parts.some(({ start, end }) => start === wanted.start && end === wanted.end);
   if (isWhole || parts.length === 0) return everything;
   const keys = parts.map(rangeText).join(", ");
-  await (isReadByPerson()
+  await (isStderrInteractive()
     ? writeError(`You do not have permission to read all keys. Reading only: ${keys}`)
     : writeLog("warn", "no permission to read all keys", { keys }));
   return intervals;
 }
 
 /** Maps an interval from one prefix to another. */
-function moved(interval: Interval, from: string, to: string): Interval {
+function remapInterval(interval: Interval, from: string, to: string): Interval {
   if (from === to) return interval;
-  const { start, end } = common(interval, intervalBelow(from));
-  const isOpen = end === intervalBelow(from).end;
+  const { start, end } = intersectIntervals(interval, prefixInterval(from));
+  const isOpen = end === prefixInterval(from).end;
   return {
     start: to + start.slice(from.length),
-    end: isOpen || end === undefined ? intervalBelow(to).end : to + end.slice(from.length),
+    end: isOpen || end === undefined ? prefixInterval(to).end : to + end.slice(from.length),
   };
 }

@@ -1,6 +1,13 @@
 /** The session of a running command: its client, its printer and the deadlines of its calls. */
-import { milliseconds } from "../../base/go.js";
-import { loginBehind } from "../../base/token-passwords.js";
+
+import type { ConnectedCluster } from "../../admin/connected-cluster.js";
+import { type Connection, openConnection } from "../../admin/connection/connection.js";
+import type { NamedContext } from "../../admin/connection/contexts.js";
+import { deadlineText, errorText } from "../../admin/error-text.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import type { HttpTarget } from "../../admin/members/http-pages.js";
+import { milliseconds } from "../../base/go-formats.js";
+import { loginForToken } from "../../base/token-passwords.js";
 import {
   bytes,
   type CallOptions,
@@ -11,21 +18,15 @@ import {
   type Kv,
   type RawClient,
 } from "../../client/index.js";
-import { type Connection, openConnection } from "../../explore/connection/connection.js";
-import type { NamedContext } from "../../explore/connection/contexts.js";
-import { deadlineText, errorText } from "../../explore/error-text.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import type { Web } from "../../explore/members/web-pages.js";
-import type { ReachedCluster } from "../../explore/reached-cluster.js";
 import type { FlagTable, FlagValue, FlagValues, GlobalValues } from "../command-line/flags.js";
-import { valuesOf } from "../command-line/parse.js";
+import { flagValues } from "../command-line/parse.js";
 import type { ResultPrinter } from "../output/formats.js";
 import type { Result } from "../output/results.js";
 import { isAtTerminal, writeBytes, writeOut } from "../terminal/streams.js";
-import { type Kept, kept } from "./kept-connections.js";
-import { OutageNotice, personWith } from "./outage-notice.js";
+import { createPrompter, OutageNotice } from "./outage-notice.js";
+import { currentShellState, type ShellState } from "./shell-state.js";
 
-export interface SessionFacts {
+export interface SessionConfig {
   readonly values: GlobalValues;
   /** Flags set on the command line, in the environment or by the context. */
   readonly given: ReadonlyMap<string, FlagValue>;
@@ -38,13 +39,13 @@ export interface SessionFacts {
 const longDeadlineMs = 30_000;
 
 /** Owns the client. A command opens a session and closes it when done. */
-export class Session implements AsyncDisposable, ReachedCluster {
+export class Session implements AsyncDisposable, ConnectedCluster {
   readonly printer: ResultPrinter;
   readonly values: GlobalValues;
   readonly context: NamedContext | undefined;
   private readonly connection: Connection;
   /** Set in `litectl shell`, which keeps the client open for the next command. */
-  private readonly kept: Kept | undefined = kept();
+  private readonly shellState: ShellState | undefined = currentShellState();
   /** Flags set on the command line, in the environment or by the context. */
   readonly given: ReadonlyMap<string, FlagValue>;
   /** The `--debug` call log. */
@@ -52,7 +53,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
   private opened: EtcdClient | undefined;
   private outage: OutageNotice | undefined;
 
-  private constructor(facts: SessionFacts, connection: Connection, log: Disposable | undefined) {
+  private constructor(facts: SessionConfig, connection: Connection, log: Disposable | undefined) {
     this.log = log;
     this.printer = facts.printer;
     this.values = facts.values;
@@ -62,18 +63,22 @@ export class Session implements AsyncDisposable, ReachedCluster {
   }
 
   /** Throws Failure for invalid flags or files, a failed DNS lookup or a failed login. */
-  static async open(facts: SessionFacts): Promise<Session> {
+  static async open(facts: SessionConfig): Promise<Session> {
     const log = facts.values.debug ? (await import("./call-log.js")).logCalls() : undefined;
     const member = String(facts.given.get("member") ?? "");
     const open = async (): Promise<Connection> => {
-      const connection = await openConnection(facts.values, facts.given, personWith(facts.context?.passwordCommand));
+      const connection = await openConnection(
+        facts.values,
+        facts.given,
+        createPrompter(facts.context?.passwordCommand),
+      );
       if (member === "") return connection;
-      const { connectionTo } = await import("../../explore/members/one-member.js");
+      const { connectionTo } = await import("../../admin/members/member-connection.js");
       return connectionTo(member, connection, milliseconds(facts.values["command-timeout"]));
     };
-    const place = { ...facts.values, member };
+    const target = { ...facts.values, member };
     try {
-      return new Session(facts, await (kept()?.connection(place, open) ?? open()), log);
+      return new Session(facts, await (currentShellState()?.connection(target, open) ?? open()), log);
     } catch (error) {
       log?.[Symbol.dispose]();
       throw error;
@@ -86,7 +91,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
     if (endpoints.length === 0) throw new Failure(ExitCode.BadConnection, "etcdclient: no available endpoints");
     const create = (): EtcdClient => createClient({ ...options, endpoints: endpoints.map(address) });
     if (this.opened === undefined) {
-      this.opened = this.kept?.client(this.connection, create) ?? create();
+      this.opened = this.shellState?.client(this.connection, create) ?? create();
       this.outage = new OutageNotice(this.opened);
     }
     return this.opened;
@@ -95,7 +100,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
   /** Returns a new client that logs in only at this endpoint, or undefined if there is no password. The caller must close it. */
   loginAt(endpoint: string): EtcdClient | undefined {
     const { options, address } = this.connection;
-    const auth = options.auth !== undefined && "token" in options.auth ? loginBehind(options.auth.token) : undefined;
+    const auth = options.auth !== undefined && "token" in options.auth ? loginForToken(options.auth.token) : undefined;
     return auth && createClient({ ...options, auth, endpoints: [address(endpoint)] });
   }
 
@@ -111,7 +116,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
 
   /** Returns the values of flags inherited from the command's group, such as `--cluster`. */
   inherited<Table extends FlagTable>(table: Table): FlagValues<Table> {
-    return valuesOf(table, this.given);
+    return flagValues(table, this.given);
   }
 
   /** Whether the endpoints come from a context and are not overridden. */
@@ -153,7 +158,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
    * Waits up to `--dial-timeout` for any response, for commands whose calls have no deadline. On timeout, throws the client's error with
    * its details about the endpoints.
    */
-  async reach(): Promise<void> {
+  async waitUntilReachable(): Promise<void> {
     const request = { key: Uint8Array.of(0), serializable: true, countOnly: true };
     try {
       await this.raw.kv.range(request, { timeoutMs: milliseconds(this.values["dial-timeout"]) });
@@ -164,7 +169,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
   }
 
   /** Returns the HTTP URL and TLS options of an endpoint. */
-  web(endpoint: string): Web {
+  web(endpoint: string): HttpTarget {
     return { url: this.connection.address(endpoint), tls: this.connection.options.tls ?? {} };
   }
 
@@ -174,7 +179,7 @@ export class Session implements AsyncDisposable, ReachedCluster {
   }
 
   /** True if stdout is a terminal and no output format was requested. Otherwise the output matches etcdctl's byte for byte. */
-  get isForPerson(): boolean {
+  get isHumanReadable(): boolean {
     return isAtTerminal() && !this.given.has("write-out");
   }
 
@@ -184,8 +189,8 @@ export class Session implements AsyncDisposable, ReachedCluster {
   }
 
   /** Wraps a call's error in a Failure with this exit code, optionally rewording the message. A Failure is returned unchanged. */
-  failure(error: unknown, exitCode: number, words: (text: string) => string = String): Failure {
-    return error instanceof Failure ? error : new Failure(exitCode, words(errorText(error)), { cause: error });
+  failure(error: unknown, exitCode: number, formatMessage: (text: string) => string = String): Failure {
+    return error instanceof Failure ? error : new Failure(exitCode, formatMessage(errorText(error)), { cause: error });
   }
 
   /** True if `error` is an etcd error with this code. */
@@ -204,13 +209,13 @@ export class Session implements AsyncDisposable, ReachedCluster {
   }
 
   /** Stops the outage notices, for example while the command draws a full-screen view. */
-  hush(): void {
+  muteNotices(): void {
     this.outage?.[Symbol.dispose]();
   }
 
   async close(): Promise<void> {
-    this.hush();
-    if (this.kept === undefined) await this.opened?.close();
+    this.muteNotices();
+    if (this.shellState === undefined) await this.opened?.close();
     this.log?.[Symbol.dispose]();
   }
 

@@ -3,13 +3,13 @@
  * context. If endpoints are set in any way that etcdctl supports, the default context is ignored, so litectl behaves exactly like etcdctl.
  */
 import { existsSync } from "node:fs";
-import { exactEnvironment } from "../../base/typed-bytes.js";
-import type { NamedContext } from "../../explore/connection/contexts.js";
-import { ownFile } from "../../explore/connection/private-files.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { environmentName, type FlagTable, type FlagValue, placeFlags } from "../command-line/flags.js";
+import type { NamedContext } from "../../admin/connection/contexts.js";
+import { privateFilePath } from "../../admin/connection/private-files.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { exactEnvironment } from "../../base/raw-arguments.js";
+import { connectionFlags, environmentName, type FlagTable, type FlagValue } from "../command-line/flags.js";
 import { readEnvironment } from "../command-line/parse.js";
-import { kept } from "./kept-connections.js";
+import { currentShellState } from "./shell-state.js";
 
 type Given = ReadonlyMap<string, FlagValue>;
 
@@ -30,32 +30,32 @@ const contextVariable = "LITECTL_CONTEXT";
  * Resolves the settings for the command-line flags `onLine`. `inherited` lists the flags that have environment variables. Throws Failure if
  * the context cannot be used.
  */
-export async function settingsOf(onLine: Given, inherited: FlagTable): Promise<Settings> {
+export async function resolveSettings(onLine: Given, inherited: FlagTable): Promise<Settings> {
   const typed = withShellFlags(onLine);
-  const { values, ...complaints } = readEnvironment(exactEnvironment(), inherited, onLine);
+  const { values, ...problems } = readEnvironment(exactEnvironment(), inherited, onLine);
   const given = new Map([...values, ...typed]);
-  const context = complaints.conflicts.length > 0 ? undefined : await contextOf(typed, given);
-  if (context === undefined) return { given, context, ...complaints };
-  const { settledBy } = await import("../../explore/connection/contexts.js");
-  return { ...settledBy(context, given), ...complaints };
+  const context = problems.conflicts.length > 0 ? undefined : await selectContext(typed, given);
+  if (context === undefined) return { given, context, ...problems };
+  const { mergeContext } = await import("../../admin/connection/contexts.js");
+  return { ...mergeContext(context, given), ...problems };
 }
 
 /** Adds the shell's flags. A line that selects its own cluster inherits none of the shell's connection flags. */
 function withShellFlags(onLine: Given): Given {
-  const flags = kept()?.flags ?? new Map<string, FlagValue>();
+  const flags = currentShellState()?.flags ?? new Map<string, FlagValue>();
   if (flags.size === 0) return onLine;
-  const isElsewhere = ["endpoints", "discovery-srv", "context"].some((name) => onLine.has(name));
-  return new Map([...[...flags].filter(([name]) => !isElsewhere || !placeFlags.includes(name)), ...onLine]);
+  const selectsCluster = ["endpoints", "discovery-srv", "context"].some((name) => onLine.has(name));
+  return new Map([...[...flags].filter(([name]) => !selectsCluster || !connectionFlags.includes(name)), ...onLine]);
 }
 
-async function contextOf(typed: Given, given: Given): Promise<NamedContext | undefined> {
+async function selectContext(typed: Given, given: Given): Promise<NamedContext | undefined> {
   const onLine = typed.get("context");
   // A variable with an invalid value counts too, because etcdctl then uses its default endpoint.
   const variables = ["endpoints", "discovery-srv"]
     .map(environmentName)
     .filter((name) => (process.env[name] ?? "") !== "");
-  const isAimed = given.has("endpoints") || given.has("discovery-srv") || variables.length > 0;
-  if (onLine === "" || (onLine === undefined && isAimed)) return undefined;
+  const hasEndpoints = given.has("endpoints") || given.has("discovery-srv") || variables.length > 0;
+  if (onLine === "" || (onLine === undefined && hasEndpoints)) return undefined;
   if (onLine !== undefined && variables.length > 0) {
     throw new Failure(
       ExitCode.Error, // same code as for a flag that conflicts with its variable
@@ -64,9 +64,9 @@ async function contextOf(typed: Given, given: Given): Promise<NamedContext | und
   }
   const wanted = String(onLine ?? process.env[contextVariable] ?? "");
   // Fast path: this runs for every command, and most users have no contexts.
-  if (wanted === "" && !existsSync(ownFile("config", "contexts.json") ?? "")) return undefined;
-  const { contextNamed, readContexts } = await import("../../explore/connection/contexts.js");
+  if (wanted === "" && !existsSync(privateFilePath("config", "contexts.json") ?? "")) return undefined;
+  const { getContext, readContexts } = await import("../../admin/connection/contexts.js");
   const contexts = readContexts();
   const name = wanted === "" ? contexts.current : wanted;
-  return name === undefined ? undefined : { name, ...contextNamed(name, contexts) };
+  return name === undefined ? undefined : { name, ...getContext(name, contexts) };
 }

@@ -5,13 +5,13 @@
 import { createInterface, type Interface } from "node:readline";
 import { Readable } from "node:stream";
 import { callbackify } from "node:util";
-import { bytesOf } from "../../base/go.js";
-import { eventsHeard } from "../../base/timers.js";
-import { harmless } from "../terminal/control-characters.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { drainPendingEvents } from "../../base/timers.js";
+import { escapeControls } from "../terminal/control-characters.js";
 
 type Completer = (line: string) => Promise<[candidates: string[], replaced: string]>;
 
-export type Typed =
+export type LineResult =
   | { readonly kind: "line"; readonly text: string }
   | { readonly kind: "interrupt" }
   | { readonly kind: "end" };
@@ -33,26 +33,26 @@ interface EditedLine {
   prevRows: number;
 }
 
-export class Keyboard implements Disposable {
+export class LineEditor implements Disposable {
   private readonly feed = new Readable({ read: () => {} });
   private readonly editor: Interface & EditedLine;
   private purpose: LineOptions["purpose"] = "command";
-  private settle: (typed: Typed) => void = () => {};
+  private settle: (typed: LineResult) => void = () => {};
   private isReading = false;
   private wasInterrupted = false;
   /** Command history, newest first. */
-  private remembered: readonly string[];
+  private commandHistory: readonly string[];
 
   /** `history` has the oldest line first. */
   constructor(history: readonly string[], complete: Completer) {
-    this.remembered = history.toReversed();
+    this.commandHistory = history.toReversed();
     // Readline calls `setRawMode` when the process resumes after Ctrl-Z.
-    Object.assign(this.feed, { setRawMode: (isRaw: boolean) => this.isReading && takeTerminal(isRaw) });
+    Object.assign(this.feed, { setRawMode: (isRaw: boolean) => this.isReading && resetRawMode(isRaw) });
     this.editor = createInterface({
       input: this.feed,
       output: process.stdout,
       terminal: true,
-      history: [...this.remembered],
+      history: [...this.commandHistory],
       historySize: 1_000,
       removeHistoryDuplicates: true,
       completer: callbackify((line: string) => {
@@ -61,8 +61,8 @@ export class Keyboard implements Disposable {
     }) as Interface & EditedLine;
     this.editor.on("line", (text) => this.settle({ kind: "line", text }));
     this.editor.on("history", (lines: string[]) => {
-      if (this.purpose === "input") lines.splice(0, lines.length, ...this.remembered);
-      else this.remembered = [...lines];
+      if (this.purpose === "input") lines.splice(0, lines.length, ...this.commandHistory);
+      else this.commandHistory = [...lines];
     });
   }
 
@@ -70,9 +70,9 @@ export class Keyboard implements Disposable {
    * Reads the next line. Returns "interrupt" for Ctrl-C, even directly after Enter, and "end" for Ctrl-D on an empty line or a closed
    * terminal.
    */
-  async line(options: LineOptions): Promise<Typed> {
-    const typed = await this.edited(options);
-    return typed.kind === "line" && (await this.isTakenBack()) ? { kind: "interrupt" } : typed;
+  async line(options: LineOptions): Promise<LineResult> {
+    const typed = await this.editLine(options);
+    return typed.kind === "line" && (await this.isCancelled()) ? { kind: "interrupt" } : typed;
   }
 
   /** Records a Ctrl-C that arrived as SIGINT, which is how it arrives between lines. */
@@ -84,24 +84,24 @@ export class Keyboard implements Disposable {
    * Returns whether Ctrl-C was pressed since the line ended. While the terminal switches modes, Ctrl-C arrives either as an unread byte or
    * as a signal. As usual, it discards the input typed before it.
    */
-  private async isTakenBack(): Promise<boolean> {
+  private async isCancelled(): Promise<boolean> {
     this.wasInterrupted = false;
     let typed = Buffer.alloc(0);
     const read = (chunk: Buffer): void => {
       typed = Buffer.concat([typed, chunk]);
     };
     process.stdin.on("data", read).resume();
-    await eventsHeard();
+    await drainPendingEvents();
     process.stdin.off("data", read).pause();
     const at = typed.lastIndexOf(keys.interrupt);
     if (at + 1 < typed.length) process.stdin.unshift(typed.subarray(at + 1));
     if (at !== -1) process.stdout.write("^C"); // for a signal, the terminal echoes ^C itself
-    const isTakenBack = at !== -1 || this.wasInterrupted;
-    if (isTakenBack) process.stdout.write("\n");
-    return isTakenBack;
+    const isCancelled = at !== -1 || this.wasInterrupted;
+    if (isCancelled) process.stdout.write("\n");
+    return isCancelled;
   }
 
-  private edited({ prompt, purpose }: LineOptions): Promise<Typed> {
+  private editLine({ prompt, purpose }: LineOptions): Promise<LineResult> {
     this.purpose = purpose;
     return new Promise((resolve) => {
       const end = (): void => this.settle({ kind: "end" });
@@ -114,13 +114,13 @@ export class Keyboard implements Disposable {
         if (!this.isReading) return;
         this.isReading = false;
         process.stdin.off("data", read).off("end", end).pause();
-        takeTerminal(false);
+        resetRawMode(false);
         resolve(typed);
       };
       this.isReading = true;
-      takeTerminal(true);
+      resetRawMode(true);
       process.stdin.on("data", read).once("end", end).resume();
-      this.editor.setPrompt(harmless(bytesOf(prompt)));
+      this.editor.setPrompt(escapeControls(byteTextToBytes(prompt)));
       this.editor.prompt(true);
     });
   }
@@ -128,7 +128,7 @@ export class Keyboard implements Disposable {
   /** Prints a message, then redraws the line being edited. */
   remark(text: string): void {
     if (!this.isReading) return;
-    process.stdout.write(`\n${harmless(bytesOf(text))}\n`);
+    process.stdout.write(`\n${escapeControls(byteTextToBytes(text))}\n`);
     this.editor.prevRows = 0;
     this.editor.prompt(true);
   }
@@ -167,7 +167,7 @@ export class Keyboard implements Disposable {
 }
 
 /** Sets raw mode. It is switched off first, because Ctrl-Z can reset the terminal without Node noticing. */
-function takeTerminal(isRaw: boolean): void {
+function resetRawMode(isRaw: boolean): void {
   process.stdin.setRawMode(false);
   if (isRaw) process.stdin.setRawMode(true);
 }

@@ -2,16 +2,16 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
 import { constants } from "node:os";
-import { type CommandProcess, findStandInsBy } from "../../base/command-process.js";
+import type { Connection } from "../../admin/connection/connection.js";
+import { quietFailure } from "../../admin/failure.js";
+import { type CommandProcess, setVirtualProcessLookup } from "../../base/command-process.js";
 import type { EtcdClient } from "../../client/index.js";
-import type { Connection } from "../../explore/connection/connection.js";
-import { quietFailure } from "../../explore/failure.js";
 import type { FlagValue, GlobalValues } from "../command-line/flags.js";
-import { findKeptBy, type Kept } from "../session/kept-connections.js";
+import { type ShellState, setShellStateLookup } from "../session/shell-state.js";
 import type { InputReader } from "../terminal/streams.js";
 
 /** The context that the shell passes to every command. */
-export interface Surroundings {
+export interface ShellContext {
   readonly flags: ReadonlyMap<string, FlagValue>;
   readonly ask: CommandProcess["ask"];
   readonly input: InputReader | undefined;
@@ -26,8 +26,10 @@ export class Connections {
 
   /** Returns the cached connection or opens it. A failed attempt is not cached. */
   async connection(values: GlobalValues, open: () => Promise<Connection>): Promise<Connection> {
-    const { "write-out": _, "command-timeout": __, hex: ___, debug: ____, ...place } = values;
-    const key = JSON.stringify(place, (_name, value: unknown) => (typeof value === "bigint" ? String(value) : value));
+    const { "write-out": _, "command-timeout": __, hex: ___, debug: ____, ...settings } = values;
+    const key = JSON.stringify(settings, (_name, value: unknown) =>
+      typeof value === "bigint" ? String(value) : value,
+    );
     const opening = this.opened.get(key) ?? open();
     this.opened.set(key, opening);
     try {
@@ -45,7 +47,7 @@ export class Connections {
   }
 
   /** Closes all clients, which cancels in-flight requests. The next command reconnects without prompting for a password again. */
-  async hangUp(): Promise<void> {
+  async closeClients(): Promise<void> {
     const clients = [...this.clients.values()];
     this.clients.clear();
     await Promise.all(clients.map((client) => client.close()));
@@ -53,9 +55,9 @@ export class Connections {
 }
 
 /** A command that runs in the shell's process. */
-export class RunningCommand implements CommandProcess, Kept {
+export class RunningCommand implements CommandProcess, ShellState {
   readonly signals = new EventEmitter();
-  readonly flags: Kept["flags"];
+  readonly flags: ShellState["flags"];
   readonly ask: CommandProcess["ask"];
   readonly input: InputReader | undefined;
   private readonly connections: Connections;
@@ -67,9 +69,9 @@ export class RunningCommand implements CommandProcess, Kept {
   /** Resolves when the command has finished or was terminated by a signal. */
   ended: Promise<unknown> = this.wasEnded;
 
-  constructor({ flags, ask, input }: Surroundings, connections: Connections) {
+  constructor({ flags, ask, input }: ShellContext, connections: Connections) {
     this.flags = flags;
-    this.ask = ask && this.whileWanted(ask);
+    this.ask = ask && this.abortable(ask);
     this.input = input;
     this.connections = connections;
   }
@@ -80,25 +82,25 @@ export class RunningCommand implements CommandProcess, Kept {
 
   /** Resolves with the exit code as soon as the command has finished or was terminated by a signal. */
   async run(work: () => Promise<number>): Promise<number> {
-    const ended = Promise.race([this.around(work), this.wasEnded]);
+    const ended = Promise.race([this.runInContext(work), this.wasEnded]);
     this.ended = ended;
     const exitCode = await ended;
     // A failed or terminated command may have left streams open. A successful command closes its own.
-    if (exitCode !== 0) await this.connections.hangUp();
+    if (exitCode !== 0) await this.connections.closeClients();
     return exitCode;
   }
 
   /** Runs `work` with this command as its async context. */
-  around<T>(work: () => Promise<T>): Promise<T> {
-    findStandInsBy(() => callers.getStore());
-    findKeptBy(() => callers.getStore());
+  runInContext<T>(work: () => Promise<T>): Promise<T> {
+    setVirtualProcessLookup(() => callers.getStore());
+    setShellStateLookup(() => callers.getStore());
     return callers.run(this, work);
   }
 
   /** Delivers a signal. A command without a handler ends immediately. Otherwise its handler cleans up first. */
   signal(name: NodeJS.Signals): void {
-    const isHeard = callers.run(this, () => this.signals.emit(name, name));
-    if (!isHeard) this.end(name);
+    const isHandled = callers.run(this, () => this.signals.emit(name, name));
+    if (!isHandled) this.end(name);
   }
 
   readonly end = (name: NodeJS.Signals): void => {
@@ -106,29 +108,29 @@ export class RunningCommand implements CommandProcess, Kept {
     this.leave(128 + constants.signals[name]);
   };
 
-  readonly connection: Kept["connection"] = async (values, open) => {
-    this.mustGoOn();
+  readonly connection: ShellState["connection"] = async (values, open) => {
+    this.throwIfEnded();
     const connection = await this.connections.connection(values, open);
-    this.mustGoOn();
+    this.throwIfEnded();
     return connection;
   };
 
-  readonly client: Kept["client"] = (connection, create) => {
-    this.mustGoOn();
+  readonly client: ShellState["client"] = (connection, create) => {
+    this.throwIfEnded();
     return this.connections.client(connection, create);
   };
 
-  private whileWanted(ask: (question: string) => Promise<string>): CommandProcess["ask"] {
-    return async (question) => {
-      this.mustGoOn();
-      const answer = await ask(question);
-      this.mustGoOn();
-      return answer;
+  private abortable(ask: (prompt: string) => Promise<string>): CommandProcess["ask"] {
+    return async (prompt) => {
+      this.throwIfEnded();
+      const reply = await ask(prompt);
+      this.throwIfEnded();
+      return reply;
     };
   }
 
   /** Throws if the command was terminated, so that it sends no further requests. */
-  private mustGoOn(): void {
+  private throwIfEnded(): void {
     if (this.endedBy !== undefined) throw quietFailure(128 + constants.signals[this.endedBy]);
   }
 }

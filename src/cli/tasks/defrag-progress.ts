@@ -1,6 +1,7 @@
 /** Shows the progress of `defrag` on a terminal. */
-import { milliseconds } from "../../base/go.js";
-import { humanSize } from "../../base/shown-numbers.js";
+
+import { humanSize } from "../../base/format-numbers.js";
+import { milliseconds } from "../../base/go-formats.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
 
@@ -25,11 +26,11 @@ export class DefragProgress implements Disposable {
   static async begin(session: Session, endpoints: readonly string[]): Promise<DefragProgress> {
     if (!showsProgress()) return new DefragProgress(endpoints, []);
     const options = { timeoutMs: milliseconds(session.values["dial-timeout"]) };
-    const answers = await Promise.allSettled(
+    const results = await Promise.allSettled(
       endpoints.map((endpoint) => session.raw.maintenance.status({}, session.at(endpoint, options))),
     );
     // An unreachable member is reported later, when defragmenting it fails.
-    const sizes = answers.map((answer) => (answer.status === "fulfilled" ? Number(answer.value.dbSize) : undefined));
+    const sizes = results.map((result) => (result.status === "fulfilled" ? Number(result.value.dbSize) : undefined));
     return new DefragProgress(endpoints, sizes);
   }
 

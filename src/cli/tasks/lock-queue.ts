@@ -3,11 +3,11 @@
  * name, and the lowest create revision goes first.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
-import { bytesOf } from "../../base/go.js";
+import { hexId } from "../../base/format-numbers.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
 import { prefixEnd } from "../../base/keys.js";
-import { hexId } from "../../base/shown-numbers.js";
 import type { CallOptions, Lease, RawClient } from "../../client/index.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 
 // Enum values of the protocol.
 const descending = 2;
@@ -23,7 +23,7 @@ export interface QueuePosition {
 }
 
 /** An entry in the queue of `name`. Its key is deleted by `leave` or when the lease ends. */
-export class QueuePlace {
+export class QueueEntry {
   private readonly raw: RawClient;
   private readonly prefix: Uint8Array;
   private readonly key: Uint8Array;
@@ -32,13 +32,13 @@ export class QueuePlace {
   constructor(raw: RawClient, name: string, lease: Lease) {
     this.raw = raw;
     this.lease = lease;
-    this.prefix = bytesOf(`${name}/`);
-    this.key = bytesOf(`${name}/${hexId(lease.id)}`);
+    this.prefix = byteTextToBytes(`${name}/`);
+    this.key = byteTextToBytes(`${name}/${hexId(lease.id)}`);
   }
 
   /** Joins the queue and waits to reach the front. Leaves the queue and rejects if `signal` aborts or the lease ends. */
   async reachFront(value: Uint8Array, signal: AbortSignal): Promise<QueuePosition> {
-    const options = { ...withoutLimit, signal: AbortSignal.any([signal, this.lease.signal]) };
+    const options = { ...noDeadline, signal: AbortSignal.any([signal, this.lease.signal]) };
     try {
       const entered = await this.enter(value, options);
       const waited = await this.waitForOthers(entered - 1n, options);
@@ -51,7 +51,7 @@ export class QueuePlace {
 
   /** Deletes the key, unless the lease has already ended. */
   async leave(): Promise<void> {
-    if (!this.lease.signal.aborted) await this.raw.kv.deleteRange({ key: this.key }, withoutLimit);
+    if (!this.lease.signal.aborted) await this.raw.kv.deleteRange({ key: this.key }, noDeadline);
   }
 
   /** Creates the key and returns its create revision. Idempotent: a retry finds the key from the first attempt. */
@@ -65,8 +65,8 @@ export class QueuePlace {
       },
       { ...options, retry: "idempotent" },
     );
-    const [answer] = response.responses;
-    const found = answer?.response?.$case === "responseRange" ? answer.response.value.kvs[0] : undefined;
+    const [result] = response.responses;
+    const found = result?.response?.$case === "responseRange" ? result.response.value.kvs[0] : undefined;
     return found?.createRevision ?? response.header?.revision ?? 0n;
   }
 
@@ -103,9 +103,9 @@ export class QueuePlace {
 
 /** Yields the current leader and every change of the leader or its value, until `signal` aborts. */
 export async function* leaders(raw: RawClient, name: string, signal: AbortSignal) {
-  const prefix = bytesOf(`${name}/`);
+  const prefix = byteTextToBytes(`${name}/`);
   const range = { key: prefix, rangeEnd: prefixEnd(prefix) };
-  const options = { ...withoutLimit, signal };
+  const options = { ...noDeadline, signal };
   for (;;) {
     const request = { ...range, sortOrder: ascending, sortTarget: byCreateRevision, limit: 1n } as const;
     const { header, kvs } = await raw.kv.range(request, options);

@@ -1,11 +1,11 @@
 /** Load generator for `check`: concurrent writers, a rate limiter and latency statistics. */
 import { setTimeout as delay } from "node:timers/promises";
-import { errorText } from "../../explore/error-text.js";
+import { errorText } from "../../admin/error-text.js";
 
-interface Writing {
+interface WritersOptions {
   readonly clients: number;
   /** Resolves when the next write may start. False stops the writer. */
-  readonly turn: () => boolean | Promise<boolean>;
+  readonly nextSlot: () => boolean | Promise<boolean>;
   readonly write: () => Promise<unknown>;
   readonly clock: Pick<Clock, "now">;
 }
@@ -20,13 +20,13 @@ export interface Summary {
 
 /** Runs concurrent writers and collects their results. */
 export class Writers {
-  private readonly writing: Writing;
+  private readonly options: WritersOptions;
   private readonly latenciesMs: number[] = [];
   private readonly errors = new Map<string, number>();
-  private lastAnswerMs = 0;
+  private lastResponseMs = 0;
 
-  constructor(writing: Writing) {
-    this.writing = writing;
+  constructor(options: WritersOptions) {
+    this.options = options;
   }
 
   /** Number of completed writes, including failed ones. */
@@ -36,15 +36,15 @@ export class Writers {
 
   /** Resolves when all writers have stopped. */
   async run(): Promise<Summary> {
-    const { clock, clients } = this.writing;
+    const { clock, clients } = this.options;
     const startedMs = clock.now();
     await Promise.all(Array.from({ length: clients }, () => this.writer()));
-    return summary(this.latenciesMs, this.lastAnswerMs - startedMs, this.errors);
+    return summary(this.latenciesMs, this.lastResponseMs - startedMs, this.errors);
   }
 
   private async writer(): Promise<void> {
-    const { turn, write, clock } = this.writing;
-    while (await turn()) {
+    const { nextSlot, write, clock } = this.options;
+    while (await nextSlot()) {
       const startedMs = clock.now();
       try {
         await write();
@@ -53,7 +53,7 @@ export class Writers {
         const message = errorText(error);
         this.errors.set(message, (this.errors.get(message) ?? 0) + 1);
       }
-      this.lastAnswerMs = clock.now();
+      this.lastResponseMs = clock.now();
     }
   }
 }
@@ -106,7 +106,7 @@ export class Pace {
   }
 
   /** Waits for the caller's next slot. Returns false when the run is over. */
-  async turn(): Promise<boolean> {
+  async nextSlot(): Promise<boolean> {
     const { backlogMax, clock, signal } = this.options;
     const nowMs = clock.now();
     const atMs = Math.max(this.nextMs, nowMs - backlogMax * this.intervalMs);

@@ -3,16 +3,16 @@
  * number of keys. Both write under their own prefix and delete their keys afterwards.
  */
 import { randomBytes } from "node:crypto";
-import { bytesOf, goQuote } from "../../base/go.js";
-import { dieOf, interruption } from "../../base/signals.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { readPage } from "../../explore/members/web-pages.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { readPage } from "../../admin/members/http-pages.js";
+import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { keyRange } from "../command-line/argument-checks.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 import { writeLog, writeOut } from "../terminal/streams.js";
-import type { CheckValues, DataLoad, PerfLoad } from "./check-sizes.js";
+import type { CheckValues, DataLoad, PerfLoad } from "./check-workloads.js";
 import { Pace, realClock, type Summary, Writers } from "./paced-writers.js";
 
 const perfPair = { keyBytes: 256, valueBytes: 1024 };
@@ -21,7 +21,7 @@ const deleteTimeoutMs = 30_000;
 /** Runs the check and prints the results. Returns false if the cluster fails it. An interrupt only shortens the run. */
 export async function checkPerf(session: Session, load: PerfLoad, flags: CheckValues): Promise<boolean> {
   const { prefix } = flags;
-  await refuseKeys(session, prefix, `'etcdctl del --prefix ${prefix}'`);
+  await assertPrefixEmpty(session, prefix, `'etcdctl del --prefix ${prefix}'`);
   const result = await putAtRate(session, load, prefix);
   const revision = await deleteKeys(session, prefix, deleteTimeoutMs);
   await reclaim(session, revision, flags);
@@ -32,9 +32,9 @@ export async function checkPerf(session: Session, load: PerfLoad, flags: CheckVa
 
 async function putAtRate(session: Session, load: PerfLoad, prefix: string): Promise<Summary> {
   const { writesPerSecond: perSecond, clients, durationMs } = load;
-  const pace = new Pace({ perSecond, durationMs, backlogMax: clients, clock: realClock, signal: interruption() });
+  const pace = new Pace({ perSecond, durationMs, backlogMax: clients, clock: realClock, signal: abortOnInterrupt() });
   const write = putter(session, prefix, perfPair);
-  const writers = new Writers({ clients, turn: () => pace.turn(), write, clock: realClock });
+  const writers = new Writers({ clients, nextSlot: () => pace.nextSlot(), write, clock: realClock });
   const startedMs = realClock.now();
   const line = (): string => {
     const passedMs = realClock.now() - startedMs;
@@ -52,18 +52,18 @@ const datascalePair = { keyBytes: 512, valueBytes: 512 };
  */
 export async function checkDatascale(session: Session, load: DataLoad, flags: CheckValues): Promise<boolean> {
   const { prefix } = flags;
-  await refuseKeys(session, prefix, `etcdctl del --prefix ${prefix}`);
+  await assertPrefixEmpty(session, prefix, `etcdctl del --prefix ${prefix}`);
   const endpoint = session.endpoints[0] ?? "";
   const before = await residentBytes(session, endpoint);
   if (before === undefined) return unreadable("before");
   const pairBytes = datascalePair.keyBytes + datascalePair.valueBytes;
   const work = `${load.pairs} key-value pairs, ${pairBytes} bytes per key-value, ${load.clients} concurrent clients`;
   await writeOut(`Start data scale check for work load [${work}].\n`);
-  const stop = interruption();
+  const stop = abortOnInterrupt();
   const result = await putAll(session, load, { prefix, stop });
   const after = stop.aborted ? undefined : await residentBytes(session, endpoint);
-  const revision = await deleteKeys(session, prefix, withoutLimit.timeoutMs);
-  if (stop.aborted) dieOf(stop);
+  const revision = await deleteKeys(session, prefix, noDeadline.timeoutMs);
+  if (stop.aborted) reraiseSignal(stop);
   if (after === undefined) return unreadable("after");
   await reclaim(session, revision, flags);
   const { lines, isPassed } = dataVerdict(result, after - before);
@@ -83,8 +83,8 @@ async function putAll(
   { prefix, stop }: { prefix: string; stop: AbortSignal },
 ): Promise<Summary> {
   let begun = 0;
-  const turn = (): boolean => !stop.aborted && begun++ < pairs;
-  const writers = new Writers({ clients, turn, write: putter(session, prefix, datascalePair), clock: realClock });
+  const nextSlot = (): boolean => !stop.aborted && begun++ < pairs;
+  const writers = new Writers({ clients, nextSlot, write: putter(session, prefix, datascalePair), clock: realClock });
   const startedMs = realClock.now();
   const line = (): string => {
     const perSecond = (writers.done * 1_000) / (realClock.now() - startedMs);
@@ -101,8 +101,8 @@ const writeTimeoutMs = 30_000;
 const compactTimeoutMs = 30_000;
 
 /** Throws Failure (3) if the prefix has keys, because the check would delete them. `advice` is the delete command to suggest. */
-async function refuseKeys(session: Session, prefix: string, advice: string): Promise<void> {
-  await session.reach();
+async function assertPrefixEmpty(session: Session, prefix: string, advice: string): Promise<void> {
+  await session.waitUntilReachable();
   const request = { ...keyRange({ key: prefix, prefix: true }), limit: 1n, keysOnly: true };
   const { kvs } = await session.raw.kv.range(request, { timeoutMs: readTimeoutMs });
   if (kvs.length > 0)
@@ -111,7 +111,7 @@ async function refuseKeys(session: Session, prefix: string, advice: string): Pro
 
 /** Returns a function that puts a pair of this size under a new random key. */
 function putter(session: Session, prefix: string, size: { keyBytes: number; valueBytes: number }) {
-  const start = bytesOf(prefix);
+  const start = byteTextToBytes(prefix);
   const value = new Uint8Array(size.valueBytes);
   return async (): Promise<void> => {
     const key = Buffer.alloc(start.length + size.keyBytes);
@@ -173,14 +173,14 @@ export function perfVerdict(result: Summary, writesPerSecond: number): Verdict {
   const { perSecond, slowestSeconds, stddevSeconds } = result;
   const shownRate = Math.trunc(perSecond) + 1;
   const isFast = perSecond / writesPerSecond > throughputMin;
-  const isPrompt = slowestSeconds <= slowestSecondsMax;
-  const isEven = stddevSeconds <= stddevSecondsMax;
-  const isPassed = result.errors.size === 0 && isFast && isPrompt && isEven;
+  const isLatencyOk = slowestSeconds <= slowestSecondsMax;
+  const isStddevOk = stddevSeconds <= stddevSecondsMax;
+  const isPassed = result.errors.size === 0 && isFast && isLatencyOk && isStddevOk;
   const lines = [
     ...errorLines(result),
     isFast ? `PASS: Throughput is ${shownRate} writes/s` : `FAIL: Throughput too low: ${shownRate} writes/s`,
-    `${isPrompt ? "PASS: Slowest request took" : "Slowest request took too long:"} ${seconds(slowestSeconds)}`,
-    `${isEven ? "PASS: Stddev is" : "Stddev too high:"} ${seconds(stddevSeconds)}`,
+    `${isLatencyOk ? "PASS: Slowest request took" : "Slowest request took too long:"} ${seconds(slowestSeconds)}`,
+    `${isStddevOk ? "PASS: Stddev is" : "Stddev too high:"} ${seconds(stddevSeconds)}`,
     isPassed ? "PASS" : "FAIL",
   ];
   return { lines, isPassed };

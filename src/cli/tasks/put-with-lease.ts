@@ -1,10 +1,10 @@
 /** `put --ttl`: puts a key with a new lease, and revokes the lease if the put fails. */
 import { randomBytes } from "node:crypto";
 import type { PutRequest, PutResponse } from "../../../proto/gen/etcd/rpc.js";
-import { leaseId } from "../../base/shown-numbers.js";
-import { dieOf, interruption } from "../../base/signals.js";
+import { errorText } from "../../admin/error-text.js";
+import { leaseId } from "../../base/format-numbers.js";
+import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { isEtcdError } from "../../client/index.js";
-import { errorText } from "../../explore/error-text.js";
 import type { Session } from "../session/session.js";
 import { writeLog } from "../terminal/streams.js";
 
@@ -19,27 +19,27 @@ interface LeasedPut {
 export async function putWithLease(session: Session, request: PutRequest, ttl: bigint): Promise<LeasedPut> {
   // Choose the ID here, so that the lease can be revoked even if the grant's response is lost.
   const lease = BigInt.asUintN(63, randomBytes(8).readBigUInt64BE()) || 1n;
-  const signal = interruption();
-  const bounds = session.remaining();
+  const signal = abortOnInterrupt();
+  const remaining = session.remaining();
   let mayExist = true;
   try {
     const granted = await session.raw.lease
-      .leaseGrant({ ID: lease, TTL: ttl }, { ...bounds(), signal })
+      .leaseGrant({ ID: lease, TTL: ttl }, { ...remaining(), signal })
       .catch((error: unknown) => {
         mayExist = !isEtcdError(error) || error.outcome !== "not-applied";
         throw error;
       });
-    const response = await session.raw.kv.put({ ...request, lease }, { ...bounds(), signal });
+    const response = await session.raw.kv.put({ ...request, lease }, { ...remaining(), signal });
     return { response, lease, ttl: granted.TTL };
   } catch (error) {
-    if (mayExist) await takeBack(session, lease);
-    if (signal.aborted) dieOf(signal);
+    if (mayExist) await revokeLease(session, lease);
+    if (signal.aborted) reraiseSignal(signal);
     throw error;
   }
 }
 
 /** Revokes the lease. If the put was applied but its response was lost, this also deletes the key, which would have expired anyway. */
-async function takeBack(session: Session, lease: bigint): Promise<void> {
+async function revokeLease(session: Session, lease: bigint): Promise<void> {
   try {
     await session.raw.lease.leaseRevoke({ ID: lease }, session.deadline());
   } catch (error) {

@@ -4,11 +4,11 @@
  * A range that the server must sort or filter comes in one response.
  */
 import type { RangeRequest, RangeResponse, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
+import { deadlineText } from "../../admin/error-text.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { borrowed } from "../../admin/keys/ranges.js";
 import { after } from "../../base/timers.js";
 import { isEtcdError } from "../../client/index.js";
-import { deadlineText } from "../../explore/error-text.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { borrowed } from "../../explore/keys/ranges.js";
 import type { RangePart } from "../output/results.js";
 import type { Session } from "../session/session.js";
 
@@ -35,7 +35,7 @@ export async function* rangeParts(session: Session, request: RangeRequest): Asyn
     return;
   }
   const more = request.limit > 0n && count > request.limit;
-  yield* labelled(first.header, withTotals(behind(session, request, first), { count, more }));
+  yield* labelled(first.header, withTotals(scanFromFirstPage(session, request, first), { count, more }));
 }
 
 /**
@@ -51,11 +51,11 @@ export async function* streamedParts(session: Session, request: RangeRequest): A
   // The stream sends its header last, which is too late for printing.
   const { header } = await session.raw.kv.range({ ...request, limit: 1n, keysOnly: true }, session.deadline());
   const revision = request.revision > 0n ? request.revision : (header?.revision ?? 0n);
-  yield* labelled(header, caughtUp(session, { ...request, revision }));
+  yield* labelled(header, streamWithRetry(session, { ...request, revision }));
 }
 
 /** Streams the range. If a lagging member does not have the revision yet, retries with a linearizable read, which waits for it. */
-async function* caughtUp(session: Session, request: RangeRequest): AsyncGenerator<Chunk> {
+async function* streamWithRetry(session: Session, request: RangeRequest): AsyncGenerator<Chunk> {
   try {
     yield* streamed(session, request);
   } catch (error) {
@@ -74,7 +74,11 @@ function isScannable(request: RangeRequest): boolean {
 }
 
 /** Yields the first page and the following ones, up to the request's limit. */
-async function* behind(session: Session, request: RangeRequest, first: RangeResponse): AsyncGenerator<Pairs> {
+async function* scanFromFirstPage(
+  session: Session,
+  request: RangeRequest,
+  first: RangeResponse,
+): AsyncGenerator<Pairs> {
   yield first.kvs;
   const from = Buffer.concat([first.kvs.at(-1)?.key ?? request.key, Uint8Array.of(0)]);
   const isOpen = request.rangeEnd.length === 1 && request.rangeEnd[0] === 0;
@@ -107,11 +111,11 @@ async function* streamed(session: Session, request: RangeRequest): AsyncGenerato
   const stalled = new AbortController();
   const { timeoutMs } = session.deadline();
   const options = { timeoutMs: Number.POSITIVE_INFINITY, signal: stalled.signal };
-  const answers = session.raw.kv.rangeStream(request, options)[Symbol.asyncIterator]();
+  const responses = session.raw.kv.rangeStream(request, options)[Symbol.asyncIterator]();
   try {
     for (;;) {
       const timer = after(timeoutMs, () => stalled.abort());
-      const { done, value } = await answers.next().finally(timer.cancel);
+      const { done, value } = await responses.next().finally(timer.cancel);
       if (done === true) return;
       if (value.rangeResponse !== undefined) yield value.rangeResponse;
     }
@@ -119,7 +123,7 @@ async function* streamed(session: Session, request: RangeRequest): AsyncGenerato
     if (!stalled.signal.aborted || !isEtcdError(error)) throw error;
     throw new Failure(ExitCode.Error, deadlineText, { cause: error });
   } finally {
-    await answers.return?.(undefined);
+    await responses.return?.(undefined);
   }
 }
 

@@ -1,12 +1,12 @@
 /** Saves a member's snapshot to a pipe, or to a file that is renamed into place only when complete. */
 import { createHash } from "node:crypto";
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { type PendingFile, writeAtomically } from "../../base/atomic-write.js";
 import { fileName } from "../../base/file-names.js";
-import { byteText } from "../../base/go.js";
-import { isSystemError, openFailure, systemText } from "../../base/system-errors.js";
-import { type Draft, writeWhole } from "../../base/whole-file.js";
+import { byteText } from "../../base/go-formats.js";
+import { isSystemError, openFailure, systemErrorMessage } from "../../base/system-errors.js";
 import type { CallOptions } from "../../client/index.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
 import type { Session } from "../session/session.js";
 import type { Amount } from "../terminal/progress-line.js";
 import { writeBytes } from "../terminal/streams.js";
@@ -24,40 +24,43 @@ interface SaveOptions {
 export async function saveSnapshot(session: Session, { path, examine, ...options }: SaveOptions): Promise<string> {
   try {
     if (path === "-") return await receive(session, standardOutput, options);
-    return await writeWhole(fileName(path), ".part", async (draft) => {
+    return await writeAtomically(fileName(path), ".part", async (draft) => {
       const version = await receive(session, draft, options);
-      if (draft.part !== undefined) await examine?.(byteText(draft.part));
+      if (draft.tempPath !== undefined) await examine?.(byteText(draft.tempPath));
       return version;
     });
   } catch (error) {
-    throw session.failure(inWords(error), ExitCode.Interrupted);
+    throw session.failure(toEtcdctlError(error), ExitCode.Interrupted);
   }
 }
 
 /** Returns a Failure with exit code 5, used for every snapshot error except invalid arguments. */
-export function interrupted(message: string, cause?: unknown): Failure {
+export function snapshotFailure(message: string, cause?: unknown): Failure {
   return new Failure(ExitCode.Interrupted, message, { cause });
 }
 
 /** Converts file system errors to etcdctl's messages. */
-function inWords(error: unknown): unknown {
+function toEtcdctlError(error: unknown): unknown {
   if (!isSystemError(error)) return error;
   const { syscall, path = "", dest = "" } = error;
   switch (syscall) {
     case "open":
-      return interrupted(`could not open ${path} (${openFailure(path, error)})`, error);
+      return snapshotFailure(`could not open ${path} (${openFailure(path, error)})`, error);
     case "rename": {
       // Go's rename rejects a directory target itself, with a different error than the system call.
-      const text = error.code === "EISDIR" ? "file exists" : systemText(error);
-      return interrupted(`could not rename ${path} to ${dest} (rename ${path} ${dest}: ${text})`, error);
+      const text = error.code === "EISDIR" ? "file exists" : systemErrorMessage(error);
+      return snapshotFailure(`could not rename ${path} to ${dest} (rename ${path} ${dest}: ${text})`, error);
     }
     default:
-      return interrupted(`could not ${syscall === "write" ? "write snapshot" : syscall}: ${systemText(error)}`, error);
+      return snapshotFailure(
+        `could not ${syscall === "write" ? "write snapshot" : syscall}: ${systemErrorMessage(error)}`,
+        error,
+      );
   }
 }
 
 /** The destination of the snapshot's bytes. */
-type Sink = Pick<Draft, "write" | "sync">;
+type Sink = Pick<PendingFile, "write" | "sync">;
 
 const standardOutput: Sink = { write: (data) => writeBytes(data as Uint8Array), sync: () => Promise.resolve() };
 
@@ -92,8 +95,9 @@ async function receive(
     hash.update(seen.subarray(0, -digestBytes));
     held = seen.subarray(-digestBytes);
   }
-  if (sizeBytes % pageBytesMin !== digestBytes) throw interrupted(`sha256 checksum not found [bytes: ${sizeBytes}]`);
-  if (!hash.digest().equals(held)) throw interrupted("the snapshot does not match its sha256 checksum");
+  if (sizeBytes % pageBytesMin !== digestBytes)
+    throw snapshotFailure(`sha256 checksum not found [bytes: ${sizeBytes}]`);
+  if (!hash.digest().equals(held)) throw snapshotFailure("the snapshot does not match its sha256 checksum");
   return version;
 }
 
@@ -111,28 +115,30 @@ export interface Source {
  * Returns the first endpoint that responds. A member without a leader may be stale, so it is chosen only as a last resort. Throws Failure
  * (5) if the endpoints belong to different clusters, because a backup of one would miss the data of the others.
  */
-export async function firstToAnswer(session: Session, signal?: AbortSignal): Promise<Source> {
-  const { separateStoresProblem } = await import("../../explore/health/diagnosis.js");
+export async function selectSource(session: Session, signal?: AbortSignal): Promise<Source> {
+  const { separateStoresProblem } = await import("../../admin/health/diagnosis.js");
   const problem = await separateStoresProblem(session, session.endpoints);
-  if (problem !== undefined) throw interrupted(problem);
+  if (problem !== undefined) throw snapshotFailure(problem);
   const leaderless: Source[] = [];
   const decided = new AbortController();
   const call = {
     ...session.deadline(),
     signal: AbortSignal.any([...(signal === undefined ? [] : [signal]), decided.signal]),
   };
-  const ask = async (endpoint: string): Promise<Source> => {
+  const probe = async (endpoint: string): Promise<Source> => {
     const status = await session.raw.maintenance.status({}, session.at(endpoint, call));
     if (status.leader !== 0n) return { endpoint, status };
     leaderless.push({ endpoint, status });
-    throw interrupted(`${endpoint} has no leader`);
+    throw snapshotFailure(`${endpoint} has no leader`);
   };
   try {
-    return await Promise.any(session.endpoints.map(ask));
+    return await Promise.any(session.endpoints.map(probe));
   } catch (error) {
     signal?.throwIfAborted();
     if (leaderless[0] !== undefined) return leaderless[0];
-    throw error instanceof AggregateError && error.errors.length > 0 ? error.errors[0] : interrupted("no endpoints");
+    throw error instanceof AggregateError && error.errors.length > 0
+      ? error.errors[0]
+      : snapshotFailure("no endpoints");
   } finally {
     decided.abort();
   }

@@ -8,19 +8,19 @@ import { statfs } from "node:fs/promises";
 import { basename, dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { lacksPassword } from "../../admin/connection/endpoints.js";
+import { deadlineCause, errorText } from "../../admin/error-text.js";
+import { badArguments, ExitCode, Failure, quietFailure } from "../../admin/failure.js";
+import { humanSize } from "../../base/format-numbers.js";
 import { freeBytesIn } from "../../base/free-space.js";
-import { humanSize } from "../../base/shown-numbers.js";
-import { dieOf, interruption } from "../../base/signals.js";
-import { isSystemError, systemText } from "../../base/system-errors.js";
+import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
+import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 import { after } from "../../base/timers.js";
-import { lacksPassword } from "../../explore/connection/endpoints.js";
-import { deadlineCause, errorText } from "../../explore/error-text.js";
-import { badArguments, ExitCode, Failure, quietFailure } from "../../explore/failure.js";
-import type { EventFacts, SnapshotFacts } from "../output/results.js";
-import { Session, type SessionFacts } from "../session/session.js";
+import type { EventFields, SnapshotSummary } from "../output/results.js";
+import { Session, type SessionConfig } from "../session/session.js";
 import { writeOut } from "../terminal/streams.js";
 import { offline } from "./offline-files.js";
-import { firstToAnswer, interrupted, type Source, saveSnapshot, staleSource } from "./save-snapshot.js";
+import { type Source, saveSnapshot, selectSource, snapshotFailure, staleSource } from "./save-snapshot.js";
 import { outdated, type Retention, SnapshotDirectory } from "./snapshot-retention.js";
 
 /** The options of `snapshot agent`. */
@@ -34,7 +34,7 @@ interface AgentPlan {
 }
 
 /** Runs the agent until a signal arrives or, with `--once`, until one snapshot is saved. Throws Failure. */
-export async function startAgent(facts: SessionFacts, plan: AgentPlan): Promise<void> {
+export async function startAgent(facts: SessionConfig, plan: AgentPlan): Promise<void> {
   if (lacksPassword(facts.values) && facts.context?.passwordCommand === undefined) {
     throw badArguments(
       "snapshot agent does not prompt for a password: use --user, --password, ETCDCTL_PASSWORD or a context with --password-command",
@@ -49,10 +49,10 @@ export async function startAgent(facts: SessionFacts, plan: AgentPlan): Promise<
     report: (level, message, details) =>
       writeOut(facts.printer.print({ kind: "event", level, message, time: new Date(), facts: details })),
   });
-  const signal = interruption();
+  const signal = abortOnInterrupt();
   if (plan.span === "until interrupted") return agent.run(signal);
   await agent.once(signal).catch((error: unknown) => {
-    if (signal.aborted) dieOf(signal);
+    if (signal.aborted) reraiseSignal(signal);
     throw quietFailure(ExitCode.Interrupted, error instanceof Error ? error.message : "");
   });
 }
@@ -61,7 +61,7 @@ async function openDirectory(directory: string): Promise<SnapshotDirectory> {
   try {
     return await SnapshotDirectory.open(directory);
   } catch (error) {
-    throw new Failure(ExitCode.Error, `cannot write to ${directory}: ${systemText(error)}`, { cause: error });
+    throw new Failure(ExitCode.Error, `cannot write to ${directory}: ${systemErrorMessage(error)}`, { cause: error });
   }
 }
 
@@ -72,14 +72,14 @@ interface AgentOptions {
   readonly afterSave: AfterSave | undefined;
   /** Opens a new session for each snapshot, because certificates may have been renewed. The agent closes it. */
   readonly connect: () => Promise<Session>;
-  readonly report: (level: "info" | "warn", message: string, facts: EventFacts) => Promise<void>;
+  readonly report: (level: "info" | "warn", message: string, facts: EventFields) => Promise<void>;
 }
 
 /** Initial retry delay. It doubles after each failure, up to `retryMsMax` or the interval. */
 const retryMsMin = 10_000;
 const retryMsMax = 5 * 60 * 1000;
 /** Maximum sleep before checking the clock again, because the clock may be adjusted or the machine suspended. */
-const lookMsMax = 60_000;
+const sleepMsMax = 60_000;
 
 class SnapshotAgent {
   readonly #options: AgentOptions;
@@ -96,7 +96,7 @@ class SnapshotAgent {
     if (failure === undefined) return;
     const isSaved = this.#waiting.length > 0;
     if (!signal.aborted && !isSaved)
-      await this.#options.report("warn", "snapshot failed", { error: reasonOf(failure) });
+      await this.#options.report("warn", "snapshot failed", { error: failureReason(failure) });
     throw failure;
   }
 
@@ -105,7 +105,7 @@ class SnapshotAgent {
     const { intervalMs, report } = this.#options;
     let dueMs = await this.#firstDue();
     if (dueMs > Date.now()) await report("info", "waiting", { next: new Date(dueMs).toISOString() });
-    for (let failures = 0; await passes(dueMs, signal); ) {
+    for (let failures = 0; await sleepUntil(dueMs, signal); ) {
       const startedMs = Date.now();
       const failure = await this.#attempt(signal);
       if (signal.aborted) return;
@@ -116,7 +116,7 @@ class SnapshotAgent {
       }
       const retryMs = Math.min(retryMsMin * 2 ** failures, retryMsMax, intervalMs);
       [failures, dueMs] = [failures + 1, Date.now() + retryMs];
-      const facts = { error: reasonOf(failure), next: new Date(dueMs).toISOString() };
+      const facts = { error: failureReason(failure), next: new Date(dueMs).toISOString() };
       await report("warn", "snapshot failed", facts);
     }
   }
@@ -125,7 +125,7 @@ class SnapshotAgent {
   async #followUntil(dueMs: number, signal: AbortSignal): Promise<void> {
     for (let failures = 0; (await this.#follow(signal)) !== undefined; failures++) {
       const nextMs = Date.now() + Math.min(retryMsMin * 2 ** failures, retryMsMax);
-      if (nextMs >= dueMs || !(await passes(nextMs, signal))) return;
+      if (nextMs >= dueMs || !(await sleepUntil(nextMs, signal))) return;
     }
   }
 
@@ -142,7 +142,7 @@ class SnapshotAgent {
         }
         this.#waiting.shift();
       } catch (error) {
-        if (!signal.aborted) await report("warn", "after-save failed", { file, error: reasonOf(error) });
+        if (!signal.aborted) await report("warn", "after-save failed", { file, error: failureReason(error) });
         return error instanceof Error ? error : new Error(String(error));
       }
     }
@@ -187,24 +187,24 @@ class SnapshotAgent {
 }
 
 /** Sleeps until `timeMs` and returns true, or returns false if the signal aborts. */
-async function passes(timeMs: number, signal: AbortSignal): Promise<boolean> {
+async function sleepUntil(timeMs: number, signal: AbortSignal): Promise<boolean> {
   while (!signal.aborted) {
     const leftMs = timeMs - Date.now();
     if (leftMs <= 0) return true;
     // The delay rejects only when the signal aborts, which ends the loop.
-    await delay(Math.min(leftMs, lookMsMax), undefined, { signal }).catch(() => undefined);
+    await delay(Math.min(leftMs, sleepMsMax), undefined, { signal }).catch(() => undefined);
   }
   return false;
 }
 
 /** Returns an error's message or, for a timeout, its underlying cause. */
-function reasonOf(error: unknown): string {
+function failureReason(error: unknown): string {
   const cause = error instanceof Failure ? error.cause : error;
   return deadlineCause(cause) ?? errorText(error);
 }
 
 /** A snapshot that was saved. */
-interface Taken extends SnapshotFacts {
+interface SavedSnapshot extends SnapshotSummary {
   readonly file: string;
   readonly endpoint: string;
   readonly tookMs: number;
@@ -216,13 +216,13 @@ const idleMsMax = 10 * 60 * 1000;
 const reservedBytes = 64 * 1024 * 1024;
 
 /** Saves and verifies a snapshot. The file gets its final name only if it is valid. Throws Failure. */
-async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<Taken> {
+async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<SavedSnapshot> {
   const startedMs = performance.now();
-  const { endpoint, status } = await firstToAnswer(session, signal);
+  const { endpoint, status } = await selectSource(session, signal);
   await assertCurrent(session, { endpoint, status }, signal);
-  await assertRoom(path, status);
+  await assertDiskSpace(path, status);
   const idle = new IdleLimit(signal);
-  let facts: SnapshotFacts | undefined;
+  let facts: SnapshotSummary | undefined;
   try {
     await saveSnapshot(session, {
       path,
@@ -230,13 +230,13 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
       onProgress: () => idle.renew(),
       examine: async (part) => {
         idle.stop();
-        facts = await offline((face) => face.verifySnapshot(part, signal));
+        facts = await offline((tools) => tools.verifySnapshot(part, signal));
       },
     });
   } finally {
     idle.stop();
   }
-  if (facts === undefined) throw interrupted("the snapshot was not verified");
+  if (facts === undefined) throw snapshotFailure("the snapshot was not verified");
   return { ...facts, file: basename(path), endpoint, tookMs: performance.now() - startedMs };
 }
 
@@ -245,7 +245,7 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
  */
 async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
   const remedy = "use 'litectl snapshot save' to save it anyway";
-  if (status.leader === 0n) throw interrupted(`${staleSource(endpoint)}; ${remedy}`);
+  if (status.leader === 0n) throw snapshotFailure(`${staleSource(endpoint)}; ${remedy}`);
   // A learner serves no linearizable reads.
   if (status.isLearner) return;
   try {
@@ -255,17 +255,17 @@ async function assertCurrent(session: Session, { endpoint, status }: Source, sig
     );
   } catch (error) {
     signal.throwIfAborted();
-    const problem = `a linearizable read at ${endpoint} failed (${reasonOf(error)}), so its data may lack the latest writes`;
-    throw interrupted(`${problem}; ${remedy}`);
+    const problem = `a linearizable read at ${endpoint} failed (${failureReason(error)}), so its data may lack the latest writes`;
+    throw snapshotFailure(`${problem}; ${remedy}`);
   }
 }
 
 /** Throws Failure if the disk may lack space for the snapshot, which is never larger than the database. */
-async function assertRoom(path: string, { dbSize }: StatusResponse): Promise<void> {
+async function assertDiskSpace(path: string, { dbSize }: StatusResponse): Promise<void> {
   const free = BigInt(freeBytesIn(await statfs(dirname(path))));
   const needed = dbSize + BigInt(reservedBytes);
   if (free >= needed) return;
-  throw interrupted(
+  throw snapshotFailure(
     `not enough disk space: the snapshot may need ${humanSize(dbSize)}, and ${humanSize(free)} is free`,
   );
 }
@@ -278,7 +278,7 @@ class IdleLimit {
 
   constructor(ending: AbortSignal) {
     this.signal = AbortSignal.any([ending, this.#idle.signal]);
-    this.#timer = setTimeout(() => this.#idle.abort(interrupted("the server stopped sending data")), idleMsMax);
+    this.#timer = setTimeout(() => this.#idle.abort(snapshotFailure("the server stopped sending data")), idleMsMax);
   }
 
   renew(): void {
@@ -310,7 +310,7 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
     stdio: ["ignore", 2, 2],
     detached: true, // a separate process group, so that its children can be killed too
   });
-  let isLate = false;
+  let isTimedOut = false;
   const end = (name: NodeJS.Signals): void => {
     try {
       if (child.pid !== undefined) process.kill(-child.pid, name);
@@ -324,18 +324,18 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
   };
   let kill: NodeJS.Timeout | undefined;
   const timer = after(plan.timeoutMs, () => {
-    isLate = true;
+    isTimedOut = true;
     stop();
   });
   signal.addEventListener("abort", stop, { once: true });
   try {
     const [code, endedBy] = (await once(child, "close")) as [number | null, NodeJS.Signals | null];
-    if (isLate) throw interrupted(`the command timed out after ${plan.timeoutMs / 1000} s`);
-    if (code !== 0) throw interrupted(`the command failed with ${code === null ? endedBy : `exit code ${code}`}`);
+    if (isTimedOut) throw snapshotFailure(`the command timed out after ${plan.timeoutMs / 1000} s`);
+    if (code !== 0) throw snapshotFailure(`the command failed with ${code === null ? endedBy : `exit code ${code}`}`);
     return performance.now() - startedMs;
   } catch (error) {
     throw error instanceof Error && "syscall" in error
-      ? interrupted(`failed to start the shell: ${systemText(error)}`, error)
+      ? snapshotFailure(`failed to start the shell: ${systemErrorMessage(error)}`, error)
       : error;
   } finally {
     timer.cancel();

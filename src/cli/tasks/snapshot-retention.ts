@@ -2,9 +2,9 @@
 import { mkdir, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { syncHandle } from "../../base/disk-sync.js";
-import { fileName, textName } from "../../base/file-names.js";
+import { fileName, utf8Path } from "../../base/file-names.js";
 
-export interface KeptSnapshot {
+export interface SnapshotFile {
   readonly name: string;
   readonly takenMs: number;
 }
@@ -16,7 +16,7 @@ export interface Retention {
 }
 
 /** A snapshot to remove, and the limit that it exceeds. */
-interface Outdated extends KeptSnapshot {
+interface Outdated extends SnapshotFile {
   readonly reason: "count" | "age";
 }
 
@@ -35,7 +35,7 @@ export class SnapshotDirectory {
   /** Creates the directory, accessible only to its owner, if it is missing. Rejects with the system error if it is not writable. */
   static async open(name: string): Promise<SnapshotDirectory> {
     await mkdir(fileName(name), { recursive: true, mode: 0o700 });
-    const path = textName(name);
+    const path = utf8Path(name);
     const probe = join(path, `.litectl-${process.pid}`);
     await (await open(probe, "w", 0o600)).close();
     await rm(probe);
@@ -49,15 +49,15 @@ export class SnapshotDirectory {
   }
 
   /** Lists the snapshots, newest first. */
-  async snapshots(): Promise<readonly KeptSnapshot[]> {
+  async snapshots(): Promise<readonly SnapshotFile[]> {
     const found = (await readdir(this.path)).flatMap((name) => {
-      const takenMs = timeIn(name);
+      const takenMs = parseTimestamp(name);
       return takenMs === undefined || name.endsWith(".part") ? [] : [{ name, takenMs }];
     });
     return found.toSorted((a, b) => b.takenMs - a.takenMs);
   }
 
-  async remove({ name }: KeptSnapshot): Promise<void> {
+  async remove({ name }: SnapshotFile): Promise<void> {
     await rm(join(this.path, name), { force: true });
   }
 
@@ -86,19 +86,19 @@ export class SnapshotDirectory {
  * Returns the newest `.db` file in a directory, or undefined if there is none. Uses the timestamp in the name for the agent's files, and
  * the modification time for others.
  */
-export async function newestSnapshot(directory: string): Promise<KeptSnapshot | undefined> {
+export async function newestSnapshot(directory: string): Promise<SnapshotFile | undefined> {
   const names = (await readdir(directory)).filter((name) => name.endsWith(".db"));
   const found = await Promise.all(
     names.map(async (name) => {
       const stats = await stat(join(directory, name));
-      return stats.isFile() ? [{ name, takenMs: timeIn(name) ?? stats.mtimeMs }] : [];
+      return stats.isFile() ? [{ name, takenMs: parseTimestamp(name) ?? stats.mtimeMs }] : [];
     }),
   );
   return found.flat().toSorted((one, other) => other.takenMs - one.takenMs)[0];
 }
 
 /** Parses the timestamp from the file name of an agent's snapshot. */
-function timeIn(name: string): number | undefined {
+function parseTimestamp(name: string): number | undefined {
   const [, day, hour, minute, second] = namePattern.exec(name) ?? [];
   const takenMs = Date.parse(`${day}T${hour}:${minute}:${second}Z`);
   return Number.isNaN(takenMs) ? undefined : takenMs;
@@ -106,7 +106,7 @@ function timeIn(name: string): number | undefined {
 
 /** Returns the snapshots to remove, oldest first. Never includes the newest. `snapshots` must be sorted newest first. */
 export function outdated(
-  snapshots: readonly KeptSnapshot[],
+  snapshots: readonly SnapshotFile[],
   { countMax, ageMsMax }: Retention,
   nowMs: number,
 ): readonly Outdated[] {

@@ -5,7 +5,7 @@ import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
 
 /** Whether a graphical display is available for a browser. */
-export function hasScreen(): boolean {
+export function hasDisplay(): boolean {
   return openers[process.platform] !== undefined || Boolean(process.env["DISPLAY"] ?? process.env["WAYLAND_DISPLAY"]);
 }
 
@@ -15,12 +15,12 @@ const openers: Partial<Record<NodeJS.Platform, readonly string[]>> = {
 };
 
 /** How long the redirect file exists, in ms. Must allow for a cold start of the browser. */
-const openingMsMax = 30_000;
+const redirectFileTtlMs = 30_000;
 
 /**
  * Opens `address` through a redirect file that only its owner can read, because other users can see command-line arguments. A missing
  * browser is not reported, since the address is also printed. Returns a function that removes the file, which is otherwise removed after
- * `openingMsMax`.
+ * `redirectFileTtlMs`.
  */
 export function openBrowser(address: string): () => void {
   // Browsers installed as snaps cannot read the temporary directory or hidden files in the home directory.
@@ -32,7 +32,7 @@ export function openBrowser(address: string): () => void {
   const child = spawn(program, [...words, file], { stdio: "ignore", detached: true });
   child.once("error", () => undefined);
   child.unref();
-  const forget = (): void => rmSync(folder, { recursive: true, force: true });
-  setTimeout(forget, openingMsMax).unref();
-  return forget;
+  const removeFile = (): void => rmSync(folder, { recursive: true, force: true });
+  setTimeout(removeFile, redirectFileTtlMs).unref();
+  return removeFile;
 }

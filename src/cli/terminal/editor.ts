@@ -3,10 +3,10 @@ import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { leavingSignalsAlone } from "../../base/signals.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { exactEnvironment } from "../../base/raw-arguments.js";
+import { withSignalsIgnored } from "../../base/signals.js";
 import { openFailure } from "../../base/system-errors.js";
-import { exactEnvironment } from "../../base/typed-bytes.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
 import { runCommand } from "./run-command.js";
 
 /** Returns `VISUAL`, else `EDITOR`, or undefined if neither is set. The value may include flags. */
@@ -23,12 +23,12 @@ const lineFeed = 0x0a;
 export class Draft {
   readonly path: string;
   private readonly directory: string;
-  private readonly isEnded: boolean;
+  private readonly endsWithLineFeed: boolean;
 
-  private constructor(path: string, directory: string, isEnded: boolean) {
+  private constructor(path: string, directory: string, endsWithLineFeed: boolean) {
     this.path = path;
     this.directory = directory;
-    this.isEnded = isEnded;
+    this.endsWithLineFeed = endsWithLineFeed;
   }
 
   /** Creates the file in its own directory, which also holds the editor's swap and backup files. `name` may be any text. */
@@ -41,30 +41,30 @@ export class Draft {
         .replace(/^[.-]+/, "")
         .slice(-nameMax) || "value",
     );
-    const isEnded = text.at(-1) === lineFeed;
-    const content = text.length === 0 || isEnded ? text : Buffer.concat([text, Uint8Array.of(lineFeed)]);
+    const endsWithLineFeed = text.at(-1) === lineFeed;
+    const content = text.length === 0 || endsWithLineFeed ? text : Buffer.concat([text, Uint8Array.of(lineFeed)]);
     await writeFile(path, content, { mode: 0o600, flag: "wx" });
-    return new Draft(path, directory, isEnded);
+    return new Draft(path, directory, endsWithLineFeed);
   }
 
   /** Runs the editor and waits for it to exit. Throws Failure (1) if the editor cannot be started or fails. */
   async edit(editor: string): Promise<void> {
     const command = ["/bin/sh", "-c", `${editor} "$@"`, editor, this.path];
-    const ending = await leavingSignalsAlone(() => runCommand(command, exactEnvironment(), "inherit"));
+    const ending = await withSignalsIgnored(() => runCommand(command, exactEnvironment(), "inherit"));
     if (ending.kind !== "success") throw new Failure(ExitCode.Error, `${editor}: ${ending.text}`);
   }
 
   async read(): Promise<Uint8Array> {
     try {
       const content = await readFile(this.path);
-      return !this.isEnded && content.at(-1) === lineFeed ? content.subarray(0, -1) : content;
+      return !this.endsWithLineFeed && content.at(-1) === lineFeed ? content.subarray(0, -1) : content;
     } catch (error) {
       throw new Failure(ExitCode.Error, openFailure(this.path, error), { cause: error });
     }
   }
 
   /** Returns the file's content, or undefined if the editor removed the file. */
-  async remains(): Promise<Uint8Array | undefined> {
+  async readIfExists(): Promise<Uint8Array | undefined> {
     return existsSync(this.path) ? this.read() : undefined;
   }
 

@@ -1,10 +1,10 @@
 /**
  * A full-screen view on the terminal's alternate screen, redrawn in place until the user quits. The previous contents are restored on exit.
  */
-import { bytesOf } from "../../base/go.js";
-import { beforeDying } from "../../base/signals.js";
-import { harmlessLine } from "./control-characters.js";
-import { mustBeWanted } from "./questions.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { onFatalSignal } from "../../base/signals.js";
+import { escapeToOneLine } from "./control-characters.js";
+import { throwIfCommandEnded } from "./prompts.js";
 import { cutToWidth } from "./width.js";
 
 /** Escape sequences that enter the alternate screen and hide the cursor, and that undo both. */
@@ -13,7 +13,7 @@ const leave = "\u001b[?25h\u001b[?1049l";
 const [home, eraseLine, eraseBelow] = ["\u001b[H", "\u001b[K", "\u001b[J"];
 
 /** `q`, Escape, Ctrl-C and Ctrl-D. Other keys that start with Escape send longer sequences and do not match. */
-const leavingKeys: readonly string[] = ["q", "Q", "\u001b", "\u0003", "\u0004"];
+const quitKeys: readonly string[] = ["q", "Q", "\u001b", "\u0003", "\u0004"];
 
 /** Returns the lines for a screen with `rows` rows. Control characters in them are escaped when drawn. */
 type Content = (rows: number) => readonly string[];
@@ -21,25 +21,25 @@ type Content = (rows: number) => readonly string[];
 /** The caller must dispose of the screen. A fatal signal restores the terminal before the process exits. */
 export class Screen implements Disposable {
   /** Aborted when the user presses a quit key. */
-  readonly left: AbortSignal;
+  readonly quitSignal: AbortSignal;
   private readonly undo: () => void;
   private content: Content = () => [];
 
   /** Throws Failure (130) if the command was terminated. */
   constructor() {
-    mustBeWanted();
+    throwIfCommandEnded();
     const controller = new AbortController();
-    this.left = controller.signal;
+    this.quitSignal = controller.signal;
     const read = (typed: Buffer): void => {
-      if (leavingKeys.includes(typed.toString())) controller.abort();
+      if (quitKeys.includes(typed.toString())) controller.abort();
     };
     const redraw = (): void => this.draw();
-    const forget = beforeDying(restore);
+    const unregister = onFatalSignal(restore);
     // In the shell, an earlier command may have paused stdin.
     if (process.stdin.isTTY) process.stdin.setRawMode(true).on("data", read).resume();
     process.stdout.on("resize", redraw).write(enter);
     this.undo = () => {
-      forget();
+      unregister();
       process.stdout.off("resize", redraw);
       if (process.stdin.isTTY) process.stdin.off("data", read).pause();
       restore();
@@ -60,7 +60,7 @@ export class Screen implements Disposable {
     // Some terminals report a size of 0.
     const { columns, rows } = { columns: process.stdout.columns || 80, rows: process.stdout.rows || 24 };
     const lines = this.content(rows).slice(0, rows);
-    const drawn = lines.map((line) => `${cutToWidth(harmlessLine(bytesOf(line)), columns)}${eraseLine}`);
+    const drawn = lines.map((line) => `${cutToWidth(escapeToOneLine(byteTextToBytes(line)), columns)}${eraseLine}`);
     process.stdout.write(`${home}${drawn.join("\n")}${eraseBelow}`);
   }
 }

@@ -1,14 +1,15 @@
 /** Password input: from a terminal with echo disabled, or from a pipe. */
-import { byteText } from "../../base/go.js";
-import { endingSignals, signalSource } from "../../base/signals.js";
-import { badArguments, quietFailure } from "../../explore/failure.js";
-import { mustBeWanted } from "./questions.js";
+
+import { badArguments, quietFailure } from "../../admin/failure.js";
+import { byteText } from "../../base/go-formats.js";
+import { signalSource, terminationSignals } from "../../base/signals.js";
+import { throwIfCommandEnded } from "./prompts.js";
 import { standardInput, writeOut } from "./streams.js";
 
 /** Prompts on stdout. On a terminal, echo is disabled. From a pipe, reads one line, including its spaces. */
-export async function askPassword(question: string): Promise<string> {
-  mustBeWanted();
-  const password = process.stdin.isTTY ? byteText(await hiddenLine(question)) : await pipedLine(question);
+export async function askPassword(prompt: string): Promise<string> {
+  throwIfCommandEnded();
+  const password = process.stdin.isTTY ? byteText(await hiddenLine(prompt)) : await pipedLine(prompt);
   await writeOut("\n");
   return password;
 }
@@ -31,21 +32,21 @@ export async function readPassword(): Promise<string> {
  * Throws Failure (128) if a new password is not valid UTF-8. All invalid bytes would map to the same replacement character, so different
  * passwords would be accepted.
  */
-export function mustBeText(password: string): void {
+export function assertValidUtf8(password: string): void {
   if (/\p{Surrogate}/u.test(password)) throw badArguments("the password is not valid UTF-8");
 }
 
-async function pipedLine(question: string): Promise<string> {
-  await writeOut(question);
+async function pipedLine(prompt: string): Promise<string> {
+  await writeOut(prompt);
   return (await standardInput.textLine()) ?? "";
 }
 
 /** Disables echo before showing the prompt, so that type-ahead never becomes visible. */
-async function hiddenLine(question: string): Promise<Buffer> {
+async function hiddenLine(prompt: string): Promise<Buffer> {
   process.stdin.setRawMode(true);
   try {
     // `typedLine` comes first, so that its signal handlers are installed before the prompt appears.
-    const [line] = await Promise.all([typedLine(), writeOut(question)]);
+    const [line] = await Promise.all([typedLine(), writeOut(prompt)]);
     return line;
   } finally {
     process.stdin.setRawMode(false);
@@ -64,7 +65,7 @@ function typedLine(): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const settle = (act: () => void, rest: Buffer = Buffer.alloc(0)): void => {
       process.stdin.off("data", read);
-      for (const name of endingSignals) signals.off(name, interrupted);
+      for (const name of terminationSignals) signals.off(name, interrupted);
       process.stdin.pause();
       if (rest.length > 0) process.stdin.unshift(rest);
       act();
@@ -78,7 +79,7 @@ function typedLine(): Promise<Buffer> {
       }
     };
     process.stdin.on("data", read);
-    for (const name of endingSignals) signals.on(name, interrupted);
+    for (const name of terminationSignals) signals.on(name, interrupted);
     process.stdin.resume(); // an earlier prompt may have paused stdin
   });
 }

@@ -1,7 +1,7 @@
 /** A progress line on stderr for long operations, redrawn every second. Shown only on terminals. */
-import { humanSize } from "../../base/shown-numbers.js";
-import { beforeDying } from "../../base/signals.js";
-import { harmless } from "./control-characters.js";
+import { humanSize } from "../../base/format-numbers.js";
+import { onFatalSignal } from "../../base/signals.js";
+import { escapeControls } from "./control-characters.js";
 import { cutToWidth } from "./width.js";
 
 const redrawMs = 1_000;
@@ -54,7 +54,7 @@ export class ProgressLine implements Disposable {
       if (this.isDrawn) this.draw();
     };
     process.stderr.on("resize", resized);
-    const undo = onSignal === "dies" ? beforeDying(() => this.clear()) : () => {};
+    const undo = onSignal === "dies" ? onFatalSignal(() => this.clear()) : () => {};
     return () => {
       clearInterval(timer);
       process.stderr.off("resize", resized);
@@ -63,7 +63,7 @@ export class ProgressLine implements Disposable {
   }
 
   private draw(): void {
-    const text = harmless(Buffer.from(this.text()));
+    const text = escapeControls(Buffer.from(this.text()));
     // Some terminals report a width of 0.
     const width = process.stderr.columns || 80;
     process.stderr.write(`${wipe}${cutToWidth(text, width - 1)}\r`);
@@ -89,20 +89,20 @@ export interface Amount {
 /** Formats progress with the average rate since construction and, if the total is known, the time remaining. */
 export class Meter {
   private readonly startedMs = performance.now();
-  private readonly shown: (amount: number) => string;
+  private readonly format: (amount: number) => string;
 
-  /** `shown` formats an amount, e.g. {@link humanSize}. */
-  constructor(shown: (amount: number) => string) {
-    this.shown = shown;
+  /** `format` formats an amount, e.g. {@link humanSize}. */
+  constructor(format: (amount: number) => string) {
+    this.format = format;
   }
 
   text({ done, total }: Amount): string {
-    const of = total === undefined ? "" : ` of ${this.shown(total)}`;
-    if (done === 0) return `${this.shown(0)}${of}`;
+    const of = total === undefined ? "" : ` of ${this.format(total)}`;
+    if (done === 0) return `${this.format(0)}${of}`;
     const perSecond = (done * 1_000) / (performance.now() - this.startedMs);
     const hasEnd = total !== undefined && done <= total;
     const left = hasEnd ? `, ${humanSeconds((total - done) / perSecond)} left` : "";
-    return `${this.shown(done)}${of}, ${this.shown(Math.round(perSecond))}/s${left}`;
+    return `${this.format(done)}${of}, ${this.format(Math.round(perSecond))}/s${left}`;
   }
 }
 

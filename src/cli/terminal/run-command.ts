@@ -1,10 +1,10 @@
 /** Runs a user-supplied program, such as an editor or the command passed to `watch` or `lock`. */
 import { spawn } from "node:child_process";
-import { bytesOf } from "../../base/go.js";
-import { systemText } from "../../base/system-errors.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { systemErrorMessage } from "../../base/system-errors.js";
 
 /** How a command ended, with Go's error text. `exitCode` lets the caller exit with the same status. */
-type Ending =
+type CommandOutcome =
   | { readonly kind: "success" }
   | { readonly kind: "failed"; readonly text: string; readonly exitCode: number }
   | { readonly kind: "notStarted"; readonly text: string };
@@ -17,9 +17,9 @@ export function runCommand(
   command: readonly string[],
   env: NodeJS.ProcessEnv,
   stdin: "ignore" | "inherit" = "ignore",
-): Promise<Ending> {
+): Promise<CommandOutcome> {
   const [program = ""] = command;
-  const [starter = "", ...args] = isText(command) && isText(Object.values(env)) ? command : byShell(command, env);
+  const [starter = "", ...args] = isText(command) && isText(Object.values(env)) ? command : viaShell(command, env);
   return new Promise((resolve) => {
     const child = spawn(starter, args, { env, stdio: [stdin, "inherit", "inherit"] });
     child.once("error", (error) => resolve({ kind: "notStarted", text: startFailure(program, error) }));
@@ -28,11 +28,11 @@ export function runCommand(
 }
 
 function isText(words: readonly (string | undefined)[]): boolean {
-  return words.every((word = "") => bytesOf(word).length === Buffer.byteLength(word));
+  return words.every((word = "") => byteTextToBytes(word).length === Buffer.byteLength(word));
 }
 
 /** Node can pass only valid UTF-8 to a process, so a shell script builds the raw bytes and then execs the command. */
-function byShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly string[] {
+function viaShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly string[] {
   const variables = Object.entries(env).filter(([name, value]) => /^[a-z_]\w*$/i.test(name) && !isText([value]));
   const script = [
     ...variables.map(([name, value = ""]) => `${shellWord(value)}; ${name}=\${${shellVariable}%.}; export ${name}`),
@@ -48,11 +48,11 @@ const shellVariable = "litectl_word";
 
 /** Returns a line that sets the variable to the text plus a dot. The dot stops the shell from stripping trailing line feeds. */
 function shellWord(text: string): string {
-  const spelt = Array.from(bytesOf(text), (byte) => `\\0${byte.toString(8).padStart(3, "0")}`);
-  return `${shellVariable}=$(printf %b '${spelt.join("")}.')`;
+  const escapes = Array.from(byteTextToBytes(text), (byte) => `\\0${byte.toString(8).padStart(3, "0")}`);
+  return `${shellVariable}=$(printf %b '${escapes.join("")}.')`;
 }
 
-function ending(code: number | null, signal: NodeJS.Signals | null): Ending {
+function ending(code: number | null, signal: NodeJS.Signals | null): CommandOutcome {
   if (code === 0) return { kind: "success" };
   if (code !== null) return { kind: "failed", text: `exit status ${code}`, exitCode: code };
   const word = signal === null ? "unknown" : (signalWords[signal] ?? signal);
@@ -73,6 +73,6 @@ const signalWords: Partial<Record<NodeJS.Signals, string>> = {
 /** Go's error text depends on whether the program was looked up in PATH, which happens for names without a slash. */
 function startFailure(program: string, error: Error): string {
   return program.includes("/")
-    ? `fork/exec ${program}: ${systemText(error)}`
+    ? `fork/exec ${program}: ${systemErrorMessage(error)}`
     : `exec: "${program}": executable file not found in $PATH`;
 }

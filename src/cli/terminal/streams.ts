@@ -1,9 +1,9 @@
 /** stdin, stdout and stderr. Pipes get raw bytes, terminals get escaped control characters, and input is read by line or in full. */
 
-import { type CommandInput, standIn } from "../../base/command-process.js";
-import { bytesOf, byteText, jsonObject, jsonString } from "../../base/go.js";
-import { utf8Chunks } from "../../base/text.js";
-import { harmless } from "./control-characters.js";
+import { type CommandInput, virtualProcess } from "../../base/command-process.js";
+import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
+import { utf8Chunks } from "../../base/text-encoding.js";
+import { escapeControls } from "./control-characters.js";
 
 const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 
@@ -14,12 +14,12 @@ export function writeOut(data: string | Uint8Array): Promise<void> {
 
 /** Writes raw bytes that are meant for a program, without escaping even on a terminal. */
 export function writeBytes(data: Uint8Array): Promise<void> {
-  return written(process.stdout, data);
+  return writeRaw(process.stdout, data);
 }
 
 /** Writes styled text without escaping. The caller must already have escaped any untrusted parts. */
 export function writeStyled(text: string, to: "stdout" | "stderr" = "stdout"): Promise<void> {
-  return written(process[to], text);
+  return writeRaw(process[to], text);
 }
 
 /** Writes a line to stderr. A prompt passes an empty `end`. */
@@ -39,19 +39,19 @@ export function isAtTerminal(): boolean {
 }
 
 /** Whether stderr is an interactive terminal. TERM=dumb usually means a program, such as expect, that waits for etcdctl's exact output. */
-export function isReadByPerson(): boolean {
+export function isStderrInteractive(): boolean {
   return process.stderr.isTTY && process.env["TERM"] !== "dumb";
 }
 
 /** Strings are treated as byte text, so that keys and file names are written unchanged. */
 function write(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<void> {
-  const bytes = typeof data === "string" ? bytesOf(data) : data;
-  return written(stream, stream.isTTY ? harmless(bytes) : bytes);
+  const bytes = typeof data === "string" ? byteTextToBytes(data) : data;
+  return writeRaw(stream, stream.isTTY ? escapeControls(bytes) : bytes);
 }
 
 /** Resolves when the data is written. On a write error, `main.ts` ends the process. */
-function written(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<void> {
-  if (data.length === 0 || standIn()?.isOver === true) return Promise.resolve();
+function writeRaw(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<void> {
+  if (data.length === 0 || virtualProcess()?.isOver === true) return Promise.resolve();
   return new Promise((resolve) => {
     stream.write(data, (error) => {
       if (!error) resolve();
@@ -74,7 +74,7 @@ export class InputReader {
 
   /** The input to use instead, if the command runs in a shell that provides its own stdin. */
   private get other(): CommandInput | undefined {
-    const input = standIn()?.input;
+    const input = virtualProcess()?.input;
     return input === this ? undefined : input;
   }
 

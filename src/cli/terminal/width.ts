@@ -1,6 +1,6 @@
 /**
  * The display width of text on a terminal: two columns for East Asian wide characters and emoji, none for combining marks and control
- * characters. This is separate from `words.ts` because creating the segmenter takes milliseconds, which commands without a table or a
+ * characters. This is separate from `etcdctl-text.ts` because creating the segmenter takes milliseconds, which commands without a table or a
  * progress line can save.
  */
 const segments = new Intl.Segmenter("en", { granularity: "grapheme" });

@@ -1,19 +1,20 @@
 /** Runs `copy` and `move` and prints the summary. */
-import { goQuote } from "../../base/go.js";
-import { counted } from "../../base/shown-numbers.js";
-import { beforeDying } from "../../base/signals.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { type Ends, mayFail, type Relocation, RelocationRun } from "../../explore/transfer/relocation.js";
+
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { type Ends, needsPrecheck, type Relocation, RelocationRun } from "../../admin/transfer/copy-and-move.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { goQuote } from "../../base/go-formats.js";
+import { onFatalSignal } from "../../base/signals.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
-import { warnOfUnevenPrefixes } from "./key-move.js";
+import { warnOfUnevenPrefixes } from "./destination.js";
 
 /** Copies or moves the keys and prints their count. On failure, reports the progress so far and rethrows the Failure or RPC error. */
 export async function relocate(session: Session, plan: Relocation, destination = session): Promise<void> {
   if (plan.range === "prefix") await warnOfUnevenPrefixes(plan.move);
   const ends = { cluster: session, destination };
-  if (plan.mode === "write" && (await mayFail(ends, plan))) await run(ends, { ...plan, mode: "look" });
+  if (plan.mode === "write" && (await needsPrecheck(ends, plan))) await run(ends, { ...plan, mode: "look" });
   const { counts } = await run(ends, plan);
   const { written, replaced, unchanged } = counts;
   const [total, word] = [written + replaced + unchanged, plan.kind === "copy" ? "copied" : "moved"];
@@ -22,7 +23,7 @@ export async function relocate(session: Session, plan: Relocation, destination =
     ...(unchanged === 0 ? [] : [`unchanged: ${unchanged}`]),
   ];
   const did = plan.mode === "look" ? `Would ${plan.kind}` : plan.kind === "copy" ? "Copied" : "Moved";
-  const text = `${did} ${counted(total, "key")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}\n`;
+  const text = `${did} ${formatCount(total, "key")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}\n`;
   const data = { [word]: total, replaced, unchanged, ...(plan.mode === "look" ? { dry_run: true } : {}) };
   await session.print({ kind: "report", text, data });
 }
@@ -33,14 +34,14 @@ async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
   const doing = plan.mode === "look" ? "comparing" : plan.kind === "copy" ? "copying" : "moving";
   const unfinished = (why: string): string => {
     if (plan.mode === "look" || work.done === 0) return "";
-    const done = `${counted(work.done, "key")} had been transferred when it ${why}`;
+    const done = `${formatCount(work.done, "key")} had been transferred when it ${why}`;
     return `The ${plan.kind} is incomplete: ${done}. Run the command again to resume.\n`;
   };
   using progress = new ProgressLine(
     () => `${doing} keys: ${meter.text({ done: work.done, total: undefined })}`,
     "ends-itself",
   );
-  const forget = beforeDying(() => {
+  const unregister = onFatalSignal(() => {
     progress.clear();
     void writeError(unfinished("was interrupted"), ""); // writes to a terminal are synchronous
   });
@@ -52,7 +53,7 @@ async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
     await writeError(unfinished("failed"), "");
     throw error;
   } finally {
-    forget();
+    unregister();
   }
   return work;
 }

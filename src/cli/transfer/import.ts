@@ -7,20 +7,20 @@ import { createReadStream } from "node:fs";
 import { type FileHandle, open, stat, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileName } from "../../base/file-names.js";
-import { byteText } from "../../base/go.js";
-import { counted } from "../../base/shown-numbers.js";
-import { openFailure } from "../../base/system-errors.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
 import {
   checkRecords,
   conflictFailure,
   Import,
   type ImportCounts,
   type ImportPlan,
-  refuseSecondValues,
-} from "../../explore/transfer/import.js";
-import { contentOf, type Findings, type ReadOptions } from "../../explore/transfer/import-reader.js";
+  rejectConflictingDuplicates,
+} from "../../admin/transfer/import.js";
+import { type Findings, type ReadOptions, readExport } from "../../admin/transfer/import-reader.js";
+import { fileName } from "../../base/file-names.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { byteText } from "../../base/go-formats.js";
+import { openFailure } from "../../base/system-errors.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
@@ -46,9 +46,9 @@ export async function importFrom(
 ): Promise<void> {
   await using spool = new Spool();
   const input: Input = { ...(await inputAt(path, spool)), hash };
-  const isRehearsed = plan.mode === "write";
-  const total = isRehearsed ? await rehearse(session, plan, input) : undefined;
-  if (isRehearsed) await review(plan, input);
+  const isPrechecked = plan.mode === "write";
+  const total = isPrechecked ? await precheck(session, plan, input) : undefined;
+  if (isPrechecked) await review(plan, input);
   using work = new Import(session, plan);
   try {
     await run(work, input, { doing: plan.mode === "write" ? "importing" : "comparing", total });
@@ -57,15 +57,15 @@ export async function importFrom(
     const { written, replaced } = work.counts;
     if (plan.mode === "write") {
       await writeError(
-        `The import is incomplete: ${counted(written + replaced, "key")} had been written when it failed.`,
+        `The import is incomplete: ${formatCount(written + replaced, "key")} had been written when it failed.`,
       );
     }
     throw error;
   }
-  if (!isRehearsed) await review(plan, input);
+  if (!isPrechecked) await review(plan, input);
   if (work.counts.conflict > 0) throw conflictFailure(work);
   const { conflict: _, ...counts } = { ...work.counts, leases: work.leaseCount };
-  const message = `${plan.mode === "write" ? "Imported" : "Would import"} ${sentence(counts)}`;
+  const message = `${plan.mode === "write" ? "Imported" : "Would import"} ${formatCounts(counts)}`;
   await session.print({ kind: "summary", message, counts });
 }
 
@@ -133,11 +133,11 @@ async function inputAt(path: string | undefined, spool: Spool): Promise<Omit<Inp
   }
 }
 
-function recordsOf(input: Input): ReturnType<typeof contentOf> {
+function readRecords(input: Input): ReturnType<typeof readExport> {
   const onEnd = (findings: Findings): void => {
     input.findings = findings;
   };
-  return contentOf(input.chunks(), { hash: input.hash, onEnd });
+  return readExport(input.chunks(), { hash: input.hash, onEnd });
 }
 
 /** Warns if the export was edited. Throws Failure if the file has two values for a key and `--existing` does not select one. */
@@ -148,7 +148,7 @@ async function review(plan: ImportPlan, input: Input): Promise<void> {
   }
   if (findings?.warning !== undefined) await writeError(`Warning: ${findings.warning}`);
   if (findings?.isInOrder === false && plan.existing === "refuse") {
-    await refuseSecondValues(plan, recordsOf(input), "use --existing=overwrite to take the last value");
+    await rejectConflictingDuplicates(plan, readRecords(input), "use --existing=overwrite to take the last value");
   }
 }
 
@@ -156,14 +156,14 @@ async function review(plan: ImportPlan, input: Input): Promise<void> {
  * Validates the whole input before anything is written. Throws Failure if it is incomplete or a key conflicts. Returns the number of keys
  * to write.
  */
-async function rehearse(session: Session, plan: ImportPlan, input: Input): Promise<number> {
+async function precheck(session: Session, plan: ImportPlan, input: Input): Promise<number> {
   if (plan.existing === "refuse" && (plan.withAuth || !(await isEmpty(session, plan)))) {
     using trial = new Import(session, { ...plan, mode: "look" });
     await run(trial, input, { doing: "comparing", total: undefined });
     if (trial.counts.conflict > 0) throw conflictFailure(trial);
     return trial.done;
   }
-  return await checkRecords(plan, recordsOf(input));
+  return await checkRecords(plan, readRecords(input));
 }
 
 /** Whether the destination has no key under the prefix. */
@@ -181,17 +181,17 @@ async function run(
   await ProgressLine.during(
     () => `${doing} keys: ${meter.text({ done: work.done, total })}`,
     async () => {
-      for await (const records of recordsOf(input)) await work.take(records);
+      for await (const records of readRecords(input)) await work.take(records);
       await work.finish();
     },
   );
 }
 
-function sentence(counts: Omit<ImportCounts, "conflict"> & { readonly leases: number }): string {
+function formatCounts(counts: Omit<ImportCounts, "conflict"> & { readonly leases: number }): string {
   const { written, replaced, unchanged, kept, expired, auth, leases } = counts;
   const things = [
-    counted(written + replaced + unchanged, "key"),
-    ...(leases === 0 ? [] : [counted(leases, "lease")]),
+    formatCount(written + replaced + unchanged, "key"),
+    ...(leases === 0 ? [] : [formatCount(leases, "lease")]),
     ...(auth === 0 ? [] : [`${auth} users and roles`]),
   ];
   const remarks = [

@@ -1,21 +1,21 @@
 /** `make-mirror --dry-run`: reports what the initial sync would change at the destination. */
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "../../../proto/status.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import type { Comparison } from "../../admin/keys/comparison.js";
+import { scanRange } from "../../admin/keys/ranges.js";
+import { destinationKey } from "../../admin/transfer/prefix-mapping.js";
+import { formatCount } from "../../base/format-numbers.js";
 import { keyText } from "../../base/keys.js";
-import { counted } from "../../base/shown-numbers.js";
 import type { CallOptions, Watch } from "../../client/index.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import type { Comparison } from "../../explore/keys/comparison.js";
-import { scanRange } from "../../explore/keys/ranges.js";
-import { movedKey } from "../../explore/transfer/moved-keys.js";
 import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
-import { comparisonOf } from "./key-move.js";
+import { createComparison } from "./destination.js";
 import type { MirrorPlan } from "./mirror.js";
 
 /** Prints how many keys would be written, replaced and deleted. Rejects with any error that the mirror would hit immediately. */
-export async function rehearseMirror(source: Session, destination: Session, plan: MirrorPlan): Promise<void> {
-  const diff = await comparisonOf(source, destination, plan);
+export async function dryRunMirror(source: Session, destination: Session, plan: MirrorPlan): Promise<void> {
+  const diff = await createComparison(source, destination, plan);
   const meter = new Meter(String);
   const done = (): number => diff.state.same + diff.state.missing + diff.state.surplus + diff.state.changed;
   const deleted = await ProgressLine.during(
@@ -26,8 +26,8 @@ export async function rehearseMirror(source: Session, destination: Session, plan
   const written = missing + replaced + unchanged;
   const there = destination.endpoints.join(",");
   const text =
-    `Would write ${counted(written, "key")} to ${there} (replaced: ${replaced}; unchanged: ${unchanged})\n` +
-    `Would delete ${counted(deleted, "key")} from ${there}\n`;
+    `Would write ${formatCount(written, "key")} to ${there} (replaced: ${replaced}; unchanged: ${unchanged})\n` +
+    `Would delete ${formatCount(deleted, "key")} from ${there}\n`;
   const data = { endpoints: destination.endpoints, written, replaced, unchanged, deleted, dry_run: true };
   await source.print({ kind: "report", text, data });
 }
@@ -57,7 +57,7 @@ async function deletedSince(source: Session, plan: MirrorPlan, since: bigint): P
   const over = closeAt(watch, header.revision, source.longDeadline());
   over.catch(() => {}); // awaited below
   for await (const event of watch.events()) {
-    if (event.type === "delete") gone.add(keyText(movedKey(plan, event.keyBytes) ?? event.keyBytes));
+    if (event.type === "delete") gone.add(keyText(destinationKey(plan, event.keyBytes) ?? event.keyBytes));
   }
   await over;
   return gone;

@@ -1,11 +1,12 @@
 /** `make-mirror --leases`: grants the source's leases at the destination, and renews them for as long as the source has them. */
-import { hexId } from "../../base/shown-numbers.js";
+
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { hexId } from "../../base/format-numbers.js";
 import { type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import { untilDone } from "./mirror-writer.js";
 
-const callsAtOnce = 128;
+const concurrentCallsMax = 128;
 
 /** A copied lease has the same ID and TTL, so that its holder can renew it at the destination. Renewals stop when the client is closed. */
 export class LeaseMirror {
@@ -47,7 +48,7 @@ export class LeaseMirror {
 
   /** Revokes the copies of ended leases and copies idle leases. Throws Failure if a copy has expired but its original has not. */
   async sync(): Promise<void> {
-    const listed = await this.source.leases.list(withoutLimit).catch((error: unknown) => {
+    const listed = await this.source.leases.list(noDeadline).catch((error: unknown) => {
       // etcd lists leases only for a user who can read the keys of all leases. Fall back to looking up each lease individually.
       if (this.withIdle || !isEtcdError(error, "PermissionDenied")) throw error;
       return [];
@@ -67,7 +68,7 @@ export class LeaseMirror {
 
   /** Returns the granted TTL, or undefined if the lease has ended. */
   private async ttlAtSource(id: bigint): Promise<number | undefined> {
-    const { grantedTTL } = await this.source.raw.lease.leaseTimeToLive({ ID: id }, withoutLimit);
+    const { grantedTTL } = await this.source.raw.lease.leaseTimeToLive({ ID: id }, noDeadline);
     return grantedTTL > 0n ? Number(grantedTTL) : undefined;
   }
 
@@ -78,7 +79,7 @@ export class LeaseMirror {
       if (!isEtcdError(error, "LeaseExist")) throw error;
     }
     // The lease was granted by an earlier mirror or import, or by an attempt whose response was lost.
-    const lease = await this.destination.leases.attach(id, withoutLimit);
+    const lease = await this.destination.leases.attach(id, noDeadline);
     if (lease.ttl === ttl) return lease;
     const problem = `lease ${hexId(id)} has a TTL of ${ttl}s at the source, but exists with ${lease.ttl}s at the destination`;
     throw new Failure(ExitCode.Error, `${problem}: revoke it there and start the mirror again`);
@@ -101,7 +102,7 @@ export class LeaseMirror {
 
   private async findAgain(id: bigint): Promise<Lease | undefined> {
     try {
-      return this.hold(await this.destination.leases.attach(id, withoutLimit));
+      return this.hold(await this.destination.leases.attach(id, noDeadline));
     } catch (error) {
       if (isEtcdError(error, "LeaseNotFound")) return undefined;
       throw error;
@@ -119,5 +120,6 @@ export class LeaseMirror {
 }
 
 async function forEach(ids: readonly bigint[], work: (id: bigint) => Promise<void>): Promise<void> {
-  for (let at = 0; at < ids.length; at += callsAtOnce) await Promise.all(ids.slice(at, at + callsAtOnce).map(work));
+  for (let at = 0; at < ids.length; at += concurrentCallsMax)
+    await Promise.all(ids.slice(at, at + concurrentCallsMax).map(work));
 }

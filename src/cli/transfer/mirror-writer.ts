@@ -1,10 +1,10 @@
 /** Writes the changes of a mirror to its destination, in transactions within the destination's limits. */
 import type { DeepPartial, RequestOp, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { isRequestTooLarge } from "../../admin/keys/revert.js";
+import { splitIfTooLarge } from "../../admin/transfer/batch-writer.js";
 import { isEtcdError, type RawClient } from "../../client/index.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { isTooMuch } from "../../explore/keys/revert.js";
-import { inParts } from "../../explore/transfer/guarded-batches.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 
 /** A put, or a deletion if there is no value. */
 export interface Change {
@@ -18,7 +18,7 @@ export interface Change {
  * Retries a write whose response is lost, so that an outage of the destination does not end the mirror. This is safe because only one write
  * is in flight at a time.
  */
-export const untilDone = { ...withoutLimit, retry: "idempotent" } as const;
+export const untilDone = { ...noDeadline, retry: "idempotent" } as const;
 
 /** Encoding overhead of one operation. */
 const operationBytes = 32;
@@ -45,7 +45,7 @@ export class MirrorWriter {
   /** Writes the changes of one revision in one transaction. Splits it if it exceeds `opsMax` or the destination rejects it as too large. */
   async writeTogether(changes: readonly Change[]): Promise<void> {
     for (let at = 0; at < changes.length; at += this.opsMax) {
-      await inParts(changes.slice(at, at + this.opsMax), async (part) => {
+      await splitIfTooLarge(changes.slice(at, at + this.opsMax), async (part) => {
         await this.commit(part);
         return [];
       });
@@ -60,7 +60,7 @@ export class MirrorWriter {
         await this.commit(batch);
         at += batch.length;
       } catch (error) {
-        if (batch.length === 1 || !isTooMuch(error)) throw error;
+        if (batch.length === 1 || !isRequestTooLarge(error)) throw error;
         if (isEtcdError(error, "TooManyOps")) this.batchMax.operations = Math.ceil(batch.length / 2);
         else this.batchMax.bytes = sizeBytes / 2;
       }
@@ -72,15 +72,15 @@ export class MirrorWriter {
     const key = this.lastKey;
     if (key === undefined) return;
     // A txn with a write goes through the Raft log even if that branch never runs, so the revision cannot come from a lagging member.
-    const failure = [operationOf({ key, value: undefined, lease: 0n })];
-    this.follow((await this.destination.kv.txn({ failure }, untilDone)).header, 0n);
+    const failure = [toRequestOp({ key, value: undefined, lease: 0n })];
+    this.trackRevision((await this.destination.kv.txn({ failure }, untilDone)).header, 0n);
   }
 
   /**
    * Throws if the destination's revision went backwards. A write retried after an outage may reach a destination that was wiped or restored
    * in the meantime.
    */
-  private follow(header: ResponseHeader | undefined, advanceMin: bigint): void {
+  private trackRevision(header: ResponseHeader | undefined, advanceMin: bigint): void {
     const revision = header?.revision ?? 0n;
     if (revision < this.revision + advanceMin) {
       const problem = `the destination has lost data: its revision went back from ${this.revision} to ${revision - advanceMin}`;
@@ -104,23 +104,23 @@ export class MirrorWriter {
 
   private async commit(changes: readonly Change[]): Promise<void> {
     const hasPut = changes.some(({ value }) => value !== undefined);
-    this.follow((await this.send(changes)).header, hasPut ? 1n : 0n);
+    this.trackRevision((await this.send(changes)).header, hasPut ? 1n : 0n);
     this.lastKey = changes.at(-1)?.key;
   }
 
   private async send(changes: readonly Change[]): Promise<{ readonly header: ResponseHeader | undefined }> {
     try {
-      return await this.destination.kv.txn({ success: changes.map(operationOf) }, untilDone);
+      return await this.destination.kv.txn({ success: changes.map(toRequestOp) }, untilDone);
     } catch (error) {
       const [only] = changes;
-      if (changes.length > 1 || only?.value === undefined || !isTooMuch(error)) throw error;
+      if (changes.length > 1 || only?.value === undefined || !isRequestTooLarge(error)) throw error;
       // The largest value that fits in a put does not fit in a transaction.
       return await this.destination.kv.put({ ...only, value: only.value }, untilDone);
     }
   }
 }
 
-function operationOf({ key, value, lease }: Change): DeepPartial<RequestOp> {
+function toRequestOp({ key, value, lease }: Change): DeepPartial<RequestOp> {
   return value === undefined
     ? { request: { $case: "requestDeleteRange", value: { key } } }
     : { request: { $case: "requestPut", value: { key, value, lease } } };

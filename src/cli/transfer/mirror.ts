@@ -2,22 +2,22 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import { byteText } from "../../base/go.js";
+import type { ClusterCalls } from "../../admin/connected-cluster.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { scanRange } from "../../admin/keys/ranges.js";
+import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
+import { AuthMirror } from "../../admin/transfer/users-and-roles.js";
+import { byteText } from "../../base/go-formats.js";
 import { keyText } from "../../base/keys.js";
 import { after, type Timer } from "../../base/timers.js";
 import { bytes } from "../../client/index.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import { scanRange } from "../../explore/keys/ranges.js";
-import type { ClusterCalls } from "../../explore/reached-cluster.js";
-import type { KeyMove } from "../../explore/transfer/moved-keys.js";
-import { AuthMirror } from "../../explore/transfer/users-and-roles.js";
 import { keyRange } from "../command-line/argument-checks.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import { LeaseMirror } from "./mirror-leases.js";
 import { type Change, MirrorWriter } from "./mirror-writer.js";
 import { type Ends, refuseMirrorOntoItself } from "./same-cluster.js";
 
-export interface MirrorPlan extends KeyMove {
+export interface MirrorPlan extends PrefixMapping {
   /** The first revision to replicate, skipping the initial copy. If undefined, existing keys are copied first. */
   readonly since: bigint | undefined;
   /** Maximum operations per transaction at the destination. 0 means no limit. */
@@ -104,7 +104,7 @@ export class Mirror {
   /** Counts the keys of the initial copy. */
   async measure(): Promise<void> {
     const { prefix, since } = this.plan;
-    if (since === undefined) this.state.baseKeys = await this.source.count(scanRange(prefix), withoutLimit);
+    if (since === undefined) this.state.baseKeys = await this.source.count(scanRange(prefix), noDeadline);
   }
 
   /**
@@ -113,13 +113,13 @@ export class Mirror {
   async hasMissedChanges(): Promise<boolean> {
     const { prefix, until } = this.plan;
     if (prefix.length > 0 || until === undefined) return false;
-    const { header } = await this.source.list(until, withoutLimit);
+    const { header } = await this.source.list(until, noDeadline);
     return header.revision > this.state.revision;
   }
 
   /** Copies a snapshot of all keys and returns its revision. */
   private async copy(): Promise<bigint> {
-    const scan = this.source.as(bytes).scan(scanRange(this.plan.prefix), withoutLimit);
+    const scan = this.source.as(bytes).scan(scanRange(this.plan.prefix), noDeadline);
     let revision = 0n;
     for await (const page of scan.pages()) {
       revision = page.revision;
@@ -134,7 +134,7 @@ export class Mirror {
   private async follow(): Promise<void> {
     const { prefix, until } = this.plan;
     const request = { ...keyRange({ key: byteText(prefix), prefix: true }), startRevision: this.state.revision + 1n };
-    await using watch = this.source.raw.watch(request, { ...withoutLimit, requireLeader: true });
+    await using watch = this.source.raw.watch(request, { ...noDeadline, requireLeader: true });
     const responses = new Responses(watch);
     let syncDueMs = 0;
     for (;;) {
@@ -154,11 +154,11 @@ export class Mirror {
     let first = 0;
     for (const [index, event] of events.entries()) {
       const next = events[index + 1];
-      if (next !== undefined && revisionOf(next) === revisionOf(event)) continue;
-      const changes = events.slice(first, index + 1).map(changeOf);
+      if (next !== undefined && eventRevision(next) === eventRevision(event)) continue;
+      const changes = events.slice(first, index + 1).map(toChange);
       await this.writer.writeTogether(await this.atDestination(changes));
       this.count(changes);
-      this.state.revision = revisionOf(event);
+      this.state.revision = eventRevision(event);
       first = index + 1;
     }
   }
@@ -169,14 +169,14 @@ export class Mirror {
    */
   private async applyMerged(all: readonly Event[]): Promise<boolean> {
     const marker = all.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
-    const events = marker === undefined ? all : all.filter((event) => revisionOf(event) <= revisionOf(marker));
+    const events = marker === undefined ? all : all.filter((event) => eventRevision(event) <= eventRevision(marker));
     const last = events.at(-1);
     if (last === undefined) return false;
-    const changes = events.map(changeOf);
+    const changes = events.map(toChange);
     const newest = new Map(changes.map((change) => [keyText(change.key), change]));
     await this.writer.writeBatched(await this.atDestination([...newest.values()]));
     this.count(changes);
-    this.state.revision = revisionOf(last);
+    this.state.revision = eventRevision(last);
     return marker !== undefined;
   }
 
@@ -206,11 +206,11 @@ export class Mirror {
   }
 }
 
-function revisionOf({ kv }: Event): bigint {
+function eventRevision({ kv }: Event): bigint {
   return kv?.modRevision ?? 0n;
 }
 
-function changeOf({ type, kv }: Event): Change {
+function toChange({ type, kv }: Event): Change {
   const { key = new Uint8Array(), value, lease = 0n }: Partial<KeyValue> = kv ?? {};
   return type === 0 ? { key, value, lease } : { key, value: undefined, lease: 0n };
 }

@@ -1,9 +1,10 @@
 /** Rejects a mirror that would watch its own writes and so rewrite the source's keys in an endless loop. */
+
+import type { ClusterCalls } from "../../admin/connected-cluster.js";
+import { badArguments } from "../../admin/failure.js";
+import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { isEtcdError } from "../../client/index.js";
-import { badArguments } from "../../explore/failure.js";
-import type { ClusterCalls } from "../../explore/reached-cluster.js";
-import type { KeyMove } from "../../explore/transfer/moved-keys.js";
-import { withoutLimit } from "../session/each-endpoint.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import { untilDone } from "./mirror-writer.js";
 
 export interface Ends {
@@ -16,7 +17,7 @@ const probeTtl = 60;
 const probesMax = 5;
 
 /** Throws Failure (128). */
-export async function refuseMirrorOntoItself(ends: Ends, { prefix, destPrefix }: KeyMove): Promise<void> {
+export async function refuseMirrorOntoItself(ends: Ends, { prefix, destPrefix }: PrefixMapping): Promise<void> {
   const isWatched = Buffer.compare(destPrefix.subarray(0, prefix.length), prefix) === 0;
   if (!isWatched || !(await isSameCluster(ends))) return;
   throw badArguments(
@@ -33,7 +34,7 @@ async function isSameCluster({ source, destination }: Ends): Promise<boolean> {
     try {
       const { id } = await leases.grant(probeTtl, { ...untilDone, keepAlive: false });
       try {
-        isAtSource = (await source.client.leases.timeToLive(id, withoutLimit)) !== undefined;
+        isAtSource = (await source.client.leases.timeToLive(id, noDeadline)) !== undefined;
       } finally {
         await leases.revoke(id, untilDone);
       }

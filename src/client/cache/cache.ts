@@ -3,7 +3,7 @@ import { onAbort } from "../../base/abort.js";
 import { refuseRangeOptions } from "../../base/key-range.js";
 import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
-import { thrownHere } from "../../base/stacks.js";
+import { withCurrentStack } from "../../base/stack-traces.js";
 import { after } from "../../base/timers.js";
 import {
   EtcdError,
@@ -15,7 +15,7 @@ import {
   type WatchEvent,
   withJson,
 } from "../index.js";
-import { byteKey, checked, covers, firstKey, rangeInterval } from "./content.js";
+import { byteKey, covers, firstKey, rangeInterval, validateRange } from "./content.js";
 import { Feed } from "./feed.js";
 import type {
   Cache,
@@ -28,10 +28,16 @@ import type {
 } from "./types.js";
 
 const readTimeoutMsDefault = 8_000;
-const waiting = ["signal", "timeoutMs"] as const;
-const known = {
-  create: optionNames<CacheOptions>()("createCache()", [...waiting, "keysMax", "bytesMax", "valueBytes", "maxStaleMs"]),
-  read: optionNames<CacheReadOptions>()("a cache read", [...waiting, "consistency", "minRevision"]),
+const waitOptionNames = ["signal", "timeoutMs"] as const;
+const knownOptions = {
+  create: optionNames<CacheOptions>()("createCache()", [
+    ...waitOptionNames,
+    "keysMax",
+    "bytesMax",
+    "valueBytes",
+    "maxStaleMs",
+  ]),
+  read: optionNames<CacheReadOptions>()("a cache read", [...waitOptionNames, "consistency", "minRevision"]),
   watch: optionNames<CacheWatchOptions>()("cache.watch()", ["initial", "highWaterMark", "signal"]),
 };
 /** gRPC status codes. */
@@ -42,8 +48,8 @@ const grpc = { cancelled: 1, deadlineExceeded: 4 } as const;
  * caller must close the cache, although closing the client also stops it. Rejects with the same errors as a scan, or with code "CacheFull".
  */
 export async function createCache<V>(kv: Kv<V>, range: KeyRange, options: CacheOptions<V> = {}): Promise<Cache<V>> {
-  known.create.checkWithRange(range, options as CacheOptions, kv);
-  const cache = new RangeCache(kv, checked(range), options);
+  knownOptions.create.checkWithRange(range, options as CacheOptions, kv);
+  const cache = new RangeCache(kv, validateRange(range), options);
   await cache.begin();
   return cache;
 }
@@ -59,7 +65,7 @@ class RangeCache<V> implements Cache<V> {
   private readonly subscriptions = new Set<Subscription<V>>();
   private running: Promise<void> = Promise.resolve();
   /** The in-flight read of the store's revision, and the read queued behind it. */
-  private asked: Promise<bigint> | undefined;
+  private inFlightRead: Promise<bigint> | undefined;
   private next: Promise<bigint> | undefined;
   private unlisten: () => void = () => {};
 
@@ -103,50 +109,50 @@ class RangeCache<V> implements Cache<V> {
   }
 
   async get(key: Key, options: CacheReadOptions = {}): Promise<KeyValue<V> | undefined> {
-    known.read.checkWithRange(key, options, this.kv);
+    knownOptions.read.checkWithRange(key, options, this.kv);
     this.checkedKey(key);
-    await this.freshEnough(options);
+    await this.ensureFresh(options);
     return this.peek(key);
   }
 
   async list(range: KeyRange = this.range, options: CacheReadOptions = {}): Promise<CacheList<V>> {
-    known.read.checkWithRange(range, options, this.kv);
+    knownOptions.read.checkWithRange(range, options, this.kv);
     this.checkedRange(range);
-    await this.freshEnough(options);
+    await this.ensureFresh(options);
     return this.peekList(range);
   }
 
-  peek(key: Key, stray?: object): KeyValue<V> | undefined {
-    refuseRangeOptions("cache.peek()", key, stray);
+  peek(key: Key, unexpectedOptions?: object): KeyValue<V> | undefined {
+    refuseRangeOptions("cache.peek()", key, unexpectedOptions);
     this.checkOpen();
     return this.feed.content.get(this.checkedKey(key));
   }
 
-  lastGood(key: Key, stray?: object): KeyValue<V> | undefined {
-    refuseRangeOptions("cache.lastGood()", key, stray);
+  lastGood(key: Key, unexpectedOptions?: object): KeyValue<V> | undefined {
+    refuseRangeOptions("cache.lastGood()", key, unexpectedOptions);
     this.checkOpen();
     return this.feed.content.lastGood(this.checkedKey(key));
   }
 
-  peekList(range: KeyRange = this.range, stray?: object): CacheList<V> {
-    refuseRangeOptions("cache.peekList()", range, stray);
+  peekList(range: KeyRange = this.range, unexpectedOptions?: object): CacheList<V> {
+    refuseRangeOptions("cache.peekList()", range, unexpectedOptions);
     this.checkOpen();
     const { content } = this.feed;
     return withJson({ revision: content.revision, kvs: content.list(this.checkedRange(range)) });
   }
 
   watch(range: KeyRange = this.range, options: CacheWatchOptions = {}): AsyncIterable<CacheBatch<V>> {
-    known.watch.checkWithRange(range, options, this.kv);
+    knownOptions.watch.checkWithRange(range, options, this.kv);
     this.checkedRange(range);
     return { [Symbol.asyncIterator]: () => this.changes(range, options) };
   }
 
   async catchUp(options: Omit<CacheReadOptions, "consistency" | "minRevision"> = {}): Promise<bigint> {
-    known.read.check(options, this.kv);
+    knownOptions.read.check(options, this.kv);
     this.checkOpen();
     // The server may have served the in-flight read before this call began, so wait for the next read.
-    this.next ??= this.askBehind(this.asked);
-    return bounded(this.next, this.boundsOf(options));
+    this.next ??= this.queueRevisionRead(this.inFlightRead);
+    return bounded(this.next, this.resolveBounds(options));
   }
 
   async close(): Promise<void> {
@@ -184,21 +190,21 @@ class RangeCache<V> implements Cache<V> {
     if (options.initial === "state") subscription.begin(this.asPuts(range));
     this.subscriptions.add(subscription);
     const { signal } = options;
-    const giveUp = (): void =>
+    const onAborted = (): void =>
       subscription.end({ error: aborted("cache.watch(): aborted by the caller", signal?.reason) });
-    const unlisten = signal === undefined ? undefined : onAbort(signal, giveUp);
-    const leave = (): void => {
+    const unlisten = signal === undefined ? undefined : onAbort(signal, onAborted);
+    const unsubscribe = (): void => {
       unlisten?.();
       this.subscriptions.delete(subscription);
       // A pending `next()` would otherwise block `return()`.
       subscription.end("end");
     };
-    const batches = subscription.batches(leave);
+    const batches = subscription.batches(unsubscribe);
     return {
       next: () => batches.next(),
       return: () => {
         // A generator that was never started does not run its own cleanup.
-        leave();
+        unsubscribe();
         return batches.return(undefined);
       },
     };
@@ -213,7 +219,7 @@ class RangeCache<V> implements Cache<V> {
     for (const subscription of this.subscriptions) subscription.push(batch);
   }
 
-  private async freshEnough(options: CacheReadOptions): Promise<void> {
+  private async ensureFresh(options: CacheReadOptions): Promise<void> {
     this.checkOpen();
     const { consistency = "linearizable", minRevision = 0n } = options;
     // Do not use `staleMs`: a connection that has just gone silent still counts as live, and `maxStaleMs` is a guarantee.
@@ -221,44 +227,47 @@ class RangeCache<V> implements Cache<V> {
     if (consistency === "linearizable" || tooOld) await this.catchUp(options);
     if (minRevision <= this.revision) return;
     // Stops the wait and its progress requests when the caller aborts or times out.
-    const given = new AbortController();
+    const waitController = new AbortController();
     try {
-      await bounded(this.feed.reach(minRevision, "revision", given.signal), this.boundsOf(options));
+      await bounded(
+        this.feed.waitForRevision(minRevision, "revision", waitController.signal),
+        this.resolveBounds(options),
+      );
     } finally {
-      given.abort();
+      waitController.abort();
     }
   }
 
   /** Sends a revision read once the previous one has settled. */
-  private askBehind(before: Promise<bigint> | undefined): Promise<bigint> {
-    const turn = before === undefined ? Promise.resolve() : before.then(ignore, ignore);
-    const answer = turn.then(() => {
-      this.asked = answer;
+  private queueRevisionRead(before: Promise<bigint> | undefined): Promise<bigint> {
+    const previousSettled = before === undefined ? Promise.resolve() : before.then(ignore, ignore);
+    const result = previousSettled.then(() => {
+      this.inFlightRead = result;
       this.next = undefined;
-      return this.ask();
+      return this.syncRevision();
     });
     const done = (): void => {
-      if (this.asked === answer) this.asked = undefined;
+      if (this.inFlightRead === result) this.inFlightRead = undefined;
     };
-    void answer.catch(ignore).finally(done);
-    return answer;
+    void result.catch(ignore).finally(done);
+    return result;
   }
 
   /** Reads one key to get the store's current revision, then waits for the cache to reach that revision. */
-  private async ask(): Promise<bigint> {
+  private async syncRevision(): Promise<bigint> {
     const startedMs = performance.now();
     const read = { keysOnly: true, signal: this.closer.signal };
     const { content } = this.feed;
-    const before = { reads: content.reads, revision: content.revision };
+    const before = { reads: content.loadCount, revision: content.revision };
     const { header } = await this.kv.list(firstKey(this.range), read);
     // A linearizable read can only be behind the cache if the store's history has been replaced.
-    if (header.revision < before.revision && content.reads === before.reads) this.feed.renew();
-    await this.feed.reach(header.revision, "read");
+    if (header.revision < before.revision && content.loadCount === before.reads) this.feed.forceReload();
+    await this.feed.waitForRevision(header.revision, "read");
     this.feed.completeAtMs = Math.max(this.feed.completeAtMs, startedMs);
     return this.revision;
   }
 
-  private boundsOf({ timeoutMs, signal }: CacheReadOptions): Bounds {
+  private resolveBounds({ timeoutMs, signal }: CacheReadOptions): Bounds {
     return { timeoutMs: timeoutMs ?? this.options.timeoutMs ?? readTimeoutMsDefault, signal };
   }
 
@@ -271,13 +280,13 @@ class RangeCache<V> implements Cache<V> {
 
   /** Throws a RangeError unless the range lies entirely within the cache range. */
   private checkedRange(range: KeyRange): Interval {
-    const interval = rangeInterval(checked(range));
+    const interval = rangeInterval(validateRange(range));
     if (!covers(this.interval, interval)) throw new RangeError("the range is not contained in the cache range");
     return interval;
   }
 
   private checkOpen(): void {
-    if (this.closer.signal.aborted) throw thrownHere(this.endError());
+    if (this.closer.signal.aborted) throw withCurrentStack(this.endError());
   }
 
   private endError(): Error {
@@ -296,7 +305,7 @@ class Subscription<V> {
   private readonly eventsMax: number;
   private readonly queue: CacheBatch<V>[] = [];
   /** The number of queued events. */
-  private held = 0;
+  private queuedEvents = 0;
   private ending: { readonly error: unknown } | "end" | undefined;
   private wake: () => void = () => {};
 
@@ -307,21 +316,21 @@ class Subscription<V> {
 
   /** Queues the initial batch, which is delivered even if it is empty. */
   begin(batch: CacheBatch<V>): void {
-    this.held += batch.events.length;
+    this.queuedEvents += batch.events.length;
     this.queue.push(batch);
   }
 
   /** Queues the events that are in range. A subscriber that is too far behind gets a `SlowConsumerError` instead. */
   push(batch: CacheBatch<V>): void {
     if (this.ending !== undefined) return;
-    const events = batch.events.filter((event) => contains(this.interval, byteKey(keyOf(event))));
+    const events = batch.events.filter((event) => contains(this.interval, byteKey(eventKey(event))));
     if (events.length === 0) return;
     // An empty queue accepts a batch of any size.
-    if (this.held > 0 && this.held + events.length > this.eventsMax) {
+    if (this.queuedEvents > 0 && this.queuedEvents + events.length > this.eventsMax) {
       this.end({ error: new SlowConsumerError(batch.revision) });
       return;
     }
-    this.held += events.length;
+    this.queuedEvents += events.length;
     this.queue.push({ ...batch, events });
     this.wake();
   }
@@ -332,28 +341,28 @@ class Subscription<V> {
     this.wake();
   }
 
-  /** Yields the batches to a single consumer, and calls `leave` when iteration ends. */
-  async *batches(leave: () => void): AsyncGenerator<CacheBatch<V>, undefined> {
+  /** Yields the batches to a single consumer, and calls `unsubscribe` when iteration ends. */
+  async *batches(unsubscribe: () => void): AsyncGenerator<CacheBatch<V>, undefined> {
     try {
       for (;;) {
         const next = this.queue.shift();
         if (next !== undefined) {
-          this.held -= next.events.length;
+          this.queuedEvents -= next.events.length;
           yield withJson(next);
         } else if (this.ending === undefined) {
           await new Promise<void>((resolve) => {
             this.wake = resolve;
           });
         } else if (this.ending === "end") return undefined;
-        else throw thrownHere(this.ending.error);
+        else throw withCurrentStack(this.ending.error);
       }
     } finally {
-      leave();
+      unsubscribe();
     }
   }
 }
 
-function keyOf<V>(event: WatchEvent<V>): Uint8Array {
+function eventKey<V>(event: WatchEvent<V>): Uint8Array {
   return event.type === "put" ? event.kv.keyBytes : event.keyBytes;
 }
 
@@ -371,7 +380,7 @@ async function bounded<T>(promise: Promise<T>, bounds: Bounds): Promise<T> {
   try {
     return await within(promise, bounds);
   } catch (error) {
-    throw thrownHere(error);
+    throw withCurrentStack(error);
   }
 }
 

@@ -23,10 +23,10 @@ const everything: Interval = { start: "", end: undefined };
 export class Content<V> {
   revision = 0n;
   /** The number of times that the whole content has been replaced. */
-  reads = 0;
+  loadCount = 0;
   private map = new SortedMap<KeyValue<V>>();
   /** Maps each key whose current value cannot be decoded to its last decodable entry, if any. */
-  private spoilt = new Map<string, KeyValue<V> | undefined>();
+  private undecodable = new Map<string, KeyValue<V> | undefined>();
   private sizeBytes = 0;
   private readonly options: CacheOptions<V>;
 
@@ -44,7 +44,7 @@ export class Content<V> {
 
   /** Returns the key's most recent entry whose value could be decoded. */
   lastGood(key: string): KeyValue<V> | undefined {
-    return this.spoilt.has(key) ? this.spoilt.get(key) : this.map.get(key);
+    return this.undecodable.has(key) ? this.undecodable.get(key) : this.map.get(key);
   }
 
   list(interval: Interval): KeyValue<V>[] {
@@ -68,12 +68,12 @@ export class Content<V> {
   /** Replaces the content with that of `fresh` and returns the difference as events. */
   replace(fresh: Content<V>): CacheBatch<V> {
     const events = [...this.missingIn(fresh), ...this.newIn(fresh)];
-    for (const key of fresh.spoilt.keys()) fresh.spoilt.set(key, this.lastGood(key));
-    this.spoilt = fresh.spoilt;
+    for (const key of fresh.undecodable.keys()) fresh.undecodable.set(key, this.lastGood(key));
+    this.undecodable = fresh.undecodable;
     this.map = fresh.map;
     this.sizeBytes = fresh.sizeBytes;
     this.revision = fresh.revision;
-    this.reads++;
+    this.loadCount++;
     return { revision: fresh.revision, events, resync: true };
   }
 
@@ -89,42 +89,42 @@ export class Content<V> {
     for (const [key, kv] of fresh.map.entries(everything)) {
       const previous = this.map.get(key);
       if (previous !== undefined && isSame(previous, kv)) continue;
-      yield { type: "put", kv, created: previous?.createRevision !== kv.createRevision, ...given(previous) };
+      yield { type: "put", kv, created: previous?.createRevision !== kv.createRevision, ...previousField(previous) };
     }
   }
 
   private change(event: WatchEvent<V>): WatchEvent<V> {
     switch (event.type) {
       case "put":
-        return { ...event, ...given(this.put(event.kv)) };
+        return { ...event, ...previousField(this.put(event.kv)) };
       case "delete": {
         const key = byteKey(event.keyBytes);
         const previous = this.map.delete(key);
-        this.spoilt.delete(key);
-        if (previous !== undefined) this.sizeBytes -= this.weight(key, previous);
-        return withJson({ ...event, ...given(previous) });
+        this.undecodable.delete(key);
+        if (previous !== undefined) this.sizeBytes -= this.entrySizeBytes(key, previous);
+        return withJson({ ...event, ...previousField(previous) });
       }
     }
   }
 
   private put(kv: KeyValue<V>): KeyValue<V> | undefined {
     const key = byteKey(kv.keyBytes);
-    if (isReadable(kv)) this.spoilt.delete(key);
-    else this.spoilt.set(key, this.lastGood(key));
+    if (isReadable(kv)) this.undecodable.delete(key);
+    else this.undecodable.set(key, this.lastGood(key));
     const previous = this.map.set(key, kv);
-    if (previous !== undefined) this.sizeBytes -= this.weight(key, previous);
-    this.sizeBytes += this.weight(key, kv);
+    if (previous !== undefined) this.sizeBytes -= this.entrySizeBytes(key, previous);
+    this.sizeBytes += this.entrySizeBytes(key, kv);
     return previous;
   }
 
   /** Returns the size of the key and value in bytes, or 0 if `bytesMax` is not set. */
-  private weight(key: string, kv: KeyValue<V>): number {
+  private entrySizeBytes(key: string, kv: KeyValue<V>): number {
     if (this.options.bytesMax === undefined) return 0;
     return key.length + this.valueBytes(kv);
   }
 
   private valueBytes(kv: KeyValue<V>): number {
-    const value = readable(kv);
+    const value = tryReadValue(kv);
     if (value === undefined) return 0;
     if (this.options.valueBytes !== undefined) return this.options.valueBytes(value);
     if (typeof value === "string") return Buffer.byteLength(value);
@@ -134,19 +134,19 @@ export class Content<V> {
 
   private checkLimits(): void {
     const { keysMax = keysMaxDefault, bytesMax = Number.POSITIVE_INFINITY } = this.options;
-    if (this.map.size > keysMax) throw full(`more than ${keysMax} keys (keysMax)`);
-    if (this.sizeBytes > bytesMax) throw full(`more than ${bytesMax} bytes (bytesMax)`);
+    if (this.map.size > keysMax) throw cacheFullError(`more than ${keysMax} keys (keysMax)`);
+    if (this.sizeBytes > bytesMax) throw cacheFullError(`more than ${bytesMax} bytes (bytesMax)`);
   }
 }
 
-function given<V>(previous: KeyValue<V> | undefined): { readonly previous?: KeyValue<V> } {
+function previousField<V>(previous: KeyValue<V> | undefined): { readonly previous?: KeyValue<V> } {
   return previous === undefined ? {} : { previous };
 }
 
 /** Also compares values, because a store with a different history can hold a different value at the same revision. */
 function isSame<V>(one: KeyValue<V>, other: KeyValue<V>): boolean {
   if (one.modRevision !== other.modRevision || one.version !== other.version) return false;
-  return isDeepStrictEqual(readable(one), readable(other));
+  return isDeepStrictEqual(tryReadValue(one), tryReadValue(other));
 }
 
 /** An undecodable value is represented by a getter that throws. */
@@ -155,7 +155,7 @@ function isReadable(kv: KeyValue<unknown>): boolean {
 }
 
 /** Returns the value, or undefined if the codec cannot decode it. */
-function readable<V>(kv: KeyValue<V>): V | undefined {
+function tryReadValue<V>(kv: KeyValue<V>): V | undefined {
   try {
     return kv.value;
   } catch (error) {
@@ -164,7 +164,7 @@ function readable<V>(kv: KeyValue<V>): V | undefined {
   }
 }
 
-function full(what: string): EtcdError {
+function cacheFullError(what: string): EtcdError {
   const facts = { code: "CacheFull", grpcStatus: resourceExhausted, outcome: "not-applied" } as const;
   return new EtcdError(`the cache would hold ${what}`, facts);
 }
@@ -177,7 +177,7 @@ export function byteKey(key: Key): KeyText {
 }
 
 /** Validates a range, converting a binary key of another type to a Uint8Array. Throws a TypeError if it is invalid. */
-export function checked(range: KeyRange): KeyRange {
+export function validateRange(range: KeyRange): KeyRange {
   const named: object = typeof range === "object" && range !== null ? range : {};
   // Without this check, `{ all: false }` would select every key.
   const isRange = "all" in named ? named.all === true : "prefix" in named || "from" in named;

@@ -12,7 +12,7 @@ import type { CacheBatch, CacheOptions, CacheState } from "./types.js";
 /** Delay between reload attempts while the servers are failing. */
 const retryMs = 250;
 /** Timeout of a progress request, after which it is sent again. */
-const askAgainMs = 1_000;
+const progressTimeoutMs = 1_000;
 /** The state becomes "disconnected" if a reload gets no response for this long. */
 const silentMsMax = 2_000;
 /** Delay between progress requests, so that the cache can apply what the watch has received. */
@@ -22,7 +22,7 @@ const settleMs = 20;
  * The condition that a waiter needs. "revision": the content has reached the revision. "read": the content includes everything that a read
  * of the store returned. This also requires a connected watch, because the store's history may be replaced while the watch is disconnected.
  */
-type Proof = "read" | "revision";
+type WaitCondition = "read" | "revision";
 
 interface FeedParts<V> {
   readonly kv: Kv<V>;
@@ -35,7 +35,7 @@ interface FeedParts<V> {
 /** A caller waiting for the content to reach a revision. */
 interface Waiter {
   readonly revision: bigint;
-  readonly proof: Proof;
+  readonly condition: WaitCondition;
   resolve(): void;
   reject(error: unknown): void;
 }
@@ -53,11 +53,11 @@ export class Feed<V> {
   private readonly waiters = new Set<Waiter>();
   private watch: Watch<V> | undefined;
   /** During a reload, the time of its start or of the last response. -Infinity after a failed attempt. */
-  private heardAtMs = Number.NEGATIVE_INFINITY;
-  private asking = false;
+  private lastResponseAtMs = Number.NEGATIVE_INFINITY;
+  private isPolling = false;
   /** True while the content belongs to a history that the store has lost. */
   private isOutdated = false;
-  private over = false;
+  private isEnded = false;
 
   constructor(parts: FeedParts<V>) {
     this.kv = parts.kv;
@@ -68,9 +68,10 @@ export class Feed<V> {
   }
 
   get state(): CacheState {
-    if (this.over) return "closed";
+    if (this.isEnded) return "closed";
     const { watch } = this;
-    if (watch === undefined) return performance.now() - this.heardAtMs > silentMsMax ? "disconnected" : "catching-up";
+    if (watch === undefined)
+      return performance.now() - this.lastResponseAtMs > silentMsMax ? "disconnected" : "catching-up";
     switch (watch.state) {
       case "live":
         return "live";
@@ -93,7 +94,7 @@ export class Feed<V> {
   /** Applies changes until the signal aborts or the client closes. Rejects on an unrecoverable error. */
   async run(signal: AbortSignal): Promise<void> {
     while ((await this.follow(signal)) === "torn") {
-      const batch = this.content.replace(await this.readAtLast(signal));
+      const batch = this.content.replace(await this.readWithRetry(signal));
       this.isOutdated = false;
       this.onBatch(batch);
       this.settle("reloaded");
@@ -101,21 +102,21 @@ export class Feed<V> {
   }
 
   /** Resolves when the content is at `revision` or later, or when the signal aborts. */
-  reach(revision: bigint, proof: Proof, signal?: AbortSignal): Promise<void> {
-    if (this.isThere({ revision, proof })) return Promise.resolve();
+  waitForRevision(revision: bigint, condition: WaitCondition, signal?: AbortSignal): Promise<void> {
+    if (this.isSatisfied({ revision, condition })) return Promise.resolve();
     return new Promise((resolve, reject) => {
-      const waiter: Waiter = { revision, proof, resolve, reject };
+      const waiter: Waiter = { revision, condition, resolve, reject };
       this.waiters.add(waiter);
-      const giveUp = (): void => {
+      const cancelWait = (): void => {
         if (this.waiters.delete(waiter)) resolve();
       };
-      if (signal !== undefined) onAbort(signal, giveUp);
-      void this.ask();
+      if (signal !== undefined) onAbort(signal, cancelWait);
+      void this.pollProgress();
     });
   }
 
   /** Triggers a full reload, after a read has shown that the store lost revisions that the cache holds. */
-  renew(): void {
+  forceReload(): void {
     this.isOutdated = true;
     // Closing the watch ends its loop. If there is no watch, a reload is already running.
     void this.watch?.close();
@@ -123,7 +124,7 @@ export class Feed<V> {
 
   /** Rejects all waiters with `error`. */
   end(error: unknown): void {
-    this.over = true;
+    this.isEnded = true;
     for (const waiter of this.waiters) waiter.reject(error);
     this.waiters.clear();
   }
@@ -131,12 +132,12 @@ export class Feed<V> {
   private async follow(signal: AbortSignal): Promise<"torn" | "ended"> {
     await using watch = this.kv.watch(this.range, { from: this.content.revision + 1n, progress: true, signal });
     this.watch = watch;
-    void this.ask();
+    void this.pollProgress();
     try {
       for await (const batch of watch) {
-        const taken = this.content.apply(batch);
+        const applied = this.content.apply(batch);
         if (watch.state === "live") this.liveAtMs = performance.now();
-        if (taken.events.length > 0) this.onBatch(taken);
+        if (applied.events.length > 0) this.onBatch(applied);
         this.settle();
       }
       return this.isOutdated ? "torn" : "ended";
@@ -149,14 +150,14 @@ export class Feed<V> {
   }
 
   /** Retries through outages, since readers can still use the old content. */
-  private async readAtLast(signal: AbortSignal): Promise<Content<V>> {
-    this.heardAtMs = performance.now();
+  private async readWithRetry(signal: AbortSignal): Promise<Content<V>> {
+    this.lastResponseAtMs = performance.now();
     for (;;) {
       try {
         return await this.read(signal);
       } catch (error) {
         if (!isEtcdError(error) || !error.retryable) throw error;
-        this.heardAtMs = Number.NEGATIVE_INFINITY;
+        this.lastResponseAtMs = Number.NEGATIVE_INFINITY;
         await delay(retryMs, undefined, { signal });
       }
     }
@@ -169,7 +170,7 @@ export class Feed<V> {
       const fresh = new Content<V>(this.options);
       try {
         for await (const { revision, kvs } of this.kv.scan(this.range, { signal }).pages()) {
-          this.heardAtMs = performance.now();
+          this.lastResponseAtMs = performance.now();
           fresh.revision = revision;
           fresh.fill(kvs);
         }
@@ -182,40 +183,40 @@ export class Feed<V> {
     }
   }
 
-  private isThere({ revision, proof }: Pick<Waiter, "revision" | "proof">): boolean {
+  private isSatisfied({ revision, condition }: Pick<Waiter, "revision" | "condition">): boolean {
     if (this.isOutdated || this.content.revision < revision) return false;
-    return proof === "revision" || this.state !== "disconnected";
+    return condition === "revision" || this.state !== "disconnected";
   }
 
   /** Resolves satisfied waiters. "reloaded" means that the content is fresh, even if no watch is running yet. */
   private settle(content: "followed" | "reloaded" = "followed"): void {
     for (const waiter of this.waiters) {
-      const proof = content === "reloaded" ? "revision" : waiter.proof;
-      if (!this.isThere({ revision: waiter.revision, proof })) continue;
+      const condition = content === "reloaded" ? "revision" : waiter.condition;
+      if (!this.isSatisfied({ revision: waiter.revision, condition })) continue;
       this.waiters.delete(waiter);
       waiter.resolve();
     }
   }
 
   /** Sends progress requests while there are waiters. Only one such loop runs at a time. */
-  private async ask(): Promise<void> {
-    if (this.asking) return;
-    this.asking = true;
+  private async pollProgress(): Promise<void> {
+    if (this.isPolling) return;
+    this.isPolling = true;
     try {
-      while (this.waiters.size > 0 && this.watch !== undefined && !this.over) {
-        await progressOf(this.watch);
+      while (this.waiters.size > 0 && this.watch !== undefined && !this.isEnded) {
+        await tryRequestProgress(this.watch);
         if (this.waiters.size > 0) await delay(settleMs);
       }
     } finally {
-      this.asking = false;
+      this.isPolling = false;
     }
   }
 }
 
 /** Resolves even without a response: the caller retries, and the watch reports its own failures. */
-async function progressOf<V>(watch: Watch<V>): Promise<void> {
+async function tryRequestProgress<V>(watch: Watch<V>): Promise<void> {
   try {
-    await watch.requestProgress({ timeoutMs: askAgainMs });
+    await watch.requestProgress({ timeoutMs: progressTimeoutMs });
   } catch (error) {
     if (!isEtcdError(error)) throw error;
   }

@@ -12,7 +12,7 @@
  * on any endpoint. A write is retried only if it provably was not applied: either it never left this process, or a server rejected it
  * before acting on it. A lost response proves nothing, so the call fails with the outcome "unknown". The exception is `retry:
  * "idempotent"`, with which the caller accepts a duplicate. The write is then retried, every later error of the call has the outcome
- * "unknown", and `lost-answer.ts` determines the result of a conditional transaction. Other endpoints are tried immediately. Once all have
+ * "unknown", and `lost-response.ts` determines the result of a conditional transaction. Other endpoints are tried immediately. Once all have
  * failed, the call backs off with a growing, jittered delay, and it continues until its deadline. A permanent failure, such as a wrong
  * certificate, fails the call immediately if the client has never connected. After a successful connection it is treated as a normal
  * outage, since certificates expire and are renewed.
@@ -25,9 +25,9 @@
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { throwIfAborted } from "../../base/stacks.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
 import { type EtcdError, isEtcdError, type Outcome } from "../errors.js";
-import { HeldRead, unlessHeld } from "../transport/credentials.js";
+import { StalledReadError, sendWithStallCheck } from "../transport/credentials.js";
 import type { Channel, Endpoint } from "../transport/endpoints.js";
 import {
   type Connection,
@@ -37,21 +37,21 @@ import {
   TransportError,
   type WireCall,
 } from "../transport/transport.js";
-import { connectEndpoint, Overtaken } from "./connecting.js";
-import { type ClientContext, ForeignAnswer } from "./context.js";
 import {
+  abortedByCaller,
   asUnknown,
   type CallFacts,
   clientClosed,
-  type Described,
-  failureOf,
-  givenUp,
+  type RequestDescription,
   timedOut,
+  toCallError,
   unknownMember,
-} from "./failures.js";
-import { authMethods, calledFor, kvMethods, queues, serializableRange } from "./methods.js";
+} from "./call-errors.js";
+import { connectEndpoint, LostConnectRace } from "./connecting.js";
+import { type ClientContext, ForeignClusterError } from "./context.js";
+import { authMethods, kvMethods, queues, sdkMethodName, serializableRange } from "./methods.js";
 import type { CallOptions, Target } from "./options.js";
-import { backoffMs, type Judgement, judge } from "./retry.js";
+import { backoffMs, classifyFailure, type FailureClassification } from "./retry.js";
 import type { CallScope } from "./scope.js";
 
 /**
@@ -60,7 +60,7 @@ import type { CallScope } from "./scope.js";
  */
 const leaderlessMsMax = 600;
 /** An endpoint that sends no response at all for this long after a request is considered unreachable. */
-const unansweredMsMin = 1_000;
+const unresponsiveMsMin = 1_000;
 
 /** Internal options that other parts of the SDK can add to the caller's options. */
 export interface AttemptOptions extends CallOptions {
@@ -71,19 +71,19 @@ export interface AttemptOptions extends CallOptions {
 }
 
 /** The first attempt of a call, sent on the fast path. */
-export interface QuickAttempt {
+export interface FastPathAttempt {
   readonly sentAtMs: number;
   readonly token: string | undefined;
-  readonly answersBefore: number;
+  readonly responsesBefore: number;
 }
 
 /** The retry state of one call or stream. Each attempt calls `choose`, `prepare`, and then `succeeded` or `recover`. */
 export class Attempts {
   /** The first failure after which the write may or may not have been applied, if any. */
-  doubt: EtcdError | undefined;
+  ambiguousError: EtcdError | undefined;
   /** When the last attempt was handed to the transport, on the client's clock. */
   sentAtMs = 0;
-  private request: Described;
+  private request: RequestDescription;
   /** Holds the client's credentials, so it is a private field that printing a watch cannot reveal. */
   readonly #context: ClientContext;
   private readonly method: MethodFacts;
@@ -98,12 +98,12 @@ export class Attempts {
   private inFlight = false;
   private everSent = false;
   /** True once an attempt has failed with the outcome "unknown". */
-  private doubtful = false;
+  private isAmbiguous = false;
   private tokenRefreshed = false;
   private wasHeld = false;
   #token: string | undefined;
   /** The endpoint's response count before the attempt. */
-  private answersBefore = 0;
+  private responsesBefore = 0;
   /** The highest revision that the client had seen before the attempt. */
   private revisionBefore = 0n;
   private pauses = 0;
@@ -117,7 +117,7 @@ export class Attempts {
     this.target = options.target ?? "any";
     this.scope = scope;
     const { path } = method;
-    this.request = { path, called: calledFor(path), requestBytesMax: context.settings.requestBytesMax };
+    this.request = { path, called: sdkMethodName(path), requestBytesMax: context.settings.requestBytesMax };
   }
 
   /** Records the request's name and size for error messages. */
@@ -147,16 +147,16 @@ export class Attempts {
     const isEndlessRead = wire.deadlineMs === undefined && method.path === kvMethods.range.path;
     if (!isEndlessRead || this.wasHeld || !credentials.isRenewable(this.#token))
       return connection.unary(method, message, wire);
-    return unlessHeld(credentials, wire, (bounded) => connection.unary(method, message, bounded));
+    return sendWithStallCheck(credentials, wire, (bounded) => connection.unary(method, message, bounded));
   }
 
   /** Records a failed fast-path attempt as the first attempt. Call `recover` next. */
-  adopt({ sentAtMs, token, answersBefore }: QuickAttempt): void {
+  adopt({ sentAtMs, token, responsesBefore }: FastPathAttempt): void {
     this.count = 1;
     this.inFlight = true;
     this.sentAtMs = sentAtMs;
     this.#token = token;
-    this.answersBefore = answersBefore;
+    this.responsesBefore = responsesBefore;
   }
 
   /**
@@ -196,7 +196,7 @@ export class Attempts {
     }
     this.checkBounds();
     this.inFlight = true;
-    this.answersBefore = endpoint.answers;
+    this.responsesBefore = endpoint.responseCount;
     this.revisionBefore = stores.revision;
     const isBlindRead = !statusProbe.isSettled && settings.routing === "spread" && this.method.kind === "read";
     if (isBlindRead && channel === "calls" && this.isStoreChecked) stores.countMembersOnce(endpoint);
@@ -207,7 +207,7 @@ export class Attempts {
       wire: {
         metadata: this.#context.metadata(this.method, this.#token, this.options),
         deadlineMs: remainingMs === Number.POSITIVE_INFINITY ? undefined : remainingMs,
-        isPatient: this.options.timeoutMs === undefined && this.#context.settings.isPatient,
+        isPatient: this.options.timeoutMs === undefined && this.#context.settings.hasDefaultTimeout,
         signal: this.scope.signal,
       },
     };
@@ -215,7 +215,7 @@ export class Attempts {
 
   /** Records a response. Throws an error for `recover` if the response must not reach the caller. */
   succeeded(endpoint: Endpoint, response: unknown): void {
-    const header = headerOf(response);
+    const header = getResponseHeader(response);
     // A read that targets a specific endpoint accepts a response from any cluster.
     if (typeof this.target === "object" && "endpoint" in this.target && this.method.kind !== "write") {
       this.#context.acceptUnchecked(endpoint, header);
@@ -244,22 +244,23 @@ export class Attempts {
   /** Handles a failed attempt. Resolves when the next attempt may start, or throws the EtcdError that ends the call. */
   async recover(endpoint: Endpoint, error: unknown, repeat: "may-repeat" | "never" = "may-repeat"): Promise<void> {
     if (!(error instanceof TransportError)) return this.recoverLogin(error);
-    if (error instanceof Overtaken) {
+    if (error instanceof LostConnectRace) {
       endpoint.lateAtMs = this.#context.settings.clock.now();
       this.next = error.by;
       return;
     }
-    this.wasHeld ||= error instanceof HeldRead;
+    this.wasHeld ||= error instanceof StalledReadError;
     this.inFlight &&= error.sent;
     this.everSent ||= this.inFlight;
     this.checkBounds(endpoint, error);
     const judgement = this.judge(endpoint, error);
-    this.doubtful ||= judgement.outcome === "unknown";
-    if (this.doubtful) this.doubt ??= this.failure(judgement, endpoint, error);
-    if (judgement.serverMessage === "" && !(error instanceof ForeignAnswer)) this.#context.markFailed(endpoint, error);
+    this.isAmbiguous ||= judgement.outcome === "unknown";
+    if (this.isAmbiguous) this.ambiguousError ??= this.failure(judgement, endpoint, error);
+    if (judgement.serverMessage === "" && !(error instanceof ForeignClusterError))
+      this.#context.markFailed(endpoint, error);
     this.inFlight = false;
-    const spent = !this.scope.endless && this.count >= this.#context.settings.retry.maxAttempts;
-    if (repeat === "never" || spent || !(await this.remedy(judgement, endpoint, error))) {
+    const exhausted = !this.scope.endless && this.count >= this.#context.settings.retry.maxAttempts;
+    if (repeat === "never" || exhausted || !(await this.remedy(judgement, endpoint, error))) {
       throw this.failure(judgement, endpoint, error);
     }
   }
@@ -268,13 +269,13 @@ export class Attempts {
   private async recoverLogin(error: unknown): Promise<void> {
     if (!isEtcdError(error)) throw error;
     this.checkBounds();
-    if (!error.retryable) throw this.doubtful ? asUnknown(error) : error;
+    if (!error.retryable) throw this.isAmbiguous ? asUnknown(error) : error;
     await this.pause();
   }
 
-  private judge(endpoint: Endpoint, error: TransportError): Judgement {
+  private judge(endpoint: Endpoint, error: TransportError): FailureClassification {
     const { kind, path } = this.method;
-    if (error instanceof ForeignAnswer) {
+    if (error instanceof ForeignClusterError) {
       const outcome = error.sent && kind !== "read" ? "unknown" : "not-applied";
       const remedy = outcome === "unknown" ? "stop" : "elsewhere";
       return { code: "WrongCluster", outcome, remedy, passing: false, serverMessage: "" };
@@ -283,16 +284,16 @@ export class Attempts {
     const { wasConnected } = typeof this.target === "object" ? endpoint : endpoints;
     const { canRefresh, usesTokens } = credentials;
     const mode = this.options.retry ?? "safe";
-    return judge(error, { kind, mode, canRefresh, usesTokens, queues: queues(path), wasConnected });
+    return classifyFailure(error, { kind, mode, canRefresh, usesTokens, queues: queues(path), wasConnected });
   }
 
-  private failure(judgement: Judgement, endpoint: Endpoint, cause: TransportError): EtcdError {
-    const outcome = this.doubtful ? "unknown" : judgement.outcome;
-    return failureOf(this.request, judgement, { outcome, endpoint: endpoint.name, attempts: this.count }, cause);
+  private failure(judgement: FailureClassification, endpoint: Endpoint, cause: TransportError): EtcdError {
+    const outcome = this.isAmbiguous ? "unknown" : judgement.outcome;
+    return toCallError(this.request, judgement, { outcome, endpoint: endpoint.name, attempts: this.count }, cause);
   }
 
   /** Applies the remedy for a failure. Returns false if the call must fail. */
-  private async remedy(judgement: Judgement, endpoint: Endpoint, error: TransportError): Promise<boolean> {
+  private async remedy(judgement: FailureClassification, endpoint: Endpoint, error: TransportError): Promise<boolean> {
     const { remedy, code } = judgement;
     switch (remedy) {
       case "stop":
@@ -305,7 +306,7 @@ export class Attempts {
       case "no-leader":
         this.#context.publishUnhealthy(endpoint, error, this.count);
         if (this.method.kind !== "read" && this.isLeaderlessTooLong()) return false;
-        await this.goElsewhere(endpoint, this.leaderlessMsLeft());
+        await this.failOver(endpoint, this.leaderlessMsLeft());
         return true;
       case "again":
         await this.pause();
@@ -317,8 +318,8 @@ export class Attempts {
         }
         if (code === "NotSupportedForLearner") this.#context.statusProbe.mark(endpoint, "learner");
         // These errors are permanent, so the call fails once every endpoint has returned one.
-        if (isFinal(judgement) && !this.othersLeft(endpoint)) return false;
-        await this.goElsewhere(endpoint);
+        if (isFinal(judgement) && !this.hasOtherEndpoints(endpoint)) return false;
+        await this.failOver(endpoint);
         return true;
     }
   }
@@ -334,7 +335,7 @@ export class Attempts {
     return this.leaderlessSinceMs + leaderlessMsMax - this.#context.settings.clock.now();
   }
 
-  private othersLeft(endpoint: Endpoint): boolean {
+  private hasOtherEndpoints(endpoint: Endpoint): boolean {
     const fixed = typeof this.target === "object";
     return !fixed && this.#context.endpoints.all().some((other) => other !== endpoint && this.isOpen(other));
   }
@@ -344,11 +345,11 @@ export class Attempts {
   }
 
   /** Excludes the endpoint from this round. Once all have failed, backs off for at most `pauseMsMax` and starts a new round. */
-  private async goElsewhere(endpoint: Endpoint, pauseMsMax = Number.POSITIVE_INFINITY): Promise<void> {
+  private async failOver(endpoint: Endpoint, pauseMsMax = Number.POSITIVE_INFINITY): Promise<void> {
     this.avoid.add(endpoint);
-    if (this.othersLeft(endpoint)) return;
+    if (this.hasOtherEndpoints(endpoint)) return;
     this.avoid.clear();
-    this.#context.endpoints.lookAgain();
+    this.#context.endpoints.refreshFromDns();
     await this.pause(pauseMsMax);
   }
 
@@ -366,7 +367,7 @@ export class Attempts {
   }
 
   /** Returns the endpoints eligible for this call, so that a targeted call does not report failures of other endpoints. */
-  private asked(): readonly Endpoint[] {
+  private eligibleEndpoints(): readonly Endpoint[] {
     const one = typeof this.target === "object" ? this.pick() : undefined;
     return one === undefined ? this.#context.endpoints.all() : [one];
   }
@@ -377,7 +378,7 @@ export class Attempts {
       const policy = this.#context.policyFor(this.method);
       return this.#context.endpoints.pick({ target: this.target, leader, avoid: this.avoid, policy });
     } catch (error) {
-      throw this.doubtful && isEtcdError(error) ? asUnknown(error) : error;
+      throw this.isAmbiguous && isEtcdError(error) ? asUnknown(error) : error;
     }
   }
 
@@ -386,7 +387,7 @@ export class Attempts {
     const { target } = this;
     const context = this.#context;
     for (;;) {
-      await this.waitFor(context.askAll());
+      await this.waitFor(context.probeAll());
       const found = this.pick();
       if (found !== undefined) return found;
       const known = context.endpoints.all().every((endpoint) => endpoint.failure === undefined);
@@ -401,7 +402,7 @@ export class Attempts {
     const { settings, endpoints } = this.#context;
     await connectEndpoint(endpoint, {
       channel,
-      rivals: typeof this.target === "object" ? [] : endpoints.rivalsOf(endpoint, this.avoid),
+      alternatives: typeof this.target === "object" ? [] : endpoints.alternativesTo(endpoint, this.avoid),
       timeoutMs: Math.min(settings.connectTimeoutMs, this.scope.remainingMs()),
       isOver: () => this.scope.remainingMs() === 0,
       signals: [this.scope.signal, this.options.sendWhile],
@@ -415,13 +416,13 @@ export class Attempts {
     if (probe !== undefined) {
       const failure = (await this.scope.within(probe))?.failure;
       this.checkBounds();
-      if (failure instanceof TransportError && !endpoint.verified) throw unsentFor(failure);
+      if (failure instanceof TransportError && !endpoint.verified) throw toUnsentError(failure);
     }
-    if (endpoints.isForeign(endpoint)) throw new ForeignAnswer(endpoint, endpoints.clusterId, false);
+    if (endpoints.isForeign(endpoint)) throw new ForeignClusterError(endpoint, endpoints.clusterId, false);
   }
 
   private facts(endpoint: Endpoint | undefined): CallFacts {
-    const unclear = this.method.kind !== "read" && (this.inFlight || this.doubtful);
+    const unclear = this.method.kind !== "read" && (this.inFlight || this.isAmbiguous);
     const outcome: Outcome = unclear ? "unknown" : "not-applied";
     return { outcome, endpoint: endpoint?.name, attempts: this.count };
   }
@@ -433,18 +434,22 @@ export class Attempts {
     if (context.closing.aborted) throw clientClosed(request, this.facts(endpoint), error);
     if (scope.signal.aborted) {
       if (isTimeout(scope.signal.reason)) this.renewAfterTimeout();
-      throw givenUp(request, this.facts(endpoint), scope.signal.reason);
+      throw abortedByCaller(request, this.facts(endpoint), scope.signal.reason);
     }
     // Only a request that was definitely not applied may fail with the abort reason of `sendWhile`.
     const { sendWhile } = this.options;
-    if (sendWhile !== undefined && !this.inFlight && !this.doubtful) throwIfAborted(sendWhile);
+    if (sendWhile !== undefined && !this.inFlight && !this.isAmbiguous) throwIfAborted(sendWhile);
     const earlyMs = error?.grpcStatus === Code.DEADLINE_EXCEEDED ? deadlineEarlyMsMax : 0;
     if (scope.remainingMs() > earlyMs) return;
     this.renewAfterTimeout();
     if (error !== undefined && endpoint !== undefined && this.isAtFault(endpoint, error))
       context.markFailed(endpoint, error);
     const bounds = { timeoutMs: scope.timeoutMs, totalMs: this.options.totalMs, everSent: this.everSent };
-    const causes = { asked: this.asked(), lookUpFailure: context.endpoints.lookUpFailure, cause: error };
+    const causes = {
+      eligibleEndpoints: this.eligibleEndpoints(),
+      lookupFailure: context.endpoints.lookupFailure,
+      cause: error,
+    };
     throw timedOut(request, bounds, this.facts(endpoint), causes);
   }
 
@@ -459,7 +464,7 @@ export class Attempts {
     // Keep an earlier failure, which is more informative than a timeout.
     if (!error.sent) return endpoint.failure === undefined || error.grpcStatus !== Code.DEADLINE_EXCEEDED;
     const waitedMs = this.#context.settings.clock.now() - this.sentAtMs;
-    return waitedMs >= unansweredMsMin && endpoint.answers === this.answersBefore;
+    return waitedMs >= unresponsiveMsMin && endpoint.responseCount === this.responsesBefore;
   }
 }
 
@@ -468,17 +473,17 @@ function isTimeout(reason: unknown): boolean {
   return reason instanceof Error && reason.name === "TimeoutError";
 }
 
-function isFinal({ code, passing }: Judgement): boolean {
+function isFinal({ code, passing }: FailureClassification): boolean {
   return code === "NotSupportedForLearner" || !passing;
 }
 
 /** Converts a failure of the Status request that precedes a write into a failure of the unsent write. */
-function unsentFor({ message, grpcStatus, lasting, cause }: TransportError): TransportError {
+function toUnsentError({ message, grpcStatus, lasting, cause }: TransportError): TransportError {
   return new TransportError(message, { grpcStatus, sent: false, lasting, cause });
 }
 
 /** Returns the response header. Every etcd response has one, except that of the health check. */
-export function headerOf(response: unknown): ResponseHeader | undefined {
+export function getResponseHeader(response: unknown): ResponseHeader | undefined {
   if (typeof response !== "object" || response === null || !("header" in response)) return undefined;
   return response.header as ResponseHeader | undefined;
 }

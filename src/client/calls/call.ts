@@ -12,20 +12,20 @@ import type {
 } from "../../../proto/gen/etcd/rpc.js";
 import { callsObserved, type ObservedCall, observedCall } from "../diagnostics.js";
 import type { EtcdError } from "../errors.js";
-import type { Endpoint, Movable } from "../transport/endpoints.js";
+import type { Endpoint, ResumableStream } from "../transport/endpoints.js";
 import type { Connection, Duplex, Method, MethodFacts, WireCall } from "../transport/transport.js";
-import { type AttemptOptions, Attempts, headerOf, type QuickAttempt } from "./attempts.js";
+import { type AttemptOptions, Attempts, type FastPathAttempt, getResponseHeader } from "./attempts.js";
 import type { ClientContext } from "./context.js";
-import { settled } from "./lost-answer.js";
-import { factsOf, kvMethods, serializableRange, waitsWithoutLimit } from "./methods.js";
+import { resolveLostResponse } from "./lost-response.js";
+import { classifyCall, kvMethods, serializableRange, waitsWithoutLimit } from "./methods.js";
 import type { CallOptions } from "./options.js";
 import { CallScope } from "./scope.js";
 
 /** A response, the send time of the successful attempt, and the error of any earlier attempt that may have been applied. */
-export interface Timed<Res> {
+export interface TimedResponse<Res> {
   readonly response: Res;
   readonly sentAtMs: number;
-  readonly doubt: EtcdError | undefined;
+  readonly ambiguousError: EtcdError | undefined;
 }
 
 /** The caller's inputs to a call. */
@@ -45,9 +45,9 @@ interface Route {
 }
 
 /** The state that the fast path hands to `run`: the chosen endpoint and the failed attempt, if any. */
-interface QuickStart {
+interface FastPathState {
   readonly endpoint: Endpoint;
-  readonly failed?: QuickAttempt & { readonly error: unknown };
+  readonly failed?: FastPathAttempt & { readonly error: unknown };
 }
 
 const noOptions: AttemptOptions = {};
@@ -68,9 +68,9 @@ export class Calls {
     options: AttemptOptions = noOptions,
   ): Promise<Res> {
     try {
-      if (callsObserved()) return this.observed(method, request, options).then(responseOf);
+      if (callsObserved()) return this.observed(method, request, options).then(unwrapResponse);
       const message = method.fromPartial(request);
-      return this.sendQuickly({ method, facts: factsOf(method, message), message, options });
+      return this.sendFastPath({ method, facts: classifyCall(method, message), message, options });
     } catch (error) {
       return Promise.reject(error);
     }
@@ -81,7 +81,7 @@ export class Calls {
     method: Method<Req, Res>,
     request: DeepPartial<Req>,
     options: AttemptOptions = noOptions,
-  ): Promise<Timed<Res>> {
+  ): Promise<TimedResponse<Res>> {
     return this.observed(method, request, options);
   }
 
@@ -94,7 +94,7 @@ export class Calls {
     const observed = observedCall(method, options, "stream");
     const message = method.fromPartial(request);
     const scope = this.scope(options, "none");
-    const attempts = new Attempts(this.context, factsOf(method, message), observed?.options ?? options, scope);
+    const attempts = new Attempts(this.context, classifyCall(method, message), observed?.options ?? options, scope);
     attempts.describe(method, message);
     let begun = false;
     let failure: unknown;
@@ -154,21 +154,21 @@ export class Calls {
   }
 
   /** Maps a watch request to its wire form. Namespaces share one watch stream, so each adds its prefix here. */
-  watchOutwards(create: WatchCreateRequest): WatchCreateRequest {
+  mapWatchRequest(create: WatchCreateRequest): WatchCreateRequest {
     return create;
   }
 
   /** Maps a watch response, in place, to this view's key space. */
-  watchInwards(_response: WatchResponse): void {}
+  mapWatchResponse(_response: WatchResponse): void {}
 
   private async observed<Req, Res>(
     method: Method<Req, Res>,
     request: DeepPartial<Req>,
     options: AttemptOptions,
-  ): Promise<Timed<Res>> {
+  ): Promise<TimedResponse<Res>> {
     const observed = observedCall(method, options, "unary");
     const message = method.fromPartial(request);
-    const whole = { method, facts: factsOf(method, message), message, options: observed?.options ?? options };
+    const whole = { method, facts: classifyCall(method, message), message, options: observed?.options ?? options };
     const call = this.run(whole, observed);
     return observed === undefined ? call : observed.ending(call);
   }
@@ -177,17 +177,17 @@ export class Calls {
    * The fast path. Falls back to the retry loop only if no route is ready or the first attempt fails. Every step is awaited, so that error
    * stack traces include the caller.
    */
-  private async sendQuickly<Req, Res>(request: Request<Req, Res>): Promise<Res> {
-    const route = this.routeOf(request);
+  private async sendFastPath<Req, Res>(request: Request<Req, Res>): Promise<Res> {
+    const route = this.fastPathRoute(request);
     if (route?.connection === undefined) return (await this.run(request, undefined, route)).response;
     const { method, facts, message, options } = request;
     const { endpoint, connection, token } = route;
     const { context } = this;
-    const attempt = { sentAtMs: context.settings.clock.now(), token, answersBefore: endpoint.answers };
+    const attempt = { sentAtMs: context.settings.clock.now(), token, responsesBefore: endpoint.responseCount };
     const wire: WireCall = {
       metadata: context.metadata(facts, token, options),
       deadlineMs: this.deadlineMs(facts, options),
-      isPatient: options.timeoutMs === undefined && context.settings.isPatient,
+      isPatient: options.timeoutMs === undefined && context.settings.hasDefaultTimeout,
       signal: context.closing,
     };
     const revisionBefore = context.stores.revision;
@@ -199,9 +199,9 @@ export class Calls {
       } finally {
         endpoint.end("calls");
       }
-      context.accept(endpoint, headerOf(response), facts);
-      context.stores.observeResponse(endpoint, headerOf(response), facts, revisionBefore);
-      if (facts === serializableRange) context.checkReadOrder(endpoint, headerOf(response));
+      context.accept(endpoint, getResponseHeader(response), facts);
+      context.stores.observeResponse(endpoint, getResponseHeader(response), facts, revisionBefore);
+      if (facts === serializableRange) context.checkReadOrder(endpoint, getResponseHeader(response));
       if (facts.kind === "read" && !context.stores.isClear) await this.confirmStore(request, attempt.sentAtMs);
       return response;
     } catch (error) {
@@ -220,7 +220,7 @@ export class Calls {
   }
 
   /** Returns undefined if no endpoint can be picked synchronously, or if the call's signals, timeout or target need the slow path. */
-  private routeOf<Req, Res>({ facts, options }: Request<Req, Res>): Route | undefined {
+  private fastPathRoute<Req, Res>({ facts, options }: Request<Req, Res>): Route | undefined {
     const { context } = this;
     const { target = "any", signal, sendWhile, timeoutMs = 1 } = options;
     const plain = signal === undefined && sendWhile === undefined && typeof target === "string" && timeoutMs > 0;
@@ -244,8 +244,8 @@ export class Calls {
   private async run<Req, Res>(
     request: Request<Req, Res>,
     observed: ObservedCall | undefined,
-    start?: QuickStart,
-  ): Promise<Timed<Res>> {
+    start?: FastPathState,
+  ): Promise<TimedResponse<Res>> {
     const { method, facts, options } = request;
     const deadline = waitsWithoutLimit(method.path) ? "none" : "default";
     const failed = start?.failed;
@@ -264,9 +264,9 @@ export class Calls {
         picked = undefined;
         const response = await this.attempt(request, attempts, endpoint, observed);
         if (response === undefined) continue;
-        const { doubt, sentAtMs } = attempts;
-        if (doubt === undefined) return { response, sentAtMs, doubt };
-        return { response: await this.settle(request, response, doubt, scope), sentAtMs, doubt };
+        const { ambiguousError, sentAtMs } = attempts;
+        if (ambiguousError === undefined) return { response, sentAtMs, ambiguousError };
+        return { response: await this.settle(request, response, ambiguousError, scope), sentAtMs, ambiguousError };
       }
     } finally {
       scope.dispose();
@@ -302,7 +302,7 @@ export class Calls {
   private async settle<Req, Res>(
     { facts, message, options }: Request<Req, Res>,
     response: Res,
-    doubt: EtcdError,
+    ambiguousError: EtcdError,
     scope: CallScope,
   ): Promise<Res> {
     if (facts.path !== kvMethods.txn.path) return response;
@@ -313,10 +313,10 @@ export class Calls {
     const read = async (range: { key: Uint8Array; revision: bigint }): Promise<RangeResponse> => {
       const whole = kvMethods.range.fromPartial(range);
       const within = { ...bounds, timeoutMs: scope.remainingMs() };
-      const asked = { method: kvMethods.range, facts: kvMethods.range, message: whole, options: within };
-      return (await this.run(asked, undefined)).response;
+      const rangeRequest = { method: kvMethods.range, facts: kvMethods.range, message: whole, options: within };
+      return (await this.run(rangeRequest, undefined)).response;
     };
-    return (await settled({ ...txn, doubt, read })) as Res;
+    return (await resolveLostResponse({ ...txn, ambiguousError, read })) as Res;
   }
 
   /** Returns the call's timeout, or undefined if it has none. */
@@ -337,19 +337,19 @@ export class Calls {
   }
 }
 
-function responseOf<Res>({ response }: Timed<Res>): Res {
+function unwrapResponse<Res>({ response }: TimedResponse<Res>): Res {
   return response;
 }
 
 /** A bidirectional stream that its endpoint can terminate when the client stops using that endpoint. */
-class MovableDuplex<Req, Res> implements Duplex<Req, Res>, Movable {
+class MovableDuplex<Req, Res> implements Duplex<Req, Res>, ResumableStream {
   reads = 0;
   /** A private field, because the stream's metadata contains the token. */
   readonly #inner: Duplex<Req, Res>;
   private readonly detach: () => void;
 
   /** `attach` registers the stream with the endpoint and returns a function that detaches it. */
-  constructor(inner: Duplex<Req, Res>, attach: (stream: Movable) => () => void) {
+  constructor(inner: Duplex<Req, Res>, attach: (stream: ResumableStream) => () => void) {
     this.#inner = inner;
     this.detach = attach(this);
   }

@@ -13,7 +13,7 @@ const nextEndpointMs = 250;
 const neverSent = { grpcStatus: Code.UNAVAILABLE, sent: false } as const;
 
 /** Signals that another endpoint connected first and that the call should go there. */
-export class Overtaken extends TransportError {
+export class LostConnectRace extends TransportError {
   readonly by: Endpoint;
 
   constructor(by: Endpoint) {
@@ -22,10 +22,10 @@ export class Overtaken extends TransportError {
   }
 }
 
-interface Connecting {
+interface ConnectOptions {
   readonly channel: Channel;
   /** Other eligible endpoints, in the order in which to try them. */
-  readonly rivals: readonly Endpoint[];
+  readonly alternatives: readonly Endpoint[];
   readonly timeoutMs: number;
   /** Whether the call's deadline has passed. */
   readonly isOver: () => boolean;
@@ -34,18 +34,18 @@ interface Connecting {
 
 /**
  * Resolves once the endpoint is connected, or once a call on it would report the connection error. Throws a TransportError if the endpoint
- * cannot be connected, or {@link Overtaken} if another endpoint connected first.
+ * cannot be connected, or {@link LostConnectRace} if another endpoint connected first.
  */
-export async function connectEndpoint(endpoint: Endpoint, connecting: Connecting): Promise<void> {
-  const { channel, rivals, timeoutMs, signals } = connecting;
+export async function connectEndpoint(endpoint: Endpoint, connecting: ConnectOptions): Promise<void> {
+  const { channel, alternatives, timeoutMs, signals } = connecting;
   const decided = new AbortController();
   const given = linkSignals(...signals);
   const wanted = linkSignals(given.signal, decided.signal);
   const bounds = { timeoutMs, signal: wanted.signal };
   try {
     const own = endpoint.connection(channel).ready(bounds);
-    const faster = await Promise.race([own, firstRival(rivals, channel, bounds)]);
-    if (faster !== undefined) throw new Overtaken(faster);
+    const faster = await Promise.race([own, firstConnected(alternatives, channel, bounds)]);
+    if (faster !== undefined) throw new LostConnectRace(faster);
   } finally {
     decided.abort();
     wanted.dispose();
@@ -57,20 +57,20 @@ export async function connectEndpoint(endpoint: Endpoint, connecting: Connecting
   throw earlier instanceof TransportError ? earlier : new TransportError("no connection", neverSent);
 }
 
-/** Resolves with the first of `rivals` to connect, staggering their start. Stays pending if none connects. */
-function firstRival(
-  rivals: readonly Endpoint[],
+/** Resolves with the first of `alternatives` to connect, staggering their start. Stays pending if none connects. */
+function firstConnected(
+  alternatives: readonly Endpoint[],
   channel: Channel,
   bounds: { readonly timeoutMs: number; readonly signal: AbortSignal },
 ): Promise<Endpoint> {
   return new Promise((resolve) => {
     const connectAll = async (): Promise<void> => {
-      for (const rival of rivals) {
+      for (const alternative of alternatives) {
         await sleep(nextEndpointMs, bounds.signal);
         if (bounds.signal.aborted) return;
-        const connection = rival.connection(channel);
+        const connection = alternative.connection(channel);
         const take = (): void => {
-          if (connection.isReady()) resolve(rival);
+          if (connection.isReady()) resolve(alternative);
         };
         // Ignore the error here. It is reported if the call later tries this endpoint.
         connection.ready(bounds).then(take, ignored);

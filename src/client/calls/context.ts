@@ -3,7 +3,7 @@ import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { sleep } from "../../base/abort.js";
 import type { Settings } from "../options.js";
-import type { ClientState, Links, StatusBoard } from "../status-events.js";
+import type { ClientState, ConnectionTracker, StatusPublisher } from "../status-events.js";
 import type { Credentials } from "../transport/credentials.js";
 import { type Endpoint, type Endpoints, type Preference, wrongCluster } from "../transport/endpoints.js";
 import { type MethodFacts, TransportError } from "../transport/transport.js";
@@ -21,7 +21,7 @@ const successorWaitMsMax = 3_000;
 const successorPauseMs = 100;
 
 /** Thrown for a response from another cluster, which must not reach the caller. */
-export class ForeignAnswer extends TransportError {
+export class ForeignClusterError extends TransportError {
   constructor(endpoint: Endpoint, expected: bigint | undefined, sent: boolean) {
     const cause = wrongCluster(endpoint, expected);
     super(cause.message, { grpcStatus: Code.UNAVAILABLE, sent, cause });
@@ -33,17 +33,17 @@ export class ClientContext {
   readonly endpoints: Endpoints;
   readonly credentials: Credentials;
   readonly leader: LeaderTracker;
-  readonly board: StatusBoard;
+  readonly board: StatusPublisher;
   readonly statusProbe: StatusProbe;
   readonly stores: StoreCheck;
-  readonly links: Links;
+  readonly links: ConnectionTracker;
   private readonly closer = new AbortController();
-  private askedMs = Number.NEGATIVE_INFINITY;
+  private backgroundProbeAtMs = Number.NEGATIVE_INFINITY;
   private probedMs = Number.NEGATIVE_INFINITY;
   /** Background Status requests. Only `close` waits for them. */
   private background: Promise<unknown> = Promise.resolve();
   /** Cached metadata for calls that add none of their own, with and without the require-leader header. */
-  private readonly records: {
+  private readonly metadataCache: {
     token: string | undefined;
     plain: Record<string, string>;
     leader: Record<string, string>;
@@ -60,7 +60,7 @@ export class ClientContext {
     this.leader = parts.leader;
     this.board = parts.board;
     this.links = parts.links;
-    this.records = { token: undefined, ...recordsFor(undefined) };
+    this.metadataCache = { token: undefined, ...buildMetadata(undefined) };
     const onCluster = (endpoint: Endpoint, clusterId: bigint): void => {
       endpoint.clusterId = clusterId;
       // No endpoint counts as foreign until the client has determined its own cluster.
@@ -99,10 +99,10 @@ export class ClientContext {
    * leader set require-leader by default, because a member without a leader would block a linearizable read for seven seconds.
    */
   metadata(facts: MethodFacts, token: string | undefined, options: CallOptions): Readonly<Record<string, string>> {
-    const { records } = this;
-    if (records.token !== token) Object.assign(records, { token, ...recordsFor(token) });
+    const { metadataCache } = this;
+    if (metadataCache.token !== token) Object.assign(metadataCache, { token, ...buildMetadata(token) });
     const requireLeader = options.requireLeader ?? (this.settings.requireLeader && facts.leader !== "irrelevant");
-    const record = requireLeader ? records.leader : records.plain;
+    const record = requireLeader ? metadataCache.leader : metadataCache.plain;
     return options.metadata === undefined ? record : { ...record, ...options.metadata };
   }
 
@@ -111,7 +111,7 @@ export class ClientContext {
    * rejects.
    */
   preparations(target: Target, { path, kind }: MethodFacts): Promise<void> | undefined {
-    const unlisted = this.endpoints.lookedUp();
+    const unlisted = this.endpoints.pendingLookup();
     if (unlisted !== undefined) return unlisted;
     if (typeof target === "object" && "endpoint" in target) return undefined;
     const { routing } = this.settings;
@@ -133,29 +133,29 @@ export class ClientContext {
     if (this.leader.awaitsSuccessor) return this.leader.refresh(() => this.awaitSuccessor());
     const endpoint = this.leader.leader === undefined ? undefined : this.endpoints.ofMember(this.leader.leader);
     if (endpoint !== undefined && endpoint.failure === undefined) return undefined;
-    if (target === "leader") return this.leader.refresh(() => this.askAll());
-    if (endpoint !== undefined || !this.leaderIsElsewhere()) this.askInBackground(leaderSearchPauseMs);
+    if (target === "leader") return this.leader.refresh(() => this.probeAll());
+    if (endpoint !== undefined || !this.leaderIsElsewhere()) this.probeInBackground(leaderSearchPauseMs);
     return undefined;
   }
 
   /** Returns the load-balancing policy for choosing among eligible endpoints. */
   policyFor(facts: MethodFacts): Preference["policy"] {
     const nearest = this.settings.routing === "nearest" && facts.kind === "read";
-    if (nearest || this.statusProbe.hasLearners) this.probeNowAndThen();
+    if (nearest || this.statusProbe.hasLearners) this.probePeriodically();
     if (nearest) return "nearest";
     // Serializable reads stick to one member while it is healthy, so that they are monotonic.
     return facts === serializableRange && this.settings.routing !== "spread" ? "same" : "turn";
   }
 
-  /** Records a response. Throws a `ForeignAnswer` if it comes from another cluster. */
+  /** Records a response. Throws a `ForeignClusterError` if it comes from another cluster. */
   accept(endpoint: Endpoint, header: ResponseHeader | undefined, { kind }: MethodFacts): void {
-    endpoint.answers++;
+    endpoint.responseCount++;
     if (endpoint.failure !== undefined) endpoint.failure = undefined;
     if (header === undefined) return;
     if (header.clusterId !== endpoint.clusterId || !endpoint.verified) {
       if (header.clusterId !== 0n) this.learnCluster(endpoint, header.clusterId, kind);
       if (this.endpoints.isForeign(endpoint)) {
-        throw new ForeignAnswer(endpoint, this.endpoints.clusterId, kind !== "read");
+        throw new ForeignClusterError(endpoint, this.endpoints.clusterId, kind !== "read");
       }
       endpoint.verified = true;
     }
@@ -164,7 +164,7 @@ export class ClientContext {
 
   /** Records a response without checking its cluster, for a call that targeted the endpoint explicitly. */
   acceptUnchecked(endpoint: Endpoint, header: ResponseHeader | undefined): void {
-    endpoint.answers++;
+    endpoint.responseCount++;
     endpoint.failure = undefined;
     const { clusterId } = this.endpoints;
     const ours = header !== undefined && (clusterId === undefined || clusterId === header.clusterId);
@@ -202,8 +202,8 @@ export class ClientContext {
   }
 
   /** Requests Status from every endpoint to learn the leader and each endpoint's member ID. */
-  async askAll(): Promise<void> {
-    await this.statusProbe.askAll();
+  async probeAll(): Promise<void> {
+    await this.statusProbe.probeAll();
   }
 
   private wantsLeader(target: Target, { leader }: MethodFacts): boolean {
@@ -220,18 +220,18 @@ export class ClientContext {
     return this.leader.leader !== undefined && all.every(({ shared, memberId }) => shared || memberId !== undefined);
   }
 
-  private probeNowAndThen(): void {
+  private probePeriodically(): void {
     const nowMs = this.settings.clock.now();
     if (nowMs - this.probedMs < probePauseMs) return;
     this.probedMs = nowMs;
-    this.askInBackground(0);
+    this.probeInBackground(0);
   }
 
-  private askInBackground(pauseMs: number): void {
+  private probeInBackground(pauseMs: number): void {
     const nowMs = this.settings.clock.now();
-    if (nowMs - this.askedMs < pauseMs) return;
-    this.askedMs = nowMs;
-    this.background = this.leader.refresh(() => this.askAll());
+    if (nowMs - this.backgroundProbeAtMs < pauseMs) return;
+    this.backgroundProbeAtMs = nowMs;
+    this.background = this.leader.refresh(() => this.probeAll());
   }
 
   /** Waits until a new leader is known. On timeout, forgets the lost leader so that calls can use any member. */
@@ -239,7 +239,7 @@ export class ClientContext {
     const { clock } = this.settings;
     const untilMs = clock.now() + successorWaitMsMax;
     while (this.leader.awaitsSuccessor && clock.now() < untilMs && !this.closing.aborted) {
-      await this.askAll();
+      await this.probeAll();
       if (this.leader.awaitsSuccessor) await sleep(successorPauseMs, this.closing);
     }
     if (this.leader.awaitsSuccessor) this.leader.forget();
@@ -259,7 +259,7 @@ export class ClientContext {
 
   /** Reports an endpoint, once, if it belongs to another cluster. */
   private checkCluster(endpoint: Endpoint): void {
-    const cause = this.endpoints.reasonAgainst(endpoint);
+    const cause = this.endpoints.wrongClusterError(endpoint);
     if (cause === undefined) {
       this.reportedForeign.delete(endpoint);
       return;
@@ -275,7 +275,7 @@ export class ClientContext {
 /** The API version of this client. Servers use it as a label in their client metrics. */
 const clientApiVersion = "3.7";
 
-function recordsFor(token: string | undefined): { plain: Record<string, string>; leader: Record<string, string> } {
+function buildMetadata(token: string | undefined): { plain: Record<string, string>; leader: Record<string, string> } {
   const plain = { "client-api-version": clientApiVersion, ...(token === undefined ? {} : { token }) };
   return { plain, leader: { ...plain, hasleader: "true" } };
 }

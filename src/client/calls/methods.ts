@@ -1,6 +1,6 @@
 /** The table of all RPCs: each one's path, message encoding and retry classification. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
-import { encoderWith } from "../../../proto/encoded.js";
+import { createEncoder } from "../../../proto/encoded.js";
 import * as election from "../../../proto/gen/etcd/election.js";
 import * as health from "../../../proto/gen/etcd/health.js";
 import * as lock from "../../../proto/gen/etcd/lock.js";
@@ -30,7 +30,7 @@ class RequestWriter extends BinaryWriter {
   }
 }
 
-const encodedRequest = encoderWith(() => new RequestWriter());
+const encodedRequest = createEncoder(() => new RequestWriter());
 
 function method<Req, Res>(
   definition: Definition<Req, Res>,
@@ -42,7 +42,7 @@ function method<Req, Res>(
   const partial = requestType as unknown as FromPartial<Req>;
   return {
     path,
-    called: calledFor(path),
+    called: sdkMethodName(path),
     encode: (value) => encodedRequest((writer) => requestType.encode(value, writer)),
     decode: (bytes) => responseType.decode(bytes),
     fromPartial: (value) => partial.fromPartial(value),
@@ -99,7 +99,7 @@ const clientMethods: Readonly<Record<string, string>> = {
 };
 
 /** Returns the name of the SDK method that sends the RPC at `path`. */
-export function calledFor(path: string): string {
+export function sdkMethodName(path: string): string {
   const name = path.slice(path.lastIndexOf("/") + 1);
   return clientMethods[name] ?? name;
 }
@@ -231,15 +231,15 @@ export function queues(path: string): boolean {
  * Classifies a call by its method and request. A transaction without writes is a read, as is listing alarms, and a serializable read needs
  * no leader.
  */
-export function factsOf<Req, Res>(called: Method<Req, Res>, message: Req): MethodFacts {
+export function classifyCall<Req, Res>(called: Method<Req, Res>, message: Req): MethodFacts {
   switch (called.path) {
     case kvMethods.range.path:
     case streamMethods.rangeStream.path:
-      return (message as rpc.RangeRequest).serializable ? factsOfSerializable(called.path) : called;
+      return (message as rpc.RangeRequest).serializable ? serializableFacts(called.path) : called;
     case kvMethods.txn.path:
-      return changes(message as rpc.TxnRequest) ? called : readTxn;
+      return hasWrites(message as rpc.TxnRequest) ? called : readTxn;
     case clusterMethods.memberList.path:
-      return (message as rpc.MemberListRequest).linearizable ? called : factsOfSerializable(called.path);
+      return (message as rpc.MemberListRequest).linearizable ? called : serializableFacts(called.path);
     case maintenanceMethods.alarm.path:
       return (message as rpc.AlarmRequest).action === rpc.AlarmRequest_AlarmAction.GET ? readAlarms : called;
   }
@@ -251,22 +251,22 @@ const readAlarms: MethodFacts = { path: maintenanceMethods.alarm.path, kind: "re
 
 export const serializableRange: MethodFacts = { path: kvMethods.range.path, kind: "read", leader: "irrelevant" };
 
-function factsOfSerializable(path: string): MethodFacts {
+function serializableFacts(path: string): MethodFacts {
   return path === serializableRange.path ? serializableRange : { path, kind: "read", leader: "irrelevant" };
 }
 
 /** Whether any branch, at any nesting depth, contains a put or delete. */
-function changes({ success, failure }: rpc.TxnRequest): boolean {
-  return success.some(writes) || failure.some(writes);
+function hasWrites({ success, failure }: rpc.TxnRequest): boolean {
+  return success.some(isWrite) || failure.some(isWrite);
 }
 
-function writes({ request }: rpc.RequestOp): boolean {
+function isWrite({ request }: rpc.RequestOp): boolean {
   switch (request?.$case) {
     case undefined:
     case "requestRange":
       return false;
     case "requestTxn":
-      return changes(request.value);
+      return hasWrites(request.value);
     case "requestPut":
     case "requestDeleteRange":
       return true;

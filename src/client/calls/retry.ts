@@ -17,7 +17,7 @@ import type { MethodFacts, TransportError } from "../transport/transport.js";
  */
 type Remedy = "stop" | "again" | "elsewhere" | "refresh" | "no-leader";
 
-export interface Judgement {
+export interface FailureClassification {
   readonly code: EtcdErrorCode;
   readonly outcome: Outcome;
   readonly remedy: Remedy;
@@ -50,8 +50,8 @@ const ambiguous: ReadonlySet<StatusName> = new Set<StatusName>([
 /** Ambiguous errors that would recur on another member or on an immediate retry. */
 const lasting: ReadonlySet<StatusName> = new Set<StatusName>(["Corrupt", "NoSpace"]);
 
-/** Errors that can end a wait for a lock or an election after the caller's key was put. See `Circumstances.queues`. */
-const endsOfWaits: ReadonlySet<StatusName> = new Set<StatusName>([
+/** Errors that can end a wait for a lock or an election after the caller's key was put. See `RetryContext.queues`. */
+const waitEndingErrors: ReadonlySet<StatusName> = new Set<StatusName>([
   "Compacted",
   "MutexSessionExpired",
   "ElectionNotLeader",
@@ -73,7 +73,7 @@ const refusals: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,
 ]);
 
-interface Circumstances {
+interface RetryContext {
   readonly kind: MethodFacts["kind"];
   readonly mode: "safe" | "idempotent" | "none";
   /** Whether the client can fetch a new token. */
@@ -89,19 +89,19 @@ interface Circumstances {
   readonly wasConnected: boolean;
 }
 
-export function judge(failure: TransportError, circumstances: Circumstances): Judgement {
-  if (!failure.sent) return unsent(failure, circumstances);
+export function classifyFailure(failure: TransportError, retryContext: RetryContext): FailureClassification {
+  if (!failure.sent) return classifyUnsent(failure, retryContext);
   const name = statusName(failure.message);
-  if (name !== undefined) return named(name, failure, circumstances);
+  if (name !== undefined) return classifyServerError(name, failure, retryContext);
   const refused = refusals.has(failure.grpcStatus);
-  const outcome = refused || circumstances.kind === "read" ? "not-applied" : "unknown";
-  const code = codeOf(failure.grpcStatus);
-  const remedy = refused || !transient(failure.grpcStatus) ? "stop" : repeat("elsewhere", circumstances);
+  const outcome = refused || retryContext.kind === "read" ? "not-applied" : "unknown";
+  const code = toErrorCode(failure.grpcStatus);
+  const remedy = refused || !transient(failure.grpcStatus) ? "stop" : repeat("elsewhere", retryContext);
   const passing = transient(failure.grpcStatus);
   return { code, outcome, remedy, passing, serverMessage: code === "ConnectionLost" ? "" : failure.message };
 }
 
-function unsent(failure: TransportError, { wasConnected }: Circumstances): Judgement {
+function classifyUnsent(failure: TransportError, { wasConnected }: RetryContext): FailureClassification {
   // A request over the client's send limit would fail on every endpoint.
   const local = failure.grpcStatus === Code.RESOURCE_EXHAUSTED;
   return {
@@ -124,28 +124,32 @@ const remedies: Partial<Record<StatusName, Remedy>> = {
   UserEmpty: "refresh",
 };
 
-function named(name: StatusName, failure: TransportError, circumstances: Circumstances): Judgement {
-  const mendable = ambiguous.has(name) && !lasting.has(name);
-  const unclear = ambiguous.has(name) || (circumstances.queues && endsOfWaits.has(name));
+function classifyServerError(
+  name: StatusName,
+  failure: TransportError,
+  retryContext: RetryContext,
+): FailureClassification {
+  const isRecoverable = ambiguous.has(name) && !lasting.has(name);
+  const unclear = ambiguous.has(name) || (retryContext.queues && waitEndingErrors.has(name));
   return {
     code: name,
-    outcome: unclear && circumstances.kind !== "read" ? "unknown" : "not-applied",
-    remedy: mendable ? repeat("elsewhere", circumstances) : afterRefusal(name, circumstances),
-    passing: mendable || (name in remedies && remedies[name] !== "refresh"),
+    outcome: unclear && retryContext.kind !== "read" ? "unknown" : "not-applied",
+    remedy: isRecoverable ? repeat("elsewhere", retryContext) : afterRefusal(name, retryContext),
+    passing: isRecoverable || (name in remedies && remedies[name] !== "refresh"),
     serverMessage: failure.message,
   };
 }
 
-function afterRefusal(name: StatusName, { mode, canRefresh, usesTokens, queues }: Circumstances): Remedy {
+function afterRefusal(name: StatusName, { mode, canRefresh, usesTokens, queues }: RetryContext): Remedy {
   // With certificate auth, permissions are read when a write arrives. If the auth revision changes before the write is applied, the whole
   // write is rejected.
-  const isOvertaken = name === "AuthOldRevision" && !usesTokens && !queues;
-  const remedy = isOvertaken ? "again" : (remedies[name] ?? "stop");
+  const isStaleCertificateAuth = name === "AuthOldRevision" && !usesTokens && !queues;
+  const remedy = isStaleCertificateAuth ? "again" : (remedies[name] ?? "stop");
   if (remedy === "refresh") return canRefresh ? remedy : "stop";
   return mode === "none" ? "stop" : remedy;
 }
 
-function repeat(remedy: Remedy, { kind, mode }: Circumstances): Remedy {
+function repeat(remedy: Remedy, { kind, mode }: RetryContext): Remedy {
   if (mode === "none") return "stop";
   return kind === "read" || (kind === "write" && mode === "idempotent") ? remedy : "stop";
 }
@@ -165,7 +169,7 @@ function transient(grpcStatus: number): boolean {
   return false;
 }
 
-function codeOf(grpcStatus: number): EtcdErrorCode {
+function toErrorCode(grpcStatus: number): EtcdErrorCode {
   switch (grpcStatus) {
     case Code.UNAVAILABLE:
     case Code.CANCELLED:

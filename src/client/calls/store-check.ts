@@ -5,7 +5,7 @@
  */
 import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { proveSeparate, refusalText } from "../../base/separate-stores.js";
+import { proveSeparate, separateStoresMessage } from "../../base/separate-stores.js";
 import { EtcdError } from "../errors.js";
 import type { Endpoint, Endpoints } from "../transport/endpoints.js";
 import type { MethodFacts } from "../transport/transport.js";
@@ -60,7 +60,7 @@ export class StoreCheck {
     if (this.proof?.pair.some((endpoint) => !listed.includes(endpoint)) === true) this.proof = undefined;
     if (this.proof === undefined) return undefined;
     const [one, other] = this.proof.pair;
-    const message = refusalText([one.name, other.name], this.proof.reason);
+    const message = separateStoresMessage([one.name, other.name], this.proof.reason);
     return new EtcdError(message, {
       code: "WrongCluster",
       grpcStatus: Code.OK,
@@ -106,7 +106,7 @@ export class StoreCheck {
     if (this.hasCountedMembers || listed.length < 2 || !endpoint.connection("calls").isReady()) return;
     this.hasCountedMembers = true;
     this.track(endpoint.name, async () => {
-      const list = await this.sampler.callsOf(endpoint, this.sampler.begin()).memberList(false);
+      const list = await this.sampler.callsFor(endpoint, this.sampler.begin()).memberList(false);
       // If the connection broke, the read is retried on another endpoint, so count again there.
       if (list === undefined && !endpoint.connection("calls").isReady()) this.hasCountedMembers = false;
       const members = list?.members.filter(({ ID }) => ID !== 0n).length ?? 0;
@@ -133,8 +133,8 @@ export class StoreCheck {
   private async judge(pair: Pair): Promise<void> {
     const comparison = this.sampler.begin();
     const advanceLog = (): Promise<void> => this.sampler.advanceLog(pair, comparison);
-    const first = { ...this.sampler.callsOf(pair[0], comparison), advanceLog };
-    const calls = [first, this.sampler.callsOf(pair[1], comparison)] as const;
+    const first = { ...this.sampler.callsFor(pair[0], comparison), advanceLog };
+    const calls = [first, this.sampler.callsFor(pair[1], comparison)] as const;
     const [one, other] = (await Promise.all(calls.map((each) => each.status()))).map((status) => status?.header);
     const isOneId = one !== undefined && one.clusterId === other?.clusterId;
     const reason = isOneId ? await proveSeparate(calls, one.memberId !== other.memberId) : undefined;

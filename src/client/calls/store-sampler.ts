@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "../../../proto/status.js";
 import type { StoreCalls } from "../../base/separate-stores.js";
-import { loginBehind } from "../../base/token-passwords.js";
+import { loginForToken } from "../../base/token-passwords.js";
 import type { PasswordAuth, Settings } from "../options.js";
 import type { Credentials } from "../transport/credentials.js";
 import type { Endpoint } from "../transport/endpoints.js";
@@ -53,7 +53,7 @@ export class StoreSampler {
     return { untilMs: this.parts.settings.clock.now() + compareMsMax, tried: new Set() };
   }
 
-  callsOf(endpoint: Endpoint, comparison: Comparison): StoreCalls {
+  callsFor(endpoint: Endpoint, comparison: Comparison): StoreCalls {
     return {
       status: () => this.call(endpoint, maintenanceMethods.status, {}, comparison),
       memberList: (linearizable) => this.call(endpoint, clusterMethods.memberList, { linearizable }, comparison),
@@ -82,11 +82,11 @@ export class StoreSampler {
   /** Returns false if there is no password or the endpoint rejects it. */
   private async logIn(endpoint: Endpoint, comparison: Comparison): Promise<boolean> {
     const { auth, clock } = this.parts.settings;
-    const login = auth === undefined || "username" in auth ? auth : loginBehind(auth.token);
+    const login = auth === undefined || "username" in auth ? auth : loginForToken(auth.token);
     if (login === undefined) return false;
     comparison.tried.add(endpoint);
     comparison.untilMs = clock.now() + loginMsMax;
-    const password = await this.passwordOf(login);
+    const password = await this.resolvePassword(login);
     if (password === undefined) return false;
     const result = await this.send(endpoint, authMethods.authenticate, { name: login.username, password }, comparison);
     if (result === undefined || result instanceof TransportError) return false;
@@ -96,7 +96,7 @@ export class StoreSampler {
   }
 
   /** Returns undefined if the password callback fails or is slow. The client's regular login reports those errors. */
-  private async passwordOf({ password }: PasswordAuth): Promise<string | undefined> {
+  private async resolvePassword({ password }: PasswordAuth): Promise<string | undefined> {
     if (typeof password === "string") return password;
     const provided = Promise.resolve().then(password);
     const late = sleep(loginMsMax, undefined, { signal: this.parts.closing, ref: false });

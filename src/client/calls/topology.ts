@@ -15,12 +15,12 @@ import { maintenanceMethods } from "./methods.js";
 /** Timeout of a Status request, and of connecting for it. */
 const statusTimeoutMs = 1_000;
 /** Maximum wait for the other endpoints after the first response, before the cluster is chosen without them. */
-const laggardsMs = 500;
+const slowEndpointWaitMs = 500;
 /** Weight of the latest sample in the moving average of the round-trip time. */
-const newestShare = 0.3;
+const rttSampleWeight = 0.3;
 
 /** The result of a Status request to one endpoint. */
-export interface StatusAnswer {
+export interface StatusResult {
   readonly endpoint: Endpoint;
   /** Undefined if the request failed. `failure` then holds the error. */
   readonly status: rpc.StatusResponse | undefined;
@@ -48,7 +48,7 @@ export class StatusProbe {
   private readonly pending = new Set<Promise<unknown>>();
   private readonly learners = new Set<Endpoint>();
   /** Responses not yet passed to the leader tracker. */
-  private readonly answers = new Map<Endpoint, rpc.StatusResponse>();
+  private readonly responses = new Map<Endpoint, rpc.StatusResponse>();
 
   constructor(parts: StatusProbeParts) {
     this.parts = parts;
@@ -56,13 +56,13 @@ export class StatusProbe {
 
   /**
    * Probes all endpoints and adopts the cluster that most of them report. Resolves when a majority agrees and its leader has responded,
-   * when all endpoints have responded or failed, or after `laggardsMs`. Returns undefined if the cluster is already settled or there is
+   * when all endpoints have responded or failed, or after `slowEndpointWaitMs`. Returns undefined if the cluster is already settled or there is
    * only one endpoint.
    */
   settled(): Promise<void> | undefined {
     const { endpoints } = this.parts;
     if (this.isSettled || endpoints.size < 2) return undefined;
-    this.settling ??= this.settleByMost().finally(() => {
+    this.settling ??= this.settleByMajority().finally(() => {
       this.settling = undefined;
     });
     return this.settling;
@@ -93,20 +93,20 @@ export class StatusProbe {
   }
 
   /** Probes the endpoint for its cluster ID, or returns undefined if it is already verified. */
-  verified(endpoint: Endpoint): Promise<StatusAnswer> | undefined {
-    return this.isVerified(endpoint) ? undefined : this.ask(endpoint);
+  verified(endpoint: Endpoint): Promise<StatusResult> | undefined {
+    return this.isVerified(endpoint) ? undefined : this.probe(endpoint);
   }
 
-  askAll(): Promise<StatusAnswer[]> {
-    return Promise.all(this.parts.endpoints.all().map((endpoint) => this.ask(endpoint)));
+  probeAll(): Promise<StatusResult[]> {
+    return Promise.all(this.parts.endpoints.all().map((endpoint) => this.probe(endpoint)));
   }
 
   /** Requests Status from one endpoint. Never rejects. */
-  ask(endpoint: Endpoint): Promise<StatusAnswer> {
-    const asked = this.answerOf(endpoint);
-    this.pending.add(asked);
-    void asked.then(() => this.pending.delete(asked));
-    return asked;
+  probe(endpoint: Endpoint): Promise<StatusResult> {
+    const result = this.tryStatus(endpoint);
+    this.pending.add(result);
+    void result.then(() => this.pending.delete(result));
+    return result;
   }
 
   /** Resolves when no request is in flight. */
@@ -114,7 +114,7 @@ export class StatusProbe {
     await Promise.all(this.pending);
   }
 
-  private settleByMost(): Promise<void> {
+  private settleByMajority(): Promise<void> {
     const all = this.parts.endpoints.all();
     return new Promise((resolve) => {
       const waiting = new Set(all);
@@ -124,27 +124,27 @@ export class StatusProbe {
         this.takePrevailing();
         resolve();
       };
-      const leaveLaggards = (): void => {
+      const skipSlowEndpoints = (): void => {
         for (const endpoint of waiting) endpoint.lateAtMs = this.parts.settings.clock.now();
         done();
       };
-      const take = ({ endpoint, status }: StatusAnswer): void => {
+      const take = ({ endpoint, status }: StatusResult): void => {
         waiting.delete(endpoint);
-        const most = (this.parts.endpoints.prevailing()?.count ?? 0) * 2 > all.length;
-        if (waiting.size === 0 || (most && this.hasLeaderAnswered())) done();
-        else if (status !== undefined) timer ??= setTimeout(leaveLaggards, laggardsMs);
+        const hasMajority = (this.parts.endpoints.majorityCluster()?.count ?? 0) * 2 > all.length;
+        if (waiting.size === 0 || (hasMajority && this.hasLeaderResponded())) done();
+        else if (status !== undefined) timer ??= setTimeout(skipSlowEndpoints, slowEndpointWaitMs);
       };
-      for (const endpoint of all) void this.ask(endpoint).then(take);
+      for (const endpoint of all) void this.probe(endpoint).then(take);
     });
   }
 
   /** Whether the leader of the highest term has responded, so that writes can be sent to it. */
-  private hasLeaderAnswered(): boolean {
+  private hasLeaderResponded(): boolean {
     let newest: rpc.StatusResponse | undefined;
-    for (const reply of this.answers.values())
+    for (const reply of this.responses.values())
       if (newest === undefined || reply.raftTerm > newest.raftTerm) newest = reply;
     const leader = newest?.leader ?? 0n;
-    return leader === 0n || [...this.answers.values()].some(({ header }) => header?.memberId === leader);
+    return leader === 0n || [...this.responses.values()].some(({ header }) => header?.memberId === leader);
   }
 
   private takePrevailing(): void {
@@ -152,14 +152,14 @@ export class StatusProbe {
     if (this.isSettled) return;
     // A rejection also counts, because a server that withholds its cluster ID would do so again.
     this.isSettled = endpoints.all().some(({ verified }) => verified);
-    endpoints.clusterId = endpoints.prevailing()?.clusterId ?? endpoints.clusterId;
+    endpoints.clusterId = endpoints.majorityCluster()?.clusterId ?? endpoints.clusterId;
     for (const endpoint of endpoints.all()) {
       if (endpoint.clusterId !== undefined) onCluster(endpoint, endpoint.clusterId);
     }
     if (this.isSettled) this.learnLeader();
   }
 
-  private async answerOf(endpoint: Endpoint): Promise<StatusAnswer> {
+  private async tryStatus(endpoint: Endpoint): Promise<StatusResult> {
     try {
       return { endpoint, status: await this.status(endpoint), failure: undefined };
     } catch (failure) {
@@ -177,12 +177,12 @@ export class StatusProbe {
     const sentAtMs = settings.clock.now();
     const wire = { metadata, deadlineMs: statusTimeoutMs, signal: closing };
     const reply = await connection.unary(maintenanceMethods.status, {}, wire);
-    this.learnDistance(endpoint, settings.clock.now() - sentAtMs);
+    this.recordRtt(endpoint, settings.clock.now() - sentAtMs);
     endpoint.failure = undefined;
     endpoint.lateAtMs = undefined;
     this.mark(endpoint, reply.isLearner ? "learner" : "voter");
     this.learnCluster(endpoint, reply.header?.clusterId ?? 0n);
-    this.answers.set(endpoint, reply);
+    this.responses.set(endpoint, reply);
     this.parts.onStatus(endpoint, reply);
     if (this.isSettled || this.parts.endpoints.size < 2) this.learnLeader();
     return reply;
@@ -191,12 +191,12 @@ export class StatusProbe {
   /** Updates the leader from the responses of the client's cluster. Called once the cluster is settled. */
   private learnLeader(): void {
     const { endpoints, leader } = this.parts;
-    for (const [endpoint, { header, leader: memberId, raftTerm }] of this.answers) {
+    for (const [endpoint, { header, leader: memberId, raftTerm }] of this.responses) {
       if (endpoints.isForeign(endpoint)) continue;
       leader.observe(endpoint, header);
       leader.learn({ memberId, term: raftTerm }, header?.memberId ?? 0n);
     }
-    this.answers.clear();
+    this.responses.clear();
   }
 
   private learnCluster(endpoint: Endpoint, clusterId: bigint): void {
@@ -213,8 +213,9 @@ export class StatusProbe {
       endpoint.failure = { atMs: this.parts.settings.clock.now(), cause: failure };
   }
 
-  private learnDistance(endpoint: Endpoint, rttMs: number): void {
-    endpoint.rttMs = endpoint.rttMs === undefined ? rttMs : endpoint.rttMs * (1 - newestShare) + rttMs * newestShare;
+  private recordRtt(endpoint: Endpoint, rttMs: number): void {
+    endpoint.rttMs =
+      endpoint.rttMs === undefined ? rttMs : endpoint.rttMs * (1 - rttSampleWeight) + rttMs * rttSampleWeight;
   }
 }
 
@@ -232,7 +233,7 @@ export class LeaderTracker {
   /** A leader whose connection broke. Other members may keep reporting it for one more election timeout. */
   private lost: LeaderHint | undefined;
   private termMax = 0n;
-  private asking: Promise<void> | undefined;
+  private refreshing: Promise<void> | undefined;
   private readonly listener: LeaderListener | undefined;
 
   constructor(listener?: LeaderListener) {
@@ -263,14 +264,14 @@ export class LeaderTracker {
   }
 
   /**
-   * Records the leader reported by member `saidBy` (0n means no leader). In its own term, a lost leader is accepted again only on its own
+   * Records the leader reported by member `reportedBy` (0n means no leader). In its own term, a lost leader is accepted again only on its own
    * report.
    */
-  learn(hint: LeaderHint, saidBy: bigint): void {
+  learn(hint: LeaderHint, reportedBy: bigint): void {
     this.seeTerm(hint.term);
     if (hint.memberId === 0n || hint.term < this.termMax) return;
     const { lost } = this;
-    const stale = lost?.memberId === hint.memberId && lost.term === hint.term && saidBy !== hint.memberId;
+    const stale = lost?.memberId === hint.memberId && lost.term === hint.term && reportedBy !== hint.memberId;
     if (stale) return;
     this.lost = undefined;
     this.set(hint);
@@ -289,12 +290,12 @@ export class LeaderTracker {
     this.set(undefined);
   }
 
-  /** Runs one leader lookup for all waiting calls. `ask` must report through `learn` and must not reject. */
-  refresh(ask: () => Promise<void>): Promise<void> {
-    this.asking ??= ask().finally(() => {
-      this.asking = undefined;
+  /** Runs one leader lookup for all waiting calls. `probe` must report through `learn` and must not reject. */
+  refresh(probe: () => Promise<void>): Promise<void> {
+    this.refreshing ??= probe().finally(() => {
+      this.refreshing = undefined;
     });
-    return this.asking;
+    return this.refreshing;
   }
 
   private seeTerm(term: bigint): void {

@@ -5,11 +5,11 @@
  * from those of the next.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
-import { throwIfAborted } from "../../base/stacks.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
 import { cmp, formatId, isHistoryGone, type KeyRange, type KeyValue, type Kv, op, type RangeResult } from "../index.js";
-import { allUnder, Bounds, checkPatience, keyUnder, type Patience, textOf, textView } from "./bounds.js";
 import { acquire, Claim } from "./claim.js";
 import type { LockOptions, Name } from "./types.js";
+import { allUnder, checkWaitOptions, keyToString, keyUnder, type Patience, textView, WaitScope } from "./wait-scope.js";
 
 /** A party that has entered the barrier. Disposing it leaves the barrier without waiting for the others. */
 export interface Entered extends AsyncDisposable {
@@ -35,15 +35,15 @@ export async function barrier(
   const claim = await acquire(
     settings.client,
     {
-      what: `barrier ${textOf(name)}`,
+      what: `barrier ${keyToString(name)}`,
       value: "",
       keyed: "claim",
       // The party's group may have been admitted during the outage, and it would then wait for a group that never comes.
       onOutage: "reject",
       keyFor: (lease) => keyUnder(waiters, `${formatId(lease.id)}-${unique}`),
       make: (parts) => new Claim(parts),
-      wait: async (own, bounds) => {
-        admitted = await admission(settings, own, bounds);
+      wait: async (own, scope) => {
+        admitted = await waitForAdmission(settings, own, scope);
       },
     },
     options,
@@ -61,26 +61,28 @@ interface BarrierSettings {
  * Waits until the revision in `ready` reaches the claim's revision, and returns it. Any party that sees a full group tries to advance
  * `ready`.
  */
-async function admission(settings: BarrierSettings, claim: Claim, bounds: Bounds): Promise<bigint> {
+async function waitForAdmission(settings: BarrierSettings, claim: Claim, scope: WaitScope): Promise<bigint> {
   for (;;) {
-    const { ready, waiting, revision, own } = await look(settings, claim, bounds);
+    const { ready, waiting, revision, own } = await readBarrierState(settings, claim, scope);
     const admitted = BigInt(ready?.value ?? "0");
     if (admitted >= claim.fencingToken) return admitted;
     if (!own) claim.lose("deleted");
-    throwIfAborted(bounds.signal);
+    throwIfAborted(scope.signal);
     const group = waiting.filter(({ createRevision }) => createRevision > admitted).slice(0, settings.parties);
     const last = group.at(-1);
-    if (group.length === settings.parties && last !== undefined) await admit(settings, ready, last, bounds);
-    else await change(settings.client, allUnder(settings.name), revision + 1n, bounds);
+    if (group.length === settings.parties && last !== undefined) await admit(settings, ready, last, scope);
+    else await waitForChange(settings.client, allUnder(settings.name), revision + 1n, scope);
   }
 }
 
-async function look({ client, name }: BarrierSettings, claim: Claim, bounds: Bounds) {
+async function readBarrierState({ client, name }: BarrierSettings, claim: Claim, scope: WaitScope) {
   const then = [
     op.get(keyUnder(name, "ready")),
     op.get(allUnder(keyUnder(name, "waiters")), { keysOnly: true, sort: { by: "create", order: "asc" } }),
   ] as const;
-  const { results, header } = await bounds.persist((call) => client.txn({ then }, { ...call, retry: "idempotent" }));
+  const { results, header } = await scope.callWithRetry((call) =>
+    client.txn({ then }, { ...call, retry: "idempotent" }),
+  );
   const [ready, { kvs: waiting }] = results as [RangeResult<string>, RangeResult<string>];
   const own = waiting.some(({ createRevision }) => createRevision === claim.fencingToken);
   return { ready: ready.kvs[0], waiting, own, revision: header.revision };
@@ -94,7 +96,7 @@ async function admit(
   { client, name }: BarrierSettings,
   seen: KeyValue<string> | undefined,
   last: KeyValue<string>,
-  bounds: Bounds,
+  scope: WaitScope,
 ): Promise<void> {
   const ready = keyUnder(name, "ready");
   const transaction = {
@@ -104,16 +106,16 @@ async function admit(
     ],
     then: [op.put(ready, String(last.createRevision))],
   };
-  await bounds.persist((call) => client.txn(transaction, call));
+  await scope.callWithRetry((call) => client.txn(transaction, call));
 }
 
 /** Waits until a key in the range changes, or until a compaction makes it impossible to rule out a change. */
-async function change(client: Kv, range: KeyRange, from: bigint, bounds: Bounds): Promise<void> {
-  const watch = client.watch(range, { from, signal: bounds.signal });
+async function waitForChange(client: Kv, range: KeyRange, from: bigint, scope: WaitScope): Promise<void> {
+  const watch = client.watch(range, { from, signal: scope.signal });
   try {
     for await (const { events } of watch) if (events.length > 0) return;
   } catch (error) {
-    throwIfAborted(bounds.signal);
+    throwIfAborted(scope.signal);
     if (!isHistoryGone(error)) throw error;
   } finally {
     await watch.close();
@@ -139,17 +141,17 @@ class Party implements Entered {
     const { client, name } = this.settings;
     await this.claim.release();
     const range = allUnder(keyUnder(name, "waiters"));
-    checkPatience(options, this.settings.client);
-    const bounds = new Bounds(`barrier ${textOf(name)}`, options);
+    checkWaitOptions(options, this.settings.client);
+    const scope = new WaitScope(`barrier ${keyToString(name)}`, options);
     try {
       for (;;) {
         const inside = { limit: 1, keysOnly: true, createRevision: { max: this.admitted } } as const;
-        const { kvs, header } = await bounds.persist((call) => client.list(range, { ...inside, ...call }));
+        const { kvs, header } = await scope.callWithRetry((call) => client.list(range, { ...inside, ...call }));
         if (kvs.length === 0) return;
-        await change(client, range, header.revision + 1n, bounds);
+        await waitForChange(client, range, header.revision + 1n, scope);
       }
     } finally {
-      bounds.dispose();
+      scope.dispose();
     }
   }
 

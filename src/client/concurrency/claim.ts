@@ -19,22 +19,22 @@ import {
   type Lease,
   op,
 } from "../index.js";
-import { Bounds, checkLockOptions, textOf } from "./bounds.js";
 import {
   awaitSession,
-  type EndTurn,
   isLostToOutage,
+  lockLocal,
   openSession,
   revokeLostSession,
   type Session,
-  turn,
+  type UnlockLocal,
 } from "./session.js";
 import type { Held, LockOptions } from "./types.js";
+import { checkLockOptions, keyToString, WaitScope } from "./wait-scope.js";
 
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
 /** Describes what to acquire, and how. */
-export interface Wanted<C extends Claim> {
+export interface ClaimSpec<C extends Claim> {
   /** Prefix of error messages. */
   readonly what: string;
   readonly value: string;
@@ -48,56 +48,56 @@ export interface Wanted<C extends Claim> {
   keyFor(lease: Lease): Key;
   make(parts: ClaimParts): C;
   /**
-   * Called once the key exists. Resolves when the claim is held. Rejects with the abort reason of `bounds`, which also aborts if the claim
+   * Called once the key exists. Resolves when the claim is held. Rejects with the abort reason of `scope`, which also aborts if the claim
    * is lost.
    */
-  wait(claim: C, bounds: Bounds): Promise<void>;
+  wait(claim: C, scope: WaitScope): Promise<void>;
   /** Called if the key already existed with a different value. */
   readonly resume?: (claim: C) => Promise<void>;
 }
 
 /** Resolves when the claim is held. On failure, removes the key from the queue, or reports in the error that it could not. */
-export async function acquire<C extends Claim>(client: Kv, wanted: Wanted<C>, options: LockOptions): Promise<C> {
+export async function acquire<C extends Claim>(client: Kv, spec: ClaimSpec<C>, options: LockOptions): Promise<C> {
   checkLockOptions(options, client);
-  const bounds = new Bounds(wanted.what, options);
+  const scope = new WaitScope(spec.what, options);
   try {
-    let session = await (wanted.onOutage === "wait" ? awaitSession : openSession)(client, options, bounds);
+    let session = await (spec.onOutage === "wait" ? awaitSession : openSession)(client, options, scope);
     for (;;) {
       try {
-        return await acquireUnder(client, session, wanted, bounds);
+        return await acquireInSession(client, session, spec, scope);
       } catch (error) {
         const isLoss = isEtcdError(error, "LeaseLost") || isEtcdError(error, "LockLost");
-        if (wanted.onOutage === "reject" || !isLoss || !isLostToOutage(session)) throw error;
+        if (spec.onOutage === "reject" || !isLoss || !isLostToOutage(session)) throw error;
       }
-      await revokeLostSession(client, session, bounds);
-      session = await awaitSession(client, options, bounds);
+      await revokeLostSession(client, session, scope);
+      session = await awaitSession(client, options, scope);
     }
   } finally {
-    bounds.dispose();
+    scope.dispose();
   }
 }
 
 /** Waits in the queue until the claim is held or the session ends. */
-async function acquireUnder<C extends Claim>(
+async function acquireInSession<C extends Claim>(
   client: Kv,
   session: Session,
-  wanted: Wanted<C>,
-  whole: Bounds,
+  spec: ClaimSpec<C>,
+  outerScope: WaitScope,
 ): Promise<C> {
-  const bounds = new Bounds(wanted.what, {});
+  const scope = new WaitScope(spec.what, {});
   try {
-    bounds.until(whole.signal);
-    bounds.until(session.lease.signal);
-    const claim = await newClaim(client, session, wanted, bounds);
+    scope.abortOn(outerScope.signal);
+    scope.abortOn(session.lease.signal);
+    const claim = await newClaim(client, session, spec, scope);
     return await withdrawOnFailure(claim, async () => {
-      const found = await claim.enter(wanted.value, bounds);
-      bounds.until(claim.signal);
-      if (found !== undefined && found !== wanted.value) await wanted.resume?.(claim);
-      await wanted.wait(claim, bounds);
+      const found = await claim.enter(spec.value, scope);
+      scope.abortOn(claim.signal);
+      if (found !== undefined && found !== spec.value) await spec.resume?.(claim);
+      await spec.wait(claim, scope);
       return claim;
     });
   } finally {
-    bounds.dispose();
+    scope.dispose();
   }
 }
 
@@ -111,24 +111,31 @@ export async function withdrawOnFailure<T>(claim: Claim, work: () => Promise<T>)
   }
 }
 
-async function newClaim<C extends Claim>(client: Kv, session: Session, wanted: Wanted<C>, bounds: Bounds): Promise<C> {
-  const key = wanted.keyFor(session.lease);
-  const alone = wanted.keyed === "claim" || session.ownership === "own";
-  const endTurn = alone ? undefined : await turn(client, session.lease, key, bounds);
-  return wanted.make({ client, session, key, endTurn });
+async function newClaim<C extends Claim>(
+  client: Kv,
+  session: Session,
+  spec: ClaimSpec<C>,
+  scope: WaitScope,
+): Promise<C> {
+  const key = spec.keyFor(session.lease);
+  const alone = spec.keyed === "claim" || session.ownership === "own";
+  const unlockLocal = alone ? undefined : await lockLocal(client, session.lease, key, scope);
+  return spec.make({ client, session, key, unlockLocal });
 }
 
 /** Withdraws the claim. Throws if that fails, because the caller must know that the key remains until its lease expires. */
-async function withdraw(claim: Claim, why: unknown): Promise<void> {
+async function withdraw(claim: Claim, originalError: unknown): Promise<void> {
   try {
     await claim.withdraw();
   } catch (error) {
-    const { message, code, grpcStatus } = isEtcdError(why) ? why : otherError;
+    const { message, code, grpcStatus } = isEtcdError(originalError) ? originalError : otherError;
     const text = `${message}; failed to delete its key, which remains until the lease expires: ${String(error)}`;
-    const told = new EtcdError(text, { code, grpcStatus, outcome: "unknown", cause: why });
+    const combined = new EtcdError(text, { code, grpcStatus, outcome: "unknown", cause: originalError });
     // Copy the properties that are specific to the error code, such as a lease id.
-    const further = isEtcdError(why) ? Object.entries(why).filter(([name]) => !(name in told)) : [];
-    throw Object.assign(told, Object.fromEntries(further));
+    const extraProperties = isEtcdError(originalError)
+      ? Object.entries(originalError).filter(([name]) => !(name in combined))
+      : [];
+    throw Object.assign(combined, Object.fromEntries(extraProperties));
   }
 }
 
@@ -142,7 +149,7 @@ export interface ClaimParts {
   readonly session: Session;
   readonly key: Key;
   /** Releases the in-process mutex among holders that share the lease, if one was taken. */
-  readonly endTurn?: EndTurn | undefined;
+  readonly unlockLocal?: UnlockLocal | undefined;
 }
 
 export class Claim implements Held {
@@ -164,7 +171,7 @@ export class Claim implements Held {
   }
 
   get key(): string {
-    return textOf(this.parts.key);
+    return keyToString(this.parts.key);
   }
 
   get lease(): Lease {
@@ -186,18 +193,19 @@ export class Claim implements Held {
    * Creates the key if the conditions hold. Adopts the key if it already exists under this lease, as after a lost response or a failed
    * release. Returns the key's value, or undefined if a condition failed.
    */
-  async enter(value: string, bounds: Bounds, conditions: readonly Compare[] = []): Promise<string | undefined> {
+  async enter(value: string, scope: WaitScope, conditions: readonly Compare[] = []): Promise<string | undefined> {
     const { client, key } = this.parts;
     const transaction = {
       if: [cmp.absent(key), ...conditions],
       then: [op.put(key, value, { lease: this.lease })],
       else: [op.get(key)],
     } as const;
-    const result = await bounds.persist((options) => client.txn(transaction, options));
+    const result = await scope.callWithRetry((options) => client.txn(transaction, options));
     if (result.succeeded) return this.entered(result.header.revision, result.header.revision, value);
-    const [there] = result.results[0].kvs;
-    if (there === undefined) return undefined;
-    if (there.lease === this.lease.id) return this.entered(there.createRevision, result.header.revision, there.value);
+    const [existing] = result.results[0].kvs;
+    if (existing === undefined) return undefined;
+    if (existing.lease === this.lease.id)
+      return this.entered(existing.createRevision, result.header.revision, existing.value);
     this.foreign = true;
     throw new ConflictError(
       `${this.key} already exists and is not attached to lease ${formatId(this.lease.id)}`,
@@ -278,13 +286,13 @@ export class Claim implements Held {
 
   /** Stops the watch. If the claim owns its session, also revokes the lease, which voids any write still in flight under it. */
   private async end(options: CallOptions): Promise<void> {
-    const { session, endTurn } = this.parts;
+    const { session, unlockLocal } = this.parts;
     this.watchStop.abort();
     await this.watching;
     try {
       if (session.ownership === "own") await endLease(session.lease, options);
     } finally {
-      endTurn?.();
+      unlockLocal?.();
     }
   }
 

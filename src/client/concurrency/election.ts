@@ -3,7 +3,7 @@
  * elect` and the server's Election service take part in the same election.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
-import { throwIfAborted } from "../../base/stacks.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
 import {
   type CallOptions,
   cmp,
@@ -15,10 +15,10 @@ import {
   type ReadOptions,
   type WatchBatch,
 } from "../index.js";
-import { allUnder, identityOf, keyUnder, textOf, textView } from "./bounds.js";
 import { acquire, Claim, LockLostError } from "./claim.js";
-import { waitInLine } from "./line.js";
 import type { Leadership, LockOptions, Name } from "./types.js";
+import { waitInQueue } from "./wait-queue.js";
+import { allUnder, keyIdentity, keyToString, keyUnder, textView } from "./wait-scope.js";
 
 /**
  * Waits until this candidate is the leader. Waits through outages of any length, unless `lease` is given and that lease is lost. Observers
@@ -34,8 +34,8 @@ export function campaign(
   return acquire<LeadershipClaim>(
     kv,
     {
-      what: `campaign ${textOf(election)}`,
-      wait: (claim, bounds) => waitInLine(kv, claim, { ahead: allUnder(election), permits: 1 }, bounds),
+      what: `campaign ${keyToString(election)}`,
+      wait: (claim, scope) => waitInQueue(kv, claim, { ahead: allUnder(election), permits: 1 }, scope),
       value,
       keyed: "lease",
       onOutage: "wait",
@@ -79,12 +79,12 @@ class LeadershipClaim extends Claim implements Leadership {
         this.modRevision = result.header.revision;
         return;
       }
-      const [there] = result.results[0].kvs;
-      if (there === undefined || there.createRevision !== this.fencingToken) {
+      const [existing] = result.results[0].kvs;
+      if (existing === undefined || existing.createRevision !== this.fencingToken) {
         this.lose("deleted");
         throw new LockLostError(this, "deleted");
       }
-      this.modRevision = there.modRevision;
+      this.modRevision = existing.modRevision;
     }
   }
 }
@@ -105,13 +105,13 @@ export async function* observeLeader(
   let seen: KeyValue<string> | "nothing yet" | undefined = "nothing yet";
   for (;;) {
     const { kvs, header } = await view.list(allUnder(election), options);
-    const candidates = new Map(kvs.map((kv) => [identityOf(kv.keyBytes), kv]));
+    const candidates = new Map(kvs.map((kv) => [keyIdentity(kv.keyBytes), kv]));
     const now = oldest(candidates);
     if (seen === "nothing yet" || !isSame(seen, now)) yield (seen = now);
     const watch = view.watch(allUnder(election), { ...options, from: header.revision + 1n });
     try {
       for await (const batch of watch) {
-        for (const leading of leadersIn(candidates, batch)) {
+        for (const leading of leadersAfterEachRevision(candidates, batch)) {
           if (!isSame(seen, leading)) yield (seen = leading);
         }
       }
@@ -130,19 +130,19 @@ function isSame(one: KeyValue<string> | undefined, other: KeyValue<string> | und
 }
 
 /** Applies a batch to `candidates`, and yields the leader after each revision. */
-function* leadersIn(
+function* leadersAfterEachRevision(
   candidates: Map<string, KeyValue<string>>,
   { events }: WatchBatch<string>,
 ): Generator<KeyValue<string> | undefined> {
   for (const [position, event] of events.entries()) {
-    if (event.type === "put") candidates.set(identityOf(event.kv.keyBytes), event.kv);
-    else candidates.delete(identityOf(event.keyBytes));
+    if (event.type === "put") candidates.set(keyIdentity(event.kv.keyBytes), event.kv);
+    else candidates.delete(keyIdentity(event.keyBytes));
     const next = events[position + 1];
-    if (next === undefined || revisionOf(next) !== revisionOf(event)) yield oldest(candidates);
+    if (next === undefined || eventRevision(next) !== eventRevision(event)) yield oldest(candidates);
   }
 }
 
-function revisionOf(event: WatchBatch<string>["events"][number]): bigint {
+function eventRevision(event: WatchBatch<string>["events"][number]): bigint {
   return event.type === "put" ? event.kv.modRevision : event.modRevision;
 }
 

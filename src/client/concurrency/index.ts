@@ -5,7 +5,6 @@
  */
 
 export { barrier, type Entered } from "./barrier.js";
-export type { Patience } from "./bounds.js";
 export { LockLostError, type LockLostReason } from "./claim.js";
 export { campaign, leader, observeLeader } from "./election.js";
 export { lock, readLock, semaphore, tryLock, withLock, writeLock } from "./lock.js";
@@ -13,3 +12,4 @@ export { type SessionOptions, session } from "./session.js";
 export type { Isolation, StmEntry, StmOptions, StmTransaction } from "./stm.js";
 export { stm } from "./stm.js";
 export type { Held, Leadership, LockOptions, Name, WithLockOptions } from "./types.js";
+export type { Patience } from "./wait-scope.js";

@@ -4,56 +4,64 @@
  * `guard()`.
  */
 import { onAbort } from "../../base/abort.js";
-import { thrownHere } from "../../base/stacks.js";
+import { withCurrentStack } from "../../base/stack-traces.js";
 import { after, type Timer } from "../../base/timers.js";
 import { cmp, formatId, isEtcdError, type Kv, type Lease, op } from "../index.js";
-import { allUnder, Bounds, checkLockArguments, checkLockOptions, keyUnder, textOf, textView } from "./bounds.js";
-import { acquire, Claim, LockLostError, type Wanted, withdrawOnFailure } from "./claim.js";
-import { type Line, waitInLine } from "./line.js";
-import { type EndTurn, openSession, tryTurn } from "./session.js";
+import { acquire, Claim, type ClaimSpec, LockLostError, withdrawOnFailure } from "./claim.js";
+import { openSession, tryLockLocal, type UnlockLocal } from "./session.js";
 import type { Held, LockOptions, Name, WithLockOptions } from "./types.js";
+import { type WaitQueue, waitInQueue } from "./wait-queue.js";
+import {
+  allUnder,
+  checkLockArguments,
+  checkLockOptions,
+  keyToString,
+  keyUnder,
+  textView,
+  WaitScope,
+} from "./wait-scope.js";
 
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
 /** Waits until the lock is acquired. Waiters are served in FIFO order, across processes and client languages. */
 export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
   const kv = textView(client);
-  return acquire(kv, lockWanted(kv, name), options);
+  return acquire(kv, lockSpec(kv, name), options);
 }
 
 /** Acquires the lock if it has no holder and no waiters. Otherwise returns undefined without joining the queue. */
 export async function tryLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held | undefined> {
   const kv = textView(client);
-  const wanted = lockWanted(kv, name);
+  const spec = lockSpec(kv, name);
   checkLockOptions(options, client);
-  const bounds = new Bounds(wanted.what, options);
+  const scope = new WaitScope(spec.what, options);
   try {
     // Read first, which is cheaper than granting a lease for nothing. Skip the read for a shared session, whose own key may already exist.
-    if (options.lease === undefined && (await isTaken(kv, name, bounds))) return undefined;
-    const session = await openSession(kv, options, bounds);
-    bounds.until(session.lease.signal);
-    const key = wanted.keyFor(session.lease);
-    const endTurn = session.ownership === "own" ? noTurn : tryTurn(kv, session.lease, key);
-    if (endTurn === undefined) return undefined;
-    const claim = new Claim({ client: kv, session, key, endTurn });
+    if (options.lease === undefined && (await isTaken(kv, name, scope))) return undefined;
+    const session = await openSession(kv, options, scope);
+    scope.abortOn(session.lease.signal);
+    const key = spec.keyFor(session.lease);
+    const unlockLocal = session.ownership === "own" ? noopUnlock : tryLockLocal(kv, session.lease, key);
+    if (unlockLocal === undefined) return undefined;
+    const claim = new Claim({ client: kv, session, key, unlockLocal });
     const held = await withdrawOnFailure(claim, async () => {
-      const found = await claim.enter("", bounds, [cmp.createRevision(allUnder(name)).equal(0n)]);
+      const found = await claim.enter("", scope, [cmp.createRevision(allUnder(name)).equal(0n)]);
       if (found === undefined) return false;
-      bounds.until(claim.signal);
-      return isFirst(kv, claim, name, bounds);
+      scope.abortOn(claim.signal);
+      return isFirst(kv, claim, name, scope);
     });
     if (held) return claim;
     await claim.withdraw();
     return undefined;
   } finally {
-    bounds.dispose();
+    scope.dispose();
   }
 }
 
-function lockWanted(client: Kv, name: Name): Wanted<Claim> {
+function lockSpec(client: Kv, name: Name): ClaimSpec<Claim> {
   return {
-    what: `lock ${textOf(name)}`,
-    wait: (claim, bounds) => waitInLine(client, claim, { ahead: allUnder(name), permits: 1 }, bounds),
+    what: `lock ${keyToString(name)}`,
+    wait: (claim, scope) => waitInQueue(client, claim, { ahead: allUnder(name), permits: 1 }, scope),
     value: "",
     keyed: "lease",
     onOutage: "requeue",
@@ -62,17 +70,17 @@ function lockWanted(client: Kv, name: Name): Wanted<Claim> {
   };
 }
 
-const noTurn: EndTurn = () => {};
+const noopUnlock: UnlockLocal = () => {};
 
-async function isTaken(client: Kv, name: Name, bounds: Bounds): Promise<boolean> {
-  const { kvs } = await bounds.call((call) => client.list(allUnder(name), { ...call, limit: 1, keysOnly: true }));
+async function isTaken(client: Kv, name: Name, scope: WaitScope): Promise<boolean> {
+  const { kvs } = await scope.call((call) => client.list(allUnder(name), { ...call, limit: 1, keysOnly: true }));
   return kvs.length > 0;
 }
 
 /** Whether the claim's key is the oldest. A key that already existed may be queued behind others. */
-async function isFirst(client: Kv, claim: Claim, name: Name, bounds: Bounds): Promise<boolean> {
+async function isFirst(client: Kv, claim: Claim, name: Name, scope: WaitScope): Promise<boolean> {
   const oldest = op.get(allUnder(name), { limit: 1, keysOnly: true, sort: { by: "create" } });
-  const result = await bounds.persist((call) => client.txn({ then: [oldest] }, { ...call, retry: "idempotent" }));
+  const result = await scope.callWithRetry((call) => client.txn({ then: [oldest] }, { ...call, retry: "idempotent" }));
   return result.results[0]?.kvs[0]?.createRevision === claim.fencingToken;
 }
 
@@ -93,31 +101,31 @@ export async function withLock<T>(
   const { workTimeoutMs, ...waiting } = options;
   const held = await lock(client, name, waiting);
   const { signal } = options;
-  const bounds = new Bounds(`work under lock ${textOf(name)}`, { signal, timeoutMs: workTimeoutMs });
-  bounds.until(held.signal);
-  const working = (async () => await work(held, bounds.signal))();
-  const outcome = await settled(() => notOverdue(working, bounds.signal, held.lease.ttl * 1000));
-  bounds.dispose();
-  const early = lossOf(held);
+  const scope = new WaitScope(`work under lock ${keyToString(name)}`, { signal, timeoutMs: workTimeoutMs });
+  scope.abortOn(held.signal);
+  const working = (async () => await work(held, scope.signal))();
+  const outcome = await settled(() => withGracePeriod(working, scope.signal, held.lease.ttl * 1000));
+  scope.dispose();
+  const early = lockLostError(held);
   const released = await settled(() => held.release());
   // The release may be the first to detect that the key is gone.
-  const loss = early ?? lossOf(held);
+  const loss = early ?? lockLostError(held);
   if (loss !== undefined) throw new LockLostError(held, loss.reason, "error" in outcome ? outcome.error : loss.cause);
-  if ("error" in outcome) throw outcome.error === bounds.signal.reason ? thrownHere(outcome.error) : outcome.error;
+  if ("error" in outcome) throw outcome.error === scope.signal.reason ? withCurrentStack(outcome.error) : outcome.error;
   if ("error" in released) throw released.error;
   return outcome.value;
 }
 
 /** Settles like `work`, but rejects if `work` is still running `graceMs` after its timeout. */
-function notOverdue<T>(work: Promise<T>, signal: AbortSignal, graceMs: number): Promise<T> {
+function withGracePeriod<T>(work: Promise<T>, signal: AbortSignal, graceMs: number): Promise<T> {
   return new Promise((resolve, reject) => {
     let timer: Timer | undefined;
-    const undo = onAbort(signal, () => {
+    const unsubscribe = onAbort(signal, () => {
       const reason: unknown = signal.reason;
       if (isEtcdError(reason, "TimedOut")) timer = after(graceMs, () => reject(reason));
     });
     const done = (): void => {
-      undo();
+      unsubscribe();
       timer?.cancel();
     };
     void work.then(resolve, reject).finally(done);
@@ -133,21 +141,21 @@ async function settled<T>(work: () => Promise<T>): Promise<{ readonly value: T }
 }
 
 /** Returns the error if the lock was lost, or undefined if it is still held or was released by the work itself. */
-function lossOf({ signal }: Held): LockLostError | undefined {
+function lockLostError({ signal }: Held): LockLostError | undefined {
   const reason: unknown = signal.reason;
   return reason instanceof LockLostError && reason.reason !== "released" ? reason : undefined;
 }
 
 /** Acquires a shared lock. Waits until no writer is ahead in the queue. */
 export function readLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
-  const place = { part: "read/", ahead: allUnder(keyUnder(name, "write")), permits: 1 };
-  return acquireWithOwnKey(client, { what: `read lock ${textOf(name)}`, name, ...place }, options);
+  const layout = { part: "read/", ahead: allUnder(keyUnder(name, "write")), permits: 1 };
+  return acquireWithOwnKey(client, { what: `read lock ${keyToString(name)}`, name, ...layout }, options);
 }
 
 /** Acquires an exclusive lock. Waits until no reader or writer is ahead in the queue. */
 export function writeLock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
-  const place = { part: "write/", ahead: allUnder(name), permits: 1 };
-  return acquireWithOwnKey(client, { what: `write lock ${textOf(name)}`, name, ...place }, options);
+  const layout = { part: "write/", ahead: allUnder(name), permits: 1 };
+  return acquireWithOwnKey(client, { what: `write lock ${keyToString(name)}`, name, ...layout }, options);
 }
 
 /**
@@ -158,8 +166,8 @@ export function semaphore(client: Kv<unknown>, name: Name, permits: number, opti
   if (!Number.isSafeInteger(permits) || permits < 1) {
     return Promise.reject(new RangeError(`a semaphore's permit count must be a positive integer, got ${permits}`));
   }
-  const place = { part: "", ahead: allUnder(name), permits };
-  return acquireWithOwnKey(client, { what: `semaphore ${textOf(name)}`, name, ...place }, options);
+  const layout = { part: "", ahead: allUnder(name), permits };
+  return acquireWithOwnKey(client, { what: `semaphore ${keyToString(name)}`, name, ...layout }, options);
 }
 
 /**
@@ -168,7 +176,7 @@ export function semaphore(client: Kv<unknown>, name: Name, permits: number, opti
  */
 function acquireWithOwnKey(
   view: Kv<unknown>,
-  { what, name, part, ...line }: { readonly what: string; readonly name: Name; readonly part: string } & Line,
+  { what, name, part, ...queue }: { readonly what: string; readonly name: Name; readonly part: string } & WaitQueue,
   options: LockOptions,
 ): Promise<Held> {
   const client = textView(view);
@@ -177,7 +185,7 @@ function acquireWithOwnKey(
     client,
     {
       what,
-      wait: (claim, bounds) => waitInLine(client, claim, line, bounds),
+      wait: (claim, scope) => waitInQueue(client, claim, queue, scope),
       value: "",
       keyed: "claim",
       onOutage: "requeue",

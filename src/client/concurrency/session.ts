@@ -1,13 +1,13 @@
 /** Sessions, the leases under which locks, permits and leadership are held, and the in-process mutex for holders that share a lease. */
 import { onAbort } from "../../base/abort.js";
-import { sharedByCopies } from "../../base/copies.js";
-import { optionNames, toldTo } from "../../base/option-names.js";
-import { throwIfAborted } from "../../base/stacks.js";
-import { conflictPauseMs } from "../../base/timers.js";
-import { internalsOf } from "../../base/view-internals.js";
+import { globalSingleton } from "../../base/global-singleton.js";
+import { logCallback, optionNames } from "../../base/option-names.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
+import { conflictBackoffMs } from "../../base/timers.js";
+import { getViewInternals } from "../../base/view-internals.js";
 import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases, type LogEntry } from "../index.js";
-import { type Bounds, identityOf } from "./bounds.js";
 import type { LockOptions } from "./types.js";
+import { keyIdentity, type WaitScope } from "./wait-scope.js";
 
 /** Default session TTL in seconds, the same as for `etcdctl lock`. Other waiters are blocked this long if a holder dies. */
 const ttlDefault = 10;
@@ -24,17 +24,17 @@ export interface SessionOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-const known = optionNames<SessionOptions>()("session()", ["ttl", "leaseId", "signal", "timeoutMs"]).forWrite({
+const optionsChecker = optionNames<SessionOptions>()("session()", ["ttl", "leaseId", "signal", "timeoutMs"]).forWrite({
   expiry: "to set an expiry, pass { ttl } in seconds",
   condition: "sessions do not support conditions",
 });
 
 /** Creates a lease under which several locks, permits or leaderships can be held. Disposing it releases all of them. */
 export async function session(client: Kv<unknown>, options: SessionOptions = {}): Promise<Lease> {
-  known.checkArguments(options);
-  known.check(options);
+  optionsChecker.checkArguments(options);
+  optionsChecker.check(options);
   const { leaseId, ttl = ttlDefault, ...call } = options;
-  const { leases } = internalsOf<Leases>(client);
+  const { leases } = getViewInternals<Leases>(client);
   return leaseId === undefined ? await leases.grant(ttl, call) : await leases.attach(leaseId, call);
 }
 
@@ -44,27 +44,27 @@ export interface Session {
   readonly ownership: "own" | "shared";
 }
 
-export async function openSession(client: Kv, options: LockOptions, bounds: Bounds): Promise<Session> {
+export async function openSession(client: Kv, options: LockOptions, scope: WaitScope): Promise<Session> {
   if (options.lease !== undefined) {
     throwIfAborted(options.lease.signal);
     return { lease: options.lease, ownership: "shared" };
   }
   const ttl = options.ttl ?? ttlDefault;
-  const { leases } = internalsOf<Leases>(client);
-  return { lease: await bounds.call((call) => leases.grant(ttl, call)), ownership: "own" };
+  const { leases } = getViewInternals<Leases>(client);
+  return { lease: await scope.call((call) => leases.grant(ttl, call)), ownership: "own" };
 }
 
 /** Like `openSession`, but retries until an outage ends. */
-export async function awaitSession(client: Kv, options: LockOptions, bounds: Bounds): Promise<Session> {
-  const log = Reflect.get(client, toldTo) as ((entry: LogEntry) => void) | undefined;
+export async function awaitSession(client: Kv, options: LockOptions, scope: WaitScope): Promise<Session> {
+  const log = Reflect.get(client, logCallback) as ((entry: LogEntry) => void) | undefined;
   for (let attempts = 1; ; attempts++) {
     try {
-      return await openSession(client, options, bounds);
+      return await openSession(client, options, scope);
     } catch (cause) {
-      if (bounds.signal.aborted || !isEtcdError(cause) || !cause.retryable) throw cause;
+      if (scope.signal.aborted || !isEtcdError(cause) || !cause.retryable) throw cause;
       if (attempts === 1)
-        log?.({ level: "warn", message: `${bounds.what}: waiting for the cluster: ${cause.message}`, cause });
-      await bounds.sleep(conflictPauseMs(attempts));
+        log?.({ level: "warn", message: `${scope.what}: waiting for the cluster: ${cause.message}`, cause });
+      await scope.sleep(conflictBackoffMs(attempts));
     }
   }
 }
@@ -76,65 +76,65 @@ export function isLostToOutage({ lease, ownership }: Session): boolean {
 }
 
 /** A new leader restarts the TTL of all leases, so a lost session's key could otherwise block the queue for another `ttl`. */
-export async function revokeLostSession(client: Kv, { lease }: Session, bounds: Bounds): Promise<void> {
-  const { leases } = internalsOf<Leases>(client);
+export async function revokeLostSession(client: Kv, { lease }: Session, scope: WaitScope): Promise<void> {
+  const { leases } = getViewInternals<Leases>(client);
   try {
-    await bounds.persist((call) => leases.revoke(lease.id, { ...call, retry: "idempotent" }));
+    await scope.callWithRetry((call) => leases.revoke(lease.id, { ...call, retry: "idempotent" }));
   } catch (error) {
     if (!isEtcdError(error, "LeaseNotFound")) throw error;
   }
 }
 
 /** Releases the in-process mutex and wakes the next waiter. */
-export type EndTurn = () => void;
+export type UnlockLocal = () => void;
 
 /**
  * In-process FIFO mutexes, by lease and key. Holders that share a lease also share the lock's key, so the store cannot distinguish them and
  * they must be serialized here. An entry exists while the mutex is held, and lists its waiters.
  */
-const turns = sharedByCopies("turns", () => new WeakMap<Lease, Map<string, (() => void)[]>>());
+const localMutexes = globalSingleton("turns", () => new WeakMap<Lease, Map<string, (() => void)[]>>());
 
 /** Takes the in-process mutex for this lease and key, or returns undefined if it is already held. */
-export function tryTurn(client: Kv, lease: Lease, key: Key): EndTurn | undefined {
-  const waiting = turns.get(lease) ?? new Map<string, (() => void)[]>();
-  turns.set(lease, waiting);
+export function tryLockLocal(client: Kv, lease: Lease, key: Key): UnlockLocal | undefined {
+  const waiting = localMutexes.get(lease) ?? new Map<string, (() => void)[]>();
+  localMutexes.set(lease, waiting);
   const id = fullIdentity(client, key);
   if (waiting.has(id)) return undefined;
   waiting.set(id, []);
-  return ender(waiting, id);
+  return makeUnlock(waiting, id);
 }
 
-/** Waits for the in-process mutex. Rejects with the abort reason of `bounds`. */
-export async function turn(client: Kv, lease: Lease, key: Key, bounds: Bounds): Promise<EndTurn> {
-  const free = tryTurn(client, lease, key);
+/** Waits for the in-process mutex. Rejects with the abort reason of `scope`. */
+export async function lockLocal(client: Kv, lease: Lease, key: Key, scope: WaitScope): Promise<UnlockLocal> {
+  const free = tryLockLocal(client, lease, key);
   if (free !== undefined) return free;
   const id = fullIdentity(client, key);
-  const waiting = turns.get(lease);
+  const waiting = localMutexes.get(lease);
   const queue = waiting?.get(id);
   if (waiting === undefined || queue === undefined)
     throw new Error("the in-process mutex is held but has no wait queue");
-  const came = await new Promise<boolean>((resolve) => {
+  const isAcquired = await new Promise<boolean>((resolve) => {
     const begin = (): void => {
-      undo();
+      unsubscribe();
       resolve(true);
     };
     queue.push(begin);
-    const undo = onAbort(bounds.signal, () => {
+    const unsubscribe = onAbort(scope.signal, () => {
       const position = queue.indexOf(begin);
       if (position >= 0) queue.splice(position, 1);
       resolve(false);
     });
   });
-  if (!came) throwIfAborted(bounds.signal);
-  return ender(waiting, id);
+  if (!isAcquired) throwIfAborted(scope.signal);
+  return makeUnlock(waiting, id);
 }
 
 /** Includes the namespace: one lease can hold locks of the same name in several namespaces. */
 function fullIdentity(client: Kv, key: Key): string {
-  return identityOf(Buffer.concat([internalsOf(client).prefix, keyBytes(key)]));
+  return keyIdentity(Buffer.concat([getViewInternals(client).prefix, keyBytes(key)]));
 }
 
-function ender(waiting: Map<string, (() => void)[]>, id: string): EndTurn {
+function makeUnlock(waiting: Map<string, (() => void)[]>, id: string): UnlockLocal {
   let ended = false;
   return () => {
     if (ended) return;

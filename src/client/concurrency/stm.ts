@@ -5,10 +5,10 @@
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
 import { rangeObjectInterval, refuseRangeOptions } from "../../base/key-range.js";
-import { contains, type Interval, intervalOf, keyText } from "../../base/keys.js";
+import { contains, type Interval, keyText, rangeToInterval } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
-import { throwIfAborted } from "../../base/stacks.js";
-import { conflictPauseMs } from "../../base/timers.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
+import { conflictBackoffMs } from "../../base/timers.js";
 import {
   type Bytes,
   bytes,
@@ -29,18 +29,23 @@ import {
   type RangeResult,
   utf8,
 } from "../index.js";
-import { Bounds, identityOf, type Patience, textOf } from "./bounds.js";
+import { keyIdentity, keyToString, type Patience, WaitScope } from "./wait-scope.js";
 
 const attemptsMaxDefault = 100;
 const condition = "for a conditional write, read the key in the transaction and decide whether to write it";
-const knownOfStm = optionNames<StmOptions>()("stm()", ["signal", "timeoutMs", "isolation", "maxAttempts"]).forWrite({
+const stmOptionsChecker = optionNames<StmOptions>()("stm()", [
+  "signal",
+  "timeoutMs",
+  "isolation",
+  "maxAttempts",
+]).forWrite({
   expiry: "to set an expiry, grant a lease with keepAlive: false and pass it to the transaction's put()",
   condition,
 });
-const knownOfPut = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
+const putOptionsChecker = optionNames<StmPutOptions>()("the transaction's put()", ["lease"], {
   ttl: "grant a lease with keepAlive: false and pass it as { lease }",
 }).forWrite({ expiry: "to set an expiry, grant a lease with keepAlive: false and pass it as { lease }", condition });
-const knownOfDelete = optionNames<object>()("the transaction's delete()", []).forWrite({ condition });
+const deleteOptionsChecker = optionNames<object>()("the transaction's delete()", []).forWrite({ condition });
 
 /**
  * Runs `run` until its transaction commits, and resolves with the result of that run. If `run` throws, the call rejects and nothing is
@@ -51,23 +56,23 @@ export async function stm<T>(
   run: (transaction: StmTransaction) => Promise<T>,
   options: StmOptions = {},
 ): Promise<T> {
-  knownOfStm.checkArguments(options);
-  knownOfStm.check(options, store);
+  stmOptionsChecker.checkArguments(options);
+  stmOptionsChecker.check(options, store);
   const { isolation = "serializable-snapshot", maxAttempts = attemptsMaxDefault } = options;
   const kv = store.as(bytes);
-  const bounds = new Bounds("stm", options);
+  const scope = new WaitScope("stm", options);
   try {
     for (let number = 1; number <= maxAttempts; number++) {
-      const attempt = new Attempt(kv, { isolation, bounds, number });
+      const attempt = new Attempt(kv, { isolation, scope, number });
       const done = await runOnce(attempt, run);
       if (done.committed) return done.value;
       // The next attempt reads everything again: on a busy key, values from before the backoff would conflict again.
-      await bounds.sleep(conflictPauseMs(number));
-      throwIfAborted(bounds.signal);
+      await scope.sleep(conflictBackoffMs(number));
+      throwIfAborted(scope.signal);
     }
-    throw conflicts(maxAttempts);
+    throw conflictError(maxAttempts);
   } finally {
-    bounds.dispose();
+    scope.dispose();
   }
 }
 
@@ -143,7 +148,7 @@ async function runOnce<T>(attempt: Attempt, run: (transaction: StmTransaction) =
   return (await attempt.commit()) ? { committed: true, value } : { committed: false };
 }
 
-function conflicts(attempts: number): ConflictError {
+function conflictError(attempts: number): ConflictError {
   const text = `the transaction had a conflict in each of ${attempts} attempts`;
   return new ConflictError(text, undefined, { attempts, retryable: true });
 }
@@ -173,21 +178,21 @@ class View<V> implements StmTransaction<V> {
     refuseRangeOptions("the transaction's list()", range, stray);
     const entries = await this.current.list(range);
     return entries.map(({ keyBytes: exact, value, modRevision }) => ({
-      key: textOf(exact),
+      key: keyToString(exact),
       keyBytes: exact,
       value: this.valueOf(exact, { value, modRevision }),
     }));
   }
 
   put(key: Key, value: V, options: StmPutOptions = {}, ...extra: unknown[]): void {
-    knownOfPut.checkArguments(options, extra);
-    knownOfPut.check(options);
+    putOptionsChecker.checkArguments(options, extra);
+    putOptionsChecker.check(options);
     this.current.write({ key, value: this.codec.encode(value), lease: options.lease });
   }
 
   delete(key: Key, stray?: object, ...extra: unknown[]): void {
-    knownOfDelete.checkArguments(stray, extra);
-    knownOfDelete.checkWithRange(key, stray);
+    deleteOptionsChecker.checkArguments(stray, extra);
+    deleteOptionsChecker.checkWithRange(key, stray);
     this.current.write({ key, value: undefined, lease: undefined });
   }
 
@@ -199,7 +204,7 @@ class View<V> implements StmTransaction<V> {
     try {
       return this.codec.decode(value.slice());
     } catch (cause) {
-      throw new DecodeError({ key: textOf(key), modRevision }, cause);
+      throw new DecodeError({ key: keyToString(key), modRevision }, cause);
     }
   }
 }
@@ -230,28 +235,28 @@ class Attempt {
   stale = false;
   private readonly kv: Kv<Bytes>;
   private readonly isolation: Isolation;
-  private readonly bounds: Bounds;
+  private readonly scope: WaitScope;
   private readonly keys = new Map<string, { readonly key: Key; readonly found: Found }>();
   private readonly ranges = new Map<string, KeyRange>();
   private readonly writes = new Map<string, Write>();
   /** The revision of all reads. Set by the first read. */
   private snapshot: bigint | undefined;
   private first: Promise<RangeResult<Bytes>> | undefined;
-  private over = false;
+  private isClosed = false;
 
   constructor(
     kv: Kv<Bytes>,
-    settings: { readonly isolation: Isolation; readonly bounds: Bounds; readonly number: number },
+    settings: { readonly isolation: Isolation; readonly scope: WaitScope; readonly number: number },
   ) {
     this.kv = kv;
     this.isolation = settings.isolation;
-    this.bounds = settings.bounds;
+    this.scope = settings.scope;
     this.number = settings.number;
   }
 
   async get(key: Key): Promise<Stored | undefined> {
     this.checkOpen();
-    const id = identityOf(key);
+    const id = keyIdentity(key);
     const written = this.writes.get(id);
     if (written !== undefined) return written.value && { value: written.value, modRevision: 0n };
     const known = this.keys.get(id);
@@ -269,7 +274,7 @@ class Attempt {
     this.ranges.set(rangeIdentity(range), range);
     const entries = new Map<string, Entry>();
     for (const kv of kvs) {
-      const id = identityOf(kv.keyBytes);
+      const id = keyIdentity(kv.keyBytes);
       const seen = this.keys.get(id) ?? { key: kv.keyBytes, found: kv };
       this.keys.set(id, seen);
       if (seen.found !== undefined) entries.set(id, seen.found);
@@ -285,12 +290,12 @@ class Attempt {
 
   write(write: Write): void {
     this.checkOpen();
-    this.writes.set(identityOf(write.key), write);
+    this.writes.set(keyIdentity(write.key), write);
   }
 
   /** Disallows further reads and writes. */
   close(): void {
-    this.over = true;
+    this.isClosed = true;
   }
 
   /** Returns false on a conflict. */
@@ -298,10 +303,10 @@ class Attempt {
     const reads = this.keys.size + this.ranges.size;
     // A read-only transaction needs no compares if it read at one revision or made a single read.
     if (this.writes.size === 0 && (this.pinned || reads < 2)) return true;
-    const guards = this.guards();
-    if (this.writes.size === 0 && guards.length === 0) return true;
+    const compares = this.compares();
+    if (this.writes.size === 0 && compares.length === 0) return true;
     const then = [...this.writes.values()].map(writeOp);
-    return (await this.bounds.call((call) => this.kv.txn({ if: guards, then }, call))).succeeded;
+    return (await this.scope.call((call) => this.kv.txn({ if: compares, then }, call))).succeeded;
   }
 
   private get pinned(): boolean {
@@ -309,10 +314,10 @@ class Attempt {
   }
 
   private checkOpen(): void {
-    if (this.over) throw new TypeError("an STM transaction can only be used while its function is running");
+    if (this.isClosed) throw new TypeError("an STM transaction can only be used while its function is running");
   }
 
-  private guards(): Compare[] {
+  private compares(): Compare[] {
     const keys = [...this.keys.values()].map(({ key, found }) => cmp.modRevision(key).equal(found?.modRevision ?? 0n));
     const next = (this.snapshot ?? 0n) + 1n;
     switch (this.isolation) {
@@ -321,19 +326,19 @@ class Attempt {
       case "repeatable-reads":
         return keys;
       case "serializable":
-        return [...keys, ...this.newcomers(next)];
+        return [...keys, ...this.newKeyCompares(next)];
       case "serializable-snapshot":
-        return [...keys, ...this.newcomers(next), ...this.unread(next)];
+        return [...keys, ...this.newKeyCompares(next), ...this.blindWriteCompares(next)];
     }
   }
 
   /** Returns compares that detect new keys in the ranges read. Per-key compares cover changes and deletes of the existing keys. */
-  private newcomers(next: bigint): Compare[] {
+  private newKeyCompares(next: bigint): Compare[] {
     return [...this.ranges.values()].map((range) => cmp.modRevision(range).less(next));
   }
 
   /** Returns compares for keys that are written but were not read. A transaction without reads has no snapshot to conflict with. */
-  private unread(next: bigint): Compare[] {
+  private blindWriteCompares(next: bigint): Compare[] {
     if (this.snapshot === undefined) return [];
     const blind = [...this.writes].filter(([id]) => !this.keys.has(id));
     return blind.map(([, { key }]) => cmp.modRevision(key).less(next));
@@ -354,7 +359,7 @@ class Attempt {
   private async fetch(range: KeyRange, revision?: bigint): Promise<RangeResult<Bytes>> {
     try {
       const at = revision === undefined ? {} : { revision };
-      return await this.bounds.call((call) => this.kv.list(range, { ...at, ...call }));
+      return await this.scope.call((call) => this.kv.list(range, { ...at, ...call }));
     } catch (error) {
       this.stale ||= isEtcdError(error, "Compacted");
       throw error;
@@ -372,7 +377,8 @@ function isInRange(range: KeyRange, key: Bytes): boolean {
 }
 
 function rangeInterval(range: KeyRange): Interval {
-  if (typeof range === "string" || range instanceof Uint8Array) return intervalOf(keyBytes(range), new Uint8Array());
+  if (typeof range === "string" || range instanceof Uint8Array)
+    return rangeToInterval(keyBytes(range), new Uint8Array());
   return rangeObjectInterval(range, keyBytes);
 }
 

@@ -152,21 +152,21 @@ export async function* endpoints(
     switch (step.kind) {
       case "snapshot":
         found.clear();
-        for (const { key, value } of step.kvs.values()) enter(found, key, value);
+        for (const { key, value } of step.kvs.values()) setEndpoint(found, key, value);
         break;
       case "delta":
         if (step.events.length === 0) continue;
-        for (const event of step.events) take(found, event);
+        for (const event of step.events) applyEvent(found, event);
         break;
     }
     yield [...found.values()].toSorted((a, b) => (a.key < b.key ? -1 : 1));
   }
 }
 
-function take(found: Map<string, ServiceEndpoint>, event: WatchEvent<string>): void {
+function applyEvent(found: Map<string, ServiceEndpoint>, event: WatchEvent<string>): void {
   switch (event.type) {
     case "put":
-      enter(found, event.kv.key, event.kv.value);
+      setEndpoint(found, event.kv.key, event.kv.value);
       return;
     case "delete":
       found.delete(event.key);
@@ -174,7 +174,7 @@ function take(found: Map<string, ServiceEndpoint>, event: WatchEvent<string>): v
   }
 }
 
-function enter(found: Map<string, ServiceEndpoint>, key: string, value: string): void {
+function setEndpoint(found: Map<string, ServiceEndpoint>, key: string, value: string): void {
   const endpoint = parseEndpoint(value);
   if (endpoint === undefined) found.delete(key);
   else found.set(key, { key, ...endpoint });

@@ -85,9 +85,9 @@ class Resolution {
       for await (const found of endpoints(this.client, this.service, { signal })) {
         if (signal.aborted) return;
         const addresses = found.map(({ addr }) => ({ addresses: [subchannel(addr)] }));
-        const taken = this.listener(experimental.statusOrFromValue(addresses), {}, null, "");
+        const accepted = this.listener(experimental.statusOrFromValue(addresses), {}, null, "");
         // Given no addresses and no error, some load-balancing policies make calls wait forever.
-        if (!taken && addresses.length === 0) this.fail(`${this.service} has no endpoints`);
+        if (!accepted && addresses.length === 0) this.fail(`${this.service} has no endpoints`);
       }
     } catch (error) {
       failure = error;

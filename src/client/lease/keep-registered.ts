@@ -5,7 +5,7 @@
 import { Code } from "../../../proto/status.js";
 import { onAbort, sleep } from "../../base/abort.js";
 import { optionNames } from "../../base/option-names.js";
-import { internalsOf } from "../../base/view-internals.js";
+import { getViewInternals } from "../../base/view-internals.js";
 import { type Bytes, type Key, keyBytes, valueBytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Kv } from "../client-types.js";
@@ -63,7 +63,7 @@ export async function keepRegistered(
 ): Promise<Registration> {
   known.checkArguments(options);
   known.check(options, client);
-  const registration = new KeptRegistration(client, { key, value }, options);
+  const registration = new KeyRegistration(client, { key, value }, options);
   await registration.begin();
   return registration;
 }
@@ -75,7 +75,7 @@ interface Waiter {
   reject(error: unknown): void;
 }
 
-class KeptRegistration implements Registration {
+class KeyRegistration implements Registration {
   readonly key: Key;
   private readonly client: Kv<unknown>;
   private readonly options: RegistrationOptions;
@@ -111,10 +111,10 @@ class KeptRegistration implements Registration {
 
   async begin(): Promise<void> {
     const { signal } = this.options;
-    if (signal?.aborted === true) throw givenUp(signal.reason);
+    if (signal?.aborted === true) throw abortedError(signal.reason);
     const unlink = signal === undefined ? (): void => {} : onAbort(signal, () => this.stop(signal.reason));
     try {
-      await this.settle();
+      await this.register();
     } catch (error) {
       unlink();
       await this.withdraw();
@@ -153,9 +153,9 @@ class KeptRegistration implements Registration {
       await this.idle();
       if (this.closer.signal.aborted) break;
       try {
-        await this.settle();
+        await this.register();
       } catch (error) {
-        if (passing(error)) await sleep(Math.random() * pauseMs, this.closer.signal);
+        if (isRetryable(error)) await sleep(Math.random() * pauseMs, this.closer.signal);
         else this.stop(error);
       }
     }
@@ -177,10 +177,10 @@ class KeptRegistration implements Registration {
   }
 
   /** Grants a lease if necessary and puts the latest value. The put is idempotent. */
-  private async settle(): Promise<void> {
+  private async register(): Promise<void> {
     const call = this.call();
     if (this.held === undefined || this.held.signal.aborted) {
-      this.held = await internalsOf<Leases>(this.client).leases.grant(this.options.ttl ?? ttlDefault, call);
+      this.held = await getViewInternals<Leases>(this.client).leases.grant(this.options.ttl ?? ttlDefault, call);
     }
     const { held, version } = this;
     await this.client.as(bytes).put(this.key, this.value, { ...call, lease: held, retry: "idempotent" });
@@ -214,13 +214,13 @@ class KeptRegistration implements Registration {
   }
 }
 
-function givenUp(cause: unknown): EtcdError {
+function abortedError(cause: unknown): EtcdError {
   const facts = { code: "Aborted", grpcStatus: Code.CANCELLED, outcome: "not-applied", cause } as const;
   return new EtcdError("registration: aborted by the caller", facts);
 }
 
 /** Whether a retry may succeed. False after a permanent rejection or once the client is closed. */
-function passing(error: unknown): boolean {
+function isRetryable(error: unknown): boolean {
   if (!isEtcdError(error) || error.code === "ClientClosed") return false;
   return error.retryable || error.code === "LeaseLost" || error.code === "LeaseNotFound";
 }

@@ -11,16 +11,16 @@
  */
 import { status } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
-import { throwIfAborted } from "../../base/stacks.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
 import { timerMsMax } from "../../base/timers.js";
 import type { Calls } from "../calls/call.js";
 import { leaseMethods } from "../calls/methods.js";
 import type { CallOptions } from "../calls/options.js";
-import { ownBytes, sizeOf } from "../convert.js";
+import { copyBytes, toSafeNumber } from "../convert.js";
 import { publishLeaseLost } from "../diagnostics.js";
 import { EtcdError, isEtcdError, LeaseLostError, type LeaseLostReason } from "../errors.js";
 import { withJson } from "../json-form.js";
-import { onLeaseNotFound } from "./bound-writes.js";
+import { onLeaseNotFound } from "./leased-writes.js";
 import { keepAliveOnce, type RenewalHandle, type Renewals } from "./renewals.js";
 import { randomLeaseId } from "./ttl.js";
 import type { Lease, LeaseInfo, LeaseState, Leases } from "./types.js";
@@ -47,7 +47,7 @@ export class ClientLeases implements Leases {
   async attach(id: bigint, options: CallOptions = {}): Promise<Lease> {
     const { response, sentAtMs } = await keepAliveOnce(this.calls, this.renewals, id, options);
     if (response.TTL <= 0n) throw leaseNotFound();
-    return this.hold({ id, ttl: sizeOf(response.TTL), sentAtMs }, true);
+    return this.hold({ id, ttl: toSafeNumber(response.TTL), sentAtMs }, true);
   }
 
   async list(options: CallOptions = {}): Promise<bigint[]> {
@@ -62,8 +62,8 @@ export class ClientLeases implements Leases {
     const request = { ID: id, keys: options.keys ?? false };
     const reply = await this.calls.unary(leaseMethods.leaseTimeToLive, request, options);
     if (reply.TTL < 0n) return undefined;
-    const [ttl, grantedTtl] = [sizeOf(reply.TTL), sizeOf(reply.grantedTTL)];
-    return withJson({ id, ttl, grantedTtl, keys: reply.keys.map(ownBytes) });
+    const [ttl, grantedTtl] = [toSafeNumber(reply.TTL), toSafeNumber(reply.grantedTTL)];
+    return withJson({ id, ttl, grantedTtl, keys: reply.keys.map(copyBytes) });
   }
 
   async revoke(id: bigint, options: CallOptions = {}): Promise<void> {
@@ -88,13 +88,13 @@ export class ClientLeases implements Leases {
     try {
       const request = { ID: id, TTL: BigInt(ttlSeconds) };
       const { response, sentAtMs } = await this.calls.timed(leaseMethods.leaseGrant, request, { ...options, retry });
-      return { id: response.ID, ttl: sizeOf(response.TTL), sentAtMs };
+      return { id: response.ID, ttl: toSafeNumber(response.TTL), sentAtMs };
     } catch (error) {
       // LeaseExist refers to this call's own lease only if the client chose the ID and the grant was retried.
       if (!own || !isEtcdError(error, "LeaseExist") || error.attempts < 2) throw error;
       const { response, sentAtMs } = await keepAliveOnce(this.calls, this.renewals, id, options);
       if (response.TTL <= 0n) throw error;
-      return { id, ttl: sizeOf(response.TTL), sentAtMs };
+      return { id, ttl: toSafeNumber(response.TTL), sentAtMs };
     }
   }
 
@@ -161,12 +161,12 @@ class HeldLease implements Lease {
 
   /** Checks the clock, because the deadline may have passed before the timer fires. */
   get signal(): AbortSignal {
-    if (!this.over && this.leftMs() < 1) this.runOut();
+    if (!this.isLost && this.leftMs() < 1) this.expire();
     return this.controller.signal;
   }
 
   get state(): LeaseState {
-    if (this.over || this.leftMs() < 1) return "lost";
+    if (this.isLost || this.leftMs() < 1) return "lost";
     return this.suspectSinceMs === undefined ? "held" : "suspect";
   }
 
@@ -178,7 +178,7 @@ class HeldLease implements Lease {
     throwIfAborted(this.signal);
     const { calls, renewals } = this.parts;
     const { response, sentAtMs } = await keepAliveOnce(calls, renewals, this.id, options);
-    this.renewed(sizeOf(response.TTL), sentAtMs);
+    this.renewed(toSafeNumber(response.TTL), sentAtMs);
     throwIfAborted(this.signal);
     return this.ttl;
   }
@@ -193,7 +193,7 @@ class HeldLease implements Lease {
       await this.parts.leases.revoke(this.id, options);
     } catch (error) {
       if (isEtcdError(error, "LeaseNotFound")) this.lose("revoked");
-      else if (isEtcdError(error) && error.outcome === "unknown") this.doubt();
+      else if (isEtcdError(error) && error.outcome === "unknown") this.markSuspect();
       throw error;
     }
     this.lose("revoked");
@@ -218,7 +218,7 @@ class HeldLease implements Lease {
 
   /** Marks the lease as lost, permanently. */
   lose(reason: LeaseLostReason): void {
-    if (this.over) return;
+    if (this.isLost) return;
     clearTimeout(this.timer);
     this.release();
     const error = new LeaseLostError(this.id, reason, this.lastFailure);
@@ -227,7 +227,7 @@ class HeldLease implements Lease {
     this.settleLost(error);
   }
 
-  private get over(): boolean {
+  private get isLost(): boolean {
     return this.controller.signal.aborted;
   }
 
@@ -235,7 +235,7 @@ class HeldLease implements Lease {
     const { renewals } = this.parts;
     const times = { ttlMs: granted.ttl * 1000, sentAtMs: granted.sentAtMs };
     this.renewal = renewals.addGranted(granted.id, times, {
-      onAnswer: (response, sentAtMs) => this.renewed(sizeOf(response.TTL), sentAtMs),
+      onResponse: (response, sentAtMs) => this.renewed(toSafeNumber(response.TTL), sentAtMs),
       onFailure: (error) => {
         this.lastFailure = error;
       },
@@ -246,15 +246,15 @@ class HeldLease implements Lease {
   }
 
   /** Marks the lease as suspect until a later renewal is acknowledged. Renews immediately if keep-alive is on. */
-  private doubt(): void {
+  private markSuspect(): void {
     this.suspectSinceMs = this.nowMs();
     this.renewal?.now();
   }
 
   /** Handles a renewal response. A TTL of 0 before the deadline means that the lease was revoked. */
   private renewed(ttlSeconds: number, sentAtMs: number): void {
-    if (this.over) return;
-    if (this.leftMs() < 1) return this.runOut();
+    if (this.isLost) return;
+    if (this.leftMs() < 1) return this.expire();
     if (ttlSeconds <= 0) return this.lose("revoked");
     this.ttl = ttlSeconds;
     if (this.suspectSinceMs !== undefined && sentAtMs >= this.suspectSinceMs) this.suspectSinceMs = undefined;
@@ -273,10 +273,10 @@ class HeldLease implements Lease {
   /** Rearms the timer if it fired early or was capped at `timerMsMax`. */
   private onTimer(): void {
     if (this.leftMs() >= 1) return this.arm();
-    this.runOut();
+    this.expire();
   }
 
-  private runOut(): void {
+  private expire(): void {
     this.lose(this.renewal === undefined ? "expired" : "unreachable");
   }
 

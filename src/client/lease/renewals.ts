@@ -6,14 +6,14 @@
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort } from "../../base/abort.js";
-import { thrownHere } from "../../base/stacks.js";
+import { withCurrentStack } from "../../base/stack-traces.js";
 import { timerMsMax } from "../../base/timers.js";
 import { Attempts } from "../calls/attempts.js";
 import type { Calls } from "../calls/call.js";
 import { streamMethods } from "../calls/methods.js";
 import type { CallOptions } from "../calls/options.js";
 import { CallScope } from "../calls/scope.js";
-import { sizeOf } from "../convert.js";
+import { toSafeNumber } from "../convert.js";
 import { EtcdError, isEtcdError, LeaseLostError } from "../errors.js";
 import { known } from "../option-names.js";
 import type { MonotonicClock } from "../options.js";
@@ -21,13 +21,13 @@ import type { Endpoint } from "../transport/endpoints.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
 
 /** Bounds of the renewal timeout, which is shorter for short TTLs and backs off when every endpoint times out. */
-const answerMs = { max: 3_000, min: 500 };
+const responseTimeoutMs = { max: 3_000, min: 500 };
 /** Delay after an error that an immediate retry would not fix, such as a revoked permission. */
 const pauseAfterRefusalMs = 1_000;
 
 export interface RenewalListener {
   /** `sentAtMs` is the request's send time, which is the earliest that the server can have restarted the TTL. */
-  onAnswer(response: LeaseKeepAliveResponse, sentAtMs: number): void;
+  onResponse(response: LeaseKeepAliveResponse, sentAtMs: number): void;
   /** Called with an EtcdError, including the endpoint, when the stream fails. Renewal continues on a new stream. */
   onFailure(error: unknown): void;
   /** Called if a renewal is more than a third of the TTL overdue, which means that the process was suspended. */
@@ -39,7 +39,7 @@ type KeepAliveDuplex = Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 /** A gRPC stream and its pending renewals by lease ID. Responses arrive in request order. */
 interface RenewalStream {
   readonly duplex: KeepAliveDuplex;
-  readonly asked: Map<bigint, { readonly renewal: Renewal; readonly sentAtMs: number }[]>;
+  readonly pending: Map<bigint, { readonly renewal: Renewal; readonly sentAtMs: number }[]>;
   /** The reason, if the client abandoned the stream. */
   abandonedFor: TransportError | undefined;
 }
@@ -77,8 +77,8 @@ export class Renewals {
 
   /** Renews `id` immediately and then after every third of its TTL, until stopped. */
   add(id: bigint, listener: RenewalListener): RenewalHandle {
-    const renewal = newRenewal(id, answerMs.max, listener);
-    const handle = this.enter(renewal);
+    const renewal = newRenewal(id, responseTimeoutMs.max, listener);
+    const handle = this.register(renewal);
     handle.now();
     return handle;
   }
@@ -86,17 +86,17 @@ export class Renewals {
   /** Like `add`, but the first renewal is sent a third of the TTL after `sentAtMs`. */
   addGranted(id: bigint, granted: { ttlMs: number; sentAtMs: number }, listener: RenewalListener): RenewalHandle {
     const renewal = newRenewal(id, granted.ttlMs, listener);
-    const handle = this.enter(renewal);
+    const handle = this.register(renewal);
     this.schedule(renewal, granted.sentAtMs);
     return handle;
   }
 
   async close(): Promise<void> {
-    for (const renewal of this.renewals) this.leave(renewal);
+    for (const renewal of this.renewals) this.unregister(renewal);
     await Promise.all(this.runs);
   }
 
-  private enter(renewal: Renewal): RenewalHandle {
+  private register(renewal: Renewal): RenewalHandle {
     this.renewals.add(renewal);
     if (this.idle === undefined) {
       this.idle = new AbortController();
@@ -106,10 +106,10 @@ export class Renewals {
     const now = (): void => {
       if (this.renewals.has(renewal) && !renewal.inFlight) this.send(renewal);
     };
-    return { now, stop: () => this.leave(renewal) };
+    return { now, stop: () => this.unregister(renewal) };
   }
 
-  private leave(renewal: Renewal): void {
+  private unregister(renewal: Renewal): void {
     clearTimeout(renewal.timer);
     this.renewals.delete(renewal);
     if (this.renewals.size > 0) return;
@@ -129,7 +129,7 @@ export class Renewals {
           await this.renewUntilRefused(scope);
         } catch (error) {
           if (scope.signal.aborted) return;
-          this.tell(error);
+          this.notifyFailure(error);
           await scope.sleep(pauseAfterRefusalMs);
         }
       }
@@ -147,7 +147,7 @@ export class Renewals {
         const duplex = await this.calls.duplex(streamMethods.leaseKeepAlive, attempts, endpoint);
         const outcome = await this.serve(duplex, endpoint, {
           signal: scope.signal,
-          onAnswer: (response) => {
+          onResponse: (response) => {
             attempts.succeeded(endpoint, response);
             attempts = this.begin(scope);
           },
@@ -155,13 +155,14 @@ export class Renewals {
         if (outcome === "broken") throw unavailable("the server ended the keepalive stream");
       } catch (error) {
         // A retry may still succeed. If none does in time, this error becomes the cause of the lease's loss.
-        if (error instanceof TransportError && !scope.signal.aborted) this.tell(passingFailure(endpoint, error));
+        if (error instanceof TransportError && !scope.signal.aborted)
+          this.notifyFailure(transientError(endpoint, error));
         await attempts.recover(endpoint, error);
       }
     }
   }
 
-  private tell(failure: unknown): void {
+  private notifyFailure(failure: unknown): void {
     for (const { listener } of this.renewals) listener.onFailure(failure);
   }
 
@@ -173,16 +174,16 @@ export class Renewals {
   private async serve(
     duplex: KeepAliveDuplex,
     endpoint: Endpoint,
-    { signal, onAnswer }: { signal: AbortSignal; onAnswer: (response: LeaseKeepAliveResponse) => void },
+    { signal, onResponse }: { signal: AbortSignal; onResponse: (response: LeaseKeepAliveResponse) => void },
   ): Promise<"broken" | "leader elsewhere"> {
-    const stream: RenewalStream = { duplex, asked: new Map(), abandonedFor: undefined };
+    const stream: RenewalStream = { duplex, pending: new Map(), abandonedFor: undefined };
     try {
       // While the stream was opening, the last lease may have been removed and another run started.
       if (!signal.aborted) this.attached(stream);
       for await (const response of duplex) {
-        onAnswer(response);
-        this.answered(response, stream);
-        if (stream.asked.size === 0 && this.leaderElsewhere(endpoint)) return "leader elsewhere";
+        onResponse(response);
+        this.handleResponse(response, stream);
+        if (stream.pending.size === 0 && this.leaderElsewhere(endpoint)) return "leader elsewhere";
       }
       return "broken";
     } catch (error) {
@@ -209,7 +210,7 @@ export class Renewals {
   private detached(stream: RenewalStream): void {
     if (this.stream === stream) this.stream = undefined;
     stream.duplex.cancel();
-    for (const { renewal } of [...stream.asked.values()].flat()) {
+    for (const { renewal } of [...stream.pending.values()].flat()) {
       renewal.inFlight = false;
       if (this.renewals.has(renewal)) this.send(renewal);
     }
@@ -222,12 +223,12 @@ export class Renewals {
     if (stream === undefined) return;
     renewal.inFlight = true;
     const { id } = renewal;
-    const asked = { renewal, sentAtMs: this.calls.context.settings.clock.now() };
-    const others = stream.asked.get(id);
-    if (others === undefined) stream.asked.set(id, [asked]);
-    else others.push(asked);
+    const pending = { renewal, sentAtMs: this.calls.context.settings.clock.now() };
+    const others = stream.pending.get(id);
+    if (others === undefined) stream.pending.set(id, [pending]);
+    else others.push(pending);
     stream.duplex.write({ ID: id });
-    const waitMs = this.patienceMs(renewal);
+    const waitMs = this.renewalTimeoutMs(renewal);
     renewal.timer = setTimeout(() => {
       if (stream.abandonedFor === undefined) this.lateStreams++;
       stream.abandonedFor ??= unavailable(`lease renewal timed out after ${Math.round(waitMs)} ms`);
@@ -239,25 +240,25 @@ export class Renewals {
    * Returns the renewal timeout. It doubles after each round in which every endpoint timed out, because the client's link is then the
    * likely bottleneck and responses are queued behind other data such as watch events.
    */
-  private patienceMs({ ttlMs }: Renewal): number {
+  private renewalTimeoutMs({ ttlMs }: Renewal): number {
     const rounds = Math.floor(this.lateStreams / Math.max(1, this.calls.context.endpoints.size));
-    const ms = Math.max(answerMs.min, Math.min(answerMs.max, ttlMs / 3)) * 2 ** rounds;
-    return Math.min(ms, Math.max(answerMs.min, ttlMs));
+    const ms = Math.max(responseTimeoutMs.min, Math.min(responseTimeoutMs.max, ttlMs / 3)) * 2 ** rounds;
+    return Math.min(ms, Math.max(responseTimeoutMs.min, ttlMs));
   }
 
-  private answered(response: LeaseKeepAliveResponse, stream: RenewalStream): void {
+  private handleResponse(response: LeaseKeepAliveResponse, stream: RenewalStream): void {
     this.lateStreams = 0;
-    const asked = stream.asked.get(response.ID);
-    const first = asked?.shift();
-    if (asked?.length === 0) stream.asked.delete(response.ID);
+    const pending = stream.pending.get(response.ID);
+    const first = pending?.shift();
+    if (pending?.length === 0) stream.pending.delete(response.ID);
     if (first === undefined || !this.renewals.has(first.renewal)) return;
     const { renewal, sentAtMs } = first;
     renewal.inFlight = false;
     clearTimeout(renewal.timer);
-    renewal.ttlMs = sizeOf(response.TTL) * 1000;
+    renewal.ttlMs = toSafeNumber(response.TTL) * 1000;
     // A TTL of 0 means that the lease does not exist.
     if (renewal.ttlMs > 0) this.schedule(renewal, sentAtMs);
-    renewal.listener.onAnswer(response, sentAtMs);
+    renewal.listener.onResponse(response, sentAtMs);
   }
 
   private schedule(renewal: Renewal, sentAtMs: number): void {
@@ -281,7 +282,7 @@ function unavailable(message: string): TransportError {
   return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: true });
 }
 
-function passingFailure({ name }: Endpoint, cause: TransportError): EtcdError {
+function transientError({ name }: Endpoint, cause: TransportError): EtcdError {
   return new EtcdError(`${name}: ${cause.message}`, {
     code: cause.sent ? "ConnectionLost" : "ConnectFailed",
     grpcStatus: cause.grpcStatus,
@@ -299,7 +300,7 @@ export interface Renewed {
 }
 
 /** Maximum responses buffered for a slow consumer. They arrive a third of a TTL apart, and only the latest matters. */
-const answersMax = 1_024;
+const bufferedResponsesMax = 1_024;
 
 /** Renews any lease once, whether or not this client holds it. A response with TTL 0 means that the lease does not exist. */
 export async function keepAliveOnce(
@@ -314,7 +315,7 @@ export async function keepAliveOnce(
 }
 
 /** Keeps renewing a lease and yields each response, until the lease is revoked or expires. `timeoutMs` applies to the first response. */
-export async function* keepAliveAnswers(
+export async function* keepAliveResponses(
   calls: Calls,
   renewals: Renewals,
   id: bigint,
@@ -332,16 +333,16 @@ async function* renewing(
   options: CallOptions,
 ): AsyncGenerator<Renewed> {
   const { settings, closing } = calls.context;
-  const inbox = new Inbox<Renewed>(answersMax);
+  const inbox = new Inbox<Renewed>(bufferedResponsesMax);
   const timeoutMs = options.timeoutMs ?? settings.timeoutMs;
   let lastFailure: unknown;
-  const firstAnswer = new Deadline(settings.clock, () => inbox.fail(notAnswered(timeoutMs, lastFailure)));
-  firstAnswer.set(settings.clock.now() + timeoutMs);
+  const firstResponse = new Deadline(settings.clock, () => inbox.fail(renewalTimedOut(timeoutMs, lastFailure)));
+  firstResponse.set(settings.clock.now() + timeoutMs);
   const expiry = new Deadline(settings.clock, () => inbox.fail(new LeaseLostError(id, "unreachable", lastFailure)));
   const listener: RenewalListener = {
-    onAnswer: (response, sentAtMs) => {
-      firstAnswer.clear();
-      expiry.set(sentAtMs + sizeOf(response.TTL) * 1000);
+    onResponse: (response, sentAtMs) => {
+      firstResponse.clear();
+      expiry.set(sentAtMs + toSafeNumber(response.TTL) * 1000);
       inbox.push({ response, sentAtMs });
     },
     onFailure: (error) => {
@@ -358,7 +359,7 @@ async function* renewing(
     yield* inbox;
   } finally {
     handle.stop();
-    firstAnswer.clear();
+    firstResponse.clear();
     expiry.clear();
     unstop();
     link.dispose();
@@ -388,7 +389,7 @@ class Deadline {
   }
 }
 
-function notAnswered(timeoutMs: number, cause: unknown): EtcdError {
+function renewalTimedOut(timeoutMs: number, cause: unknown): EtcdError {
   return new EtcdError(`lease renewal timed out after ${timeoutMs} ms`, {
     code: "TimedOut",
     grpcStatus: Code.DEADLINE_EXCEEDED,
@@ -442,7 +443,7 @@ export class Inbox<T> implements AsyncIterable<T> {
       const next = this.items.shift();
       if (next !== undefined) yield next;
       else if (this.ending === "end") return;
-      else if (this.ending !== undefined) throw thrownHere(this.ending.error);
+      else if (this.ending !== undefined) throw withCurrentStack(this.ending.error);
       else {
         await new Promise<void>((resolve) => {
           this.wake = resolve;

@@ -44,7 +44,7 @@ interface TtlWrite {
  * Runs a write with one lease per TTL. `write` returns the TTLs whose leases it attached keys to. `timeoutMs` covers all calls together. If
  * the write's outcome is unknown, its leases are neither revoked nor reused, since the write may still be applied.
  */
-export async function underTtls<T>(
+export async function writeWithTtls<T>(
   calls: Calls,
   { called, ttls, options, spareLeases }: TtlWrite,
   write: (leaseFor: LeaseFor, options: CallOptions) => Promise<{ readonly done: T; readonly used: Ttls }>,

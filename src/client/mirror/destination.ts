@@ -67,7 +67,7 @@ export class Destination {
   }
 
   /** Periodically writes the checkpoint while idle, so that it does not fall behind the source's compaction revision. */
-  async note(position: Position): Promise<void> {
+  async checkpointIfDue(position: Position): Promise<void> {
     const { checkpoint, checkpointIntervalMs = 60_000 } = this.options;
     if (checkpoint === undefined || performance.now() - this.writtenAtMs < checkpointIntervalMs) return;
     await this.write([], position);
@@ -77,7 +77,7 @@ export class Destination {
   private async writeGuarded(key: Key, operations: readonly Op[], position: Position): Promise<void> {
     const checkpoint: Checkpoint = { ...position, of: this.of, step: `${this.run}/${++this.steps}` };
     const put = op.put(key, encodeCheckpoint(checkpoint));
-    const result = await this.persistently(() =>
+    const result = await this.withRetries(() =>
       this.kv.txn(
         {
           if: [cmp.modRevision(key).equal(this.modRevision)],
@@ -91,7 +91,7 @@ export class Destination {
     this.writtenAtMs = performance.now();
   }
 
-  private async persistently<T>(attempt: () => Promise<T>): Promise<T> {
+  private async withRetries<T>(attempt: () => Promise<T>): Promise<T> {
     const { maxDisconnectedMs = Number.POSITIVE_INFINITY, signal } = this.options;
     const startMs = performance.now();
     for (;;) {
@@ -119,10 +119,10 @@ async function pause(signal: AbortSignal | undefined): Promise<void> {
 }
 
 /** Handles a failed compare. If the stored checkpoint is the one being written, an earlier attempt was applied. */
-function ownRevision(result: TxnResult<Op[], readonly [Op<"range">], Bytes>, meant: Checkpoint): bigint {
+function ownRevision(result: TxnResult<Op[], readonly [Op<"range">], Bytes>, expected: Checkpoint): bigint {
   if (result.succeeded) return result.header.revision;
   const current = result.results[0].kvs[0];
-  if (current !== undefined && decodeCheckpoint(current.value).step === meant.step) return current.modRevision;
+  if (current !== undefined && decodeCheckpoint(current.value).step === expected.step) return current.modRevision;
   throw new ConflictError("another mirror has modified the checkpoint", current);
 }
 
@@ -140,11 +140,11 @@ export interface Position {
 export interface CopiedPut {
   readonly key: Bytes;
   readonly revision: bigint;
-  /** The digest of the value (see `digestOf`). */
+  /** The digest of the value (see `valueDigest`). */
   readonly digest: string;
 }
 
-export function digestOf(value: Bytes): string {
+export function valueDigest(value: Bytes): string {
   return createHash("sha256").update(value).digest("base64");
 }
 
@@ -202,7 +202,7 @@ export interface Sides {
 }
 
 /** The result of comparing one key. `key` is the destination key, and `after` is the source key to resume after. */
-export type Finding =
+export type KeyDiff =
   | { readonly kind: "same"; readonly after: Bytes }
   | { readonly kind: "put"; readonly key: Bytes; readonly value: Bytes; readonly after: Bytes }
   /** The key does not exist at the source. */
@@ -211,14 +211,14 @@ export type Finding =
 interface BasePage {
   /** The source revision, which is the same for all pages. */
   readonly revision: bigint;
-  readonly findings: readonly Finding[];
+  readonly diffs: readonly KeyDiff[];
 }
 
 /**
  * Scans the source and the destination in key order and yields their differences, one source page at a time and at least once. If `resume`
  * is given, continues after `resume.after` at `resume.revision`. Rejects with a CompactedError if the revision has been compacted.
  */
-export async function* compare(
+export async function* diffRange(
   sides: Sides,
   resume: { readonly revision: bigint; readonly after: Bytes } | undefined,
 ): AsyncGenerator<BasePage> {
@@ -226,30 +226,30 @@ export async function* compare(
   const call = signal === undefined ? {} : { signal };
   const pinned = resume === undefined ? call : { ...call, revision: resume.revision };
   const after = resume === undefined || resume.after.length === 0 ? undefined : resume.after;
-  const target = after === undefined ? undefined : moved(after, prefix, toPrefix);
-  await using there = new Cursor(to.scan(rest(toPrefix, target), call)[Symbol.asyncIterator]());
+  const target = after === undefined ? undefined : toDestinationKey(after, prefix, toPrefix);
+  await using destinationCursor = new Cursor(to.scan(remainingRange(toPrefix, target), call)[Symbol.asyncIterator]());
   let revision = 0n;
-  for await (const page of from.scan(rest(prefix, after), pinned).pages()) {
+  for await (const page of from.scan(remainingRange(prefix, after), pinned).pages()) {
     revision = page.revision;
-    const findings: Finding[] = [];
+    const diffs: KeyDiff[] = [];
     for (const kv of page.kvs) {
-      const key = moved(kv.keyBytes, prefix, toPrefix);
-      for (const extra of await there.before(key)) findings.push({ kind: "extra", key: extra });
-      const same = await there.takeSame(key, kv.value);
-      const place = { after: kv.keyBytes };
-      findings.push(same ? { kind: "same", ...place } : { kind: "put", key, value: kv.value, ...place });
+      const key = toDestinationKey(kv.keyBytes, prefix, toPrefix);
+      for (const extra of await destinationCursor.before(key)) diffs.push({ kind: "extra", key: extra });
+      const same = await destinationCursor.takeSame(key, kv.value);
+      const resumePoint = { after: kv.keyBytes };
+      diffs.push(same ? { kind: "same", ...resumePoint } : { kind: "put", key, value: kv.value, ...resumePoint });
     }
-    yield { revision, findings };
+    yield { revision, diffs };
   }
-  const left = await there.before(undefined);
-  yield { revision, findings: left.map((key) => ({ kind: "extra", key })) };
+  const left = await destinationCursor.before(undefined);
+  yield { revision, diffs: left.map((key) => ({ kind: "extra", key })) };
 }
 
 /** Iterates over the destination's keys in order. */
 class Cursor implements AsyncDisposable {
   private readonly kvs: AsyncIterator<KeyValue<Bytes>>;
   private current: KeyValue<Bytes> | undefined;
-  private over = false;
+  private isDone = false;
 
   constructor(kvs: AsyncIterator<KeyValue<Bytes>>) {
     this.kvs = kvs;
@@ -280,21 +280,21 @@ class Cursor implements AsyncDisposable {
   }
 
   private async peek(): Promise<KeyValue<Bytes> | undefined> {
-    if (this.current !== undefined || this.over) return this.current;
+    if (this.current !== undefined || this.isDone) return this.current;
     const step = await this.kvs.next();
-    if (step.done === true) this.over = true;
+    if (step.done === true) this.isDone = true;
     else this.current = step.value;
     return this.current;
   }
 }
 
 /** Maps a source key to its destination key. Key order is preserved, since all keys share the prefix. */
-export function moved(key: Bytes, prefix: Bytes, toPrefix: Bytes): Bytes {
+export function toDestinationKey(key: Bytes, prefix: Bytes, toPrefix: Bytes): Bytes {
   return Buffer.concat([toPrefix, key.subarray(prefix.length)]);
 }
 
 /** Returns the range of keys with the prefix, starting after `after` if it is given. */
-export function rest(prefix: Bytes, after: Bytes | undefined): KeyRange {
+export function remainingRange(prefix: Bytes, after: Bytes | undefined): KeyRange {
   if (after === undefined) return prefix.length === 0 ? { all: true } : { prefix };
   const from = Buffer.concat([after, Uint8Array.of(0)]);
   const to = prefixEnd(prefix);

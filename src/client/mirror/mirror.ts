@@ -18,13 +18,13 @@ import {
 } from "../index.js";
 import {
   type CopiedPut,
-  compare,
   Destination,
-  digestOf,
-  type Finding,
-  moved,
+  diffRange,
+  type KeyDiff,
   type Position,
   type Sides,
+  toDestinationKey,
+  valueDigest,
 } from "./destination.js";
 import type { MirrorOptions, MirrorProgress } from "./types.js";
 
@@ -43,7 +43,7 @@ const known = optionNames<MirrorOptions>()("mirror()", [
 ]);
 
 /** A client or a namespace. */
-type Anywhere = Pick<Kv<unknown>, "as">;
+type KvSource = Pick<Kv<unknown>, "as">;
 
 /**
  * Replicates the keys under a prefix. First copies them at a single revision, writing only the keys that differ at the destination. Then
@@ -59,8 +59,8 @@ type Anywhere = Pick<Kv<unknown>, "as">;
  * writing the destination are passed on.
  */
 export async function* mirror(
-  from: Anywhere,
-  to: Anywhere,
+  from: KvSource,
+  to: KvSource,
   options: MirrorOptions = {},
 ): AsyncGenerator<MirrorProgress, void, undefined> {
   known.check(options, from);
@@ -151,7 +151,7 @@ class Mirror {
     const { from, signal } = this.sides;
     try {
       const kv = await from.get(last.key, { revision: last.revision, ...(signal === undefined ? {} : { signal }) });
-      return kv?.modRevision === last.revision && digestOf(kv.value) === last.digest;
+      return kv?.modRevision === last.revision && valueDigest(kv.value) === last.digest;
     } catch (error) {
       if (isEtcdError(error, "Compacted")) return true;
       throw error;
@@ -169,11 +169,11 @@ class Mirror {
   /** Performs the initial copy, resuming from `begun` if it is given. */
   private async *copy(begun: Position | undefined): AsyncGenerator<MirrorProgress, Position, undefined> {
     const resume = begun?.after === undefined ? undefined : { revision: begun.revision, after: begun.after };
-    const place = { after: resume?.after ?? nothingYet };
+    const resumePoint = { after: resume?.after ?? nothingYet };
     let position: Position = { revision: begun?.revision ?? 0n };
-    for await (const { revision, findings } of compare(this.sides, resume)) {
+    for await (const { revision, diffs } of diffRange(this.sides, resume)) {
       position = { revision };
-      for (const step of this.packed(findings, revision, place)) await this.write(step);
+      for (const step of this.packSteps(diffs, revision, resumePoint)) await this.write(step);
       yield this.progress("base", revision);
     }
     await this.write({ operations: [], position });
@@ -193,47 +193,47 @@ class Mirror {
     for await (const batch of watch) {
       for (const events of byRevision(batch.events)) {
         for (const step of this.split(events)) await this.write(step);
-        yield this.progress("follow", revisionOf(events));
+        yield this.progress("follow", groupRevision(events));
       }
       if (batch.events.length > 0) continue;
-      await this.destination.note({ revision: batch.revision, last: this.last });
+      await this.destination.checkpointIfDue({ revision: batch.revision, last: this.last });
       yield this.progress("follow", batch.revision);
     }
   }
 
-  /** Packs the required writes into as few transactions as possible, and advances `place`. */
-  private *packed(findings: readonly Finding[], revision: bigint, place: { after: Bytes }): Generator<Step> {
+  /** Packs the required writes into as few transactions as possible, and advances `resumePoint`. */
+  private *packSteps(diffs: readonly KeyDiff[], revision: bigint, resumePoint: { after: Bytes }): Generator<Step> {
     const batch = new Batch(this.options);
-    for (const finding of findings) {
-      const operation = this.operationFor(finding);
+    for (const diff of diffs) {
+      const operation = this.operationFor(diff);
       if (operation !== undefined) {
-        if (!batch.fits(operation)) yield { operations: batch.take(), position: { revision, ...place } };
+        if (!batch.fits(operation)) yield { operations: batch.take(), position: { revision, ...resumePoint } };
         batch.add(operation);
       }
-      if (finding.kind !== "extra") place.after = finding.after;
+      if (diff.kind !== "extra") resumePoint.after = diff.after;
     }
-    if (batch.length > 0) yield { operations: batch.take(), position: { revision, ...place } };
+    if (batch.length > 0) yield { operations: batch.take(), position: { revision, ...resumePoint } };
   }
 
-  private operationFor(finding: Finding): Op | undefined {
-    switch (finding.kind) {
+  private operationFor(diff: KeyDiff): Op | undefined {
+    switch (diff.kind) {
       case "same":
         this.counts.unchanged++;
         return undefined;
       case "put":
-        return this.put(finding.key, finding.value);
+        return this.put(diff.key, diff.value);
       case "extra":
-        if (this.options.extraKeys !== "delete" || this.isCheckpoint(finding.key)) return undefined;
-        return op.delete(finding.key);
+        if (this.options.extraKeys !== "delete" || this.isCheckpoint(diff.key)) return undefined;
+        return op.delete(diff.key);
     }
   }
 
   /** Yields the steps for one revision: a single transaction if it fits. */
   private *split(events: readonly WatchEvent<Bytes>[]): Generator<Step> {
-    const revision = revisionOf(events);
+    const revision = groupRevision(events);
     const batch = new Batch(this.options);
     for (const event of events) {
-      const operation = this.operationOf(event);
+      const operation = this.eventToOperation(event);
       if (!batch.fits(operation))
         yield { operations: batch.take(), position: { revision: revision - 1n, last: this.last } };
       batch.add(operation);
@@ -242,13 +242,13 @@ class Mirror {
     yield { operations: batch.take(), position: { revision, last: this.last } };
   }
 
-  private operationOf(event: WatchEvent<Bytes>): Op {
+  private eventToOperation(event: WatchEvent<Bytes>): Op {
     const { prefix, toPrefix } = this.sides;
     switch (event.type) {
       case "put":
-        return this.put(moved(event.kv.keyBytes, prefix, toPrefix), event.kv.value);
+        return this.put(toDestinationKey(event.kv.keyBytes, prefix, toPrefix), event.kv.value);
       case "delete":
-        return op.delete(moved(event.keyBytes, prefix, toPrefix));
+        return op.delete(toDestinationKey(event.keyBytes, prefix, toPrefix));
     }
   }
 
@@ -291,12 +291,14 @@ class Batch {
 
   fits(operation: Op): boolean {
     if (this.operations.length === 0) return true;
-    return this.operations.length < this.operationsMax && this.sizeBytes + weight(operation) <= this.bytesMax;
+    return (
+      this.operations.length < this.operationsMax && this.sizeBytes + estimateSizeBytes(operation) <= this.bytesMax
+    );
   }
 
   add(operation: Op): void {
     this.operations.push(operation);
-    this.sizeBytes += weight(operation);
+    this.sizeBytes += estimateSizeBytes(operation);
   }
 
   take(): readonly Op[] {
@@ -308,13 +310,13 @@ class Batch {
 }
 
 /** Estimates the encoded size in bytes, including framing. */
-function weight(operation: Op): number {
+function estimateSizeBytes(operation: Op): number {
   const frameBytes = 24;
   switch (operation.kind) {
     case "put":
-      return frameBytes + lengthOf(operation.key) + lengthOf(operation.value ?? "");
+      return frameBytes + byteLength(operation.key) + byteLength(operation.value ?? "");
     case "delete":
-      return frameBytes + (isKey(operation.range) ? lengthOf(operation.range) : 0);
+      return frameBytes + (isKey(operation.range) ? byteLength(operation.range) : 0);
     case "range":
     case "txn":
       return frameBytes;
@@ -325,7 +327,7 @@ function isKey(range: KeyRange): range is Key {
   return typeof range === "string" || range instanceof Uint8Array;
 }
 
-function lengthOf(key: Key): number {
+function byteLength(key: Key): number {
   return typeof key === "string" ? Buffer.byteLength(key) : key.length;
 }
 
@@ -334,21 +336,21 @@ function unfinished(position: Position | undefined): Position | undefined {
   return position?.after === undefined ? undefined : position;
 }
 
-function modRevisionOf(event: WatchEvent<Bytes>): bigint {
+function eventRevision(event: WatchEvent<Bytes>): bigint {
   return event.type === "put" ? event.kv.modRevision : event.modRevision;
 }
 
-function revisionOf(events: readonly WatchEvent<Bytes>[]): bigint {
+function groupRevision(events: readonly WatchEvent<Bytes>[]): bigint {
   const [first] = events;
   if (first === undefined) throw new RangeError("a revision must have at least one event");
-  return modRevisionOf(first);
+  return eventRevision(first);
 }
 
 function lastPut(events: readonly WatchEvent<Bytes>[]): CopiedPut | undefined {
   const last = events.findLast(({ type }) => type === "put");
   if (last?.type !== "put") return undefined;
   const { keyBytes: key, modRevision: revision, value } = last.kv;
-  return { key, revision, digest: digestOf(value) };
+  return { key, revision, digest: valueDigest(value) };
 }
 
 /** Groups events by revision. The input must be sorted by revision. */
@@ -356,8 +358,8 @@ function byRevision(events: readonly WatchEvent<Bytes>[]): WatchEvent<Bytes>[][]
   const groups: WatchEvent<Bytes>[][] = [];
   let revision = -1n;
   for (const event of events) {
-    if (modRevisionOf(event) !== revision) groups.push([]);
-    revision = modRevisionOf(event);
+    if (eventRevision(event) !== revision) groups.push([]);
+    revision = eventRevision(event);
     groups.at(-1)?.push(event);
   }
   return groups;

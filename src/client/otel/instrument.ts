@@ -48,20 +48,20 @@ const scope = "litecd";
 export function instrument(options: InstrumentOptions = {}): Disposable {
   known.check(options);
   const spans = new CallSpans(options.tracer ?? trace.getTracer(scope));
-  const numbers = new CallMetrics(options.meter ?? metrics.getMeter(scope));
+  const callMetrics = new CallMetrics(options.meter ?? metrics.getMeter(scope));
   const listening = [
     observe("litecd:call:start", (message) => spans.started(message)),
     observe("litecd:call:attempt", (message) => {
       spans.attempted(message);
-      numbers.attempted(message);
+      callMetrics.attempted(message);
     }),
     observe("litecd:call:end", (message) => {
       spans.ended(message);
-      numbers.ended(message);
+      callMetrics.ended(message);
     }),
-    observe("litecd:watch:resume", () => numbers.watchResumed()),
-    observe("litecd:lease:lost", (message) => numbers.leaseLost(message)),
-    observe("litecd:connection", (message) => numbers.connection(message)),
+    observe("litecd:watch:resume", () => callMetrics.watchResumed()),
+    observe("litecd:lease:lost", (message) => callMetrics.leaseLost(message)),
+    observe("litecd:connection", (message) => callMetrics.connection(message)),
   ];
   return {
     [Symbol.dispose]: () => {

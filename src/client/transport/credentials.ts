@@ -27,7 +27,7 @@ const renewalWaitMsMax = 1_000;
 export class Credentials {
   private readonly auth: PasswordAuth | TokenAuth | undefined;
   private readonly login: PasswordLogin;
-  private held: string | undefined;
+  private cached: string | undefined;
   private fetching: Promise<string> | undefined;
   private renewal: Promise<void> | undefined;
   private renewableAtMs = Number.NEGATIVE_INFINITY;
@@ -51,19 +51,19 @@ export class Credentials {
 
   /** The cached token, if any. Does not fetch one. */
   get current(): string | undefined {
-    return this.held === noToken ? undefined : this.held;
+    return this.cached === noToken ? undefined : this.cached;
   }
 
   /** Returns the token to send, undefined if none is needed, or a promise while the token is being fetched. */
   token(): string | undefined | Promise<string | undefined> {
     if (this.auth === undefined) return undefined;
     if (this.renewal !== undefined) return this.renewal.then(() => this.token());
-    return this.held === undefined ? this.fetchOnce(this.auth) : this.current;
+    return this.cached === undefined ? this.fetchOnce(this.auth) : this.current;
   }
 
   /** Discards a rejected token, unless it has already been replaced. */
-  drop(refused: string | undefined): void {
-    if (this.current === refused) this.held = undefined;
+  drop(rejected: string | undefined): void {
+    if (this.current === rejected) this.cached = undefined;
   }
 
   /** Whether etcd may stall requests that carry this token, and a new token can be fetched. */
@@ -75,8 +75,8 @@ export class Credentials {
    * Replaces a token after a request that carried it got no response. etcd stalls a request until its Raft index reaches the token's index,
    * which may never happen after a restore from a backup. Keeps the old token if no new one can be fetched. Never rejects.
    */
-  async renew(unanswered: string | undefined): Promise<void> {
-    if (this.auth === undefined || unanswered !== this.current || !this.isRenewable(unanswered)) return;
+  async renew(stalledToken: string | undefined): Promise<void> {
+    if (this.auth === undefined || stalledToken !== this.current || !this.isRenewable(stalledToken)) return;
     if (this.fetching === undefined && performance.now() >= this.renewableAtMs) {
       this.renewableAtMs = Number.POSITIVE_INFINITY;
       const ended = new AbortController();
@@ -85,7 +85,7 @@ export class Credentials {
         ended.abort();
       };
       this.renewal = sleep(renewalWaitMsMax, ended.signal).then(() => (this.renewal = undefined));
-      // `fetchAndTell` publishes the error.
+      // `fetchAndPublish` publishes the error.
       this.fetchOnce(this.auth).then(
         () => end(renewalPauseMs.afterSuccess),
         () => end(renewalPauseMs.afterFailure),
@@ -96,19 +96,19 @@ export class Credentials {
 
   /** Performs one login for all waiting calls. Rejects if the login fails, and the next call tries again. */
   private async fetchOnce(auth: PasswordAuth | TokenAuth): Promise<string | undefined> {
-    this.fetching ??= this.fetchAndTell(auth).finally(() => {
+    this.fetching ??= this.fetchAndPublish(auth).finally(() => {
       this.fetching = undefined;
     });
     const token = await this.fetching;
     return token === noToken ? undefined : token;
   }
 
-  private async fetchAndTell(auth: PasswordAuth | TokenAuth): Promise<string> {
+  private async fetchAndPublish(auth: PasswordAuth | TokenAuth): Promise<string> {
     const startedMs = performance.now();
     try {
-      this.held = await this.fetch(auth);
+      this.cached = await this.fetch(auth);
       publishToken({ durationMs: performance.now() - startedMs, error: undefined });
-      return this.held;
+      return this.cached;
     } catch (error) {
       publishToken({ durationMs: performance.now() - startedMs, error });
       throw error;
@@ -117,8 +117,8 @@ export class Credentials {
 
   /** Resolves with `noToken` if authentication is disabled. Once it is enabled, the next call is rejected and triggers a login. */
   private async fetch(auth: PasswordAuth | TokenAuth): Promise<string> {
-    if (!("username" in auth)) return provided(auth.token);
-    const password = await provided(auth.password);
+    if (!("username" in auth)) return resolveProvider(auth.token);
+    const password = await resolveProvider(auth.password);
     try {
       return await this.login({ name: auth.username, password });
     } catch (error) {
@@ -129,7 +129,7 @@ export class Credentials {
 }
 
 /** Resolves a password or token provider. The error message omits the provider's own error, which may contain a secret. */
-async function provided(provider: Provider<string>): Promise<string> {
+async function resolveProvider(provider: Provider<string>): Promise<string> {
   if (typeof provider === "string") return provider;
   try {
     return await provider();
@@ -144,17 +144,17 @@ async function provided(provider: Provider<string>): Promise<string> {
 }
 
 /** Time without a response after which a read that has no deadline gets a new token. */
-const unansweredMsMax = 5_000;
+const stalledMsMax = 5_000;
 
 /** A stalled read was cancelled, and can be retried with a new token. */
-export class HeldRead extends TransportError {
+export class StalledReadError extends TransportError {
   constructor() {
     super("the server did not respond to a read", { grpcStatus: Code.UNAVAILABLE, sent: true });
   }
 }
 
-/** Sends a read, and renews the token while there is no response. Rejects with a `HeldRead` once a new token is available. */
-export async function unlessHeld<Res>(
+/** Sends a read, and renews the token while there is no response. Rejects with a `StalledReadError` once a new token is available. */
+export async function sendWithStallCheck<Res>(
   credentials: Credentials,
   wire: WireCall,
   send: (wire: WireCall) => Promise<Res>,
@@ -164,7 +164,7 @@ export async function unlessHeld<Res>(
   const link = linkSignals(over.signal, wire.signal);
   const renewUntilReplaced = async (): Promise<void> => {
     do {
-      await sleep(unansweredMsMax, link.signal);
+      await sleep(stalledMsMax, link.signal);
       if (link.signal.aborted) return;
       await credentials.renew(token);
     } while (credentials.current === token);
@@ -174,7 +174,7 @@ export async function unlessHeld<Res>(
   try {
     return await send({ ...wire, signal: link.signal });
   } catch (error) {
-    throw over.signal.aborted ? new HeldRead() : error;
+    throw over.signal.aborted ? new StalledReadError() : error;
   } finally {
     over.abort();
     link.dispose();

@@ -8,8 +8,8 @@ import { connect, isIP, type Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../../base/abort.js";
 import { ClientConnection } from "../../http2/client.js";
-import type { EndpointUrl } from "./endpoint-forms.js";
-import type { SocketConnector } from "./socket.js";
+import type { EndpointUrl } from "./endpoint-urls.js";
+import type { SocketConnector } from "./socket-connector.js";
 import { TransportError } from "./transport.js";
 
 /** Delay before the next address is tried in parallel (Happy Eyeballs, RFC 8305). */
@@ -24,34 +24,34 @@ const portDefault = 443;
 const headerListBytesMax = 64 * 1024;
 
 /** An established HTTP/2 connection. */
-export interface Dialled {
+export interface DialResult {
   readonly http2: ClientConnection;
   readonly socket: Socket;
   /** The raw socket under TLS, or `socket` itself without TLS. It counts bytes as soon as they arrive. */
   readonly wire: Socket;
 }
 
-interface Dialling {
+interface DialOptions {
   readonly connector: SocketConnector;
   readonly signal: AbortSignal;
   /** Called on GOAWAY: the server accepts no more requests on the connection. */
-  onLeave(http2: ClientConnection, reason: string): void;
+  onGoAway(http2: ClientConnection, reason: string): void;
   onClose(http2: ClientConnection): void;
 }
 
-type Place = { readonly path: string } | { readonly host: string; readonly port: number };
+type DialAddress = { readonly path: string } | { readonly host: string; readonly port: number };
 
 /** Connects to the endpoint. Rejects with a TransportError, or with the signal's reason. */
-export async function dial(url: EndpointUrl, dialling: Dialling): Promise<Dialled> {
-  const { signal } = dialling;
+export async function dial(url: EndpointUrl, options: DialOptions): Promise<DialResult> {
+  const { signal } = options;
   const decided = new AbortController();
-  const given = linkSignals(signal, decided.signal);
-  let opening: Promise<Dialled> | undefined;
+  const linked = linkSignals(signal, decided.signal);
+  let opening: Promise<DialResult> | undefined;
   try {
     // A DNS lookup cannot be cancelled, and a handshake may not notice that its socket was destroyed.
-    const places = await unlessAborted(signal, placesOf(url));
-    const openAt = (place: Place): Promise<Dialled> => open(place, dialling, given.signal);
-    opening = firstOf(places, openAt, decided.signal);
+    const candidates = await unlessAborted(signal, resolveAddresses(url));
+    const openAt = (candidate: DialAddress): Promise<DialResult> => open(candidate, options, linked.signal);
+    opening = raceConnections(candidates, openAt, decided.signal);
     return await unlessAborted(signal, opening);
   } catch (error) {
     opening?.then(({ http2 }) => http2.destroy(), ignored);
@@ -59,7 +59,7 @@ export async function dial(url: EndpointUrl, dialling: Dialling): Promise<Dialle
     throw unreachable(error);
   } finally {
     decided.abort();
-    given.dispose();
+    linked.dispose();
   }
 }
 
@@ -72,13 +72,13 @@ function unreachable(cause: unknown): TransportError {
 
 function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
-    const undo = onAbort(signal, () => reject(signal.reason));
-    work.then(resolve, reject).finally(undo);
+    const unsubscribe = onAbort(signal, () => reject(signal.reason));
+    work.then(resolve, reject).finally(unsubscribe);
   });
 }
 
 /** Resolves the host on every dial, since a member may have restarted with a different address. */
-async function placesOf({ target, host }: EndpointUrl): Promise<readonly Place[]> {
+async function resolveAddresses({ target, host }: EndpointUrl): Promise<readonly DialAddress[]> {
   const path = /^unix:(.*)$/s.exec(target)?.[1];
   if (path !== undefined) return [{ path }];
   const port = Number(/:(\d+)$/.exec(target)?.[1] ?? portDefault);
@@ -90,66 +90,66 @@ async function placesOf({ target, host }: EndpointUrl): Promise<readonly Place[]
  * Returns the first connection to succeed. Each attempt starts shortly after the previous one, or as soon as that one fails. If all fail,
  * rejects with the first attempt's error.
  */
-async function firstOf(
-  places: readonly Place[],
-  openAt: (place: Place) => Promise<Dialled>,
+async function raceConnections(
+  candidates: readonly DialAddress[],
+  openAt: (candidate: DialAddress) => Promise<DialResult>,
   decided: AbortSignal,
-): Promise<Dialled> {
+): Promise<DialResult> {
   let previous: Promise<unknown> | undefined;
-  const lines = places.map((place, index) => {
-    const turn = previous && Promise.race([previous, sleep(index * nextAddressMs, decided)]);
-    const line = Promise.resolve(turn).then(() => openAt(place));
-    previous = line.catch(() => undefined);
-    return line;
+  const attempts = candidates.map((candidate, index) => {
+    const delay = previous && Promise.race([previous, sleep(index * nextAddressMs, decided)]);
+    const connecting = Promise.resolve(delay).then(() => openAt(candidate));
+    previous = connecting.catch(() => undefined);
+    return connecting;
   });
-  const [first] = lines;
-  const winner = await Promise.any(lines).catch(() => first);
+  const [first] = attempts;
+  const winner = await Promise.any(attempts).catch(() => first);
   if (winner === undefined) throw new Error("the host has no address");
   // Close any other connection that was established at the same time.
-  for (const line of lines) line.then((other) => other === winner || other.http2.destroy(), ignored);
+  for (const connecting of attempts) connecting.then((other) => other === winner || other.http2.destroy(), ignored);
   return winner;
 }
 
 const ignored = (): void => {};
 
-async function open(place: Place, dialling: Dialling, signal: AbortSignal): Promise<Dialled> {
+async function open(candidate: DialAddress, options: DialOptions, signal: AbortSignal): Promise<DialResult> {
   signal.throwIfAborted();
-  const { connector } = dialling;
+  const { connector } = options;
   const attempt = connector.attempt();
   let plain: Socket | undefined;
-  const undo = onAbort(signal, () => plain?.destroy());
+  const unsubscribe = onAbort(signal, () => plain?.destroy());
   try {
     await attempt.begin();
     signal.throwIfAborted();
-    plain = connect({ ...place, noDelay: true }).on("error", ignored);
+    plain = connect({ ...candidate, noDelay: true }).on("error", ignored);
     await once(plain, "connect");
     const socket = await attempt.open(plain);
     const below = plain;
     // Closing a TLS socket does not close the underlying socket.
     if (socket !== below) socket.once("close", () => below.destroy());
-    const http2 = await greeted(socket, dialling);
+    const http2 = await http2Handshake(socket, options);
     connector.connected();
     return { http2, socket, wire: below };
   } catch (error) {
     plain?.destroy();
-    throw (signal.aborted ? undefined : await connector.trouble()) ?? error;
+    throw (signal.aborted ? undefined : await connector.diagnosis()) ?? error;
   } finally {
-    undo();
+    unsubscribe();
     attempt.end();
   }
 }
 
-function greeted(socket: Socket, dialling: Dialling): Promise<ClientConnection> {
+function http2Handshake(socket: Socket, options: DialOptions): Promise<ClientConnection> {
   return new Promise((resolve, reject) => {
     const http2 = new ClientConnection(socket, {
       streamWindowBytes,
       connectionWindowBytes,
       headerListBytesMax,
-      onGreeting: () => resolve(http2),
-      onLeave: (reason) => dialling.onLeave(http2, reason),
+      onFirstSettings: () => resolve(http2),
+      onGoAway: (reason) => options.onGoAway(http2, reason),
       onClose: (failure = "it closed the connection") => {
         reject(new Error(`the server does not speak HTTP/2: ${failure}`));
-        dialling.onClose(http2);
+        options.onClose(http2);
       },
     });
   });

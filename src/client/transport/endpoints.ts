@@ -3,13 +3,13 @@ import { Code } from "../../../proto/status.js";
 import type { Target } from "../calls/options.js";
 import { EtcdError } from "../errors.js";
 import { endpointList, type Settings } from "../options.js";
-import { discover, srvEndpoint, withoutSecrets } from "./endpoint-forms.js";
+import { discover, parseSrvEndpoint, withoutSecrets } from "./endpoint-urls.js";
 import type { Connection, ConnectionEvent, Transport } from "./transport.js";
 
 /** How long an endpoint is deprioritized after a failure. */
 const coolDownMs = 5_000;
 /** Minimum interval between background SRV lookups. */
-const lookUpPauseMs = 5_000;
+const lookupIntervalMs = 5_000;
 
 /** The criteria for `pick`. */
 export interface Preference {
@@ -44,16 +44,16 @@ export class Endpoints {
   private readonly others = new Map<string, Endpoint>();
   /** Endpoints that were removed from the list but still have calls in flight. */
   private readonly retiring = new Set<Endpoint>();
-  private turn = Math.floor(Math.random() * 1_000);
+  private roundRobinIndex = Math.floor(Math.random() * 1_000);
   /** The endpoint last picked with the "same" policy. */
-  private steady: Endpoint | undefined;
-  private lookUp: { readonly atMs: number; readonly done: Promise<void>; failure: Error | undefined } | undefined;
+  private sticky: Endpoint | undefined;
+  private lookup: { readonly atMs: number; readonly done: Promise<void>; failure: Error | undefined } | undefined;
 
   constructor(settings: Settings, transport: Transport, listener: EndpointsListener) {
     this.settings = settings;
     this.transport = transport;
     this.listener = listener;
-    this.take(settings.endpoints);
+    this.configure(settings.endpoints);
   }
 
   names(): readonly string[] {
@@ -70,7 +70,7 @@ export class Endpoints {
 
   /** Replaces the list. New calls use it immediately. On removed endpoints, calls in flight finish and streams are cancelled soon after. */
   replace(names: string | readonly string[]): void {
-    this.take(endpointList(names));
+    this.configure(endpointList(names));
     this.listener.onList(this.names());
   }
 
@@ -80,12 +80,12 @@ export class Endpoints {
   }
 
   /** Returns the error for an endpoint of a different cluster, or undefined if the endpoint can be used. */
-  reasonAgainst(endpoint: Endpoint): EtcdError | undefined {
+  wrongClusterError(endpoint: Endpoint): EtcdError | undefined {
     return this.isForeign(endpoint) ? wrongCluster(endpoint, this.clusterId) : undefined;
   }
 
   /** Returns the cluster that most endpoints belong to, the first in the list on a tie. Returns undefined if no endpoint has responded. */
-  prevailing(): { readonly clusterId: bigint; readonly count: number } | undefined {
+  majorityCluster(): { readonly clusterId: bigint; readonly count: number } | undefined {
     let best: { clusterId: bigint; count: number } | undefined;
     for (const { clusterId } of this.list) {
       if (clusterId === undefined) continue;
@@ -96,22 +96,22 @@ export class Endpoints {
   }
 
   /** Returns undefined if the list is known, or else a promise that resolves when the SRV lookup succeeds or fails. Never rejects. */
-  lookedUp(): Promise<void> | undefined {
+  pendingLookup(): Promise<void> | undefined {
     if (this.list.length > 0) return undefined;
-    const { lookUp } = this;
-    const fresh = lookUp !== undefined && (lookUp.failure === undefined || this.nowMs() - lookUp.atMs < 100);
-    return fresh ? lookUp.done : this.startLookUp();
+    const { lookup } = this;
+    const fresh = lookup !== undefined && (lookup.failure === undefined || this.nowMs() - lookup.atMs < 100);
+    return fresh ? lookup.done : this.startLookup();
   }
 
   /** Repeats the SRV lookup in the background, if the endpoints came from DNS. Called when all endpoints fail. */
-  lookAgain(): void {
-    const fromDns = this.given.some((name) => srvEndpoint(name) !== undefined);
-    if (fromDns && this.nowMs() - (this.lookUp?.atMs ?? 0) >= lookUpPauseMs) void this.startLookUp();
+  refreshFromDns(): void {
+    const fromDns = this.given.some((name) => parseSrvEndpoint(name) !== undefined);
+    if (fromDns && this.nowMs() - (this.lookup?.atMs ?? 0) >= lookupIntervalMs) void this.startLookup();
   }
 
   /** The SRV lookup error, if the list is empty because of one. */
-  get lookUpFailure(): Error | undefined {
-    return this.list.length === 0 ? this.lookUp?.failure : undefined;
+  get lookupFailure(): Error | undefined {
+    return this.list.length === 0 ? this.lookup?.failure : undefined;
   }
 
   /**
@@ -124,12 +124,12 @@ export class Endpoints {
     const [first] = this.list;
     if (first !== undefined && this.list.length === 1 && !this.isForeign(first)) return first;
     if (leader !== undefined) {
-      const match = this.list.find((endpoint) => endpoint.memberId === leader && this.isSound(endpoint, avoid));
+      const match = this.list.find((endpoint) => endpoint.memberId === leader && this.isUsable(endpoint, avoid));
       if (match !== undefined) return match;
     }
-    if (policy === "same" && this.steady !== undefined && this.isSound(this.steady, avoid)) return this.steady;
+    if (policy === "same" && this.sticky !== undefined && this.isUsable(this.sticky, avoid)) return this.sticky;
     const best = this.best(avoid, policy);
-    if (policy === "same") this.steady = best;
+    if (policy === "same") this.sticky = best;
     return best;
   }
 
@@ -138,7 +138,7 @@ export class Endpoints {
   }
 
   /** Returns the other endpoints that a call can use while this one is not connecting, best first. */
-  rivalsOf(endpoint: Endpoint, avoid: ReadonlySet<Endpoint>): readonly Endpoint[] {
+  alternativesTo(endpoint: Endpoint, avoid: ReadonlySet<Endpoint>): readonly Endpoint[] {
     return this.list
       .filter((other) => other !== endpoint && !avoid.has(other) && !this.isForeign(other))
       .toSorted((a, b) => this.rank(a, avoid) - this.rank(b, avoid));
@@ -153,49 +153,49 @@ export class Endpoints {
     for (const endpoint of [...this.list, ...this.others.values(), ...this.retiring]) endpoint.close();
   }
 
-  private take(names: readonly string[]): void {
+  private configure(names: readonly string[]): void {
     this.given = names;
-    this.lookUp = undefined;
-    const fromDns = names.some((name) => srvEndpoint(name) !== undefined);
-    this.settle(fromDns ? [] : names);
+    this.lookup = undefined;
+    const fromDns = names.some((name) => parseSrvEndpoint(name) !== undefined);
+    this.setList(fromDns ? [] : names);
   }
 
   /** Sets the list. Endpoints that remain in it keep their connections. */
-  private settle(names: readonly string[]): void {
+  private setList(names: readonly string[]): void {
     const old = new Map(this.list.map((endpoint) => [endpoint.name, endpoint]));
     this.list = names.map((name) => {
-      const kept = old.get(name);
+      const existing = old.get(name);
       old.delete(name);
-      return kept ?? this.make(name);
+      return existing ?? this.make(name);
     });
-    if (this.steady !== undefined && !this.list.includes(this.steady)) this.steady = undefined;
+    if (this.sticky !== undefined && !this.list.includes(this.sticky)) this.sticky = undefined;
     for (const gone of old.values()) {
       this.retiring.add(gone);
       gone.retire(() => this.retiring.delete(gone));
     }
   }
 
-  private startLookUp(): Promise<void> {
+  private startLookup(): Promise<void> {
     const { given } = this;
-    const lookUp = { atMs: this.nowMs(), failure: undefined as Error | undefined, done: Promise.resolve() };
-    lookUp.done = this.expand(given).then(
+    const lookup = { atMs: this.nowMs(), failure: undefined as Error | undefined, done: Promise.resolve() };
+    lookup.done = this.expand(given).then(
       (names) => {
         if (this.given !== given) return;
-        this.settle(names);
+        this.setList(names);
         this.listener.onList(this.names());
       },
       (error: unknown) => {
-        lookUp.failure = error instanceof Error ? error : new Error(String(error));
+        lookup.failure = error instanceof Error ? error : new Error(String(error));
       },
     );
-    this.lookUp = lookUp;
-    return lookUp.done;
+    this.lookup = lookup;
+    return lookup.done;
   }
 
   private async expand(given: readonly string[]): Promise<readonly string[]> {
     const { tls, resolveSrv } = this.settings;
     const lists = given.map(async (name) => {
-      const srv = srvEndpoint(name);
+      const srv = parseSrvEndpoint(name);
       if (srv === undefined) return [name];
       const accept = tls === undefined ? "all" : "tls";
       return discover(srv.domain, { service: srv.service, accept, ...(resolveSrv && { resolveSrv }) });
@@ -213,7 +213,7 @@ export class Endpoints {
   }
 
   /** Whether the endpoint is healthy and eligible. A preferred endpoint that passes is used without ranking the others. */
-  private isSound(endpoint: Endpoint, avoid: ReadonlySet<Endpoint> | undefined): boolean {
+  private isUsable(endpoint: Endpoint, avoid: ReadonlySet<Endpoint> | undefined): boolean {
     const isHealthy = endpoint.failure === undefined && !this.isRecent(endpoint.lateAtMs);
     return isHealthy && !this.isForeign(endpoint) && avoid?.has(endpoint) !== true;
   }
@@ -224,7 +224,7 @@ export class Endpoints {
    */
   private best(avoid: ReadonlySet<Endpoint> | undefined, policy: Preference["policy"]): Endpoint {
     const { list } = this;
-    const start = this.settings.routing === "pinned" ? 0 : this.turn++;
+    const start = this.settings.routing === "pinned" ? 0 : this.roundRobinIndex++;
     let best: Endpoint | undefined;
     let bestRank = Number.POSITIVE_INFINITY;
     for (let offset = 0; offset < list.length; offset++) {
@@ -236,7 +236,7 @@ export class Endpoints {
       best = endpoint;
       bestRank = rank;
     }
-    if (best === undefined) throw this.nothingToPick();
+    if (best === undefined) throw this.noEndpointError();
     return best;
   }
 
@@ -250,15 +250,15 @@ export class Endpoints {
     return atMs !== undefined && atMs > this.nowMs() - coolDownMs;
   }
 
-  private nothingToPick(): EtcdError {
+  private noEndpointError(): EtcdError {
     const [first] = this.list;
     return first === undefined
-      ? new EtcdError(`no endpoints available: ${this.lookUp?.failure?.message ?? "DNS has not responded"}`, {
+      ? new EtcdError(`no endpoints available: ${this.lookup?.failure?.message ?? "DNS has not responded"}`, {
           code: "ConnectFailed",
           grpcStatus: Code.UNAVAILABLE,
           outcome: "not-applied",
           retryable: true,
-          cause: this.lookUp?.failure,
+          cause: this.lookup?.failure,
         })
       : wrongCluster(first, this.clusterId);
   }
@@ -298,7 +298,7 @@ function distance(endpoint: Endpoint | undefined): number {
 export type Channel = "calls" | "streams";
 
 /** A stream whose reader can resume on another endpoint. */
-export interface Movable {
+export interface ResumableStream {
   /** Number of reads so far, used to detect an idle stream. */
   readonly reads: number;
   /** Cancels the stream, so that its reader resumes on another endpoint. */
@@ -338,11 +338,11 @@ export class Endpoint {
   /** When this endpoint was last slower than others to connect or respond. Cleared once it connects. */
   lateAtMs: number | undefined;
   /** Number of responses. An endpoint that is slow on one call may still be responding to others. */
-  answers = 0;
+  responseCount = 0;
   /** A #private field, because sent headers contain the auth token, which must not appear when a watch is printed. */
   readonly #connections = new Map<Channel, Connection>();
   private readonly busy = { calls: 0, streams: 0 };
-  private readonly movable = new Set<Movable>();
+  private readonly resumableStreams = new Set<ResumableStream>();
   private readonly members = new Set<bigint>();
   private readonly connect: (onConnection: (event: ConnectionEvent) => void) => Connection;
   private readonly onConnection: (endpoint: Endpoint, event: ConnectionEvent) => void;
@@ -400,12 +400,12 @@ export class Endpoint {
   }
 
   /** Registers a stream that `retire` may cancel. Returns a function that unregisters it. */
-  attach(stream: Movable): () => void {
+  attach(stream: ResumableStream): () => void {
     this.begin("streams");
-    this.movable.add(stream);
-    if (this.onGone !== undefined) endSoon(stream);
+    this.resumableStreams.add(stream);
+    if (this.onGone !== undefined) cancelWhenIdle(stream);
     return () => {
-      if (this.movable.delete(stream)) this.end("streams");
+      if (this.resumableStreams.delete(stream)) this.end("streams");
     };
   }
 
@@ -419,7 +419,7 @@ export class Endpoint {
       if (connection.isReady()) this.closeIdle(channel);
       else this.drop(channel, connection);
     }
-    for (const stream of this.movable) endSoon(stream);
+    for (const stream of this.resumableStreams) cancelWhenIdle(stream);
     this.checkGone();
   }
 
@@ -447,7 +447,7 @@ export class Endpoint {
 }
 
 /** Cancels the stream once it is idle for `quietMs`, or at the latest after `drainMsMax`. */
-function endSoon(stream: Movable): void {
+function cancelWhenIdle(stream: ResumableStream): void {
   let { reads } = stream;
   let waitedMs = 0;
   const timer = setInterval(() => {

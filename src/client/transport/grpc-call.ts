@@ -2,7 +2,7 @@
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import { after, type Timer } from "../../base/timers.js";
-import { encodingProblem, isGrpcContentType, MessageReader, statusIn } from "../../grpc/frames.js";
+import { encodingProblem, isGrpcContentType, MessageReader, parseStatus } from "../../grpc/frames.js";
 import type { FieldMap, Head } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
@@ -49,7 +49,7 @@ abstract class Call<Res> implements StreamListener {
 
   onResponse({ headers }: Head): void {
     const encoding = headers["grpc-encoding"];
-    this.status = statusIn(headers) ?? foreignAnswer(headers) ?? encodingProblem(encoding);
+    this.status = parseStatus(headers) ?? nonGrpcStatus(headers) ?? encodingProblem(encoding);
     this.reader = new MessageReader({ encoding, bytesMax: this.settings.bytesMax });
   }
 
@@ -60,14 +60,14 @@ abstract class Call<Res> implements StreamListener {
   }
 
   onEnd(trailers: FieldMap | undefined): void {
-    this.status ??= trailers && statusIn(trailers);
+    this.status ??= trailers && parseStatus(trailers);
     this.finish(this.status ?? { code: Code.INTERNAL, message: "the call ended without a status" });
     // The server may have responded before it read the whole request.
     if (!this.stream.isOver) this.stream.reset(errorCode.cancel);
   }
 
   onClose(failure: string | undefined): void {
-    const code = codeOfReset(this.stream.resetCode);
+    const code = grpcCodeForReset(this.stream.resetCode);
     // etcd resets a call at its deadline, and the reset can arrive before the local timer fires.
     if (code === Code.CANCELLED && performance.now() >= this.dueMs - deadlineEarlyMsMax) this.status ??= expired;
     this.finish(this.status ?? { code, message: `the call was interrupted: ${failure}` });
@@ -88,7 +88,7 @@ abstract class Call<Res> implements StreamListener {
       // Copy the bytes, or a decoded value would keep the whole receive buffer alive.
       return bytes === undefined ? undefined : this.settings.method.decode(Buffer.from(bytes));
     } catch (cause) {
-      if (cause instanceof WireError) throw failureOf(cause, "sent");
+      if (cause instanceof WireError) throw toTransportError(cause, "sent");
       const message = "failed to decode the response";
       throw new TransportError(message, { grpcStatus: Code.INTERNAL, sent: true, cause });
     }
@@ -96,7 +96,7 @@ abstract class Call<Res> implements StreamListener {
 
   private startDeadline(deadlineMs: number, leftMs: number): void {
     this.deadline = after(leftMs, () => {
-      const quietMs = performance.now() - this.stream.movedMs;
+      const quietMs = performance.now() - this.stream.lastActivityMs;
       if (this.settings.wire.isPatient === true && quietMs < deadlineMs)
         this.startDeadline(deadlineMs, deadlineMs - quietMs);
       else this.abandon(expired.code, expired.message);
@@ -116,13 +116,13 @@ abstract class Call<Res> implements StreamListener {
     this.unlisten?.();
     this.settings.onOver();
     if (status.code === Code.OK) this.ended(undefined);
-    else this.ended(failureOf(status, this.stream.isUnheard ? "unsent" : "sent"));
+    else this.ended(toTransportError(status, this.stream.isUnprocessed ? "unsent" : "sent"));
   }
 }
 
 export class UnaryCall<Res> extends Call<Res> {
   private readonly promise: Settle<Res>;
-  private answer: Res | undefined;
+  private response: Res | undefined;
 
   constructor(stream: Stream, settings: CallSettings<Res>, promise: Settle<Res>) {
     super(stream, settings);
@@ -130,10 +130,10 @@ export class UnaryCall<Res> extends Call<Res> {
   }
 
   override onData(chunk: Buffer): void {
-    if (this.answer !== undefined) return;
+    if (this.response !== undefined) return;
     this.reader?.push(chunk);
     try {
-      this.answer = this.take();
+      this.response = this.take();
     } catch (error) {
       this.promise.reject(error as TransportError);
       this.cancel();
@@ -142,8 +142,11 @@ export class UnaryCall<Res> extends Call<Res> {
 
   protected override ended(failure: TransportError | undefined): void {
     if (failure !== undefined) this.promise.reject(failure);
-    else if (this.answer !== undefined) this.promise.resolve(this.answer);
-    else this.promise.reject(failureOf({ code: Code.INTERNAL, message: "the call ended without a response" }, "sent"));
+    else if (this.response !== undefined) this.promise.resolve(this.response);
+    else
+      this.promise.reject(
+        toTransportError({ code: Code.INTERNAL, message: "the call ended without a response" }, "sent"),
+      );
   }
 }
 
@@ -152,20 +155,20 @@ const unreadBytesMax = 64 * 1024;
 
 /** A streaming call. Responses are decoded on demand, and breaking out of the loop cancels the call. */
 export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>, AsyncIterator<Res, undefined> {
-  private readonly frameOf: (request: Req) => Uint8Array;
+  private readonly encodeRequest: (request: Req) => Uint8Array;
   private waiting: Settle<IteratorResult<Res, undefined>> | undefined;
   private hasEnded = false;
   /** The error to throw at the end of the stream. Thrown only once, since an iterator that has thrown is finished. */
   private failure: TransportError | undefined;
 
-  /** `frameOf` throws a TransportError for a request that cannot be sent. */
-  constructor(stream: Stream, settings: CallSettings<Res>, frameOf: (request: Req) => Uint8Array) {
+  /** `encodeRequest` throws a TransportError for a request that cannot be sent. */
+  constructor(stream: Stream, settings: CallSettings<Res>, encodeRequest: (request: Req) => Uint8Array) {
     super(stream, settings);
-    this.frameOf = frameOf;
+    this.encodeRequest = encodeRequest;
   }
 
   write(request: Req): void {
-    this.stream.write(this.frameOf(request));
+    this.stream.write(this.encodeRequest(request));
   }
 
   end(): void {
@@ -175,7 +178,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
   next(): Promise<IteratorResult<Res, undefined>> {
     return new Promise((resolve, reject) => {
       this.waiting = { resolve, reject };
-      this.serve();
+      this.deliver();
       if (this.waiting !== undefined) this.stream.resume();
     });
   }
@@ -193,27 +196,27 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
 
   override onData(chunk: Buffer): void {
     this.reader?.push(chunk);
-    this.serve();
+    this.deliver();
     if (this.reader === undefined) return;
-    this.reader.keep();
-    if (this.waiting === undefined && this.reader.leftBytes >= unreadBytesMax) this.stream.pause();
+    this.reader.detach();
+    if (this.waiting === undefined && this.reader.bufferedBytes >= unreadBytesMax) this.stream.pause();
   }
 
   protected override ended(failure: TransportError | undefined): void {
     this.hasEnded = true;
     this.failure = failure;
-    this.serve();
+    this.deliver();
   }
 
   /** Settles a pending `next()` if a message or the end of the stream is available. */
-  private serve(): void {
+  private deliver(): void {
     const { waiting } = this;
     if (waiting === undefined) return;
     this.waiting = undefined;
     try {
       const value = this.take();
       if (value !== undefined) waiting.resolve({ done: false, value });
-      else if (this.hasEnded) this.tellEnd(waiting);
+      else if (this.hasEnded) this.deliverEnd(waiting);
       else this.waiting = waiting;
     } catch (error) {
       void this.return();
@@ -221,7 +224,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
     }
   }
 
-  private tellEnd({ resolve, reject }: Settle<IteratorResult<Res, undefined>>): void {
+  private deliverEnd({ resolve, reject }: Settle<IteratorResult<Res, undefined>>): void {
     const { failure } = this;
     this.failure = undefined;
     if (failure === undefined) resolve({ done: true, value: undefined });
@@ -229,7 +232,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
   }
 }
 
-function failureOf({ code, message }: WireStatus, request: "sent" | "unsent"): TransportError {
+function toTransportError({ code, message }: WireStatus, request: "sent" | "unsent"): TransportError {
   return new TransportError(message, { grpcStatus: code, sent: request === "sent" });
 }
 
@@ -246,7 +249,7 @@ const codesByHttpStatus: Readonly<Record<string, Code>> = {
 };
 
 /** Returns the status for a non-gRPC response, or undefined if the response is gRPC. */
-function foreignAnswer(headers: FieldMap): WireStatus | undefined {
+function nonGrpcStatus(headers: FieldMap): WireStatus | undefined {
   const { ":status": status = "", "content-type": type = "" } = headers;
   if (status === "200" && isGrpcContentType(type)) return undefined;
   const what = type === "" ? "" : ` and content type ${type}`;
@@ -257,7 +260,7 @@ function foreignAnswer(headers: FieldMap): WireStatus | undefined {
 }
 
 /** Maps an RST_STREAM error code to a gRPC status code. An undefined code means that the connection was lost. */
-function codeOfReset(code: number | undefined): Code {
+function grpcCodeForReset(code: number | undefined): Code {
   switch (code) {
     case undefined:
     case errorCode.refusedStream:

@@ -2,9 +2,9 @@
 import type { Socket } from "node:net";
 import { CallCredentials, ChannelCredentials, type ChannelOptions } from "@grpc/grpc-js";
 import { timerMsMax } from "../../base/timers.js";
-import type { EndpointUrl } from "./endpoint-forms.js";
+import type { EndpointUrl } from "./endpoint-urls.js";
 import { onSilence } from "./keep-alive.js";
-import type { SocketConnector } from "./socket.js";
+import type { SocketConnector } from "./socket-connector.js";
 import type { ConnectionSettings } from "./transport.js";
 
 /** Short, because calls have their own retry backoff. */
@@ -79,7 +79,7 @@ export class SocketCredentials extends ChannelCredentials {
   private watch(wire: Socket, socket: Socket): void {
     if (this.keepAlive === false) return;
     const { timeMs, timeoutMs } = this.keepAlive;
-    const isBusy = callsOn(socket);
+    const isBusy = trackCalls(socket);
     onSilence({ wire, isBusy }, timeMs + timeoutMs, () => {
       socket.destroy();
     });
@@ -87,7 +87,7 @@ export class SocketCredentials extends ChannelCredentials {
 }
 
 /** Returns a function that reports whether calls are in flight. grpc-js refs the socket for exactly that time. */
-function callsOn(socket: Socket): () => boolean {
+function trackCalls(socket: Socket): () => boolean {
   let hasCalls = false;
   const [ref, unref] = [socket.ref.bind(socket), socket.unref.bind(socket)];
   socket.ref = () => {

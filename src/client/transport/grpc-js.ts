@@ -12,9 +12,9 @@ import { Code } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import { timerMsMax } from "../../base/timers.js";
 import { publishConnection } from "../diagnostics.js";
-import { type EndpointUrl, parseEndpoint } from "./endpoint-forms.js";
+import { type EndpointUrl, parseEndpoint } from "./endpoint-urls.js";
 import { channelOptions, SocketCredentials } from "./grpc-js-channel.js";
-import { connectorFor, type SocketConnector } from "./socket.js";
+import { connectorFor, type SocketConnector } from "./socket-connector.js";
 import {
   type Connection,
   type ConnectionEvent,
@@ -94,8 +94,8 @@ class GrpcJsConnection implements Connection {
     const isOver = state === connectivityState.READY || state === connectivityState.TRANSIENT_FAILURE;
     if (isOver) this.attemptSinceMs = undefined;
     if (state === connectivityState.TRANSIENT_FAILURE) {
-      const trouble = await this.connector.trouble();
-      if (trouble !== undefined) throw trouble;
+      const diagnosis = await this.connector.diagnosis();
+      if (diagnosis !== undefined) throw diagnosis;
     }
     if (isOver) return true;
     if (!(await this.changed(signals))) this.abandonStuckAttempt();
@@ -105,15 +105,15 @@ class GrpcJsConnection implements Connection {
   /** Resolves with true when the channel's state changes, or with false if a signal aborts first. */
   private changed(signals: readonly (AbortSignal | undefined)[]): Promise<boolean> {
     return new Promise((resolve) => {
-      const undo: (() => void)[] = [];
+      const unsubscribes: (() => void)[] = [];
       const settle = (value: boolean): void => {
-        for (const each of undo) each();
+        for (const each of unsubscribes) each();
         this.waiting.delete(notice);
         resolve(value);
       };
       const notice = (): void => settle(true);
       this.waiting.add(notice);
-      for (const signal of signals) if (signal !== undefined) undo.push(onAbort(signal, () => settle(false)));
+      for (const signal of signals) if (signal !== undefined) unsubscribes.push(onAbort(signal, () => settle(false)));
     });
   }
 
@@ -123,7 +123,7 @@ class GrpcJsConnection implements Connection {
     const durationMs = performance.now() - this.attemptSinceMs;
     if (durationMs < this.settings.connectTimeoutMs - timerEarlyMsMax) return;
     this.attemptSinceMs = undefined;
-    this.tell({
+    this.emit({
       type: "failed",
       durationMs,
       cause: notSent(`connection timed out after ${Math.round(durationMs)} ms`),
@@ -150,7 +150,7 @@ class GrpcJsConnection implements Connection {
       (bytes) => method.decode(bytes),
       this.encode(method, request),
       this.metadata.get(call.metadata),
-      deadlineOf(call),
+      deadlineOption(call),
     );
     return messages(stream, call.signal);
   }
@@ -162,7 +162,7 @@ class GrpcJsConnection implements Connection {
       (request) => asBuffer(method.encode(request)),
       (bytes) => method.decode(bytes),
       this.metadata.get(call.metadata),
-      deadlineOf(call),
+      deadlineOption(call),
     );
     return new GrpcJsDuplex(stream, call.signal);
   }
@@ -173,7 +173,7 @@ class GrpcJsConnection implements Connection {
     const wasReady = this.isReady();
     this.state = connectivityState.SHUTDOWN;
     this.client.close();
-    if (wasReady) this.tell({ type: "disconnected" });
+    if (wasReady) this.emit({ type: "disconnected" });
     for (const notice of this.waiting) notice();
   }
 
@@ -199,16 +199,16 @@ class GrpcJsConnection implements Connection {
     const before = this.state;
     this.state = state;
     const durationMs = this.attemptSinceMs === undefined ? {} : { durationMs: performance.now() - this.attemptSinceMs };
-    if (before === connectivityState.READY) this.tell({ type: "disconnected" });
+    if (before === connectivityState.READY) this.emit({ type: "disconnected" });
     switch (state) {
       case connectivityState.READY:
         this.attemptSinceMs = undefined;
         this.connector.connected();
-        this.tell({ type: "connected", ...durationMs });
+        this.emit({ type: "connected", ...durationMs });
         break;
       case connectivityState.TRANSIENT_FAILURE:
         this.attemptSinceMs = undefined;
-        void this.tellFailure(durationMs);
+        void this.emitFailure(durationMs);
         break;
       case connectivityState.CONNECTING:
         this.attemptSinceMs ??= performance.now();
@@ -220,12 +220,12 @@ class GrpcJsConnection implements Connection {
     for (const notice of this.waiting) notice();
   }
 
-  private async tellFailure(duration: { durationMs?: number }): Promise<void> {
-    const cause = await this.connector.trouble();
-    this.tell({ type: "failed", ...duration, ...(cause === undefined ? {} : { cause }) });
+  private async emitFailure(duration: { durationMs?: number }): Promise<void> {
+    const cause = await this.connector.diagnosis();
+    this.emit({ type: "failed", ...duration, ...(cause === undefined ? {} : { cause }) });
   }
 
-  private tell(event: Omit<ConnectionEvent, "endpoint">): void {
+  private emit(event: Omit<ConnectionEvent, "endpoint">): void {
     const whole = { ...event, endpoint: this.endpoint };
     publishConnection(whole);
     this.settings.onConnection?.(whole);
@@ -247,7 +247,7 @@ type Listener = Parameters<ReturnType<Channel["createCall"]>["start"]>[1];
 type Status = Parameters<Listener["onReceiveStatus"]>[0];
 
 /** An encoded request with its metadata and call options. */
-interface Sending {
+interface EncodedRequest {
   readonly body: Uint8Array;
   readonly metadata: Metadata;
   readonly call: WireCall;
@@ -260,23 +260,29 @@ interface Sending {
 function channelUnary<Req, Res>(
   channel: Channel,
   method: Method<Req, Res>,
-  { body, metadata, call }: Sending,
+  { body, metadata, call }: EncodedRequest,
 ): Promise<Res> {
   return new Promise((resolve, reject) => {
-    const wire = channel.createCall(method.path, deadlineMsOf(call) ?? Number.POSITIVE_INFINITY, null, null, null);
+    const wire = channel.createCall(
+      method.path,
+      absoluteDeadlineMs(call) ?? Number.POSITIVE_INFINITY,
+      null,
+      null,
+      null,
+    );
     let unlisten: (() => void) | undefined;
-    let answer: Buffer | undefined;
+    let responseBytes: Buffer | undefined;
     wire.start(metadata, {
       onReceiveMetadata: () => {},
       onReceiveMessage: (bytes: Buffer) => {
-        answer = bytes;
+        responseBytes = bytes;
       },
       onReceiveStatus: (ended) => {
         unlisten?.();
         if (ended.code !== status.OK) return reject(transportError(ended));
-        if (answer === undefined) return reject(new TransportError("the call ended without a response", broken));
+        if (responseBytes === undefined) return reject(new TransportError("the call ended without a response", broken));
         try {
-          resolve(method.decode(answer));
+          resolve(method.decode(responseBytes));
         } catch (cause) {
           reject(new TransportError("failed to decode the response", { ...broken, cause }));
         }
@@ -294,7 +300,7 @@ function channelUnary<Req, Res>(
 function stubUnary<Req, Res>(
   client: Client,
   method: Method<Req, Res>,
-  { body, metadata, call }: Sending,
+  { body, metadata, call }: EncodedRequest,
 ): Promise<Res> {
   return new Promise((resolve, reject) => {
     let unlisten: (() => void) | undefined;
@@ -304,7 +310,7 @@ function stubUnary<Req, Res>(
       (bytes) => method.decode(bytes),
       body,
       metadata,
-      deadlineOf(call),
+      deadlineOption(call),
       (error, response) => {
         unlisten?.();
         if (error !== null) reject(transportError(error, error));
@@ -323,7 +329,7 @@ function messages<Res>(
   stream: ClientReadableStream<Res> | ClientDuplexStream<unknown, Res>,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Res> {
-  holdLittle(stream);
+  limitBuffering(stream);
   // Save an error that arrives before iteration starts.
   let failure: Error | undefined;
   stream.on("error", (error: Error) => {
@@ -384,7 +390,7 @@ class GrpcJsDuplex<Req, Res> implements Duplex<Req, Res> {
  * Limits the stream's buffer to two messages, which is enough to keep the reader busy. grpc-js buffers sixteen, which can be 32 MiB for a
  * watch, and has no option to change that.
  */
-function holdLittle(stream: object): void {
+function limitBuffering(stream: object): void {
   const { _readableState: state } = stream as { _readableState?: { highWaterMark: number } };
   if (state !== undefined) state.highWaterMark = 2;
 }
@@ -394,7 +400,7 @@ function isStatus(error: unknown): error is Error & Status {
 }
 
 /** Whether the call had no connection, or the server refused it without reading it. grpc-js reports this only in its error text. */
-function neverLeft(code: number, details: string): boolean {
+function wasNotSent(code: number, details: string): boolean {
   switch (code) {
     case Code.UNAVAILABLE:
       return /^(?:No connection established|Name resolution failed|Stream refused by server$)/.test(details);
@@ -405,7 +411,7 @@ function neverLeft(code: number, details: string): boolean {
 }
 
 function transportError({ code, details }: Pick<Status, "code" | "details">, cause?: Error): TransportError {
-  return new TransportError(details, { grpcStatus: code, sent: !neverLeft(code, details), cause });
+  return new TransportError(details, { grpcStatus: code, sent: !wasNotSent(code, details), cause });
 }
 
 /** Caches the Metadata object for each record. Most calls share a record, and reuse is safe because grpc-js copies its input. */
@@ -422,12 +428,12 @@ class MetadataCache {
   }
 }
 
-function deadlineMsOf({ deadlineMs }: WireCall): number | undefined {
+function absoluteDeadlineMs({ deadlineMs }: WireCall): number | undefined {
   return deadlineMs === undefined ? undefined : Date.now() + deadlineMs;
 }
 
-function deadlineOf(call: WireCall): { deadline?: number } {
-  const deadline = deadlineMsOf(call);
+function deadlineOption(call: WireCall): { deadline?: number } {
+  const deadline = absoluteDeadlineMs(call);
   return deadline === undefined ? {} : { deadline };
 }
 

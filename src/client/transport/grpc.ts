@@ -11,10 +11,10 @@ import type { ClientConnection } from "../../http2/client.js";
 import type { Stream } from "../../http2/stream.js";
 import { publishConnection } from "../diagnostics.js";
 import { dial } from "./dial.js";
-import { type EndpointUrl, parseEndpoint } from "./endpoint-forms.js";
+import { type EndpointUrl, parseEndpoint } from "./endpoint-urls.js";
 import { type CallSettings, StreamCall, UnaryCall } from "./grpc-call.js";
-import { Line, type Pings } from "./keep-alive.js";
-import { connectorFor, type SocketConnector } from "./socket.js";
+import { KeepAliveConnection, type PingSettings } from "./keep-alive.js";
+import { connectorFor, type SocketConnector } from "./socket-connector.js";
 import {
   type Connection,
   type ConnectionEvent,
@@ -25,7 +25,7 @@ import {
 } from "./transport.js";
 
 /** Reconnect backoff, measured from the start of the failed attempt. Short, because calls have their own retry backoff. */
-const attemptsApartMs = { first: 100, max: 1_000 };
+const reconnectBackoffMs = { first: 100, max: 1_000 };
 
 /** Largest length that a gRPC frame header can hold. */
 const messageBytesMax = 2 ** 32 - 1;
@@ -42,8 +42,8 @@ class GrpcConnection implements Connection {
   private readonly connector: SocketConnector;
   private readonly fields: RequestFields;
   private readonly closing = new AbortController();
-  private readonly pings: Pings | undefined;
-  private line: Line | undefined;
+  private readonly pings: PingSettings | undefined;
+  private current: KeepAliveConnection | undefined;
   private attempt: Promise<void> | undefined;
   /** The error of the last attempt, and the earliest time for the next one. */
   private failure: { readonly error: unknown; readonly untilMs: number } | undefined;
@@ -59,7 +59,7 @@ class GrpcConnection implements Connection {
   }
 
   isReady(): boolean {
-    return this.line?.http2.takesRequests === true;
+    return this.current?.http2.takesRequests === true;
   }
 
   async ready({ timeoutMs, signal }: { timeoutMs: number; signal: AbortSignal | undefined }): Promise<void> {
@@ -72,13 +72,13 @@ class GrpcConnection implements Connection {
       });
     }
     // On timeout, the previous attempt's error is more informative than a timeout message.
-    const tooLate = this.failure?.error ?? notSent(`connection timed out after ${Math.round(timeoutMs)} ms`);
-    await bounded(this.attempt, { timeoutMs, tooLate, signal });
+    const timeoutError = this.failure?.error ?? notSent(`connection timed out after ${Math.round(timeoutMs)} ms`);
+    await waitForAttempt(this.attempt, { timeoutMs, timeoutError, signal });
   }
 
   unary<Req, Res>(method: Method<Req, Res>, request: Req, wire: WireCall): Promise<Res> {
     return new Promise((resolve, reject) => {
-      const frame = this.frameOf(method, request);
+      const frame = this.encodeRequest(method, request);
       const { stream, settings } = this.begin(method, wire);
       stream.writeLast(frame);
       stream.listen(new UnaryCall(stream, settings, { resolve, reject }));
@@ -86,7 +86,7 @@ class GrpcConnection implements Connection {
   }
 
   serverStream<Req, Res>(method: Method<Req, Res>, request: Req, wire: WireCall): AsyncIterable<Res> {
-    const frame = this.frameOf(method, request);
+    const frame = this.encodeRequest(method, request);
     const { stream, settings } = this.begin(method, wire);
     stream.writeLast(frame);
     const call = new StreamCall<never, Res>(stream, settings, () => frame);
@@ -96,7 +96,7 @@ class GrpcConnection implements Connection {
 
   duplex<Req, Res>(method: Method<Req, Res>, wire: WireCall): StreamCall<Req, Res> {
     const { stream, settings } = this.begin(method, wire);
-    const call = new StreamCall<Req, Res>(stream, settings, (request) => this.frameOf(method, request));
+    const call = new StreamCall<Req, Res>(stream, settings, (request) => this.encodeRequest(method, request));
     stream.listen(call);
     return call;
   }
@@ -104,27 +104,28 @@ class GrpcConnection implements Connection {
   close(): void {
     if (this.closing.signal.aborted) return;
     this.closing.abort();
-    const { line } = this;
-    if (line === undefined) return;
-    this.drop(line.http2);
-    line.http2.leave("the connection was closed");
+    const { current } = this;
+    if (current === undefined) return;
+    this.drop(current.http2);
+    current.http2.shutDown("the connection was closed");
   }
 
   /** Opens the stream for a call. Throws a TransportError if there is no connection, or if the call is already aborted. */
-  private begin<Req, Res>(method: Method<Req, Res>, wire: WireCall): Begun<Res> {
-    const { line } = this;
-    if (line === undefined || !this.isReady()) throw this.closing.signal.aborted ? closed() : notSent("not connected");
+  private begin<Req, Res>(method: Method<Req, Res>, wire: WireCall): StartedCall<Res> {
+    const { current } = this;
+    if (current === undefined || !this.isReady())
+      throw this.closing.signal.aborted ? closed() : notSent("not connected");
     if (wire.signal?.aborted === true) throw notSent("aborted before the request was sent", Code.CANCELLED);
-    const stream = line.request(this.fields.of(method.path, wire));
+    const stream = current.request(this.fields.of(method.path, wire));
     const bytesMax = Math.min(
       this.settings.responseBytesMax ?? messageBytesMax,
       wire.responseBytesMax ?? messageBytesMax,
     );
-    return { stream, settings: { method, wire, bytesMax, onOver: () => line.release() } };
+    return { stream, settings: { method, wire, bytesMax, onOver: () => current.release() } };
   }
 
   /** Encodes and frames a request. Throws a TransportError if it is too large. */
-  private frameOf<Req, Res>(method: Method<Req, Res>, request: Req): Uint8Array {
+  private encodeRequest<Req, Res>(method: Method<Req, Res>, request: Req): Uint8Array {
     const body = method.encode(request);
     const { requestBytesMax } = this.settings;
     if (body.length > requestBytesMax) {
@@ -142,55 +143,55 @@ class GrpcConnection implements Connection {
     const given = new AbortController();
     const tooLong = (): void => given.abort(notSent(`connection timed out after ${Math.round(connectTimeoutMs)} ms`));
     const timer = setTimeout(tooLong, Math.min(Math.ceil(connectTimeoutMs), timerMsMax));
-    const undo = onAbort(this.closing.signal, () => given.abort(closed()));
+    const unsubscribe = onAbort(this.closing.signal, () => given.abort(closed()));
     try {
       const dialled = await dial(this.url, {
         connector: this.connector,
         signal: given.signal,
-        onLeave: (http2, reason) => this.leave(http2, reason),
+        onGoAway: (http2, reason) => this.handleGoAway(http2, reason),
         onClose: (http2) => this.drop(http2),
       });
-      this.line = new Line(dialled, this.pings);
+      this.current = new KeepAliveConnection(dialled, this.pings);
       this.failure = undefined;
       this.failures = 0;
-      this.tell({ type: "connected", durationMs: performance.now() - startedMs });
+      this.emit({ type: "connected", durationMs: performance.now() - startedMs });
     } catch (error) {
-      const { first, max } = attemptsApartMs;
+      const { first, max } = reconnectBackoffMs;
       this.failure = { error, untilMs: startedMs + Math.min(max, first * 2 ** this.failures++) };
-      this.tellFailure(error, performance.now() - startedMs);
+      this.emitFailure(error, performance.now() - startedMs);
       throw error;
     } finally {
       clearTimeout(timer);
-      undo();
+      unsubscribe();
     }
   }
 
   /** Handles GOAWAY: the server accepts no new calls on this connection, but calls in flight continue. */
-  private leave(http2: ClientConnection, reason: string): void {
+  private handleGoAway(http2: ClientConnection, reason: string): void {
     // gRPC servers send this to clients that ping more often than allowed.
     if (reason.includes("too_many_pings") && this.pings !== undefined) this.pings.timeMs *= 2;
     this.drop(http2);
   }
 
   private drop(http2: ClientConnection): void {
-    if (this.line?.http2 !== http2) return;
-    this.line = undefined;
-    this.tell({ type: "disconnected" });
+    if (this.current?.http2 !== http2) return;
+    this.current = undefined;
+    this.emit({ type: "disconnected" });
   }
 
-  private tellFailure(error: unknown, durationMs: number): void {
+  private emitFailure(error: unknown, durationMs: number): void {
     if (this.closing.signal.aborted) return;
-    this.tell({ type: "failed", durationMs, ...(error instanceof Error ? { cause: error } : {}) });
+    this.emit({ type: "failed", durationMs, ...(error instanceof Error ? { cause: error } : {}) });
   }
 
-  private tell(event: Omit<ConnectionEvent, "endpoint">): void {
+  private emit(event: Omit<ConnectionEvent, "endpoint">): void {
     const whole = { ...event, endpoint: this.endpoint };
     publishConnection(whole);
     this.settings.onConnection?.(whole);
   }
 }
 
-interface Begun<Res> {
+interface StartedCall<Res> {
   readonly stream: Stream;
   readonly settings: CallSettings<Res>;
 }
@@ -203,21 +204,21 @@ function closed(): TransportError {
   return notSent("the connection is closed");
 }
 
-interface Patience {
+interface ConnectWait {
   readonly timeoutMs: number;
   /** The error to reject with on timeout. */
-  readonly tooLate: unknown;
+  readonly timeoutError: unknown;
   readonly signal: AbortSignal | undefined;
 }
 
 /** Waits for the shared connection attempt, subject to this caller's timeout and signal. */
-function bounded(attempt: Promise<void>, { timeoutMs, tooLate, signal }: Patience): Promise<void> {
+function waitForAttempt(attempt: Promise<void>, { timeoutMs, timeoutError, signal }: ConnectWait): Promise<void> {
   return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => reject(tooLate), Math.min(Math.ceil(timeoutMs), timerMsMax));
-    const undo = signal && onAbort(signal, () => reject(notSent("aborted while connecting")));
+    const timer = setTimeout(() => reject(timeoutError), Math.min(Math.ceil(timeoutMs), timerMsMax));
+    const unsubscribe = signal && onAbort(signal, () => reject(notSent("aborted while connecting")));
     attempt.then(resolve, reject).finally(() => {
       clearTimeout(timer);
-      undo?.();
+      unsubscribe?.();
     });
   });
 }
@@ -228,7 +229,7 @@ const ownFields = { "content-type": "application/grpc", te: "trailers", "user-ag
 const keySyntax = /^[0-9a-z_.-]+$/;
 const valueSyntax = /^[ -~]*$/;
 
-interface Made {
+interface CachedFields {
   readonly timeoutMs: number | undefined;
   readonly fields: readonly string[];
 }
@@ -237,7 +238,7 @@ interface Made {
 class RequestFields {
   private readonly scheme: string;
   private readonly authority: string;
-  private readonly made = new WeakMap<WireCall["metadata"], Map<string, Made>>();
+  private readonly cache = new WeakMap<WireCall["metadata"], Map<string, CachedFields>>();
 
   constructor({ secure, authority }: EndpointUrl, serverName: string | undefined) {
     this.scheme = secure ? "https" : "http";
@@ -246,8 +247,8 @@ class RequestFields {
 
   of(path: string, { metadata, deadlineMs, isPatient = false }: WireCall): readonly string[] {
     const timeoutMs = deadlineMs === undefined || isPatient ? undefined : Math.max(1, Math.ceil(deadlineMs));
-    let byPath = this.made.get(metadata);
-    if (byPath === undefined) this.made.set(metadata, (byPath = new Map()));
+    let byPath = this.cache.get(metadata);
+    if (byPath === undefined) this.cache.set(metadata, (byPath = new Map()));
     const known = byPath.get(path);
     if (known !== undefined && known.timeoutMs === timeoutMs) return known.fields;
     const fields = Object.entries({
@@ -255,7 +256,7 @@ class RequestFields {
       ":scheme": this.scheme,
       ":path": path,
       ":authority": this.authority,
-      ...checked(metadata),
+      ...normalizeMetadata(metadata),
       ...ownFields,
       ...(timeoutMs === undefined ? {} : { "grpc-timeout": timeoutText(timeoutMs) }),
     }).flat();
@@ -265,7 +266,7 @@ class RequestFields {
 }
 
 /** Lowercases the keys, as HTTP/2 requires. Throws a TypeError for an invalid key or value. */
-function checked(metadata: WireCall["metadata"]): Record<string, string> {
+function normalizeMetadata(metadata: WireCall["metadata"]): Record<string, string> {
   const entries = Object.entries(metadata).map(([key, value]): [string, string] => [key.toLowerCase(), value]);
   for (const [key, value] of entries) {
     if (!keySyntax.test(key))

@@ -6,21 +6,21 @@ import type { Socket } from "node:net";
 import { timerMsMax } from "../../base/timers.js";
 import type { ClientConnection } from "../../http2/client.js";
 import type { Stream } from "../../http2/stream.js";
-import type { Dialled } from "./dial.js";
+import type { DialResult } from "./dial.js";
 
 /** The ping interval and timeout. */
-export interface Pings {
+export interface PingSettings {
   timeMs: number;
   readonly timeoutMs: number;
 }
 
-export class Line {
+export class KeepAliveConnection {
   readonly http2: ClientConnection;
   private readonly socket: Socket;
   private calls = 0;
   private awaitsPing = false;
 
-  constructor({ http2, socket, wire }: Dialled, pings: Pings | undefined) {
+  constructor({ http2, socket, wire }: DialResult, pings: PingSettings | undefined) {
     this.http2 = http2;
     this.socket = socket;
     socket.unref();
@@ -54,11 +54,11 @@ export class Line {
 }
 
 /** Number of consecutive idle checks after which a connection is dead. Counting checks tolerates late timers, as in a suspended process. */
-const looks = 8;
+const idleChecksMax = 8;
 /** With this much output buffered, the kernel's send buffer is full, so any further progress means that the peer is reading. */
-const heldBytesMin = 16 * 1024;
+const blockedBytesMin = 16 * 1024;
 
-interface Busy {
+interface ConnectionActivity {
   /** The raw socket under TLS, which counts bytes as soon as they arrive. */
   readonly wire: Socket;
   /** Whether calls, and therefore pings, are in flight. */
@@ -67,21 +67,21 @@ interface Busy {
   readonly output?: Pick<ClientConnection, "takenBytes" | "waitingBytes">;
 }
 
-/** Calls `isDead` once if the connection stays busy but shows no sign of life for `limitMs`. Stops when the socket closes. */
-export function onSilence({ wire, isBusy, output }: Busy, limitMs: number, isDead: () => void): void {
-  let [readBytes, takenBytes, isHeld] = [0, 0, false];
-  let quiet = 0;
-  const look = (): void => {
-    const before = { readBytes, takenBytes, isHeld };
+/** Calls `onDead` once if the connection stays busy but shows no sign of life for `limitMs`. Stops when the socket closes. */
+export function onSilence({ wire, isBusy, output }: ConnectionActivity, limitMs: number, onDead: () => void): void {
+  let [readBytes, takenBytes, isBlocked] = [0, 0, false];
+  let idleChecks = 0;
+  const check = (): void => {
+    const before = { readBytes, takenBytes, isHeld: isBlocked };
     readBytes = wire.bytesRead;
     takenBytes = output?.takenBytes ?? 0;
-    isHeld = (output?.waitingBytes ?? 0) >= heldBytesMin;
+    isBlocked = (output?.waitingBytes ?? 0) >= blockedBytesMin;
     const hasMoved = readBytes !== before.readBytes || (before.isHeld && takenBytes !== before.takenBytes);
-    quiet = isBusy() && !hasMoved ? quiet + 1 : 0;
-    if (quiet < looks) return;
+    idleChecks = isBusy() && !hasMoved ? idleChecks + 1 : 0;
+    if (idleChecks < idleChecksMax) return;
     clearInterval(timer);
-    isDead();
+    onDead();
   };
-  const timer = setInterval(look, Math.min(limitMs, timerMsMax) / looks).unref();
+  const timer = setInterval(check, Math.min(limitMs, timerMsMax) / idleChecksMax).unref();
   wire.once("close", () => clearInterval(timer));
 }

@@ -3,7 +3,7 @@
  * pay the load time.
  */
 import { Code } from "../../../proto/status.js";
-import { EndpointError, parseEndpoint } from "./endpoint-forms.js";
+import { EndpointError, parseEndpoint } from "./endpoint-urls.js";
 import {
   type Connection,
   type ConnectionSettings,

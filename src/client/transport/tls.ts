@@ -13,8 +13,8 @@ import {
   type SecureContext,
   type TLSSocket,
 } from "node:tls";
-import { decodeText } from "../../base/text.js";
-import { decidedHere, serverProblem } from "../../certificates/handshake.js";
+import { decodeText } from "../../base/text-encoding.js";
+import { manualVerification, verifyServer } from "../../certificates/verification.js";
 import type { LogEntry, Pem, TlsOptions } from "./transport.js";
 
 /** The loaded certificates and key for a handshake. */
@@ -23,7 +23,7 @@ interface Material {
   /** The CA certificates of `context`, in PEM. Undefined means Node's default roots. */
   readonly ca: Buffer | undefined;
   /** The client certificate, if any. */
-  readonly own: X509Certificate | undefined;
+  readonly clientCert: X509Certificate | undefined;
   /** The source of `context`. */
   readonly pems: PemBytes;
 }
@@ -36,16 +36,20 @@ export type SharedTlsOptions = TlsOptions & { readonly [sharedIdentity]?: TlsIde
 export class TlsIdentity {
   private readonly tls: TlsOptions;
   private readonly log: (entry: LogEntry) => void;
-  private readonly vet: (own: X509Certificate) => void;
-  private good: (Material & { readonly stamp: string }) | undefined;
+  private readonly validate: (clientCert: X509Certificate) => void;
+  private lastValid: (Material & { readonly stamp: string }) | undefined;
   private checkedMs = 0;
   private loading: Promise<Material> | undefined;
   private lastWarning: string | undefined;
 
-  /** `vet` throws if a client certificate must not be used. */
-  constructor(tls: TlsOptions, log: (entry: LogEntry) => void, vet: (own: X509Certificate) => void = () => {}) {
+  /** `validate` throws if a client certificate must not be used. */
+  constructor(
+    tls: TlsOptions,
+    log: (entry: LogEntry) => void,
+    validate: (clientCert: X509Certificate) => void = () => {},
+  ) {
     this.tls = tls;
-    this.vet = vet;
+    this.validate = validate;
     this.log = log;
   }
 
@@ -59,21 +63,22 @@ export class TlsIdentity {
 
   private async load(): Promise<Material> {
     const nowMs = performance.now();
-    const { good } = this;
-    if (good !== undefined && nowMs - this.checkedMs < (this.tls.reloadIntervalMs ?? 0)) return good;
+    const { lastValid } = this;
+    if (lastValid !== undefined && nowMs - this.checkedMs < (this.tls.reloadIntervalMs ?? 0)) return lastValid;
     try {
       // Stat the files before reading them, so that a change in between is detected next time.
-      const stamp = await stampOf(this.tls);
-      const current = good?.stamp === stamp ? good : { ...materialOf(this.tls, await readAll(this.tls)), stamp };
-      if (current !== good && current.own !== undefined) this.vet(current.own);
-      this.good = current;
+      const stamp = await fileStamp(this.tls);
+      const current =
+        lastValid?.stamp === stamp ? lastValid : { ...buildMaterial(this.tls, await readAll(this.tls)), stamp };
+      if (current !== lastValid && current.clientCert !== undefined) this.validate(current.clientCert);
+      this.lastValid = current;
       this.checkedMs = nowMs;
       this.lastWarning = undefined;
       return current;
     } catch (error) {
-      if (good === undefined) throw error;
+      if (lastValid === undefined) throw error;
       this.warn(error);
-      return good;
+      return lastValid;
     }
   }
 
@@ -96,7 +101,7 @@ type PemBytes = Partial<Readonly<Record<PemName, Buffer>>>;
 const pemNames: readonly PemName[] = ["ca", "cert", "key"];
 
 /** Returns a string that changes whenever one of the files changes. */
-async function stampOf(tls: TlsOptions): Promise<string> {
+async function fileStamp(tls: TlsOptions): Promise<string> {
   const stamps = pemNames.map(async (name) => {
     const pem = tls[name];
     if (typeof pem !== "object" || !("file" in pem)) return "";
@@ -138,15 +143,15 @@ function unreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
  * Builds the TLS context. Throws an error that names the option if anything is missing or invalid. With an unusable `ca`, Node would
  * silently trust its default roots.
  */
-function materialOf(tls: TlsOptions, pems: PemBytes): Material {
+function buildMaterial(tls: TlsOptions, pems: PemBytes): Material {
   const { ca, cert, key } = pems;
   if ((cert === undefined) !== (key === undefined)) {
     throw new Error(
       `tls.${cert === undefined ? "cert" : "key"} is missing: client authentication needs both a certificate and a key`,
     );
   }
-  if (ca !== undefined) certificatesIn(tls, "ca", ca);
-  const own = cert !== undefined && key !== undefined ? checkedPair(tls, cert, key) : undefined;
+  if (ca !== undefined) parseCertificates(tls, "ca", ca);
+  const clientCert = cert !== undefined && key !== undefined ? checkedPair(tls, cert, key) : undefined;
   const context = createSecureContext({
     ...(ca === undefined ? {} : { ca }),
     ...(cert === undefined ? {} : { cert }),
@@ -154,12 +159,12 @@ function materialOf(tls: TlsOptions, pems: PemBytes): Material {
     // As in Go, trust any certificate in the file, even an intermediate or the server's own.
     allowPartialTrustChain: true,
   });
-  return { context, ca, own, pems };
+  return { context, ca, clientCert, pems };
 }
 
 /** Returns the client certificate. Throws if the key does not match it. */
 function checkedPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificate {
-  const [own] = certificatesIn(tls, "cert", cert);
+  const [clientCert] = parseCertificates(tls, "cert", cert);
   const label = pemLabel(tls, "key");
   let privateKey: ReturnType<typeof createPrivateKey>;
   try {
@@ -170,10 +175,10 @@ function checkedPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificat
       cause,
     });
   }
-  if (own?.checkPrivateKey(privateKey) !== true) {
+  if (clientCert?.checkPrivateKey(privateKey) !== true) {
     throw new Error(`${label} is not the key of the certificate in ${pemLabel(tls, "cert")}`);
   }
-  return own;
+  return clientCert;
 }
 
 const certificatePattern = /-----BEGIN (?:TRUSTED )?CERTIFICATE-----[^-]*-----END (?:TRUSTED )?CERTIFICATE-----/g;
@@ -182,7 +187,7 @@ const certificatePattern = /-----BEGIN (?:TRUSTED )?CERTIFICATE-----[^-]*-----EN
 const blockPattern = /-----BEGIN ([^-\n]+)-----[\s\S]*?-----END \1-----/g;
 
 /** Parses the certificates in a PEM. Throws if there are none, or if a block is incomplete, as in a file that is still being written. */
-function certificatesIn(tls: TlsOptions, name: PemName, pem: Buffer): X509Certificate[] {
+function parseCertificates(tls: TlsOptions, name: PemName, pem: Buffer): X509Certificate[] {
   const text = pem.toString("latin1");
   const blocks = text.match(certificatePattern) ?? [];
   const begun = text.replaceAll(blockPattern, "").includes("-----BEGIN ");
@@ -212,7 +217,7 @@ export class HandshakeError extends Error {
  * Performs a TLS handshake with `host` over the socket. Rejects with a HandshakeError if the handshake fails or, unless
  * `insecureSkipVerify` is set, if the server's certificate cannot be verified.
  */
-export function secure(
+export function startTls(
   socket: Socket,
   host: string,
   { tls, material }: { readonly tls: TlsOptions; readonly material: Material },
@@ -222,7 +227,7 @@ export function secure(
     const refused = (error: Error): void => reject(new HandshakeError(error, certificate));
     const secured = connect({ ...handshakeOptions(tls, material.context, host), socket }, () => {
       const expected = { host: tls.serverName ?? host, ca: material.ca };
-      const problem = tls.insecureSkipVerify === true ? undefined : serverProblem(secured, expected);
+      const problem = tls.insecureSkipVerify === true ? undefined : verifyServer(secured, expected);
       if (problem !== undefined) return void secured.destroy(problem);
       secured.off("error", refused);
       resolve(secured);
@@ -242,7 +247,7 @@ export function secure(
 function handshakeOptions(tls: TlsOptions, context: SecureContext, host: string): ConnectionOptions {
   const servername = tls.serverName ?? (isIP(host) === 0 ? host : undefined);
   return {
-    ...decidedHere,
+    ...manualVerification,
     secureContext: context,
     host,
     ALPNProtocols: ["h2"],
@@ -258,7 +263,7 @@ interface Handshake {
   /** The server's certificate, if it was received. */
   readonly certificate: DetailedPeerCertificate | undefined;
   /** The client certificate, if one is configured. */
-  readonly own: X509Certificate | undefined;
+  readonly clientCert: X509Certificate | undefined;
 }
 
 export interface Explanation {
@@ -287,16 +292,17 @@ const notTls = /(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG|HTTP_REQUEST|RECO
 export function explainHandshake(error: Error, handshake: Handshake): Explanation {
   const code = "code" in error && typeof error.code === "string" ? error.code : "";
   const alert = /ALERT_([A-Z_]+)$/.exec(code)?.[1] ?? (code.endsWith("UNRECOGNIZED_NAME") ? "UNRECOGNIZED_NAME" : "");
-  const said =
-    aboutServerCertificate(code, handshake) ??
-    (alert === "" ? undefined : aboutAlert(alert, handshake)) ??
+  const explanation =
+    explainServerCertificate(code, handshake) ??
+    (alert === "" ? undefined : explainAlert(alert, handshake)) ??
     (notTls.test(code) ? "the server does not use TLS: use http:// (or unix:)" : undefined);
-  if (said !== undefined) return { message: `TLS: ${said} [${code}]`, lasting: true };
+  if (explanation !== undefined) return { message: `TLS: ${explanation} [${code}]`, lasting: true };
   if (verification.test(code))
     return { message: `TLS: ${serverCertificate(handshake)}: ${error.message} [${code}]`, lasting: true };
   if (code === "ECONNRESET" || code === "EPIPE") {
-    const { tls, own } = handshake;
-    const refused = own === undefined ? "" : ` reject the client certificate ${shown(tls, own)},`;
+    const { tls, clientCert } = handshake;
+    const refused =
+      clientCert === undefined ? "" : ` reject the client certificate ${describeClientCert(tls, clientCert)},`;
     const hint = `it may use plaintext (http://),${refused} or be shutting down`;
     return { message: `TLS: the server closed the connection during the handshake: ${hint} [${code}]`, lasting: false };
   }
@@ -307,30 +313,30 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
  * Explains a connection that the server closed after the handshake without an alert. The server may verify the client certificate only at
  * that point.
  */
-export function explainHangUp(tls: TlsOptions, own: X509Certificate | undefined): Explanation {
+export function explainHangUp(tls: TlsOptions, clientCert: X509Certificate | undefined): Explanation {
   const why =
     tls.cert === undefined
       ? "it may require a client certificate (tls.cert, tls.key)"
-      : `it may reject the client certificate ${shown(tls, own)}, for example as revoked`;
+      : `it may reject the client certificate ${describeClientCert(tls, clientCert)}, for example as revoked`;
   return {
     message: `TLS: the server closed the connection after the handshake: ${why}, or be shutting down`,
     lasting: false,
   };
 }
 
-function aboutServerCertificate(code: string, handshake: Handshake): string | undefined {
+function explainServerCertificate(code: string, handshake: Handshake): string | undefined {
   const { tls, host, certificate } = handshake;
   switch (code) {
     case "CERT_HAS_EXPIRED":
-      return `${outOfTime(certificate)} has expired`;
+      return `${describeInvalidDates(certificate)} has expired`;
     case "CERT_NOT_YET_VALID":
-      return `${outOfTime(certificate)} is not valid yet: check the clocks of both machines`;
+      return `${describeInvalidDates(certificate)} is not valid yet: check the clocks of both machines`;
     case "CERT_REVOKED":
       return `${serverCertificate(handshake)} was revoked`;
     case "INVALID_PURPOSE":
       return `${serverCertificate(handshake)} is not a server certificate: its extended key usage lacks serverAuth`;
     case "CERT_SIGNATURE_FAILURE":
-      return `${serverCertificate(handshake)} was not signed with the key of ${trusted(tls)}: was the CA regenerated?`;
+      return `${serverCertificate(handshake)} was not signed with the key of ${trustStoreLabel(tls)}: was the CA regenerated?`;
     case "ERR_TLS_CERT_ALTNAME_INVALID": {
       const names = certificate?.subjectaltname ?? "no names";
       const wanted = tls.serverName ?? host;
@@ -338,20 +344,20 @@ function aboutServerCertificate(code: string, handshake: Handshake): string | un
     }
   }
   if (!unknownIssuer.has(code)) return undefined;
-  return `${serverCertificate(handshake)} was not issued by a CA in ${trusted(tls)}`;
+  return `${serverCertificate(handshake)} was not issued by a CA in ${trustStoreLabel(tls)}`;
 }
 
 function serverCertificate({ certificate }: Handshake): string {
-  return `the server's certificate ${described(certificate)}`;
+  return `the server's certificate ${describeCert(certificate)}`;
 }
 
-function trusted(tls: TlsOptions): string {
+function trustStoreLabel(tls: TlsOptions): string {
   return tls.ca === undefined ? "Node's root certificates (tls.ca is not set)" : pemLabel(tls, "ca");
 }
 
 /** Explains the server's rejection based on its TLS alert. */
-function aboutAlert(alert: string, { tls, host, own: certificate }: Handshake): string | undefined {
-  const own = tls.cert === undefined ? undefined : shown(tls, certificate);
+function explainAlert(alert: string, { tls, host, clientCert: certificate }: Handshake): string | undefined {
+  const clientCert = tls.cert === undefined ? undefined : describeClientCert(tls, certificate);
   const demand = "the server requires a client certificate: set tls.cert and tls.key";
   switch (alert) {
     case "CERTIFICATE_REQUIRED":
@@ -362,14 +368,18 @@ function aboutAlert(alert: string, { tls, host, own: certificate }: Handshake): 
     case "UNSUPPORTED_CERTIFICATE":
     case "ACCESS_DENIED":
     case "DECRYPT_ERROR":
-      return own === undefined ? demand : `the server does not accept the client certificate ${own}`;
+      return clientCert === undefined ? demand : `the server does not accept the client certificate ${clientCert}`;
     case "UNKNOWN_CA":
-      return own === undefined ? demand : `the server does not trust the issuer of the client certificate ${own}`;
+      return clientCert === undefined
+        ? demand
+        : `the server does not trust the issuer of the client certificate ${clientCert}`;
     case "CERTIFICATE_EXPIRED":
       // Servers also send this alert for a certificate that is not valid yet.
-      return own === undefined ? demand : `the client certificate ${own} has expired, or is not valid yet`;
+      return clientCert === undefined
+        ? demand
+        : `the client certificate ${clientCert} has expired, or is not valid yet`;
     case "CERTIFICATE_REVOKED":
-      return own === undefined ? demand : `the client certificate ${own} was revoked`;
+      return clientCert === undefined ? demand : `the client certificate ${clientCert} was revoked`;
     case "PROTOCOL_VERSION":
     case "INSUFFICIENT_SECURITY":
       return "server and client have no TLS version or cipher in common";
@@ -380,10 +390,10 @@ function aboutAlert(alert: string, { tls, host, own: certificate }: Handshake): 
 }
 
 /** Describes the client certificate: its option, subject, issuer and validity period. */
-function shown(tls: TlsOptions, own: X509Certificate | undefined): string {
+function describeClientCert(tls: TlsOptions, clientCert: X509Certificate | undefined): string {
   const label = pemLabel(tls, "cert");
-  if (own === undefined) return label;
-  const { subject, issuer, validFrom: from, validTo: to } = own;
+  if (clientCert === undefined) return label;
+  const { subject, issuer, validFrom: from, validTo: to } = clientCert;
   const names = `${inOneLine(subject) || "unnamed"}, issued by ${inOneLine(issuer) || "an unnamed CA"}`;
   return `${label} (${names}, valid from ${from} to ${to})`;
 }
@@ -397,17 +407,19 @@ function inOneLine(name: string | undefined): string {
 }
 
 /** Describes the first certificate in the chain that is outside its validity period. */
-function outOfTime(leaf: DetailedPeerCertificate | undefined): string {
+function describeInvalidDates(leaf: DetailedPeerCertificate | undefined): string {
   const nowMs = Date.now();
-  for (const { certificate, depth } of chainOf(leaf)) {
+  for (const { certificate, depth } of issuerChain(leaf)) {
     const inTime = Date.parse(certificate.valid_from) <= nowMs && nowMs <= Date.parse(certificate.valid_to);
     if (!inTime)
-      return `${depth === 0 ? "the server's certificate" : "its issuer's certificate"} ${described(certificate)}`;
+      return `${depth === 0 ? "the server's certificate" : "its issuer's certificate"} ${describeCert(certificate)}`;
   }
-  return `the server's certificate ${described(leaf)}, or one of its issuers,`;
+  return `the server's certificate ${describeCert(leaf)}, or one of its issuers,`;
 }
 
-function chainOf(leaf: DetailedPeerCertificate | undefined): { certificate: DetailedPeerCertificate; depth: number }[] {
+function issuerChain(
+  leaf: DetailedPeerCertificate | undefined,
+): { certificate: DetailedPeerCertificate; depth: number }[] {
   const chain: { certificate: DetailedPeerCertificate; depth: number }[] = [];
   let certificate: DetailedPeerCertificate | undefined = leaf;
   // A root is its own issuer.
@@ -419,13 +431,13 @@ function chainOf(leaf: DetailedPeerCertificate | undefined): { certificate: Deta
 }
 
 /** Describes a certificate: `(CN=etcd, issued by CN=our CA, valid from … to …)`. */
-function described(certificate: DetailedPeerCertificate | undefined): string {
+function describeCert(certificate: DetailedPeerCertificate | undefined): string {
   if (certificate?.valid_to === undefined) return "(not presented)";
   const { subject, issuer, valid_from: from, valid_to: to } = certificate;
-  return `(${nameOf(subject)}, issued by ${nameOf(issuer)}, valid from ${from} to ${to})`;
+  return `(${formatName(subject)}, issued by ${formatName(issuer)}, valid from ${from} to ${to})`;
 }
 
-function nameOf(subject: DetailedPeerCertificate["subject"]): string {
+function formatName(subject: DetailedPeerCertificate["subject"]): string {
   const parts = Object.entries(subject).map(([key, value]) => `${key}=${[value].flat().join("+")}`);
   return parts.length === 0 ? "unnamed" : parts.join(", ");
 }

@@ -23,7 +23,7 @@ import { Code, type StatusName, status } from "../../../proto/status.js";
 import { after, type Timer } from "../../base/timers.js";
 import { statusName } from "../errors.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
-import { broadcastId } from "./order.js";
+import { broadcastId } from "./resume-position.js";
 
 type WatchDuplex = Duplex<WatchRequest, WatchResponse>;
 

@@ -5,7 +5,7 @@ import { isEtcdError, isHistoryGone } from "../errors.js";
 import { withJson } from "../json-form.js";
 import type { KeyValue } from "../key-value.js";
 import type { KeyRange } from "../ranges.js";
-import { leavable } from "./leavable.js";
+import { abortableIterable } from "./abortable-iterable.js";
 import type { Delta, FollowOptions, Snapshot, Watch, WatchBatch } from "./types.js";
 
 type Source<V> = Pick<Kv<V>, "scan" | "watch">;
@@ -23,7 +23,7 @@ export function startFollow<V>(
   options: FollowOptions,
 ): AsyncIterable<Snapshot<V> | Delta<V>> {
   const follower = new Follower(source, range, options);
-  return leavable((signal) => follower.steps(signal), options.signal);
+  return abortableIterable((signal) => follower.steps(signal), options.signal);
 }
 
 class Follower<V> {
@@ -50,9 +50,9 @@ class Follower<V> {
       } catch (error) {
         if (onCompacted === "throw" || !isHistoryGone(error)) throw error;
       }
-      const another = await this.nextSnapshot(signal);
-      if (another === undefined) return;
-      snapshot = another;
+      const reloaded = await this.nextSnapshot(signal);
+      if (reloaded === undefined) return;
+      snapshot = reloaded;
     }
   }
 
@@ -65,8 +65,8 @@ class Follower<V> {
         return await this.snapshot(signal, true);
       } catch (error) {
         if (isEtcdError(error, "ClientClosed")) return undefined;
-        const passing = isEtcdError(error) && error.retryable;
-        if (!passing || performance.now() - startedMs >= maxDisconnectedMs) throw error;
+        const isRetryable = isEtcdError(error) && error.retryable;
+        if (!isRetryable || performance.now() - startedMs >= maxDisconnectedMs) throw error;
         await sleep(Math.random() * retryMs, signal);
       }
     }
@@ -76,12 +76,12 @@ class Follower<V> {
   private async snapshot(signal: AbortSignal, resync: boolean): Promise<Snapshot<V>> {
     const { timeoutMs, target, requireLeader, metadata, pageSize } = this.options;
     const given = { timeoutMs, target, requireLeader, metadata, pageSize };
-    const some = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
+    const scanOptions = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
     for (;;) {
       try {
         const kvs = new Map<string, KeyValue<V>>();
         let revision = 0n;
-        for await (const page of this.source.scan(this.range, { ...some, signal }).pages()) {
+        for await (const page of this.source.scan(this.range, { ...scanOptions, signal }).pages()) {
           revision = page.revision;
           for (const kv of page.kvs) kvs.set(kv.key, kv);
         }

@@ -3,7 +3,7 @@
  * backpressure and memory stays bounded.
  */
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import { thrownHere } from "../../base/stacks.js";
+import { withCurrentStack } from "../../base/stack-traces.js";
 
 /** The limits at which an inbox is full. The message that reaches a limit is still accepted in full. */
 interface InboxLimits {
@@ -48,10 +48,10 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     return this.start === this.entries.length;
   }
 
-  /** Accepts the message even if the inbox is full. For backpressure, await `room()` first. */
+  /** Accepts the message even if the inbox is full. For backpressure, await `waitForCapacity()` first. */
   push(response: WatchResponse): void {
     if (this.ending !== undefined) return;
-    const weight = weightOf(response);
+    const weight = measure(response);
     this.entries.push({ response, weight });
     this.events += weight.events;
     this.bytes += weight.bytes;
@@ -69,7 +69,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
   }
 
   /** Resolves when the inbox is no longer full, or has ended. */
-  async room(): Promise<void> {
+  async waitForCapacity(): Promise<void> {
     while (this.full && this.ending === undefined) await waiting(this.writers);
   }
 
@@ -116,7 +116,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     return entry.response;
   }
 
-  /** Wakes waiting readers so that they check `hasLeft` again. */
+  /** Wakes waiting readers so that they check `hasStopped` again. */
   wakeReaders(): void {
     wake(this.readers);
   }
@@ -125,9 +125,9 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
    * Resolves with true when a message is available. Resolves with false at the end, or after `wakeReaders` if the reader has stopped. If
    * the inbox failed, rejects once with the error.
    */
-  async ready(hasLeft: () => boolean = () => false): Promise<boolean> {
+  async ready(hasStopped: () => boolean = () => false): Promise<boolean> {
     for (;;) {
-      if (hasLeft()) return false;
+      if (hasStopped()) return false;
       if (!this.empty) return true;
       if (this.ending !== undefined) return this.over(this.ending);
       await waiting(this.readers);
@@ -149,12 +149,12 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
   private over(ending: { readonly error: unknown } | "end"): false {
     if (ending === "end") return false;
     this.ending = "end";
-    throw thrownHere(ending.error);
+    throw withCurrentStack(ending.error);
   }
 }
 
 /** A progress message counts as one event, so that progress messages are bounded too. */
-function weightOf({ events }: WatchResponse): Weight {
+function measure({ events }: WatchResponse): Weight {
   let bytes = 0;
   for (const { kv, prevKv } of events) {
     bytes += (kv?.key.length ?? 0) + (kv?.value.length ?? 0) + (prevKv?.value.length ?? 0);

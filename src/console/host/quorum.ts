@@ -2,12 +2,13 @@
  * Detects whether the console's endpoints have a quorum, and falls back to serializable reads while they have none. The test is a
  * linearizable read of one key. It is sent only when a request is slow or the quorum is in doubt, so a healthy cluster gets no extra load.
  */
+
+import type { ConnectedCluster } from "../../admin/connected-cluster.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
 import { linkSignals } from "../../base/abort.js";
 import { isEtcdError } from "../../client/index.js";
-import { ExitCode, Failure } from "../../explore/failure.js";
-import type { ReachedCluster } from "../../explore/reached-cluster.js";
 import type { Staleness } from "../messages.js";
-import { type Asking, isOutage } from "./question.js";
+import { isOutage, type RequestContext } from "./request-context.js";
 
 /** A request that takes longer than this triggers a probe. */
 const slowMs = 500;
@@ -15,14 +16,14 @@ const slowMs = 500;
 const probeMsMax = 2_000;
 
 export class Quorum {
-  private readonly cluster: Pick<ReachedCluster, "client" | "deadline">;
+  private readonly cluster: Pick<ConnectedCluster, "client" | "deadline">;
   /** Aborted while the quorum is lost. */
   private present = new AbortController();
   /** The error of the latest probe. */
   private outage: unknown;
   private probing: Promise<void> | undefined;
 
-  constructor(cluster: Pick<ReachedCluster, "client" | "deadline">) {
+  constructor(cluster: Pick<ConnectedCluster, "client" | "deadline">) {
     this.cluster = cluster;
   }
 
@@ -38,12 +39,15 @@ export class Quorum {
   }
 
   /** Runs `read` with linearizable reads, or without a quorum with serializable ones; the result is then marked as stale. */
-  async readOrStale<T extends object>(asking: Asking, read: (asking: Asking) => Promise<T>): Promise<T & Staleness> {
+  async readOrStale<T extends object>(
+    context: RequestContext,
+    read: (context: RequestContext) => Promise<T>,
+  ): Promise<T & Staleness> {
     const { signal: lost } = this.present;
     if (!lost.aborted) {
-      const link = linkSignals(lost, asking.options.signal);
+      const link = linkSignals(lost, context.options.signal);
       try {
-        return await this.probeIfSlow(() => read({ ...asking, options: { ...asking.options, signal: link.signal } }));
+        return await this.probeIfSlow(() => read({ ...context, options: { ...context.options, signal: link.signal } }));
       } catch (error) {
         if (!lost.aborted || !(isOutage(error) || isEtcdError(error, "Aborted"))) throw error;
       } finally {
@@ -52,7 +56,7 @@ export class Quorum {
     }
     void this.probe();
     return {
-      ...(await read({ ...asking, options: { ...asking.options, consistency: "serializable" } })),
+      ...(await read({ ...context, options: { ...context.options, consistency: "serializable" } })),
       isStale: true,
     };
   }
@@ -61,13 +65,13 @@ export class Quorum {
   async readOrExplain<T>(read: () => Promise<T>): Promise<T> {
     if (this.isLost) {
       void this.probe();
-      throw explained(this.outage);
+      throw noQuorumError(this.outage);
     }
     try {
       return await this.probeIfSlow(read);
     } catch (error) {
       if (!this.isLost || !isOutage(error)) throw error;
-      throw explained(error);
+      throw noQuorumError(error);
     }
   }
 
@@ -96,6 +100,6 @@ export class Quorum {
   }
 }
 
-function explained(cause: unknown): Failure {
+function noQuorumError(cause: unknown): Failure {
   return new Failure(ExitCode.Error, "this data is unavailable until the cluster has a quorum again", { cause });
 }

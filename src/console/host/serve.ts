@@ -10,11 +10,11 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { extname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { InputError } from "../../base/go.js";
+import { InputError } from "../../base/go-formats.js";
 import { packageFolder } from "../../base/package-folder.js";
-import type { Download } from "./answers/downloads.js";
 import type { Clusters } from "./clusters.js";
-import { isOutage, wordsOf } from "./question.js";
+import type { Download } from "./handlers/downloads.js";
+import { describeError, isOutage } from "./request-context.js";
 
 export interface Console extends AsyncDisposable {
   /** URL of the page, with a trailing slash. */
@@ -23,7 +23,7 @@ export interface Console extends AsyncDisposable {
   readonly secret: string;
 }
 
-export interface Serving {
+export interface ServeOptions {
   /** 0 selects a free port. */
   readonly port: number;
   /** Public URL behind a reverse proxy, with a trailing slash. Undefined without a proxy. */
@@ -31,19 +31,19 @@ export interface Serving {
 }
 
 /** Resolves when the server is listening. Rejects if the port is in use. */
-export async function serveConsole(clusters: Clusters, { port, url }: Serving): Promise<Console> {
+export async function serveConsole(clusters: Clusters, { port, url }: ServeOptions): Promise<Console> {
   const secret = randomBytes(24).toString("base64url");
   const files = pageFiles();
   const server = createServer((request, response) => {
-    void answer(request, response, { secret, clusters, files, url });
+    void handleRequest(request, response, { secret, clusters, files, url });
   });
   server.listen(port, "127.0.0.1");
   await once(server, "listening");
   const page = url?.href ?? `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
-  return { page, secret, [Symbol.asyncDispose]: () => closed(server) };
+  return { page, secret, [Symbol.asyncDispose]: () => closeServer(server) };
 }
 
-async function closed(server: Server): Promise<void> {
+async function closeServer(server: Server): Promise<void> {
   const isClosed = once(server, "close");
   server.close();
   server.closeAllConnections();
@@ -79,17 +79,17 @@ const contextHeader = "x-litectl-context";
 const behindProxy = "Behind a proxy, start litectl console with --url and the address that the browser shows.";
 
 /** Returns the reason for rejecting a request, or undefined if it is allowed. Static files need no secret. */
-function refusal(request: IncomingMessage, { secret, url }: Site): string | undefined {
+function rejectionReason(request: IncomingMessage, { secret, url }: Site): string | undefined {
   const { host = "", origin, [secretHeader]: given } = request.headers;
   // Checking the Host header prevents DNS rebinding. Some proxies send the host without its port.
   const isOurs =
     /^(?:localhost|127\.0\.0\.1|\[::1\])(?::\d+)?$/.test(host) || host === url?.host || host === url?.hostname;
   if (!isOurs) return `Invalid Host header. ${behindProxy}`;
-  const isAtHome = origin === undefined || origin === `http://${host}` || origin === url?.origin;
-  if (!isAtHome) return `Cross-origin requests are not allowed. ${behindProxy}`;
+  const isSameOrigin = origin === undefined || origin === `http://${host}` || origin === url?.origin;
+  if (!isSameOrigin) return `Cross-origin requests are not allowed. ${behindProxy}`;
   const { "sec-fetch-site": site, "sec-fetch-dest": destination } = request.headers;
-  const isFollowed = destination === "document" && request.method === "GET";
-  if ((site === "cross-site" || site === "same-site") && !isFollowed) return "cross-site requests are not allowed";
+  const isNavigation = destination === "document" && request.method === "GET";
+  if ((site === "cross-site" || site === "same-site") && !isNavigation) return "cross-site requests are not allowed";
   if (request.method === "GET" || isSame(String(given), secret)) return undefined;
   return "the secret is missing or wrong: open the URL that litectl console printed";
 }
@@ -100,7 +100,7 @@ function isSame(given: string, secret: string): boolean {
 }
 
 /** Sets the security headers of every response: no external resources or scripts, no framing, and no caching. */
-function protect(response: ServerResponse, nonce: string): void {
+function setSecurityHeaders(response: ServerResponse, nonce: string): void {
   const policy = [
     "default-src 'none'",
     "script-src 'self'",
@@ -129,51 +129,51 @@ interface Site {
 }
 
 /** Returns the request path without the query, and without the proxy's path prefix if the proxy did not strip it. */
-function pathOf(request: IncomingMessage, { url }: Site): string {
+function requestPath(request: IncomingMessage, { url }: Site): string {
   const [path = ""] = (request.url ?? "").split("?");
   return url !== undefined && path.startsWith(url.pathname) ? path.slice(url.pathname.length - 1) : path;
 }
 
-async function answer(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
+async function handleRequest(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   const nonce = randomBytes(16).toString("base64url");
-  protect(response, nonce);
-  const path = pathOf(request, site);
-  const refused = refusal(request, site);
+  setSecurityHeaders(response, nonce);
+  const path = requestPath(request, site);
+  const refused = rejectionReason(request, site);
   const file = site.files.get(path);
-  if (refused !== undefined) return end(response, 403, refused);
-  if (request.method !== "GET") return await reply(request, response, site);
+  if (refused !== undefined) return sendError(response, 403, refused);
+  if (request.method !== "GET") return await handleApiRequest(request, response, site);
   if (/^\/(?:snapshot|download)\//.test(path)) return await download(response, site.clusters.downloads.take(path));
-  if (file === undefined) return end(response, 404, `Page not found. ${behindProxy}`);
+  if (file === undefined) return sendError(response, 404, `Page not found. ${behindProxy}`);
   response.setHeader("content-type", file.type);
   response.end(path === "/" ? String(file.content).replaceAll("NONCE", nonce) : file.content);
 }
 
 /** Sends an error: as plain text if the user opened the URL in a browser, and as JSON otherwise. */
-function end(response: ServerResponse, status: number, error: string): void {
-  const isRead = response.req.headers.accept?.includes("text/html") === true;
+function sendError(response: ServerResponse, status: number, error: string): void {
+  const wantsHtml = response.req.headers.accept?.includes("text/html") === true;
   response.statusCode = status;
-  response.setHeader("content-type", isRead ? "text/plain; charset=utf-8" : "application/json");
-  response.end(isRead ? error : JSON.stringify({ error }));
+  response.setHeader("content-type", wantsHtml ? "text/plain; charset=utf-8" : "application/json");
+  response.end(wantsHtml ? error : JSON.stringify({ error }));
 }
 
 /** Value of the Retry-After header when the cluster is unavailable. */
 const retrySeconds = 2;
 
 /** Handles an API request. Errors are sent with litectl's messages. */
-async function reply(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
+async function handleApiRequest(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   const abort = new AbortController();
   response.once("close", () => abort.abort());
   try {
-    const asked = await bodyOf(request);
-    const answers = await site.clusters.answersFor(String(request.headers[contextHeader] ?? ""));
-    const answered = await answers.answer(pathOf(request, site).slice(1), asked, abort.signal);
-    if (answered === undefined) return end(response, 404, "unknown API route");
+    const body = await readJsonBody(request);
+    const handlers = await site.clusters.handlersFor(String(request.headers[contextHeader] ?? ""));
+    const result = await handlers.handle(requestPath(request, site).slice(1), body, abort.signal);
+    if (result === undefined) return sendError(response, 404, "unknown API route");
     response.setHeader("content-type", "application/json");
-    response.end(JSON.stringify(answered));
+    response.end(JSON.stringify(result));
   } catch (error) {
     const isOurs = error instanceof InputError || error instanceof SyntaxError || error instanceof RangeError;
     if (isOutage(error)) response.setHeader("retry-after", retrySeconds);
-    end(response, isOurs ? 400 : 502, wordsOf(error));
+    sendError(response, isOurs ? 400 : 502, describeError(error));
   }
 }
 
@@ -181,7 +181,7 @@ async function reply(request: IncomingMessage, response: ServerResponse, site: S
 const bodyBytesMax = 16 * 1024 * 1024;
 
 /** Parses the JSON body. An oversized body is still drained, because closing the connection early would lose the error response. */
-async function bodyOf(request: IncomingMessage): Promise<unknown> {
+async function readJsonBody(request: IncomingMessage): Promise<unknown> {
   const parts: Buffer[] = [];
   let bytes = 0;
   for await (const part of request as AsyncIterable<Buffer>) {
@@ -194,7 +194,7 @@ async function bodyOf(request: IncomingMessage): Promise<unknown> {
 
 /** Streams a download. On failure it destroys the connection, so that the browser does not treat a partial file as complete. */
 async function download(response: ServerResponse, file: Download | undefined): Promise<void> {
-  if (file === undefined) return end(response, 404, "this download URL has expired or was already used");
+  if (file === undefined) return sendError(response, 404, "this download URL has expired or was already used");
   response.setHeader("content-type", "application/octet-stream");
   response.setHeader("content-disposition", `attachment; filename="${file.name}"`);
   await pipeline(file.content, response).catch(() => response.destroy());

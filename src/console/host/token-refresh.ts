@@ -2,17 +2,18 @@
  * Keeps the console's login valid while no page is open. A simple token expires after five minutes without use on a member, and a new login
  * needs a quorum, so an idle console could otherwise read nothing during an outage.
  */
-import { answerOf, timeRead } from "../../explore/members/survey.js";
-import type { ReachedCluster } from "../../explore/reached-cluster.js";
+
+import type { ConnectedCluster } from "../../admin/connected-cluster.js";
+import { timeRead, tryFetch } from "../../admin/members/survey.js";
 
 const intervalMs = 60_000;
 
 /** Sends a serializable read to each endpoint every minute, until the result is disposed of. Does nothing without a login. */
-export function keepTokenAlive(cluster: ReachedCluster): Disposable {
-  const look = { cluster, timeoutMs: cluster.deadline().timeoutMs };
+export function keepTokenAlive(cluster: ConnectedCluster): Disposable {
+  const probeOptions = { cluster, timeoutMs: cluster.deadline().timeoutMs };
   const refresh = (): void => {
     // Errors are ignored here, since the cluster view reports failing endpoints.
-    for (const endpoint of cluster.endpoints) void answerOf(timeRead(look, endpoint, { serializable: true }));
+    for (const endpoint of cluster.endpoints) void tryFetch(timeRead(probeOptions, endpoint, { serializable: true }));
   };
   const timer = cluster.user === "" ? undefined : setInterval(refresh, intervalMs).unref();
   return { [Symbol.dispose]: () => clearInterval(timer) };

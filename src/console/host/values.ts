@@ -1,46 +1,46 @@
 /** Formats values for display: JSON, YAML, text, Kubernetes objects and hex dumps. */
 
-import { humanSize } from "../../base/shown-numbers.js";
-import { isText, kindOf, shownValue } from "../../explore/values/decoded.js";
-import { kubernetesObject } from "../../explore/values/kubernetes.js";
-import { syntaxOf, syntaxProblem } from "../../explore/values/syntax.js";
-import type { ShownValue } from "../messages.js";
+import { describeBinary, isText, shownValue } from "../../admin/values/decoded.js";
+import { kubernetesObject } from "../../admin/values/kubernetes.js";
+import { detectSyntax, syntaxProblem } from "../../admin/values/syntax.js";
+import { humanSize } from "../../base/format-numbers.js";
+import type { DisplayValue } from "../messages.js";
 
 /** Maximum number of bytes in the hex dump of a binary value. */
 const hexBytesMax = 4_096;
 /** Larger values are not checked for YAML syntax: parsing takes seconds and blocks all other requests. */
 const yamlBytesMax = 64 * 1024;
 
-export async function shown(value: Uint8Array): Promise<ShownValue> {
+export async function formatForDisplay(value: Uint8Array): Promise<DisplayValue> {
   if (isText(value)) {
     const raw = Buffer.from(value).toString();
-    const syntax = value.length <= yamlBytesMax ? await syntaxOf(raw) : await longSyntaxOf(raw);
-    const text = syntax === "JSON" ? readable(value) : raw;
-    return { syntax: syntax ?? "text", about: `${syntax ?? "text"}, ${sizeOf(value)}`, text, raw };
+    const syntax = value.length <= yamlBytesMax ? await detectSyntax(raw) : await detectLargeJson(raw);
+    const text = syntax === "JSON" ? indentJson(value) : raw;
+    return { syntax: syntax ?? "text", about: `${syntax ?? "text"}, ${formatSize(value)}`, text, raw };
   }
-  const about = kindOf(value);
+  const about = describeBinary(value);
   if (kubernetesObject(value) !== undefined) {
     const text = Buffer.from(shownValue({ key: new Uint8Array(), value }, "k8s", false)).toString();
     return { syntax: "JSON", about, text, raw: undefined };
   }
-  return { syntax: "hex", about, text: hexOf(value), raw: undefined };
+  return { syntax: "hex", about, text: hexDump(value), raw: undefined };
 }
 
-async function longSyntaxOf(text: string): Promise<"JSON" | undefined> {
+async function detectLargeJson(text: string): Promise<"JSON" | undefined> {
   const isJson = /^\s*[[{]/.test(text) && (await syntaxProblem("JSON", text)) === undefined;
   return isJson ? "JSON" : undefined;
 }
 
-function readable(value: Uint8Array): string {
+function indentJson(value: Uint8Array): string {
   return Buffer.from(shownValue({ key: new Uint8Array(), value }, "json", false)).toString();
 }
 
-function sizeOf(value: Uint8Array): string {
+function formatSize(value: Uint8Array): string {
   return humanSize(BigInt(value.length));
 }
 
 /** Returns a hex dump with 16 bytes per line, each with its offset and its ASCII form. */
-function hexOf(value: Uint8Array): string {
+function hexDump(value: Uint8Array): string {
   const lines: string[] = [];
   for (let at = 0; at < Math.min(value.length, hexBytesMax); at += 16) {
     const bytes = [...value.subarray(at, at + 16)];
@@ -56,9 +56,9 @@ function hexOf(value: Uint8Array): string {
 const unreadable = /[\ufffd\u0000-\u0008]/;
 
 /** Returns the start of a value as a single line. */
-export function beginningOf(value: Uint8Array): string {
+export function previewValue(value: Uint8Array): string {
   const beginning = value.subarray(0, 120);
   // Streaming mode drops a multi-byte character that is cut off at the end.
   const text = new TextDecoder().decode(beginning, { stream: true });
-  return unreadable.test(text) ? kindOf(value) : text.replaceAll(/\s+/g, " ");
+  return unreadable.test(text) ? describeBinary(value) : text.replaceAll(/\s+/g, " ");
 }

@@ -1,30 +1,30 @@
 /** The root component: loads the cluster information, and renders the header and the view for the current route. */
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { About } from "../messages.js";
+import type { ConsoleInfo } from "../messages.js";
+import { context } from "./api-client.js";
 import { Notices } from "./controls/notices.js";
+import { nameText } from "./format.js";
 import { Header, viewNames } from "./header.js";
-import { AboutContext, type Past, PastContext, useAnswer, usePlace } from "./hooks.js";
-import { context } from "./host.js";
-import { keyPlace, type Place, pageOf } from "./place.js";
+import { AboutContext, type Past, PastContext, useRequest, useRoute } from "./hooks.js";
+import { keyRoute, pageUrl, type Route } from "./route.js";
 import { AccessView } from "./views/access.js";
 import { ChangesView } from "./views/changes.js";
 import { ClusterView } from "./views/cluster.js";
 import { KeysView } from "./views/keys.js";
 import { LeasesView, LeaseView } from "./views/leases.js";
-import { nameText } from "./words.js";
 
 export function App(): JSX.Element {
-  const { answer: about, problem } = useAnswer("about", {});
+  const { response: about, problem } = useRequest("about", {});
   const [past, setPast] = useState<Omit<Past, "canRevert">>();
-  const looking = useMemo(() => {
-    return { past: past && { ...past, canRevert: about?.canWrite === true }, lookAt: setPast };
+  const historicalView = useMemo(() => {
+    return { past: past && { ...past, canRevert: about?.canWrite === true }, setPastView: setPast };
   }, [past, about]);
   const allowed = useMemo(() => (past === undefined ? about : about && { ...about, canWrite: false }), [past, about]);
-  if (about === undefined || allowed === undefined) return <Closed problem={problem} />;
+  if (about === undefined || allowed === undefined) return <LoadingScreen problem={problem} />;
   return (
     <AboutContext.Provider value={allowed}>
-      <PastContext.Provider value={looking}>
+      <PastContext.Provider value={historicalView}>
         <Frame about={about} past={past?.revision} />
       </PastContext.Provider>
     </AboutContext.Provider>
@@ -32,7 +32,7 @@ export function App(): JSX.Element {
 }
 
 /** Shown while the cluster information is loading, or if loading it failed. */
-function Closed({ problem }: { readonly problem: string }): JSX.Element {
+function LoadingScreen({ problem }: { readonly problem: string }): JSX.Element {
   if (problem === "")
     return <main class="alone">{context !== "" && <p class="note">Connecting to {context} …</p>}</main>;
   return (
@@ -40,37 +40,37 @@ function Closed({ problem }: { readonly problem: string }): JSX.Element {
       <h1>{context === "" ? "Failed to load the console" : `Failed to open ${context}`}</h1>
       <p role="alert">{problem}</p>
       {context !== "" && (
-        <a href={pageOf(undefined) + location.hash}>Open this page in the cluster that the console was started for</a>
+        <a href={pageUrl(undefined) + location.hash}>Open this page in the cluster that the console was started for</a>
       )}
     </main>
   );
 }
 
 interface FrameProps {
-  readonly about: About;
+  readonly about: ConsoleInfo;
   /** The past revision being viewed. Undefined for the current revision. */
   readonly past: number | undefined;
 }
 
 function Frame({ about, past }: FrameProps): JSX.Element {
-  const place = usePlace();
+  const route = useRoute();
   // The keys view stays mounted while another view is shown, so that it retains its selection, search text and input.
-  const keys = useRef(keyPlace(""));
-  if (place.view === "keys") keys.current = place;
+  const keys = useRef(keyRoute(""));
+  if (route.view === "keys") keys.current = route;
   useEffect(() => {
-    document.title = `${place.name === "" ? viewNames[place.view] : nameText(place.name, about.separator)} – ${about.place}`;
-  }, [place, about]);
+    document.title = `${route.name === "" ? viewNames[route.view] : nameText(route.name, about.separator)} – ${about.place}`;
+  }, [route, about]);
   return (
     <>
-      <Header about={about} place={place} keys={keys.current} />
-      <KeysView key={past} place={keys.current} isHidden={place.view !== "keys"} />
-      <OtherView place={place} />
+      <Header about={about} route={route} keys={keys.current} />
+      <KeysView key={past} route={keys.current} isHidden={route.view !== "keys"} />
+      <OtherView route={route} />
       <Notices />
     </>
   );
 }
 
-function OtherView({ place: { view, name } }: { readonly place: Place }): JSX.Element {
+function OtherView({ route: { view, name } }: { readonly route: Route }): JSX.Element {
   switch (view) {
     case "keys":
       return <></>;

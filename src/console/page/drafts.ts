@@ -1,6 +1,6 @@
 /** Unsaved edits, by key. A draft survives navigation to other keys, and leaving the page with a draft asks for confirmation. */
-import { type EditedForm, editedForm } from "../../explore/values/one-line-json.js";
-import type { KeyView, ShownValue } from "../messages.js";
+import { type EditedForm, editedForm } from "../../admin/values/one-line-json.js";
+import type { DisplayValue, KeyView } from "../messages.js";
 import { Channel } from "./hooks.js";
 
 export interface Draft {
@@ -14,12 +14,12 @@ export interface Draft {
 }
 
 /** Creates a draft from the current value, or from an older value that is being restored. */
-export function draftOf(base: KeyView | undefined, value: ShownValue | undefined = base?.value): Draft {
+export function createDraft(base: KeyView | undefined, value: DisplayValue | undefined = base?.value): Draft {
   const form = editedForm(value?.raw ?? "");
   return { base, form, text: form.text, marks: [] };
 }
 
-export function isTyped({ form, text }: Draft): boolean {
+export function isModified({ form, text }: Draft): boolean {
   return text !== form.text;
 }
 
@@ -31,20 +31,20 @@ const byKey = new Map<string, Draft>();
 export const drafts = {
   get: (key: string): Draft | undefined => byKey.get(key),
   /** Returns the keys that have unsaved changes. */
-  typed: (): readonly string[] => [...byKey].flatMap(([key, draft]) => (isTyped(draft) ? [key] : [])),
+  modifiedKeys: (): readonly string[] => [...byKey].flatMap(([key, draft]) => (isModified(draft) ? [key] : [])),
   /** Called on every keystroke, so it does not trigger a render. */
-  keep: (key: string, draft: Draft): void => void byKey.set(key, draft),
+  update: (key: string, draft: Draft): void => void byKey.set(key, draft),
   begin(key: string, draft: Draft): void {
     byKey.set(key, draft);
-    draftsChanged.tell();
+    draftsChanged.emit();
   },
   end(key: string): void {
     byKey.delete(key);
-    draftsChanged.tell();
+    draftsChanged.emit();
   },
 };
 
 // Let the browser ask for confirmation. Drafts are not put in browser storage, which is on disk, because values may be secrets.
 addEventListener("beforeunload", (event) => {
-  if (drafts.typed().length > 0) event.preventDefault();
+  if (drafts.modifiedKeys().length > 0) event.preventDefault();
 });

@@ -6,7 +6,7 @@ import { Change, diff, MergeView, unifiedMergeView } from "@codemirror/merge";
 import { EditorState, type Extension } from "@codemirror/state";
 import { classHighlighter } from "@lezer/highlight";
 import { basicSetup, EditorView } from "codemirror";
-import type { ShownValue } from "../messages.js";
+import type { DisplayValue } from "../messages.js";
 
 export interface Labelled {
   readonly text: string;
@@ -15,7 +15,7 @@ export interface Labelled {
 }
 
 export interface EditorOptions extends Labelled {
-  readonly syntax: ShownValue["syntax"];
+  readonly syntax: DisplayValue["syntax"];
   /** The text to put on the clipboard when the whole document is copied. Defaults to the displayed text. */
   readonly stored?: string | undefined;
   /** Called with the text after each change. If set, the editor takes the focus. If undefined, the editor is read-only. */
@@ -25,11 +25,11 @@ export interface EditorOptions extends Labelled {
 export interface DifferenceOptions {
   readonly before: Labelled;
   readonly after: Labelled;
-  readonly syntax: ShownValue["syntax"];
+  readonly syntax: DisplayValue["syntax"];
 }
 
 /** Returns CRLF if every line ends with it, and LF otherwise. With LF, a CR is an ordinary character, so line endings are preserved. */
-function lineEndOf(text: string): string {
+function detectLineEnding(text: string): string {
   return text.includes("\r\n") && !/[^\r]\n|^\n/.test(text) ? "\r\n" : "\n";
 }
 
@@ -56,31 +56,31 @@ function extensions({ syntax, label, stored, onText }: Omit<EditorOptions, "text
 
 /** Opens an editor, and returns a function that closes it. */
 export function open(parent: HTMLElement, { text, ...options }: EditorOptions): () => void {
-  const view = new EditorView({ parent, doc: text, extensions: extensions(options, lineEndOf(text)) });
+  const view = new EditorView({ parent, doc: text, extensions: extensions(options, detectLineEnding(text)) });
   if (options.onText !== undefined) view.focus();
   return () => view.destroy();
 }
 
 /** Minimum width for a side-by-side diff. Narrower containers get a unified diff. */
 const sideBySidePxMin = 560;
-const comparing = { collapseUnchanged: { margin: 3, minSize: 4 }, diffConfig: { override: wordChanges } };
+const mergeViewOptions = { collapseUnchanged: { margin: 3, minSize: 4 }, diffConfig: { override: wordChanges } };
 
-const patience = { scanLimit: 5_000, timeout: 500 };
+const diffLimits = { scanLimit: 5_000, timeout: 500 };
 /** Maximum number of distinct words. Higher character codes are surrogates, which form pairs. */
-const signsMax = 0xd800;
+const wordCodesMax = 0xd800;
 
 /** Computes a word-level diff by mapping each word to one character. The default diff would mark only one digit of 50 and 20. */
 function wordChanges(before: string, after: string): readonly Change[] {
-  const signs = new Map<string, string>();
-  const sideOf = (text: string): { readonly signed: string; readonly starts: readonly number[] } => {
+  const wordCodes = new Map<string, string>();
+  const encodeWords = (text: string): { readonly encoded: string; readonly starts: readonly number[] } => {
     const words = [...text.matchAll(/[\p{L}\p{N}_]+|[^]/gu)];
-    for (const [word] of words) if (!signs.has(word)) signs.set(word, String.fromCharCode(signs.size));
-    return { signed: words.map(([word]) => signs.get(word)).join(""), starts: words.map(({ index }) => index) };
+    for (const [word] of words) if (!wordCodes.has(word)) wordCodes.set(word, String.fromCharCode(wordCodes.size));
+    return { encoded: words.map(([word]) => wordCodes.get(word)).join(""), starts: words.map(({ index }) => index) };
   };
-  const [a, b] = [sideOf(before), sideOf(after)];
-  if (signs.size > signsMax) return diff(before, after, patience);
+  const [a, b] = [encodeWords(before), encodeWords(after)];
+  if (wordCodes.size > wordCodesMax) return diff(before, after, diffLimits);
   const [inA, inB] = [(at: number) => a.starts[at] ?? before.length, (at: number) => b.starts[at] ?? after.length];
-  return diff(a.signed, b.signed, patience).map(
+  return diff(a.encoded, b.encoded, diffLimits).map(
     ({ fromA, toA, fromB, toB }) => new Change(inA(fromA), inA(toA), inB(fromB), inB(toB)),
   );
 }
@@ -89,16 +89,16 @@ function wordChanges(before: string, after: string): readonly Change[] {
 export function openDifference(parent: HTMLElement, { before, after, syntax }: DifferenceOptions): () => void {
   // If the two values have different line endings, the diff must show that.
   const lineEnd =
-    lineEndOf(`${before.text}\r\n${after.text}`) === "\r\n" && `${before.text}${after.text}`.includes("\n")
+    detectLineEnding(`${before.text}\r\n${after.text}`) === "\r\n" && `${before.text}${after.text}`.includes("\n")
       ? "\r\n"
       : "\n";
   const side = ({ text, label }: Labelled) => ({ doc: text, extensions: extensions({ syntax, label }, lineEnd) });
   if (parent.clientWidth >= sideBySidePxMin) {
-    const view = new MergeView({ parent, a: side(before), b: side(after), ...comparing });
+    const view = new MergeView({ parent, a: side(before), b: side(after), ...mergeViewOptions });
     return () => view.destroy();
   }
   const original = EditorState.create(side(before)).doc;
-  const unified = unifiedMergeView({ original, mergeControls: false, ...comparing });
+  const unified = unifiedMergeView({ original, mergeControls: false, ...mergeViewOptions });
   const view = new EditorView({ parent, doc: after.text, extensions: [side(after).extensions, unified] });
   return () => view.destroy();
 }

@@ -1,16 +1,16 @@
 /** The page header: cluster name, read-only badge, navigation, health status and alert banner. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { About, Health, Trouble } from "../messages.js";
+import type { Alert, ConsoleInfo, Health } from "../messages.js";
+import { pollUpdates, takeStaleFlag } from "./api-client.js";
 import { Icon } from "./controls/icon.js";
 import { Menu } from "./controls/menu.js";
 import { copy } from "./controls/notices.js";
-import { news, recovery } from "./hooks.js";
-import { follow, takeStaleAnswers } from "./host.js";
-import { addressOf, keyPlace, type Place, pageOf } from "./place.js";
-import { counted, plain, size } from "./words.js";
+import { counted, printable, size } from "./format.js";
+import { liveUpdates, recovery } from "./hooks.js";
+import { keyRoute, pageUrl, type Route, routeHash } from "./route.js";
 
-export const viewNames: Readonly<Record<Place["view"], string>> = {
+export const viewNames: Readonly<Record<Route["view"], string>> = {
   keys: "Keys",
   changes: "Changes",
   cluster: "Cluster",
@@ -19,87 +19,92 @@ export const viewNames: Readonly<Record<Place["view"], string>> = {
 };
 
 interface HeaderProps {
-  readonly about: About;
-  readonly place: Place;
+  readonly about: ConsoleInfo;
+  readonly route: Route;
   /** The last route of the keys view. */
-  readonly keys: Place;
+  readonly keys: Route;
 }
 
-export function Header({ about, place, keys }: HeaderProps): JSX.Element {
-  const { health, troubles } = useHealth();
-  const placeFor = (view: Place["view"]): Place =>
-    view === "keys" && place.view !== "keys" ? keys : { ...keyPlace(""), view };
+export function Header({ about, route, keys }: HeaderProps): JSX.Element {
+  const { health, alerts } = useHealth();
+  const routeFor = (view: Route["view"]): Route =>
+    view === "keys" && route.view !== "keys" ? keys : { ...keyRoute(""), view };
   return (
     <header>
       <div class="bar">
         <ClusterName about={about} />
         <nav aria-label="Views">
-          {(Object.keys(viewNames) as Place["view"][]).map((view) => (
-            <a key={view} href={addressOf(placeFor(view))} {...(view === place.view ? { "aria-current": "page" } : {})}>
+          {(Object.keys(viewNames) as Route["view"][]).map((view) => (
+            <a key={view} href={routeHash(routeFor(view))} {...(view === route.view ? { "aria-current": "page" } : {})}>
               {viewNames[view]}
             </a>
           ))}
         </nav>
-        <HealthLine health={health} worst={troubles[0]} />
+        <HealthLine health={health} worst={alerts[0]} />
       </div>
-      <Banner troubles={troubles} />
+      <Banner alerts={alerts} />
     </header>
   );
 }
 
-interface Condition {
+interface HealthState {
   readonly health: Health | undefined;
   /** Most severe first. */
-  readonly troubles: readonly Trouble[];
+  readonly alerts: readonly Alert[];
 }
 
 /** Polls for updates, and broadcasts them to the whole page. */
-function useHealth(): Condition {
-  const [condition, setCondition] = useState<Condition>({ health: undefined, troubles: [] });
-  const wasWell = useRef(true);
+function useHealth(): HealthState {
+  const [healthState, setHealthState] = useState<HealthState>({ health: undefined, alerts: [] });
+  const wasHealthy = useRef(true);
   useEffect(() => {
     const abort = new AbortController();
-    const tell: Parameters<typeof follow>[1] = (told, problem) => {
-      const unheard = told === undefined ? problem : told.problem && `Live updates are unavailable: ${told.problem}`;
-      const own = unheard ? [{ level: "warning", what: unheard, remedy: stale, commands: [] } as const] : [];
-      const troubles = [...(told?.health?.troubles ?? []), ...(told?.hasQuorum === false ? [noQuorum] : []), ...own];
-      setCondition({ health: told?.health, troubles });
+    const onUpdates: Parameters<typeof pollUpdates>[1] = (updates, problem) => {
+      const feedError =
+        updates === undefined ? problem : updates.problem && `Live updates are unavailable: ${updates.problem}`;
+      const own = feedError ? [{ level: "warning", what: feedError, remedy: stale, commands: [] } as const] : [];
+      const alerts = [
+        ...(updates?.health?.troubles ?? []),
+        ...(updates?.hasQuorum === false ? [noQuorum] : []),
+        ...own,
+      ];
+      setHealthState({ health: updates?.health, alerts });
       // Marking the update as incomplete makes the views reload, which replaces the data that they read without a quorum.
-      const mustReload = told?.hasQuorum === true && takeStaleAnswers();
-      if (told !== undefined) news.tell(mustReload ? { ...told, isWhole: false } : told);
-      if (troubles.length === 0 && !wasWell.current) recovery.tell();
-      wasWell.current = troubles.length === 0;
+      const mustReload = updates?.hasQuorum === true && takeStaleFlag();
+      if (updates !== undefined) liveUpdates.emit(mustReload ? { ...updates, isWhole: false } : updates);
+      if (alerts.length === 0 && !wasHealthy.current) recovery.emit();
+      wasHealthy.current = alerts.length === 0;
     };
-    void follow({ since: undefined, below: "" }, tell, abort.signal);
+    void pollUpdates({ since: undefined, below: "" }, onUpdates, abort.signal);
     return () => abort.abort();
   }, []);
-  return condition;
+  return healthState;
 }
 
 const stale = "The data shown may be out of date.";
 
-const noQuorum: Trouble = {
+const noQuorum: Alert = {
   level: "warning",
   what: "Keys and values may be stale, because the console cannot reach a quorum",
   remedy: "The page reloads them when the quorum returns.",
   commands: [],
 };
 
-function ClusterName({ about }: { readonly about: About }): JSX.Element {
+function ClusterName({ about }: { readonly about: ConsoleInfo }): JSX.Element {
   const { place: clusterName, clusters, canWrite, whyReadOnly, user } = about;
   // Keep the current route when switching, since users usually want to see the same key in the other cluster.
   const items = clusters.map((other) => ({
-    label: plain(other.place),
+    label: printable(other.place),
     isChecked: other.context === about.context,
-    act: () => other.context !== about.context && location.assign(pageOf(other.context) + location.hash),
+    act: () => other.context !== about.context && location.assign(pageUrl(other.context) + location.hash),
   }));
-  const name = <b class="place">{plain(clusterName)}</b>;
+  const name = <b class="place">{printable(clusterName)}</b>;
   return (
     <div class="identity">
       {clusters.length < 2 ? (
         name
       ) : (
-        <Menu label={`${plain(clusterName)}: switch cluster`} look="switch" items={items}>
+        <Menu label={`${printable(clusterName)}: switch cluster`} variant="switch" items={items}>
           {name}
           <Icon name="down" />
         </Menu>
@@ -107,7 +112,7 @@ function ClusterName({ about }: { readonly about: About }): JSX.Element {
       <span class={`badge ${canWrite ? "warning" : ""}`} title={whyReadOnly}>
         {canWrite ? "read-write" : "read-only"}
       </span>
-      {user !== "" && <span class="note">as {plain(user)}</span>}
+      {user !== "" && <span class="note">as {printable(user)}</span>}
     </div>
   );
 }
@@ -118,7 +123,7 @@ function HealthLine({
   worst,
 }: {
   readonly health: Health | undefined;
-  readonly worst: Trouble | undefined;
+  readonly worst: Alert | undefined;
 }): JSX.Element {
   const state = worst?.level ?? (health === undefined ? "unknown" : "good");
   const words = { good: "Healthy", unknown: "Checking …", warning: "Needs attention", critical: "Unavailable" };
@@ -134,22 +139,22 @@ function HealthLine({
   );
 }
 
-function Banner({ troubles: [worst, ...others] }: { readonly troubles: readonly Trouble[] }): JSX.Element {
+function Banner({ alerts: [worst, ...others] }: { readonly alerts: readonly Alert[] }): JSX.Element {
   if (worst === undefined) return <></>;
   return (
     <div class={`banner ${worst.level}`}>
       <Icon name="warning" />
       <div>
         <p role="alert">
-          <b>{plain(worst.what)}</b>
+          <b>{printable(worst.what)}</b>
         </p>
         <p>
-          {plain(worst.remedy)} {others.map(({ what }) => `Also: ${plain(what)}. `)}
+          {printable(worst.remedy)} {others.map(({ what }) => `Also: ${printable(what)}. `)}
         </p>
         <p class="commands">
           {worst.commands.map((command) => (
             <button type="button" key={command} title={`Copy ${command}`} onClick={() => copy(command, "The command")}>
-              <code>{plain(command)}</code>
+              <code>{printable(command)}</code>
               <Icon name="copy" />
             </button>
           ))}

@@ -1,12 +1,12 @@
 /** Hooks and contexts that components share: the current route, API requests with retries, and live updates. */
 import { createContext } from "preact";
 import { useContext, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { About, Answer, Asked, News, Question } from "../messages.js";
-import { ask, isPassing, problemOf } from "./host.js";
-import { type Place, placeOf } from "./place.js";
+import type { ApiMethod, ApiRequest, ApiResponse, ConsoleInfo, Updates } from "../messages.js";
+import { callApi, errorMessage, isTransient } from "./api-client.js";
+import { parseRoute, type Route } from "./route.js";
 
 /** Information about the cluster, the user and the console. */
-export const AboutContext = createContext<About>({
+export const AboutContext = createContext<ConsoleInfo>({
   place: "",
   user: "",
   canWrite: false,
@@ -17,7 +17,7 @@ export const AboutContext = createContext<About>({
   whyReadOnly: "",
   linkBase: undefined,
 });
-export const useAbout = (): About => useContext(AboutContext);
+export const useAbout = (): ConsoleInfo => useContext(AboutContext);
 
 /** The past revision being viewed. */
 export interface Past {
@@ -28,51 +28,51 @@ export interface Past {
   readonly canRevert: boolean;
 }
 
-interface Looking {
+interface PastViewState {
   readonly past: Past | undefined;
   /** Switches to a past revision, or back to the current one if called with undefined. */
-  readonly lookAt: (past: Omit<Past, "canRevert"> | undefined) => void;
+  readonly setPastView: (past: Omit<Past, "canRevert"> | undefined) => void;
 }
-export const PastContext = createContext<Looking>({ past: undefined, lookAt: () => undefined });
-export const usePast = (): Looking => useContext(PastContext);
+export const PastContext = createContext<PastViewState>({ past: undefined, setPastView: () => undefined });
+export const usePast = (): PastViewState => useContext(PastContext);
 
-export function usePlace(): Place {
+export function useRoute(): Route {
   const [hash, setHash] = useState(location.hash);
   useLayoutEffect(() => {
-    const look = (): void => setHash(location.hash);
-    addEventListener("popstate", look);
-    addEventListener("hashchange", look);
+    const onNavigate = (): void => setHash(location.hash);
+    addEventListener("popstate", onNavigate);
+    addEventListener("hashchange", onNavigate);
     return () => {
-      removeEventListener("popstate", look);
-      removeEventListener("hashchange", look);
+      removeEventListener("popstate", onNavigate);
+      removeEventListener("hashchange", onNavigate);
     };
   }, []);
-  return useMemo(() => placeOf(hash), [hash]);
+  return useMemo(() => parseRoute(hash), [hash]);
 }
 
 /** A minimal typed event emitter. */
 export class Channel<T> {
-  private readonly listeners = new Set<(told: T) => void>();
+  private readonly listeners = new Set<(value: T) => void>();
 
-  tell(told: T): void {
-    for (const listener of this.listeners) listener(told);
+  emit(value: T): void {
+    for (const listener of this.listeners) listener(value);
   }
 
   /** Adds a listener, and returns a function that removes it. */
-  listen(listener: (told: T) => void): () => void {
+  listen(listener: (value: T) => void): () => void {
     this.listeners.add(listener);
     return () => void this.listeners.delete(listener);
   }
 }
 
-export function useChannel<T>(channel: Channel<T>, listener: (told: T) => void): void {
+export function useChannel<T>(channel: Channel<T>, listener: (value: T) => void): void {
   const latest = useRef(listener);
   latest.current = listener;
-  useLayoutEffect(() => channel.listen((told) => latest.current(told)), [channel]);
+  useLayoutEffect(() => channel.listen((value) => latest.current(value)), [channel]);
 }
 
 /** Live updates: key events and cluster health. */
-export const news = new Channel<News>();
+export const liveUpdates = new Channel<Updates>();
 /** Fires when the cluster becomes healthy again. */
 export const recovery = new Channel<void>();
 
@@ -83,7 +83,7 @@ const retryMs = 2_000;
  * Runs `work` immediately, whenever the returned function is called, and after a failure once the cause may have cleared. Runs never
  * overlap, and a new run never cancels the current one: otherwise work that is triggered faster than it completes would never finish.
  */
-export function keepTrying(
+export function runWithRetry(
   work: () => Promise<void>,
   onProblem: (problem: string) => void,
   signal: AbortSignal,
@@ -97,8 +97,8 @@ export function keepTrying(
   };
   const fail = (error: unknown): void => {
     if (signal.aborted) return;
-    onProblem(problemOf(error));
-    if (isPassing(error)) timer = setTimeout(run, retryMs);
+    onProblem(errorMessage(error));
+    if (isTransient(error)) timer = setTimeout(run, retryMs);
     end("failed");
   };
   const run = (): void => {
@@ -115,43 +115,43 @@ export function keepTrying(
   return run;
 }
 
-interface Asking<Q extends Question> {
+interface RequestState<Q extends ApiMethod> {
   /** The last response, retained while a new request is in flight or has failed. Undefined before the first response. */
-  readonly answer: Answer<Q> | undefined;
+  readonly response: ApiResponse<Q> | undefined;
   readonly problem: string;
 }
 
 /** Sends an API request on mount, and again when the request or `version` changes. An undefined request sends nothing. */
-export function useAnswer<Q extends Question>(
-  question: Q,
-  asked: Asked<Q> | undefined,
+export function useRequest<Q extends ApiMethod>(
+  method: Q,
+  request: ApiRequest<Q> | undefined,
   version: unknown = 0,
-): Asking<Q> {
-  const wanted = JSON.stringify(asked);
-  const [state, setState] = useState<Asking<Q> & { readonly wanted: string }>();
-  const asking = useRef<{ readonly again: () => void; version: unknown }>(undefined);
+): RequestState<Q> {
+  const wanted = JSON.stringify(request);
+  const [state, setState] = useState<RequestState<Q> & { readonly wanted: string }>();
+  const active = useRef<{ readonly again: () => void; version: unknown }>(undefined);
   // A layout effect sends the request without waiting for a paint, which would have nothing to show yet.
   useLayoutEffect(() => {
-    asking.current = undefined;
-    if (asked === undefined) return undefined;
+    active.current = undefined;
+    if (request === undefined) return undefined;
     const abort = new AbortController();
     const work = async (): Promise<void> =>
-      setState({ answer: await ask(question, asked, abort.signal), problem: "", wanted });
+      setState({ response: await callApi(method, request, abort.signal), problem: "", wanted });
     const fail = (problem: string): void => {
-      setState((before) => ({ answer: before?.wanted === wanted ? before.answer : undefined, problem, wanted }));
+      setState((before) => ({ response: before?.wanted === wanted ? before.response : undefined, problem, wanted }));
     };
-    asking.current = { again: keepTrying(work, fail, abort.signal), version };
+    active.current = { again: runWithRetry(work, fail, abort.signal), version };
     return () => abort.abort();
-  }, [question, wanted]);
+  }, [method, wanted]);
   useLayoutEffect(() => {
-    if (asking.current === undefined || asking.current.version === version) return;
-    asking.current.version = version;
-    asking.current.again();
+    if (active.current === undefined || active.current.version === version) return;
+    active.current.version = version;
+    active.current.again();
   }, [version]);
-  return state !== undefined && state.wanted === wanted ? state : { answer: undefined, problem: "" };
+  return state !== undefined && state.wanted === wanted ? state : { response: undefined, problem: "" };
 }
 
-interface Still<T> {
+interface Frozen<T> {
   readonly shown: T;
   /** Event handlers for the list's element. */
   readonly pointer: Record<"onPointerMove" | "onPointerLeave", (event: PointerEvent) => void>;
@@ -160,7 +160,7 @@ interface Still<T> {
 }
 
 /** Freezes a list while the mouse is over it, so that a row does not move just before it is clicked. */
-export function useStill<T>(latest: T): Still<T> {
+export function useFreezeOnHover<T>(latest: T): Frozen<T> {
   const [held, hold] = useState<{ readonly shown: T }>();
   const release = (): void => hold(undefined);
   const onPointerMove = ({ pointerType }: PointerEvent): void => {
@@ -174,13 +174,13 @@ export function useStill<T>(latest: T): Still<T> {
 }
 
 /** Returns a counter that increments every `ms` milliseconds while the page is visible. Used for polling. */
-export function useBeat(ms: number): number {
-  const [beat, setBeat] = useState(0);
+export function usePollCounter(ms: number): number {
+  const [counter, setCounter] = useState(0);
   useEffect(() => {
     const timer = setInterval(() => {
-      if (!document.hidden) setBeat((count) => count + 1);
+      if (!document.hidden) setCounter((count) => count + 1);
     }, ms);
     return () => clearInterval(timer);
   }, [ms]);
-  return beat;
+  return counter;
 }

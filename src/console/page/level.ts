@@ -1,5 +1,5 @@
 /** The loaded branches of one tree level, in key order, and how change events update them. No I/O. */
-import type { Part } from "../../base/key-parts.js";
+import type { KeyPart } from "../../base/key-parts.js";
 import type { Level as Answered, Branch, KeyEvent } from "../messages.js";
 
 /** A placeholder for branches that are not loaded, either because loading is in progress or because the level is too large. */
@@ -17,7 +17,7 @@ export function isSameEntry(one: Pick<Entry, "kind" | "name">, other: Pick<Entry
 }
 
 /** A contiguous run of branches. */
-interface Stretch {
+interface BranchRun {
   readonly from: string;
   branches: Branch[];
   /** The continuation key. Undefined at the end of the level. */
@@ -28,7 +28,7 @@ interface Stretch {
 
 export class Level {
   /** The run that starts at the beginning of the level. */
-  readonly head: Stretch;
+  readonly head: BranchRun;
   /** Whether `head` has finished loading. */
   isRead = false;
   /** Once this is "done", a branch that is missing from `bytes` has size 0. */
@@ -37,7 +37,7 @@ export class Level {
   readonly bytes: Map<string, number>;
   private readonly prefix: string;
   /** A separate run that starts at a selected name that `head` has not reached yet. */
-  private island: Stretch | undefined;
+  private island: BranchRun | undefined;
 
   constructor(prefix: string, revision: number | undefined, bytes = new Map<string, number>()) {
     this.prefix = prefix;
@@ -67,17 +67,17 @@ export class Level {
     this.head.branches.push(...branches);
     this.head.next = next;
     this.head.revision = revision;
-    this.wash();
+    this.trimIsland();
   }
 
   /** Sets `island` to a page that was read starting at `from`. */
-  land(from: string, { branches, next, revision }: Answered): void {
+  setIsland(from: string, { branches, next, revision }: Answered): void {
     this.island = { from, branches: [...branches], next, revision };
-    this.wash();
+    this.trimIsland();
   }
 
   /** Adds a provisional branch that is known to exist, until its page is loaded. A provisional prefix has a key count of 0. */
-  sketch({ kind, name }: Part): void {
+  sketch({ kind, name }: KeyPart): void {
     if (this.covers(name)) return;
     this.island = {
       from: name,
@@ -88,30 +88,30 @@ export class Level {
   }
 
   /** Applies an event to a branch's key count. A branch is added with its first key and removed with its last. */
-  count({ kind, name }: Part, event: KeyEvent): void {
-    const stretch = [this.head, this.island].find((one) => one !== undefined && covers(one, name));
-    if (stretch === undefined || event.kind === "changed" || event.revision <= (stretch.revision ?? 0)) return;
-    const at = placeOf(stretch.branches, name);
-    const found = stretch.branches[at]?.name === name ? stretch.branches[at] : undefined;
+  count({ kind, name }: KeyPart, event: KeyEvent): void {
+    const run = [this.head, this.island].find((one) => one !== undefined && covers(one, name));
+    if (run === undefined || event.kind === "changed" || event.revision <= (run.revision ?? 0)) return;
+    const at = lowerBound(run.branches, name);
+    const found = run.branches[at]?.name === name ? run.branches[at] : undefined;
     const keys = (found?.keys ?? 0) + (event.kind === "created" ? 1 : -1);
-    stretch.branches.splice(at, found === undefined ? 0 : 1, ...(keys > 0 ? [{ kind, name, keys }] : []));
+    run.branches.splice(at, found === undefined ? 0 : 1, ...(keys > 0 ? [{ kind, name, keys }] : []));
   }
 
   /** Removes from `island` the branches that `head` has reached. */
-  private wash(): void {
+  private trimIsland(): void {
     const { island, head } = this;
     if (island === undefined) return;
-    island.branches = head.next === undefined ? [] : island.branches.slice(placeOf(island.branches, head.next));
+    island.branches = head.next === undefined ? [] : island.branches.slice(lowerBound(island.branches, head.next));
     if (island.branches.length === 0) this.island = undefined;
   }
 }
 
-function covers({ from, next }: Stretch, name: string): boolean {
+function covers({ from, next }: BranchRun, name: string): boolean {
   return !isBefore(name, from) && (next === undefined || isBefore(name, next));
 }
 
 /** Returns the index of the first branch that does not sort before `name`. */
-function placeOf(branches: readonly Branch[], name: string): number {
+function lowerBound(branches: readonly Branch[], name: string): number {
   let [low, high] = [0, branches.length];
   while (low < high) {
     const middle = (low + high) >>> 1;
@@ -123,13 +123,13 @@ function placeOf(branches: readonly Branch[], name: string): number {
 
 /** Compares by bytes, like the store. JavaScript's string order differs for non-ASCII characters. */
 function isBefore(one: string, other: string): boolean {
-  return bytesIn(one) < bytesIn(other);
+  return toByteString(one) < toByteString(other);
 }
 
 const encoder = new TextEncoder();
 
 /** Converts byte text to a string with one character per byte. */
-function bytesIn(text: string): string {
+function toByteString(text: string): string {
   return text.replace(/\P{ASCII}/gu, (character) => {
     const code = character.charCodeAt(0);
     return String.fromCharCode(...(code >= 0xdc80 && code <= 0xdcff ? [code - 0xdc00] : encoder.encode(character)));

@@ -1,7 +1,7 @@
 /** Components that show or edit a value, or the diff of two values. They mount at full height, to avoid layout shifts. */
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { ShownValue } from "../messages.js";
+import type { DisplayValue } from "../messages.js";
 import type { EditorOptions } from "./editor.js";
 
 let editor: typeof import("./editor.js") | undefined;
@@ -11,7 +11,7 @@ async function loadEditor(): Promise<void> {
 }
 
 /** Loads the editor module. Values can be rendered only after it has loaded. */
-export function useEditor(): { readonly isThere: boolean; readonly problem: string } {
+export function useEditor(): { readonly isLoaded: boolean; readonly problem: string } {
   const [problem, setProblem] = useState<string>();
   useEffect(() => {
     // Browsers do not retry a failed module import, so only a page reload helps.
@@ -20,38 +20,38 @@ export function useEditor(): { readonly isThere: boolean; readonly problem: stri
       () => setProblem("Failed to load the editor. Reload the page."),
     );
   }, []);
-  return { isThere: editor !== undefined, problem: problem ?? "" };
+  return { isLoaded: editor !== undefined, problem: problem ?? "" };
 }
 
 /** The editor holds the typed text itself. Changing the `text` prop creates a new editor. */
 export function Value({ onText, ...options }: EditorOptions): JSX.Element {
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const latest = useRef(onText);
   latest.current = onText;
   const { text, syntax, label, stored } = options;
   useLayoutEffect(() => {
     const typed = onText === undefined ? undefined : (changed: string) => latest.current?.(changed);
-    return place.current === null ? undefined : editor?.open(place.current, { ...options, onText: typed });
+    return container.current === null ? undefined : editor?.open(container.current, { ...options, onText: typed });
   }, [text, syntax, label, stored, onText === undefined]);
-  return <div class="value" ref={place} />;
+  return <div class="value" ref={container} />;
 }
 
 /** One side of a diff. */
 export interface Side {
   readonly label: string;
   /** Undefined if the key does not exist. */
-  readonly value: Pick<ShownValue, "text" | "raw" | "syntax"> | undefined;
+  readonly value: Pick<DisplayValue, "text" | "raw" | "syntax"> | undefined;
 }
 
 /** Compares the formatted values, or the stored values if they differ only in whitespace. */
 export function Difference({ before, after }: Record<"before" | "after", Side>): JSX.Element {
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const form = before.value?.text === after.value?.text ? "raw" : "text";
   const [old = "", next = ""] = [before, after].map(({ value }) => value?.[form] ?? value?.text);
   const syntax = (after.value ?? before.value)?.syntax ?? "text";
   useLayoutEffect(() => {
     const sides = { before: { text: old, label: before.label }, after: { text: next, label: after.label } };
-    return place.current === null ? undefined : editor?.openDifference(place.current, { ...sides, syntax });
+    return container.current === null ? undefined : editor?.openDifference(container.current, { ...sides, syntax });
   }, [old, next, syntax, before.label, after.label]);
   const isText = before.value?.raw !== undefined && after.value?.raw !== undefined;
   return (
@@ -64,7 +64,7 @@ export function Difference({ before, after }: Record<"before" | "after", Side>):
           </span>
         ))}
       </p>
-      <div class="value" ref={place} />
+      <div class="value" ref={container} />
       {old === next && before.value !== undefined && after.value !== undefined && (
         <p class="note">{isText ? "The values are identical." : "The displayed parts of the values are identical."}</p>
       )}

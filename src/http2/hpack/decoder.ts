@@ -1,7 +1,7 @@
 /** HPACK decoder (RFC 7541): converts header blocks to header fields. */
 
 import { latin1, readHuffman } from "./huffman.js";
-import { DynamicTable, entryBytesOf, staticCount, staticNames, staticValues, usualTableBytes } from "./tables.js";
+import { DynamicTable, entrySizeBytes, staticCount, staticNames, staticValues, tableBytesDefault } from "./tables.js";
 
 /** Thrown for a header block that cannot be decoded. The connection must end with COMPRESSION_ERROR (RFC 9113 4.3). */
 export class CompressionError extends Error {}
@@ -13,7 +13,7 @@ export interface HeaderListLimits {
 
 const noBlock = Buffer.alloc(0);
 /** Blocks up to this size reuse preallocated memory for the copy of the last block and for the field list. */
-const usualBlockBytes = 256;
+const smallBlockBytes = 256;
 /** Maximum continuation bytes of an integer. A larger integer would exceed any string length or table size. */
 const continuationsMax = 4;
 
@@ -21,7 +21,7 @@ const continuationsMax = 4;
  * Scratch array for the fields of small blocks: an exact-size copy is cheaper than growing an array. Its strings outlive their connection,
  * so large blocks must not use it.
  */
-const usualList: string[] = [];
+const scratchList: string[] = [];
 
 export class HeaderDecoder {
   private readonly limits: HeaderListLimits;
@@ -43,7 +43,7 @@ export class HeaderDecoder {
    * size. It would have to do so after acknowledging a smaller table (RFC 9113 4.3.1). That is not checked, because a smaller size is never
    * advertised.
    */
-  constructor(limits: HeaderListLimits, tableBytesMax = usualTableBytes) {
+  constructor(limits: HeaderListLimits, tableBytesMax = tableBytesDefault) {
     this.limits = limits;
     this.tableBytesMax = tableBytesMax;
     this.table = new DynamicTable(tableBytesMax);
@@ -70,7 +70,7 @@ export class HeaderDecoder {
   private isLast(block: Buffer): boolean {
     if (block.length !== this.lastLength) return false;
     const { lastBlock } = this;
-    if (block.length > usualBlockBytes) return block.equals(lastBlock);
+    if (block.length > smallBlockBytes) return block.equals(lastBlock);
     // Compare from the end, because blocks usually differ in their last fields.
     for (let at = block.length - 1; at >= 0; at--) if (block[at] !== lastBlock[at]) return false;
     return true;
@@ -78,9 +78,9 @@ export class HeaderDecoder {
 
   private remember(block: Buffer, fields: readonly string[]): void {
     const { length } = block;
-    if (length > usualBlockBytes) this.lastBlock = Buffer.from(block);
+    if (length > smallBlockBytes) this.lastBlock = Buffer.from(block);
     else {
-      if (this.lastBlock.length !== usualBlockBytes) this.lastBlock = Buffer.allocUnsafeSlow(usualBlockBytes);
+      if (this.lastBlock.length !== smallBlockBytes) this.lastBlock = Buffer.allocUnsafeSlow(smallBlockBytes);
       for (let at = 0; at < length; at++) this.lastBlock[at] = block[at] ?? 0;
     }
     this.lastLength = length;
@@ -102,7 +102,7 @@ export class HeaderDecoder {
   private readFields(): readonly string[] | "too large" {
     const { block, table } = this;
     const { bytesMax } = this.limits;
-    const list = block.length > usualBlockBytes ? [] : usualList;
+    const list = block.length > smallBlockBytes ? [] : scratchList;
     let count = 0;
     let bytes = 0;
     while (this.at < block.length) {
@@ -114,15 +114,15 @@ export class HeaderDecoder {
         name = this.nameAt(index);
         value = (index <= staticCount ? staticValues[index] : table.valueAt(index - staticCount)) ?? "";
       } else {
-        const isKept = first >= 0x40;
-        if (!isKept && first >= 0x20) throw new CompressionError("dynamic table size update after a header field");
-        const index = this.readInteger(isKept ? 0x3f : 0x0f);
-        name = index === 0 ? this.readText() : this.nameAt(index);
-        value = this.readText();
-        if (isKept) table.add(name, value);
+        const isIndexed = first >= 0x40;
+        if (!isIndexed && first >= 0x20) throw new CompressionError("dynamic table size update after a header field");
+        const index = this.readInteger(isIndexed ? 0x3f : 0x0f);
+        name = index === 0 ? this.readString() : this.nameAt(index);
+        value = this.readString();
+        if (isIndexed) table.add(name, value);
       }
       count += 1;
-      bytes += entryBytesOf(name, value);
+      bytes += entrySizeBytes(name, value);
       if (bytes > bytesMax) continue;
       list[2 * count - 2] = name;
       list[2 * count - 1] = value;
@@ -152,7 +152,7 @@ export class HeaderDecoder {
   }
 
   /** Reads a length-prefixed string (RFC 7541 5.2). */
-  private readText(): string {
+  private readString(): string {
     const { block } = this;
     const first = block[this.at];
     if (first === undefined) throw new CompressionError("truncated field in header block");

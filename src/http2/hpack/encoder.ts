@@ -1,7 +1,7 @@
 /** HPACK encoder (RFC 7541): converts header fields to header blocks. */
 
 import { huffmanBytes, writeHuffman } from "./huffman.js";
-import { DynamicTable, entryBytesOf, staticCount, staticNames, staticValues, usualTableBytes } from "./tables.js";
+import { DynamicTable, entrySizeBytes, staticCount, staticNames, staticValues, tableBytesDefault } from "./tables.js";
 
 /** The first static table index of each name. Entries with the same name are adjacent. */
 const staticIndexes: ReadonlyMap<string, number> = new Map(
@@ -9,15 +9,15 @@ const staticIndexes: ReadonlyMap<string, number> = new Map(
 );
 
 export class HeaderEncoder {
-  private readonly table = new DynamicTable(usualTableBytes);
+  private readonly table = new DynamicTable(tableBytesDefault);
   private readonly recent = new RecentBlocks();
   /** The table size last signalled to the peer, and the smallest size that the peer has requested since. */
-  private toldBytesMax = usualTableBytes;
-  private leastBytesMax = usualTableBytes;
+  private signalledBytesMax = tableBytesDefault;
+  private leastBytesMax = tableBytesDefault;
 
   /** Applies the peer's SETTINGS_HEADER_TABLE_SIZE. The next block signals the size in use, which is at most 4096 bytes. */
   setTableBytesMax(bytes: number): void {
-    const bytesMax = Math.min(bytes, usualTableBytes);
+    const bytesMax = Math.min(bytes, tableBytesDefault);
     this.leastBytesMax = Math.min(this.leastBytesMax, bytesMax);
     this.table.resize(bytesMax);
   }
@@ -31,26 +31,26 @@ export class HeaderEncoder {
     const recent = this.recent.find(fields);
     if (recent?.block !== undefined && recent.changes === changes) return recent.block;
     writer.begin();
-    const tellsSize = this.tellTableSize();
+    const hasSizeUpdate = this.writeTableSizeUpdate();
     for (let at = 0; at + 1 < fields.length; at += 2) this.write(fields[at] ?? "", fields[at + 1] ?? "");
-    if (tellsSize || changes !== this.table.changes) return writer.take("short");
+    if (hasSizeUpdate || changes !== this.table.changes) return writer.take("short");
     if (recent === undefined) {
-      this.recent.notice(fields);
+      this.recent.addProbationary(fields);
       return writer.take("short");
     }
     const block = writer.take("long");
-    this.recent.keep(recent, block, changes);
+    this.recent.promote(recent, block, changes);
     return block;
   }
 
   /** If the table size has changed, writes the smallest size since the last block and then the current size (RFC 7541 4.2). */
-  private tellTableSize(): boolean {
-    const { toldBytesMax: told, leastBytesMax: least } = this;
+  private writeTableSizeUpdate(): boolean {
+    const { signalledBytesMax: signalled, leastBytesMax: least } = this;
     const { bytesMax } = this.table;
-    if (bytesMax === told && least === told) return false;
-    if (least < Math.min(told, bytesMax)) writer.integer(0x20, 0x1f, least);
+    if (bytesMax === signalled && least === signalled) return false;
+    if (least < Math.min(signalled, bytesMax)) writer.integer(0x20, 0x1f, least);
     writer.integer(0x20, 0x1f, bytesMax);
-    this.toldBytesMax = bytesMax;
+    this.signalledBytesMax = bytesMax;
     this.leastBytesMax = bytesMax;
     return true;
   }
@@ -67,10 +67,10 @@ export class HeaderEncoder {
   }
 
   private writeLiteral(nameIndex: number, name: string, value: string): void {
-    const representation = representationOf(name, value);
-    const isWorthAPlace = representation === "indexed" || (representation === "named" && nameIndex === 0);
+    const representation = chooseRepresentation(name, value);
+    const shouldIndex = representation === "indexed" || (representation === "named" && nameIndex === 0);
     // An entry larger than half the table would evict more than it saves.
-    if (isWorthAPlace && 2 * entryBytesOf(name, value) <= this.table.bytesMax) {
+    if (shouldIndex && 2 * entrySizeBytes(name, value) <= this.table.bytesMax) {
       writer.integer(0x40, 0x3f, nameIndex);
       this.table.add(name, value);
     } else writer.integer(representation === "never" ? 0x10 : 0, 0x0f, nameIndex);
@@ -97,7 +97,7 @@ export class BlockWriter {
 
   /** Writes a prefix-coded integer. `kind` has the type bits of the first byte, and `mask` covers its prefix bits. */
   integer(kind: number, mask: number, value: number): void {
-    this.makeRoom(integerBytesMax);
+    this.ensureCapacity(integerBytesMax);
     if (value < mask) {
       this.bytes[this.length++] = kind | value;
       return;
@@ -113,11 +113,11 @@ export class BlockWriter {
     const shortened = huffmanBytes(text);
     if (shortened < text.length) {
       this.integer(0x80, 0x7f, shortened);
-      this.makeRoom(shortened);
+      this.ensureCapacity(shortened);
       this.length = writeHuffman(text, this.bytes, this.length);
     } else {
       this.integer(0, 0x7f, text.length);
-      this.makeRoom(text.length);
+      this.ensureCapacity(text.length);
       for (let at = 0; at < text.length; at++) this.bytes[this.length++] = text.charCodeAt(at);
     }
   }
@@ -133,7 +133,7 @@ export class BlockWriter {
     return block;
   }
 
-  private makeRoom(more: number): void {
+  private ensureCapacity(more: number): void {
     const needed = this.length + more;
     if (needed <= this.bytes.length) return;
     const larger = Buffer.allocUnsafeSlow(2 * needed);
@@ -152,41 +152,41 @@ interface Recent {
   changes: number;
 }
 
-const nothing: Recent = { fields: [], block: undefined, changes: 0 };
+const emptySlot: Recent = { fields: [], block: undefined, changes: 0 };
 
 /** Number of protected slots, for lists seen more than once. New lists go in an equal number of probation slots. */
-const frontPlaces = 4;
+const protectedSlots = 4;
 
 /** Cache of encoded blocks for repeated field lists. Most responses have the same headers and trailers. */
 export class RecentBlocks {
-  private readonly places: Recent[] = Array.from({ length: 2 * frontPlaces }, () => nothing);
-  private turn = 0;
+  private readonly slots: Recent[] = Array.from({ length: 2 * protectedSlots }, () => emptySlot);
+  private cursor = 0;
 
   /** Looks up a list by identity. */
   find(fields: readonly string[]): Recent | undefined {
-    for (const recent of this.places) if (recent.fields === fields) return recent;
+    for (const recent of this.slots) if (recent.fields === fields) return recent;
     return undefined;
   }
 
   /** Adds a new list to the probation slots, replacing the oldest. */
-  notice(fields: readonly string[]): void {
-    this.places[frontPlaces + this.nextTurn()] = { fields, block: undefined, changes: 0 };
+  addProbationary(fields: readonly string[]): void {
+    this.slots[protectedSlots + this.advanceCursor()] = { fields, block: undefined, changes: 0 };
   }
 
   /** Caches the block of a repeated list, and promotes it to a protected slot, where new lists cannot evict it. */
-  keep(recent: Recent, block: Buffer, changes: number): void {
+  promote(recent: Recent, block: Buffer, changes: number): void {
     recent.block = block;
     recent.changes = changes;
-    const place = this.places.indexOf(recent);
-    if (place < frontPlaces) return;
-    const front = this.nextTurn();
-    this.places[place] = this.places[front] ?? nothing;
-    this.places[front] = recent;
+    const slot = this.slots.indexOf(recent);
+    if (slot < protectedSlots) return;
+    const front = this.advanceCursor();
+    this.slots[slot] = this.slots[front] ?? emptySlot;
+    this.slots[front] = recent;
   }
 
-  private nextTurn(): number {
-    this.turn = (this.turn + 1) % frontPlaces;
-    return this.turn;
+  private advanceCursor(): number {
+    this.cursor = (this.cursor + 1) % protectedSlots;
+    return this.cursor;
   }
 }
 
@@ -241,7 +241,7 @@ const secret = /auth|cookie|credential|key|passw|secret|session|token/;
 /** Matches `/package.Service/Method`. A client calls a few methods repeatedly, whereas other paths are unpredictable. */
 const methodPath = /^\/[\w.]*\.\w+\/\w+$/;
 
-export function representationOf(name: string, value: string): Representation {
+export function chooseRepresentation(name: string, value: string): Representation {
   const representation = known.get(name);
   if (representation !== undefined) return representation;
   if (name === ":path") return methodPath.test(value) ? "indexed" : "plain";

@@ -274,7 +274,7 @@ const codes = codesByLength();
  */
 const toState = 0x1000;
 const stepBits = 8;
-const steps = stepsOfCodes();
+const steps = buildDecodingTable();
 
 /** Computes each symbol's code from the code lengths. */
 function codesByLength(): Uint32Array {
@@ -288,7 +288,7 @@ function codesByLength(): Uint32Array {
   return found;
 }
 
-function stepsOfCodes(): Uint16Array {
+function buildDecodingTable(): Uint16Array {
   const noSteps = Array.from({ length: 1 << stepBits }, () => 0);
   const found = [...noSteps];
   // EOS is invalid in a string, so its table entries stay 0.
@@ -343,13 +343,13 @@ export function writeHuffman(text: string, out: Uint8Array, at: number): number 
 
 /** The shortest codes have 5 bits. */
 const charactersMax = (bytes: number): number => Math.floor((bytes * 8) / 5);
-const usualRoom = Buffer.allocUnsafeSlow(charactersMax(1024));
+const scratch = Buffer.allocUnsafeSlow(charactersMax(1024));
 /** Up to this length, building a string in JavaScript is faster than Buffer's conversion. */
 const shortText = 8;
 
 /** Decodes the bytes in [from, to). Returns undefined if they contain EOS or have invalid padding (RFC 7541 5.2). */
 export function readHuffman(block: Uint8Array, from: number, to: number): string | undefined {
-  const room = charactersMax(to - from) <= usualRoom.length ? usualRoom : Buffer.allocUnsafe(charactersMax(to - from));
+  const output = charactersMax(to - from) <= scratch.length ? scratch : Buffer.allocUnsafe(charactersMax(to - from));
   let length = 0;
   let state = 0;
   let bits = 0;
@@ -364,7 +364,7 @@ export function readHuffman(block: Uint8Array, from: number, to: number): string
         bitCount -= 8;
       } else {
         if (step === 0) return undefined;
-        room[length++] = step;
+        output[length++] = step;
         state = 0;
         bitCount -= step >> 8;
       }
@@ -373,13 +373,13 @@ export function readHuffman(block: Uint8Array, from: number, to: number): string
   while (bitCount > 0) {
     const step = steps[state | ((bits << (8 - bitCount)) & 0xff)] ?? 0;
     if (step === 0 || step >= toState || step >> 8 > bitCount) break;
-    room[length++] = step;
+    output[length++] = step;
     state = 0;
     bitCount -= step >> 8;
   }
   const padding = (1 << bitCount) - 1;
   if (state !== 0 || (bits & padding) !== padding) return undefined;
-  return latin1(room, 0, length);
+  return latin1(output, 0, length);
 }
 
 /** Decodes the bytes in [from, to) as latin1. */

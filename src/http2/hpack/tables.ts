@@ -4,13 +4,13 @@
  */
 
 /** The initial size of a dynamic table (RFC 9113 6.5.2). */
-export const usualTableBytes = 4096;
+export const tableBytesDefault = 4096;
 
 /** Overhead of an entry, in addition to its name and value. */
 const entryOverheadBytes = 32;
 
 /** Returns the size of a table entry (RFC 7541 4.1). */
-export function entryBytesOf(name: string, value: string): number {
+export function entrySizeBytes(name: string, value: string): number {
   return name.length + value.length + entryOverheadBytes;
 }
 
@@ -20,7 +20,7 @@ export class DynamicTable {
   changes = 0;
   /** Number of entries. */
   count = 0;
-  bytesMax = usualTableBytes;
+  bytesMax = tableBytesDefault;
   private bytes = 0;
   /** A ring buffer, which grows until it wraps around. Each character is one byte. */
   private readonly names: string[] = [];
@@ -30,7 +30,7 @@ export class DynamicTable {
 
   /** `bytesLimit` is the largest size that the table can be given. */
   constructor(bytesLimit: number) {
-    const countMax = Math.floor(Math.max(bytesLimit, usualTableBytes) / entryOverheadBytes);
+    const countMax = Math.floor(Math.max(bytesLimit, tableBytesDefault) / entryOverheadBytes);
     this.slotMask = (1 << Math.ceil(Math.log2(countMax))) - 1;
   }
 
@@ -60,7 +60,7 @@ export class DynamicTable {
 
   /** Adds a field, evicting old entries as needed. A field larger than the table empties it (RFC 7541 4.4). */
   add(name: string, value: string): void {
-    const bytes = entryBytesOf(name, value);
+    const bytes = entrySizeBytes(name, value);
     this.changes += 1;
     this.evictTo(Math.max(this.bytesMax - bytes, 0));
     if (bytes > this.bytesMax) return;
@@ -81,7 +81,7 @@ export class DynamicTable {
   private evictTo(bytesMax: number): void {
     while (this.bytes > bytesMax) {
       const oldest = (this.next - this.count) & this.slotMask;
-      this.bytes -= entryBytesOf(this.names[oldest] ?? "", this.values[oldest] ?? "");
+      this.bytes -= entrySizeBytes(this.names[oldest] ?? "", this.values[oldest] ?? "");
       // The slot may not be reused for a long time, so release its strings.
       this.names[oldest] = "";
       this.values[oldest] = "";

@@ -75,7 +75,7 @@ export class AuditLog {
     resultFields?: (result: T) => LogFields,
   ): Promise<T> {
     const user = caller.kind === "user" ? caller.name : undefined;
-    const fields = { ...changed, "by-user": shortened(user), ...sourceFields(context) };
+    const fields = { ...changed, "by-user": truncateForLog(user), ...sourceFields(context) };
     // Check before applying, since the change may revoke the caller's role.
     const isAdmin = this.isAdmin(caller);
     try {
@@ -87,15 +87,15 @@ export class AuditLog {
       const line = { change: message, ...fields, error };
       // Any client can send and cancel such requests, so only administrators bypass the rate limit.
       if (isAdmin) this.logger.warn(unknownOutcome, line);
-      else this.unknownOutcomes.warn(`${hostOf(context)} ${user}`, line);
+      else this.unknownOutcomes.warn(`${remoteHost(context)} ${user}`, line);
       throw error;
     }
   }
 
   /** Logs a failed login. Pass undefined as `user` for an unknown name, which may be a password typed into the wrong field. */
   loginFailed(user: string | undefined, reason: string, context: CallContext): void {
-    const name = shortened(user);
-    this.failedLogins.warn(`${hostOf(context)} ${name}`, { "user-name": name, reason, ...sourceFields(context) });
+    const name = truncateForLog(user);
+    this.failedLogins.warn(`${remoteHost(context)} ${name}`, { "user-name": name, reason, ...sourceFields(context) });
   }
 
   /** Logs the pending counts of suppressed lines. Called before the member stops. */
@@ -116,10 +116,10 @@ export class AuditLog {
 }
 
 function sourceFields({ remote, certificateName }: CallContext): LogFields {
-  return { "remote-addr": remote, "certificate-name": shortened(certificateName) };
+  return { "remote-addr": remote, "certificate-name": truncateForLog(certificateName) };
 }
 
-function hostOf({ remote }: CallContext): string {
+function remoteHost({ remote }: CallContext): string {
   return remote.replace(/:\d+$/, "");
 }
 
@@ -155,7 +155,7 @@ export function describeAuthChange(op: AuthChange): Change {
 }
 
 function names({ user, role }: { readonly user?: string; readonly role?: string }): LogFields {
-  return { "user-name": shortened(user), "role-name": shortened(role) };
+  return { "user-name": truncateForLog(user), "role-name": truncateForLog(role) };
 }
 
 function permissionName(type: number): string | undefined {
@@ -168,13 +168,13 @@ function range({ key, rangeEnd }: { readonly key: Uint8Array; readonly rangeEnd:
 
 /** A key that is not UTF-8 is logged in hex: with replacement characters, different ranges would look the same. */
 function keyField(key: Uint8Array): string | undefined {
-  return shortened(isUtf8(key) ? Buffer.from(key).toString() : `0x${Buffer.from(key).toString("hex")}`);
+  return truncateForLog(isUtf8(key) ? Buffer.from(key).toString() : `0x${Buffer.from(key).toString("hex")}`);
 }
 
 /** Maximum length of a logged value. Log collectors split long lines, which would let a caller forge the start of a line. */
 const textLengthMax = 256;
 
-export function shortened(text: string | undefined): string | undefined {
+export function truncateForLog(text: string | undefined): string | undefined {
   return text === undefined || text.length <= textLengthMax ? text : `${text.slice(0, textLengthMax)}...`;
 }
 

@@ -16,7 +16,7 @@ import type {
 import { status, WireError } from "../../../proto/status.js";
 import type { Replica } from "../replica/types.js";
 import { CallOptions } from "../replica/waiting.js";
-import { type AuthView, type Caller, nobody, type Permission, type Role } from "../state/auth-types.js";
+import { type AuthView, anonymousCaller, type Caller, type Permission, type Role } from "../state/auth-types.js";
 import { type AuthChange, describeAuthChange } from "./audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { passwordBytesMax } from "./passwords.js";
@@ -24,14 +24,14 @@ import type { Identity, TokenProvider } from "./tokens.js";
 import { type AuthHandlers, type CallContext, headerAt, headerNow } from "./types.js";
 
 export function createAuth(deps: GuardedDependencies): AuthHandlers {
-  return { ...createAuthSwitch(deps), ...createUsers(deps), ...createRoles(deps) };
+  return { ...createAuthControl(deps), ...createUsers(deps), ...createRoles(deps) };
 }
 
-type AuthSwitch = Pick<AuthHandlers, "authEnable" | "authDisable" | "authStatus" | "authenticate">;
+type AuthControlHandlers = Pick<AuthHandlers, "authEnable" | "authDisable" | "authStatus" | "authenticate">;
 type UserHandlers = Pick<AuthHandlers, Extract<keyof AuthHandlers, `user${string}`>>;
 type RoleHandlers = Pick<AuthHandlers, Extract<keyof AuthHandlers, `role${string}`>>;
 
-function createAuthSwitch(deps: GuardedDependencies): AuthSwitch {
+function createAuthControl(deps: GuardedDependencies): AuthControlHandlers {
   return {
     authEnable: (value, context) => change(deps, { $case: "enable", value }, context),
     authDisable: (value, context) => change(deps, { $case: "disable", value }, context),
@@ -73,7 +73,7 @@ function createRoles(deps: GuardedDependencies): RoleHandlers {
       if (!holdsRole(auth, caller, name)) auth.assertAdmin(caller);
       const role = auth.role(name);
       if (role === undefined) throw new WireError(status.RoleNotFound);
-      return { header, perm: permissionsOf(role) };
+      return { header, perm: rolePermissions(role) };
     },
     roleList: async (_request, context) => {
       const { auth, caller, header } = await read(deps, context);
@@ -117,7 +117,7 @@ async function read(
 async function userAdd(deps: GuardedDependencies, request: AuthUserAddRequest, context: CallContext): Promise<Changed> {
   const { name, password, options } = request;
   const noPassword = options?.noPassword === true;
-  const passwordHash = noPassword ? "" : await hashed(deps, password, context);
+  const passwordHash = noPassword ? "" : await hashPassword(deps, password, context);
   return change(deps, { $case: "userAdd", value: { name, passwordHash, noPassword } }, context);
 }
 
@@ -128,12 +128,12 @@ async function userChangePassword(
   context: CallContext,
 ): Promise<Changed> {
   const given = Buffer.from(hashedPassword, "base64").toString("latin1");
-  const passwordHash = password === "" ? given : await hashed(deps, password, context);
+  const passwordHash = password === "" ? given : await hashPassword(deps, password, context);
   return change(deps, { $case: "userChangePassword", value: { name, passwordHash } }, context);
 }
 
 /** Hashes a password. Hashing is expensive, so the caller must be an administrator. */
-async function hashed(deps: GuardedDependencies, password: string, context: CallContext): Promise<string> {
+async function hashPassword(deps: GuardedDependencies, password: string, context: CallContext): Promise<string> {
   if (Buffer.byteLength(password) > passwordBytesMax) throw new WireError(status.PasswordTooLong);
   await assertAdmin(deps, context);
   return deps.passwords.hash(password, context);
@@ -166,14 +166,14 @@ const rootPermission: WirePermission = {
   rangeEnd: Uint8Array.of(0),
 };
 
-function permissionsOf({ name, permissions }: Role): AuthRoleGetResponse["perm"] {
+function rolePermissions({ name, permissions }: Role): AuthRoleGetResponse["perm"] {
   return name === "root" ? [rootPermission] : permissions.map(wirePermission);
 }
 
-function wirePermission({ key, rangeEnd, rights }: Permission): WirePermission {
-  const [right] = rights;
+function wirePermission({ key, rangeEnd, accessTypes }: Permission): WirePermission {
+  const [right] = accessTypes;
   const one = right === "write" ? Permission_Type.WRITE : Permission_Type.READ;
-  return { permType: rights.length > 1 ? Permission_Type.READWRITE : one, key, rangeEnd };
+  return { permType: accessTypes.length > 1 ? Permission_Type.READWRITE : one, key, rangeEnd };
 }
 
 /**
@@ -256,16 +256,16 @@ export class Guard {
     this.options = options;
   }
 
-  /** Returns the calling user, or `nobody` if the call has no credentials or authentication is disabled. Rejects with InvalidAuthToken. */
+  /** Returns the calling user, or `anonymousCaller` if the call has no credentials or authentication is disabled. Rejects with InvalidAuthToken. */
   async caller(context: CallContext): Promise<Caller> {
     const auth = this.options.replica.state.auth();
-    if (!auth.enabled) return nobody;
+    if (!auth.enabled) return anonymousCaller;
     const { metadata, certificateName } = context;
     const token = metadata.get("token")?.[0] ?? metadata.get("authorization")?.[0];
-    if (token !== undefined) return this.ofToken(token, context);
+    if (token !== undefined) return this.identifyByToken(token, context);
     // A gRPC gateway connects with the server's own certificate, which does not identify the original caller.
     const named = certificateName !== undefined && certificateName !== "" && !metadata.has("grpcgateway-accept");
-    return named ? { kind: "user", name: certificateName, authRevision: auth.revision } : nobody;
+    return named ? { kind: "user", name: certificateName, authRevision: auth.revision } : anonymousCaller;
   }
 
   /** Rejects unless the caller has the root role in this member's local state. */
@@ -282,7 +282,7 @@ export class Guard {
     return caller;
   }
 
-  private async ofToken(token: string, context: CallContext): Promise<Caller> {
+  private async identifyByToken(token: string, context: CallContext): Promise<Caller> {
     const bare = token.startsWith(bearer) ? token.slice(bearer.length) : token;
     const identity = await this.options.tokens.identify(bare, context);
     if (identity === undefined) throw new WireError(status.InvalidAuthToken);

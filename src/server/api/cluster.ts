@@ -3,7 +3,7 @@ import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { LogFields } from "../runtime/logger.js";
 import type { Member } from "../state/types.js";
-import { shortened } from "./audit-log.js";
+import { truncateForLog } from "./audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, type ClusterHandlers, headerWithoutRevision } from "./types.js";
 
@@ -15,25 +15,25 @@ export function createCluster(deps: GuardedDependencies): ClusterHandlers {
       const caller = await guard.admin(context);
       const change = { message: "removed member", fields: memberFields(deps, ID) };
       await audit.record(change, { caller, context }, () => replica.members.remove(ID, context));
-      return withMembers(deps);
+      return membersResponse(deps);
     },
     memberUpdate: async ({ ID, peerURLs }, context) => {
       const peerUrls = validPeerUrls(peerURLs);
       const caller = await guard.admin(context);
       const change = { message: "updated member", fields: { ...memberFields(deps, ID), ...urlFields(peerUrls) } };
       await audit.record(change, { caller, context }, () => replica.members.update(ID, peerUrls, context));
-      return withMembers(deps);
+      return membersResponse(deps);
     },
     memberList: async ({ linearizable }, context) => {
       if (linearizable) await replica.linearizableRead(context);
       await guard.user(context);
-      return withMembers(deps);
+      return membersResponse(deps);
     },
     memberPromote: async ({ ID }, context) => {
       const caller = await guard.admin(context);
       const change = { message: "promoted member", fields: memberFields(deps, ID) };
       await audit.record(change, { caller, context }, () => replica.members.promote(ID, context));
-      return withMembers(deps);
+      return membersResponse(deps);
     },
   };
 }
@@ -51,7 +51,7 @@ async function memberAdd(
     () => deps.replica.members.add({ peerUrls, learner: isLearner }, context),
     ({ id }) => ({ "member-id": id }),
   );
-  return { ...withMembers(deps), member: wireMember(added) };
+  return { ...membersResponse(deps), member: wireMember(added) };
 }
 
 function memberFields({ replica }: GuardedDependencies, id: bigint): LogFields {
@@ -59,16 +59,16 @@ function memberFields({ replica }: GuardedDependencies, id: bigint): LogFields {
 }
 
 function urlFields(peerUrls: readonly string[]): LogFields {
-  return { "peer-urls": shortened(peerUrls.join(",")) };
+  return { "peer-urls": truncateForLog(peerUrls.join(",")) };
 }
 
-interface MembersAnswer {
+interface MembersResponse {
   readonly header: rpc.ResponseHeader;
   readonly members: rpc.Member[];
 }
 
 /** Returns a response with the members in the local state, sorted by id. */
-function withMembers({ replica }: GuardedDependencies): MembersAnswer {
+function membersResponse({ replica }: GuardedDependencies): MembersResponse {
   const members = replica.state.members().map(wireMember);
   return { header: headerWithoutRevision(replica), members: members.toSorted((a, b) => (a.ID < b.ID ? -1 : 1)) };
 }

@@ -4,7 +4,7 @@ import type { Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Caller } from "../state/auth-types.js";
-import type { EncodedRead, RangePiece, RangeResult, StateReader } from "../state/types.js";
+import type { EncodedRead, RangeChunk, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { AuditLog } from "./audit-log.js";
 import type { Guard } from "./auth.js";
@@ -40,20 +40,20 @@ export type ObservedRead =
   | {
       readonly kind: "range";
       readonly request: RangeRequest;
-      readonly result: RangeResult | RangePiece | EncodedRead | "known" | undefined;
+      readonly result: RangeResult | RangeChunk | EncodedRead | "known" | undefined;
     }
   | { readonly kind: "txn"; readonly request: TxnRequest; readonly result: ReadTxnResult | EncodedRead | undefined };
 
 type ReadTxnResult = ReturnType<StateReader["readTxn"]>;
 type ReadDependencies = Pick<ApiDependencies, "replica" | "clock" | "onRead">;
 
-export function readRange(deps: ReadDependencies, request: RangeRequest, caller: Caller): RangeResult {
+export function readRangeInline(deps: ReadDependencies, request: RangeRequest, caller: Caller): RangeResult {
   const work = (): RangeResult => deps.replica.state.range(request, caller);
-  return observed(deps, work, (result) => ({ kind: "range", request, result }));
+  return measureRead(deps, work, (result) => ({ kind: "range", request, result }));
 }
 
 /** Looks up a cached response. A cache hit is reported as a read, and so is a permission error. */
-export function readKnown<T>(
+export function readFromCache<T>(
   { clock, onRead }: ReadDependencies,
   request: RangeRequest,
   find: () => T | undefined,
@@ -63,9 +63,9 @@ export function readKnown<T>(
   const report = (result: "known" | undefined): void =>
     onRead({ kind: "range", request, result }, clock.monotonicMs() - startedMs);
   try {
-    const known = find();
-    if (known !== undefined) report("known");
-    return known;
+    const cached = find();
+    if (cached !== undefined) report("known");
+    return cached;
   } catch (error) {
     report(undefined);
     throw error;
@@ -73,17 +73,17 @@ export function readKnown<T>(
 }
 
 /** Reads one chunk of a range on the main thread. */
-export function readPiece(deps: ReadDependencies, request: RangeRequest, caller: Caller): RangePiece {
-  const work = (): RangePiece => deps.replica.state.rangePiece(request, caller);
-  return observed(deps, work, (result) => ({ kind: "range", request, result }));
+export function readChunkInline(deps: ReadDependencies, request: RangeRequest, caller: Caller): RangeChunk {
+  const work = (): RangeChunk => deps.replica.state.rangeChunk(request, caller);
+  return measureRead(deps, work, (result) => ({ kind: "range", request, result }));
 }
 
-export function readTxn(deps: ReadDependencies, request: TxnRequest, caller: Caller): ReadTxnResult {
+export function readTxnInline(deps: ReadDependencies, request: TxnRequest, caller: Caller): ReadTxnResult {
   const work = (): ReadTxnResult => deps.replica.state.readTxn(request, caller);
-  return observed(deps, work, (result) => ({ kind: "txn", request, result }));
+  return measureRead(deps, work, (result) => ({ kind: "txn", request, result }));
 }
 
-function observed<T>(
+function measureRead<T>(
   { clock, onRead }: ReadDependencies,
   work: () => T,
   describe: (result: T | undefined) => ObservedRead,

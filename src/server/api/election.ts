@@ -6,33 +6,33 @@ import { status, WireError } from "../../../proto/status.js";
 import { prefixEnd } from "../../base/keys.js";
 import {
   enqueue,
-  follow,
-  type LayerDependencies,
-  layered,
-  layeredError,
+  type LockDependencies,
   leaseFor,
   leaveQueue,
   oldest,
   plainPut,
   type QueueEntry,
   queuePrefix,
-  waitForTurn,
-  whileHeld,
+  runIfHeld,
+  waitForOlderKeys,
+  watchEvents,
+  withWrappedErrors,
+  wrapError,
 } from "./lock.js";
 import type { CallContext, ElectionHandlers } from "./types.js";
 
-export function createElection(deps: LayerDependencies): ElectionHandlers {
+export function createElection(deps: LockDependencies): ElectionHandlers {
   return {
-    campaign: (request, context) => layered(context, () => campaign(deps, request, context)),
-    proclaim: (request, context) => layered(context, () => proclaim(deps, request, context)),
-    leader: (request, context) => layered(context, () => leader(deps, request, context)),
+    campaign: (request, context) => withWrappedErrors(context, () => campaign(deps, request, context)),
+    proclaim: (request, context) => withWrappedErrors(context, () => proclaim(deps, request, context)),
+    leader: (request, context) => withWrappedErrors(context, () => leader(deps, request, context)),
     observe: (request, context) => observe(deps, request, context),
-    resign: (request, context) => layered(context, () => resign(deps, request, context)),
+    resign: (request, context) => withWrappedErrors(context, () => resign(deps, request, context)),
   };
 }
 
 async function campaign(
-  deps: LayerDependencies,
+  deps: LockDependencies,
   request: election.CampaignRequest,
   context: CallContext,
 ): Promise<election.CampaignResponse> {
@@ -40,9 +40,9 @@ async function campaign(
   const lease = await leaseFor(deps, request.lease, context);
   const entry = await enqueue(deps, { name, lease, value }, context);
   try {
-    const header = await withValue(deps, entry, { lease, value }, context);
-    await waitForTurn(deps, queuePrefix(name), entry, context);
-    await verify(deps, entry, context);
+    const header = await ensureValue(deps, entry, { lease, value }, context);
+    await waitForOlderKeys(deps, queuePrefix(name), entry, context);
+    await assertKeyExists(deps, entry, context);
     return { header, leader: { name, key: entry.key, rev: entry.createRevision, lease } };
   } catch (error) {
     if (context.signal.aborted) await leaveQueue(deps, entry, context);
@@ -51,38 +51,38 @@ async function campaign(
 }
 
 /** Updates the candidate's key if it already existed with a different value. Returns the header of the last write. */
-async function withValue(
-  deps: LayerDependencies,
+async function ensureValue(
+  deps: LockDependencies,
   entry: QueueEntry,
   wanted: { readonly lease: bigint; readonly value: Uint8Array },
   context: CallContext,
 ): Promise<QueueEntry["header"]> {
   if (entry.found === undefined || Buffer.compare(entry.found.value, wanted.value) === 0) return entry.header;
-  const { held, header } = await whileHeld(deps, entry, putOp(entry.key, wanted), context);
+  const { held, header } = await runIfHeld(deps, entry, putOp(entry.key, wanted), context);
   if (!held) throw new WireError(status.ElectionNotLeader);
   return header;
 }
 
 /** Checks that the candidate's key still exists: its lease may have expired during the wait. */
-async function verify(deps: LayerDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
+async function assertKeyExists(deps: LockDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
   const { kvs } = await deps.kv.range(RangeRequest.create({ key: entry.key }), context);
   if (kvs[0]?.createRevision !== entry.createRevision) throw new WireError(status.ElectionNotLeader);
 }
 
 async function proclaim(
-  deps: LayerDependencies,
+  deps: LockDependencies,
   { leader: key, value }: election.ProclaimRequest,
   context: CallContext,
 ): Promise<election.ProclaimResponse> {
   if (key === undefined) throw new WireError(status.ElectionLeaderMissing);
   const entry = { key: key.key, createRevision: key.rev };
-  const { held, header } = await whileHeld(deps, entry, putOp(key.key, { lease: key.lease, value }), context);
+  const { held, header } = await runIfHeld(deps, entry, putOp(key.key, { lease: key.lease, value }), context);
   if (!held) throw new WireError(status.ElectionNotLeader);
   return { header };
 }
 
 async function leader(
-  deps: LayerDependencies,
+  deps: LockDependencies,
   { name }: election.LeaderRequest,
   context: CallContext,
 ): Promise<election.LeaderResponse> {
@@ -93,7 +93,7 @@ async function leader(
 
 /** Succeeds even if the leader's key has already been deleted. */
 async function resign(
-  deps: LayerDependencies,
+  deps: LockDependencies,
   { leader: key }: election.ResignRequest,
   context: CallContext,
 ): Promise<election.ResignResponse> {
@@ -101,13 +101,13 @@ async function resign(
   const op: RequestOp = {
     request: { $case: "requestDeleteRange", value: { key: key.key, rangeEnd: new Uint8Array(), prevKv: false } },
   };
-  const { header } = await whileHeld(deps, { key: key.key, createRevision: key.rev }, op, context);
+  const { header } = await runIfHeld(deps, { key: key.key, createRevision: key.rev }, op, context);
   return { header };
 }
 
 /** Yields the leader's key-value pair whenever a leader is elected or proclaims a value, starting with the current leader. */
 async function* observe(
-  deps: LayerDependencies,
+  deps: LockDependencies,
   { name }: election.LeaderRequest,
   context: CallContext,
 ): AsyncGenerator<election.LeaderResponse> {
@@ -117,28 +117,32 @@ async function* observe(
       const { kv, header } = await oldest(deps, prefix, context);
       const startRevision = header.revision + 1n;
       if (kv === undefined) {
-        await firstPut(deps, prefix, startRevision, context);
+        await waitForPut(deps, prefix, startRevision, context);
         continue;
       }
       yield { header, kv };
-      for await (const event of follow(deps, { key: kv.key, rangeEnd: new Uint8Array(), startRevision }, context)) {
+      for await (const event of watchEvents(
+        deps,
+        { key: kv.key, rangeEnd: new Uint8Array(), startRevision },
+        context,
+      )) {
         if (event.type === Event_EventType.DELETE || event.kv === undefined) break;
         yield { header: { ...header, revision: event.kv.modRevision }, kv: event.kv };
       }
     }
   } catch (error) {
-    throw layeredError(error, context);
+    throw wrapError(error, context);
   }
 }
 
-async function firstPut(
-  deps: LayerDependencies,
+async function waitForPut(
+  deps: LockDependencies,
   prefix: Uint8Array,
   startRevision: bigint,
   context: CallContext,
 ): Promise<void> {
   const watched = { key: prefix, rangeEnd: prefixEnd(prefix), startRevision };
-  for await (const event of follow(deps, watched, context)) if (event.type === Event_EventType.PUT) return;
+  for await (const event of watchEvents(deps, watched, context)) if (event.type === Event_EventType.PUT) return;
 }
 
 function putOp(key: Uint8Array, { lease, value }: { readonly lease: bigint; readonly value: Uint8Array }): RequestOp {

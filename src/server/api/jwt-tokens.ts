@@ -6,7 +6,7 @@ import { createHash, createPrivateKey, createPublicKey, createSecretKey, type Ke
 import { readFile } from "node:fs/promises";
 import type * as Jose from "jose";
 import { status, WireError } from "../../../proto/status.js";
-import { decodeText } from "../../base/text.js";
+import { decodeText } from "../../base/text-encoding.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Identity, TokenProvider } from "./tokens.js";
 
@@ -21,13 +21,13 @@ export interface JwtTokensOptions {
 }
 
 /** A token whose signature has been verified. */
-interface Known {
+interface VerifiedToken {
   readonly identity: Identity;
   readonly validUntilMs: number;
 }
 
 /** Maximum number of verified tokens that are cached to avoid repeating the signature check. */
-const knownMax = 1024;
+const cachedTokensMax = 1024;
 
 /** The keys given in `--auth-token` cannot be used. */
 export class JwtKeyError extends Error {
@@ -44,7 +44,7 @@ export class JwtTokens implements TokenProvider {
   private readonly jose: typeof Jose;
   private readonly keys: Keys;
   /** LRU cache keyed by the token's digest, least recently used first. */
-  private readonly known = new Map<string, Known>();
+  private readonly verified = new Map<string, VerifiedToken>();
 
   private constructor(options: JwtTokensOptions, jose: typeof Jose, keys: Keys) {
     this.options = options;
@@ -55,7 +55,7 @@ export class JwtTokens implements TokenProvider {
   /** Rejects with {@link JwtKeyError}. */
   static async open(options: JwtTokensOptions): Promise<JwtTokens> {
     const tokens = new JwtTokens(options, await loadJose(), await readKeys(options));
-    await tokens.tryKeys();
+    await tokens.testKeys();
     return tokens;
   }
 
@@ -72,28 +72,28 @@ export class JwtTokens implements TokenProvider {
 
   async identify(token: string): Promise<Identity | undefined> {
     const digest = createHash("sha256").update(token).digest("base64");
-    const found = this.known.get(digest);
-    this.known.delete(digest);
-    const known = found ?? (await this.verify(token));
-    if (known === undefined || known.validUntilMs <= this.options.clock.wallMs()) return undefined;
-    this.known.set(digest, known);
-    for (const oldest of this.known.keys()) {
-      if (this.known.size <= knownMax) break;
-      this.known.delete(oldest);
+    const found = this.verified.get(digest);
+    this.verified.delete(digest);
+    const verified = found ?? (await this.verify(token));
+    if (verified === undefined || verified.validUntilMs <= this.options.clock.wallMs()) return undefined;
+    this.verified.set(digest, verified);
+    for (const oldest of this.verified.keys()) {
+      if (this.verified.size <= cachedTokensMax) break;
+      this.verified.delete(oldest);
     }
-    return known.identity;
+    return verified.identity;
   }
 
   /** Returns undefined if the signature is invalid, the token has expired, or a claim is missing or malformed. */
-  private async verify(token: string): Promise<Known | undefined> {
-    const { username, revision, exp } = (await this.payloadOf(token)) ?? {};
+  private async verify(token: string): Promise<VerifiedToken | undefined> {
+    const { username, revision, exp } = (await this.verifiedPayload(token)) ?? {};
     const named = typeof username === "string" && username !== "";
     if (!named || typeof revision !== "number" || !Number.isSafeInteger(revision)) return undefined;
     const validUntilMs = exp === undefined ? Number.POSITIVE_INFINITY : exp * 1000;
     return { identity: { user: username, authRevision: revision }, validUntilMs };
   }
 
-  private async payloadOf(token: string): Promise<Jose.JWTPayload | undefined> {
+  private async verifiedPayload(token: string): Promise<Jose.JWTPayload | undefined> {
     const { method, clock } = this.options;
     const options = { algorithms: [method], currentDate: new Date(clock.wallMs()) };
     try {
@@ -106,10 +106,10 @@ export class JwtTokens implements TokenProvider {
   }
 
   /** Signs and verifies a sample token, so that short or mismatched keys fail at startup instead of at the first login. */
-  private async tryKeys(): Promise<void> {
+  private async testKeys(): Promise<void> {
     if (this.keys.sign === undefined) return;
     const token = await this.sample();
-    if ((await this.payloadOf(token)) !== undefined) return;
+    if ((await this.verifiedPayload(token)) !== undefined) return;
     throw new JwtKeyError("auth-token: the public key does not match the private key");
   }
 
@@ -125,7 +125,7 @@ export class JwtTokens implements TokenProvider {
 }
 
 /** Key type and curve that each signing method requires, as Node names them. All other methods require RSA keys. */
-const kinds = new Map([
+const keyTypes = new Map([
   ["ES256", "ec prime256v1"],
   ["ES384", "ec secp384r1"],
   ["ES512", "ec secp521r1"],
@@ -135,9 +135,9 @@ const kinds = new Map([
 /** jose neither signs nor verifies with a shorter key (RFC 7518, section 3.3). */
 const rsaBitsMin = 2048;
 
-function assertFits(method: string, { asymmetricKeyType, asymmetricKeyDetails }: KeyObject): void {
+function assertKeyMatchesMethod(method: string, { asymmetricKeyType, asymmetricKeyDetails }: KeyObject): void {
   const kind = [asymmetricKeyType, asymmetricKeyDetails?.namedCurve].filter((part) => part !== undefined).join(" ");
-  const needed = kinds.get(method) ?? "rsa";
+  const needed = keyTypes.get(method) ?? "rsa";
   if (kind !== needed)
     throw new JwtKeyError(`auth-token: the key type is ${kind}, but sign-method=${method} requires ${needed}`);
   const bits = asymmetricKeyDetails?.modulusLength;
@@ -164,12 +164,12 @@ async function readKeys({ method, publicKeyFile, privateKeyFile }: JwtTokensOpti
     return { sign: secret, verify: secret };
   }
   const sign =
-    privatePem === undefined ? undefined : parsed("priv-key", () => createPrivateKey(decodeText(privatePem)));
+    privatePem === undefined ? undefined : parseKey("priv-key", () => createPrivateKey(decodeText(privatePem)));
   const source = publicPem === undefined ? sign : decodeText(publicPem);
   if (source === undefined) throw new JwtKeyError(`auth-token: sign-method=${method} needs pub-key or priv-key`);
-  const verify = parsed("pub-key", () => createPublicKey(source));
-  assertFits(method, sign ?? verify);
-  assertFits(method, verify);
+  const verify = parseKey("pub-key", () => createPublicKey(source));
+  assertKeyMatchesMethod(method, sign ?? verify);
+  assertKeyMatchesMethod(method, verify);
   return { sign, verify };
 }
 
@@ -177,18 +177,18 @@ async function readKey(option: string, path: string): Promise<Buffer> {
   try {
     return await readFile(path);
   } catch (cause) {
-    throw new JwtKeyError(`auth-token: failed to read ${option}: ${reasonOf(cause)}`, { cause });
+    throw new JwtKeyError(`auth-token: failed to read ${option}: ${errorMessage(cause)}`, { cause });
   }
 }
 
-function parsed(option: string, parse: () => KeyObject): KeyObject {
+function parseKey(option: string, parse: () => KeyObject): KeyObject {
   try {
     return parse();
   } catch (cause) {
-    throw new JwtKeyError(`auth-token: ${option} does not contain a PEM key: ${reasonOf(cause)}`, { cause });
+    throw new JwtKeyError(`auth-token: ${option} does not contain a PEM key: ${errorMessage(cause)}`, { cause });
   }
 }
 
-function reasonOf(error: unknown): string {
+function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

@@ -12,7 +12,7 @@ import type {
   TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
-import { type Interval, intervalOf, isEmpty, type KeyText, keyText } from "../../base/keys.js";
+import { type Interval, isEmpty, type KeyText, keyText, rangeToInterval } from "../../base/keys.js";
 import { IntervalTree } from "../watch/hub.js";
 
 /** Highest value of each API enum. All of them start at 0 and have no gaps. */
@@ -20,8 +20,8 @@ const enumMax = { sortOrder: 2, sortTarget: 4, compareResult: 3, compareTarget: 
 
 export function validateRange(request: RangeRequest): void {
   require(request.key.length > 0, status.EmptyKey);
-  require(isNamed(request.sortOrder, enumMax.sortOrder), status.InvalidSortOption);
-  require(isNamed(request.sortTarget, enumMax.sortTarget), status.InvalidSortOption);
+  require(isEnumValue(request.sortOrder, enumMax.sortOrder), status.InvalidSortOption);
+  require(isEnumValue(request.sortTarget, enumMax.sortTarget), status.InvalidSortOption);
 }
 
 export function validatePut(request: PutRequest): void {
@@ -82,8 +82,8 @@ function validateTxnOps({ compare, success, failure }: TxnRequest, opsMax: numbe
 
 function validateCompare(compare: Compare): void {
   require(compare.key.length > 0, status.EmptyKey);
-  require(isNamed(compare.result, enumMax.compareResult), status.InvalidCompare);
-  require(isNamed(compare.target, enumMax.compareTarget), status.InvalidCompare);
+  require(isEnumValue(compare.result, enumMax.compareResult), status.InvalidCompare);
+  require(isEnumValue(compare.target, enumMax.compareTarget), status.InvalidCompare);
 }
 
 function validateOp({ request }: RequestOp, opsMaxBelow: number): void {
@@ -116,7 +116,8 @@ function* collectWrites(ops: readonly RequestOp[]): Generator<number, Writes> {
   const puts = new Set<KeyText>();
   const deletes = new DeletedKeys();
   for (const { request } of ops) {
-    if (request?.$case === "requestDeleteRange") deletes.add(intervalOf(request.value.key, request.value.rangeEnd));
+    if (request?.$case === "requestDeleteRange")
+      deletes.add(rangeToInterval(request.value.key, request.value.rangeEnd));
   }
   const add = (key: KeyText, alsoAllowed?: ReadonlySet<KeyText>): void => {
     require(!puts.has(key) || alsoAllowed?.has(key) === true, status.DuplicateKey);
@@ -153,7 +154,7 @@ class DeletedKeys {
   }
 }
 
-function isNamed(value: number, max: number): boolean {
+function isEnumValue(value: number, max: number): boolean {
   return Number.isInteger(value) && value >= 0 && value <= max;
 }
 

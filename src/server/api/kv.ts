@@ -1,7 +1,7 @@
 /** The KV service. Each handler validates the request, reads the state (after ReadIndex) or proposes a write, and adds the header. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { CallOptions, nextTurn } from "../replica/waiting.js";
-import { type GuardedDependencies, readTxn } from "./dependencies.js";
+import { CallOptions, yieldToEventLoop } from "../replica/waiting.js";
+import { type GuardedDependencies, readTxnInline } from "./dependencies.js";
 import {
   isReadOnly,
   isSerializable,
@@ -12,19 +12,19 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
-import { type LongReadDependencies, readIfLong, Turns } from "./long-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { range, rangeEncoded, rangeStream } from "./range.js";
-import { NewestAnswers } from "./range-answers.js";
+import { RangeResponseCache } from "./range-cache.js";
 import { type CallContext, decoded, type Encoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
+import { type LongReadDependencies, ReadQueue, readOnWorkerIfLong } from "./worker-reads.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
   const deps = {
     ...dependencies,
     quota,
-    longReads: new Turns(),
-    wholeReads: new Turns(),
-    newestAnswers: new NewestAnswers(dependencies.replica),
+    chunkedReadQueue: new ReadQueue(),
+    workerReadQueue: new ReadQueue(),
+    responseCache: new RangeResponseCache(dependencies.replica),
   };
   return {
     range: (request, context) => range(deps, request, context),
@@ -73,30 +73,30 @@ type TxnResult = rpc.TxnResponse | Encoded;
 async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { limits } = deps;
   await deps.quota.check(txnCostBytes(request, limits.txnOpsMax), context);
-  if (operationCount(request) <= turnOperationsMax) validateTxn(request, limits.txnOpsMax);
-  else await validateInTurns(deps, request);
+  if (operationCount(request) <= sliceOperationsMax) validateTxn(request, limits.txnOpsMax);
+  else await validateInSlices(deps, request);
   const response = await (isReadOnly(request) ? readOnlyTxn : writeTxn)(deps, request, context);
   deps.onCall?.("txn");
   return response;
 }
 
 /** Number of operations that can be validated in about 10 ms. With nesting, the default limits allow tens of thousands. */
-const turnOperationsMax = 2000;
+const sliceOperationsMax = 2000;
 
 /**
  * Validates a large transaction in time slices. Also yields to the event loop before and after, because decoding the request and encoding
  * the command each take as long as several slices.
  */
-async function validateInTurns({ clock, limits }: KvDependencies, request: rpc.TxnRequest): Promise<void> {
-  await nextTurn(clock);
+async function validateInSlices({ clock, limits }: KvDependencies, request: rpc.TxnRequest): Promise<void> {
+  await yieldToEventLoop(clock);
   let checked = 0;
   for (const writes of txnChecks(request, limits.txnOpsMax)) {
     checked += writes;
-    if (checked < turnOperationsMax) continue;
+    if (checked < sliceOperationsMax) continue;
     checked = 0;
-    await nextTurn(clock);
+    await yieldToEventLoop(clock);
   }
-  await nextTurn(clock);
+  await yieldToEventLoop(clock);
 }
 
 /** A transaction with only compares is linearizable too, whereas etcd serves it from local state. */
@@ -104,11 +104,15 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
   const { replica, guard } = deps;
   if (!isSerializable(request)) await replica.linearizableRead(context);
   const caller = await guard.caller(context);
-  const long = await readIfLong({ deps, context, caller }, { kind: "txn", request });
-  if (long !== undefined) {
-    return withEncoded(rpc.TxnResponse, rpc.TxnResponse.create({ header: headerAt(replica, long.revision) }), long);
+  const workerResult = await readOnWorkerIfLong({ deps, context, caller }, { kind: "txn", request });
+  if (workerResult !== undefined) {
+    return withEncoded(
+      rpc.TxnResponse,
+      rpc.TxnResponse.create({ header: headerAt(replica, workerResult.revision) }),
+      workerResult,
+    );
   }
-  const { revision, response } = readTxn(deps, request, caller);
+  const { revision, response } = readTxnInline(deps, request, caller);
   return { ...response, header: headerAt(replica, revision) };
 }
 

@@ -3,7 +3,6 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { CallOptions } from "../replica/waiting.js";
 import { orderLeases } from "../state/long-reads.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import { type LongReadDependencies, readIfLong, Turns } from "./long-reads.js";
 import { leaseGrantCostBytes, type Quota } from "./quota.js";
 import {
   type CallContext,
@@ -14,9 +13,10 @@ import {
   type LeaseHandlers,
   withEncoded,
 } from "./types.js";
+import { type LongReadDependencies, ReadQueue, readOnWorkerIfLong } from "./worker-reads.js";
 
 export function createLease(dependencies: GuardedDependencies, quota: Quota): LeaseHandlers {
-  const deps = { ...dependencies, wholeReads: new Turns() };
+  const deps = { ...dependencies, workerReadQueue: new ReadQueue() };
   return {
     leaseGrant: async (request, context) => {
       await quota.check(leaseGrantCostBytes, context);
@@ -77,7 +77,8 @@ async function* keepAlive(
     // Take the header first: the revision may advance while the renewal is in flight.
     const header = headerNow(replica);
     const caller = await guard.caller(context);
-    if (replica.state.auth().guards(caller)) replica.state.assertLeaseAllowed({ caller, right: "write" }, ID);
+    if (replica.state.auth().isEnforcedFor(caller))
+      replica.state.assertLeaseAllowed({ caller, accessType: "write" }, ID);
     const ttlSeconds = replica.leases.renewAtOnce(ID) ?? (await replica.leases.renew(ID, context));
     if (ttlSeconds > 0) onCall?.("leaseRenew");
     yield { header, ID, TTL: BigInt(ttlSeconds) };
@@ -96,7 +97,7 @@ async function timeToLive(
   const { replica, guard } = deps;
   const header = headerNow(replica);
   const caller = await (withKeys ? guard.caller(context) : guard.user(context));
-  if (withKeys) replica.state.assertLeaseAllowed({ caller, right: "read" }, ID);
+  if (withKeys) replica.state.assertLeaseAllowed({ caller, accessType: "read" }, ID);
   const time = await replica.leases.timeToLive(ID, context);
   if (time === undefined) return { header, ID, TTL: -1n, grantedTTL: 0n, keys: [] };
   const response = {
@@ -108,9 +109,9 @@ async function timeToLive(
   };
   if (!withKeys) return response;
   await replica.linearizableRead(context);
-  const long = await readIfLong({ deps, context, caller }, { kind: "leaseKeys", id: ID });
-  if (long !== undefined) return withEncoded(rpc.LeaseTimeToLiveResponse, response, long);
-  return { ...response, keys: [...replica.state.leaseKeys(ID, { caller, right: "read" })] };
+  const workerResult = await readOnWorkerIfLong({ deps, context, caller }, { kind: "leaseKeys", id: ID });
+  if (workerResult !== undefined) return withEncoded(rpc.LeaseTimeToLiveResponse, response, workerResult);
+  return { ...response, keys: [...replica.state.leaseKeys(ID, { caller, accessType: "read" })] };
 }
 
 /**
@@ -123,7 +124,8 @@ async function leases(deps: LongReadDependencies, context: CallContext): Promise
   // Reject unauthenticated clients before the expensive sort.
   if (caller.kind === "nobody") replica.state.auth().assertUser(caller);
   const order = new BigInt64Array(replica.leases.ordered());
-  const long = await readIfLong({ deps, context, caller }, { kind: "leases", order });
-  if (long !== undefined) return withEncoded(rpc.LeaseLeasesResponse, { header: headerNow(replica), leases: [] }, long);
+  const workerResult = await readOnWorkerIfLong({ deps, context, caller }, { kind: "leases", order });
+  if (workerResult !== undefined)
+    return withEncoded(rpc.LeaseLeasesResponse, { header: headerNow(replica), leases: [] }, workerResult);
   return { header: headerNow(replica), leases: orderLeases(replica.state.leases(caller), order) };
 }

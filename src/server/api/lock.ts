@@ -16,45 +16,45 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
-import { intervalOf, prefixEnd } from "../../base/keys.js";
+import { prefixEnd, rangeToInterval } from "../../base/keys.js";
 import { abortErrorOr } from "../replica/waiting.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import type { CallContext, KvHandlers, LeaseHandlers, LockHandlers } from "./types.js";
 import { WatchFeed } from "./watch.js";
 
-export function createLock(deps: LayerDependencies): LockHandlers {
+export function createLock(deps: LockDependencies): LockHandlers {
   return {
-    lock: (request, context) => layered(context, () => lock(deps, request, context)),
+    lock: (request, context) => withWrappedErrors(context, () => lock(deps, request, context)),
     unlock: ({ key }, context) =>
-      layered(context, async () => {
+      withWrappedErrors(context, async () => {
         const { header } = await deps.kv.deleteRange({ key, rangeEnd: new Uint8Array(), prevKv: false }, context);
         return { header };
       }),
   };
 }
 
-async function lock(deps: LayerDependencies, request: LockRequest, context: CallContext): Promise<LockResponse> {
+async function lock(deps: LockDependencies, request: LockRequest, context: CallContext): Promise<LockResponse> {
   const lease = await leaseFor(deps, request.lease, context);
   const entry = await enqueue(deps, { name: request.name, lease, value: new Uint8Array() }, context);
   if (entry.oldestCreateRevision === entry.createRevision) return { header: entry.header, key: entry.key };
   try {
-    await waitForTurn(deps, queuePrefix(request.name), entry, context);
+    await waitForOlderKeys(deps, queuePrefix(request.name), entry, context);
   } catch (error) {
     await leaveQueue(deps, entry, context);
     throw error;
   }
-  return verified(deps, entry, context);
+  return confirmLock(deps, entry, context);
 }
 
 /** Checks that the caller's key still exists. If the lease expired during the wait, the key is gone and the lock is not held. */
-async function verified(deps: LayerDependencies, entry: QueueEntry, context: CallContext): Promise<LockResponse> {
+async function confirmLock(deps: LockDependencies, entry: QueueEntry, context: CallContext): Promise<LockResponse> {
   const { header, kvs } = await deps.kv.range(RangeRequest.create({ key: entry.key }), context);
   if (kvs[0]?.createRevision !== entry.createRevision) throw new WireError(status.MutexSessionExpired);
   return { header, key: entry.key };
 }
 
 /** Deletes the key of a caller that stopped waiting. Ignores the caller's signal, which may already be aborted. */
-export async function leaveQueue(deps: LayerDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
+export async function leaveQueue(deps: LockDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
   const request = { key: entry.key, rangeEnd: new Uint8Array(), prevKv: false };
   // Copy each field: a spread would drop the getters of the context's class, including the credentials.
   const { metadata, certificateName, remote } = context;
@@ -62,15 +62,15 @@ export async function leaveQueue(deps: LayerDependencies, entry: QueueEntry, con
 }
 
 /** Runs a Lock or Election call. As in etcd, errors of the inner calls reach the client with code UNKNOWN and their original message. */
-export async function layered<T>(context: CallContext, work: () => Promise<T>): Promise<T> {
+export async function withWrappedErrors<T>(context: CallContext, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
-    throw layeredError(error, context);
+    throw wrapError(error, context);
   }
 }
 
-export function layeredError(error: unknown, { signal }: CallContext): unknown {
+export function wrapError(error: unknown, { signal }: CallContext): unknown {
   if (signal.aborted) return abortErrorOr(signal, status.Canceled);
   return error instanceof WireError
     ? new WireError({ code: Code.UNKNOWN, message: error.message }, { cause: error })
@@ -78,18 +78,18 @@ export function layeredError(error: unknown, { signal }: CallContext): unknown {
 }
 
 /** Dependencies of the Lock and Election services. */
-export interface LayerDependencies extends Pick<GuardedDependencies, "hub" | "clock" | "guard" | "replica"> {
+export interface LockDependencies extends Pick<GuardedDependencies, "hub" | "clock" | "guard" | "replica"> {
   readonly kv: KvHandlers;
   readonly lease: LeaseHandlers;
 }
 
 /** TTL of the lease that is granted when the caller supplies none. That lease is not renewed. */
-const ownLeaseSeconds = 60n;
+const defaultLeaseSeconds = 60n;
 
 /** Returns the caller's lease, or grants a new one if the id is 0. */
-export async function leaseFor(deps: LayerDependencies, lease: bigint, context: CallContext): Promise<bigint> {
+export async function leaseFor(deps: LockDependencies, lease: bigint, context: CallContext): Promise<bigint> {
   if (lease !== 0n) return lease;
-  return (await deps.lease.leaseGrant({ ID: 0n, TTL: ownLeaseSeconds }, context)).ID;
+  return (await deps.lease.leaseGrant({ ID: 0n, TTL: defaultLeaseSeconds }, context)).ID;
 }
 
 /** Returns the key prefix of a queue: its name followed by a slash. */
@@ -123,7 +123,7 @@ export interface Candidate {
  * is never enqueued: such a caller could neither wait for the lock nor leave the queue.
  */
 export async function enqueue(
-  { kv }: LayerDependencies,
+  { kv }: LockDependencies,
   { name, lease, value }: Candidate,
   context: CallContext,
 ): Promise<QueueEntry> {
@@ -139,10 +139,10 @@ export async function enqueue(
     },
     context,
   );
-  const header = headerOf(response);
-  const found = firstOf(response, 0);
+  const header = getHeader(response);
+  const found = firstKeyValue(response, 0);
   const createRevision = found?.createRevision ?? header.revision;
-  return { key, createRevision, header, found, oldestCreateRevision: firstOf(response, 1)?.createRevision };
+  return { key, createRevision, header, found, oldestCreateRevision: firstKeyValue(response, 1)?.createRevision };
 }
 
 export const plainPut = { prevKv: false, ignoreValue: false, ignoreLease: false };
@@ -157,30 +157,30 @@ function createRevisionIs(key: Uint8Array, createRevision: bigint): Compare {
 }
 
 /** Runs an operation only if the caller's key still has its original create revision. */
-export async function whileHeld(
-  { kv }: LayerDependencies,
+export async function runIfHeld(
+  { kv }: LockDependencies,
   entry: { readonly key: Uint8Array; readonly createRevision: bigint },
   op: RequestOp,
   context: CallContext,
 ): Promise<{ readonly held: boolean; readonly header: ResponseHeader }> {
   const compare = [createRevisionIs(entry.key, entry.createRevision)];
   const response = await kv.txn({ compare, success: [op], failure: [] }, context);
-  return { held: response.succeeded, header: headerOf(response) };
+  return { held: response.succeeded, header: getHeader(response) };
 }
 
 /** Returns the oldest key-value pair under a prefix, if any. */
 export async function oldest(
-  { kv }: LayerDependencies,
+  { kv }: LockDependencies,
   prefix: Uint8Array,
   context: CallContext,
 ): Promise<{ readonly kv: KeyValue | undefined; readonly header: ResponseHeader }> {
   const response = await kv.range(byCreation(prefix, RangeRequest_SortOrder.ASCEND), context);
-  return { kv: response.kvs[0], header: headerOf(response) };
+  return { kv: response.kvs[0], header: getHeader(response) };
 }
 
 /** Resolves when all older keys in the queue have been deleted. */
-export async function waitForTurn(
-  deps: LayerDependencies,
+export async function waitForOlderKeys(
+  deps: LockDependencies,
   prefix: Uint8Array,
   entry: QueueEntry,
   context: CallContext,
@@ -193,7 +193,7 @@ export async function waitForTurn(
     const response = await deps.kv.range(request, context);
     const before = response.kvs[0];
     if (before === undefined) return;
-    await untilDeleted(deps, before.key, headerOf(response).revision, context);
+    await waitForDelete(deps, before.key, getHeader(response).revision, context);
   }
 }
 
@@ -204,17 +204,17 @@ interface WatchedRange {
 }
 
 /** Yields events from a start revision. Ends if unread events are compacted; the caller must then read the keys again. */
-export async function* follow(
-  { hub, clock, guard, replica }: LayerDependencies,
+export async function* watchEvents(
+  { hub, clock, guard, replica }: LockDependencies,
   watched: WatchedRange,
   context: CallContext,
 ): AsyncGenerator<Event> {
   const { signal } = context;
-  replica.state.assertAllowed({ caller: await guard.caller(context), right: "read" }, watched);
+  replica.state.assertAllowed({ caller: await guard.caller(context), accessType: "read" }, watched);
   const feed = new WatchFeed({ hub, clock, signal, abortStatus: status.Canceled });
   try {
     feed.stream.create({
-      interval: intervalOf(watched.key, watched.rangeEnd),
+      interval: rangeToInterval(watched.key, watched.rangeEnd),
       startRevision: Number(watched.startRevision),
       watchId: 0n,
       puts: true,
@@ -232,14 +232,14 @@ export async function* follow(
   }
 }
 
-async function untilDeleted(
-  deps: LayerDependencies,
+async function waitForDelete(
+  deps: LockDependencies,
   key: Uint8Array,
   revision: bigint,
   context: CallContext,
 ): Promise<void> {
   const watched = { key, rangeEnd: new Uint8Array(), startRevision: revision + 1n };
-  for await (const event of follow(deps, watched, context)) if (event.type === Event_EventType.DELETE) return;
+  for await (const event of watchEvents(deps, watched, context)) if (event.type === Event_EventType.DELETE) return;
 }
 
 function byCreation(prefix: Uint8Array, sortOrder: RangeRequest_SortOrder): RangeRequest {
@@ -248,12 +248,12 @@ function byCreation(prefix: Uint8Array, sortOrder: RangeRequest_SortOrder): Rang
 }
 
 /** Returns the first key-value pair read by the transaction's operation at this index, if any. */
-function firstOf({ responses }: TxnResponse, at: number): KeyValue | undefined {
+function firstKeyValue({ responses }: TxnResponse, at: number): KeyValue | undefined {
   const response = responses[at]?.response;
   return response?.$case === "responseRange" ? response.value.kvs[0] : undefined;
 }
 
-function headerOf({ header }: { readonly header: ResponseHeader | undefined }): ResponseHeader {
+function getHeader({ header }: { readonly header: ResponseHeader | undefined }): ResponseHeader {
   invariant(header !== undefined, "every KV response carries a header");
   return header;
 }

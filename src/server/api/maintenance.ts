@@ -10,12 +10,12 @@ import { onAbort } from "../../base/abort.js";
 import { formatShortage } from "../../base/disk-shortage.js";
 import { invariant } from "../../base/invariant.js";
 import {
-  fit,
   fullVersion,
   memberVersion,
   parseMinor,
   serverVersion,
-  storageVersionIn,
+  storageVersionFor,
+  versionCompatibility,
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
@@ -66,7 +66,7 @@ async function alarm(
   request: rpc.AlarmRequest,
   context: CallContext,
 ): Promise<rpc.AlarmResponse> {
-  const known = isOneOf(rpc.AlarmRequest_AlarmAction, request.action) && isOneOf(rpc.AlarmType, request.alarm);
+  const known = isEnumValue(rpc.AlarmRequest_AlarmAction, request.action) && isEnumValue(rpc.AlarmType, request.alarm);
   if (!known) throw new WireError(status.InvalidAlarm);
   const options = new CallOptions(context, await guard.caller(context));
   const { revision, response } = await replica.propose<"alarm">({ $case: "alarm", value: request }, options);
@@ -74,7 +74,7 @@ async function alarm(
   return { header: headerAt(replica, revision), alarms };
 }
 
-function isOneOf(names: Readonly<Record<string, number>>, value: number): boolean {
+function isEnumValue(names: Readonly<Record<string, number>>, value: number): boolean {
   return Object.values(names).includes(value);
 }
 
@@ -97,7 +97,7 @@ function statusNow({ replica, limits }: GuardedDependencies): rpc.StatusResponse
     errors: [...noLeader, ...shortage, ...replica.state.alarms().map(alarmText)],
     dbSizeInUse: BigInt(inUseBytes),
     isLearner: learner,
-    storageVersion: storageVersionIn(replica.state.clusterVersion()),
+    storageVersion: storageVersionFor(replica.state.clusterVersion()),
     dbSizeQuota: BigInt(quotaBytes(limits.quotaBackendBytes)),
     downgradeInfo: { enabled: target !== undefined, targetVersion: target ?? "" },
   };
@@ -124,7 +124,7 @@ async function hashKv({ replica }: GuardedDependencies, request: rpc.HashKVReque
 /** Size of the blob in each snapshot message, as in etcd. */
 const blobBytes = 32_768;
 /** Bytes read from the snapshot at a time. */
-const pieceBytes = 8 * blobBytes;
+const chunkBytes = 8 * blobBytes;
 
 /** Maximum number of concurrent snapshot downloads, including those that are still waiting. */
 const transfersMax = 16;
@@ -144,27 +144,27 @@ async function* snapshot(
     stream = await replica.maintenance.openSnapshot(context);
     // Free the slot on abort: a stalled client never resumes this generator, so `finally` would not run.
     onAbort(stream.signal, () => transfers.delete(slot));
-    yield* blobsOf(stream, storageVersionIn(replica.state.clusterVersion()), context);
+    yield* streamBlobs(stream, storageVersionFor(replica.state.clusterVersion()), context);
   } finally {
     stream?.close();
     transfers.delete(slot);
   }
 }
 
-async function* blobsOf(
+async function* streamBlobs(
   stream: SnapshotStream,
   version: string,
   { signal }: CallContext,
 ): AsyncGenerator<rpc.SnapshotResponse> {
   const digest = createHash("sha256");
   for (let remaining = stream.sizeBytes; remaining > 0; ) {
-    const piece = new Uint8Array(Math.min(pieceBytes, remaining));
-    const bytes = await stream.read(piece);
-    invariant(bytes === piece.length, "a snapshot is shorter than its declared size", { bytes, remaining });
-    digest.update(piece);
-    for (let at = 0; at < piece.length; at += blobBytes) {
+    const chunk = new Uint8Array(Math.min(chunkBytes, remaining));
+    const bytes = await stream.read(chunk);
+    invariant(bytes === chunk.length, "a snapshot is shorter than its declared size", { bytes, remaining });
+    digest.update(chunk);
+    for (let at = 0; at < chunk.length; at += blobBytes) {
       if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
-      const blob = piece.subarray(at, at + blobBytes);
+      const blob = chunk.subarray(at, at + blobBytes);
       remaining -= blob.length;
       yield message(remaining, blob, version);
     }
@@ -221,7 +221,8 @@ async function validate(deps: GuardedDependencies, text: string, { signal }: Cal
   const current = parseMinor(deps.replica.state.clusterVersion() ?? "");
   if (current === undefined) throw new WireError(status.ClusterVersionUnavailable);
   const isOneBelow = target === fullVersion({ major: current.major, minor: current.minor - 1 });
-  if (!isOneBelow || fit(memberVersion, target) !== "fits") throw new WireError(status.InvalidDowngradeTargetVersion);
+  if (!isOneBelow || versionCompatibility(memberVersion, target) !== "fits")
+    throw new WireError(status.InvalidDowngradeTargetVersion);
   if (deps.replica.state.downgradeTarget() !== undefined) throw new WireError(status.DowngradeInProcess);
   return target;
 }
@@ -282,11 +283,11 @@ async function* watch(
   serving: ServingStatus,
   { signal }: CallContext,
 ): AsyncGenerator<HealthCheckResponse> {
-  const news = new WakeUp();
-  const wake = (): void => news.wake();
+  const changed = new WakeUp();
+  const wake = (): void => changed.wake();
   const stopListening = [serving.onChange(wake), onAbort(signal, wake)];
   try {
-    for (let sent: Serving | undefined; !signal.aborted; await news.wait()) {
+    for (let sent: Serving | undefined; !signal.aborted; await changed.wait()) {
       const found = current();
       if (found === sent) continue;
       sent = found;

@@ -47,7 +47,7 @@ type Work =
 interface Job {
   readonly work: Work;
   readonly signal: AbortSignal;
-  readonly resolve: (answer: unknown) => void;
+  readonly resolve: (result: unknown) => void;
   readonly reject: (error: WireError) => void;
 }
 
@@ -80,12 +80,12 @@ export class PasswordThreads implements Passwords {
   }
 
   hash(password: string, options: WaitOptions): Promise<string> {
-    return this.ask<string>({ kind: "hash", password, cost: this.cost }, options);
+    return this.submit<string>({ kind: "hash", password, cost: this.cost }, options);
   }
 
   matches(password: string, hash: string | undefined, options: WaitOptions): Promise<boolean> {
     const comparable = hash?.length === hashLength ? hash : this.dummyHash();
-    return this.ask<boolean>({ kind: "matches", password, hash: comparable }, options);
+    return this.submit<boolean>({ kind: "matches", password, hash: comparable }, options);
   }
 
   async close(): Promise<void> {
@@ -102,12 +102,12 @@ export class PasswordThreads implements Passwords {
     return `$2b$${String(this.cost).padStart(2, "0")}$${".".repeat(53)}`;
   }
 
-  private async ask<T>(work: Work, { signal }: WaitOptions): Promise<T> {
+  private async submit<T>(work: Work, { signal }: WaitOptions): Promise<T> {
     if (this.closed) throw new WireError(status.Stopped);
     if (this.waiting.length >= waitingMax) throw new WireError(status.TooManyRequests);
     this.bcrypt ??= bcryptFile();
     return new Promise<T>((resolve, reject) => {
-      this.waiting.push({ work, signal, resolve: resolve as (answer: unknown) => void, reject });
+      this.waiting.push({ work, signal, resolve: resolve as (result: unknown) => void, reject });
       this.startWaiting();
     });
   }
@@ -131,8 +131,8 @@ export class PasswordThreads implements Passwords {
     ensureWorkingDirectory();
     const worker = new Worker(threadSource, { eval: true, workerData: this.bcrypt });
     worker.unref();
-    worker.on("message", (answer: unknown) => {
-      this.busy.get(worker)?.resolve(answer);
+    worker.on("message", (result: unknown) => {
+      this.busy.get(worker)?.resolve(result);
       this.busy.delete(worker);
       this.idle.push(worker);
       this.startWaiting();

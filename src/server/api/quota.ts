@@ -11,7 +11,7 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { Replica } from "../replica/types.js";
-import { theServer } from "../state/auth-types.js";
+import { serverCaller } from "../state/auth-types.js";
 import type { StateReader } from "../state/types.js";
 import type { ApiDependencies } from "./dependencies.js";
 import type { CallContext } from "./types.js";
@@ -122,5 +122,5 @@ export function isSpaceAlarmRaised(replica: AlarmingReplica): boolean {
 export async function raiseSpaceAlarm(replica: AlarmingReplica, signal: AbortSignal): Promise<void> {
   const { memberId: memberID } = replica.status();
   const value = { action: AlarmRequest_AlarmAction.ACTIVATE, memberID, alarm: AlarmType.NOSPACE };
-  await replica.propose<"alarm">({ $case: "alarm", value }, { signal, caller: theServer });
+  await replica.propose<"alarm">({ $case: "alarm", value }, { signal, caller: serverCaller });
 }

@@ -17,47 +17,47 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { Replica } from "../replica/types.js";
-import { abortErrorOr, nextTurn } from "../replica/waiting.js";
+import { abortErrorOr, yieldToEventLoop } from "../replica/waiting.js";
 import { decodePair } from "../state/key-value.js";
 import {
-  addPiece,
-  bytesOf,
-  followingPiece,
+  addChunk,
+  chunkSizeBytes,
+  followingChunkRequest,
   isDone,
-  lastKeyOf,
-  nextKeys,
-  nextPiece,
-  type Progress,
-  readOn,
+  lastKeyInChunk,
+  nextChunkKeys,
+  nextChunkRequest,
+  type RangeProgress,
+  readMoreChunks,
   splitPairs,
-} from "../state/range-pieces.js";
-import type { PieceAside, RangePiece, RangeResult, RangeTurn } from "../state/types.js";
-import { readKnown } from "./dependencies.js";
+} from "../state/range-chunks.js";
+import type { RangeChunk, RangeResult, WorkerRangeRequest, WorkerRangeResult } from "../state/types.js";
+import { readFromCache } from "./dependencies.js";
 import { validateRange } from "./kv-validate.js";
-import type { LongReadDependencies, Turns } from "./long-reads.js";
-import { encodeAnswer, type NewestAnswers } from "./range-answers.js";
+import { encodeRangeResponse, type RangeResponseCache } from "./range-cache.js";
 import { type CallContext, decoded, Encoded, headerAt } from "./types.js";
 import {
-  type Reading as BaseRangeCall,
-  readFirst,
-  readPieceIfLong,
-  readWhole,
+  type RangeCall as BaseRangeCall,
+  readChunkOnWorkerIfLong,
+  readFirstChunk,
+  readWholeRange,
   type WholeRange,
 } from "./whole-range.js";
+import type { LongReadDependencies, ReadQueue } from "./worker-reads.js";
 
 /** Keys in the first chunk of a Range: enough for most ranges, and few enough that each value may be large. */
-const firstKeys = 32;
+const unaryFirstChunkKeys = 32;
 /** How long chunks are read before yielding to the event loop. */
-const turnMs = 5;
+const timeSliceMs = 5;
 /** Maximum attempts at a chunked read whose revision is compacted before it finishes. */
 const attemptsMax = 3;
 
 export interface RangeDependencies extends LongReadDependencies {
-  readonly longReads: Turns;
-  readonly newestAnswers: NewestAnswers;
+  readonly chunkedReadQueue: ReadQueue;
+  readonly responseCache: RangeResponseCache;
 }
 
-type Reading = BaseRangeCall<RangeDependencies>;
+type RangeCall = BaseRangeCall<RangeDependencies>;
 
 /** Returns the response as a decoded message, for callers inside the server. */
 export async function range(
@@ -77,135 +77,142 @@ export async function rangeEncoded(
   validateRange(request);
   if (!request.serializable) await deps.replica.linearizableRead(context);
   const caller = await deps.guard.caller(context);
-  const reading = { deps, request, context, caller };
-  const answer = comesInPieces(request)
-    ? await encodedAnswer(reading)
-    : wholeAnswer(deps.replica, await readWhole(reading));
+  const call = { deps, request, context, caller };
+  const response = canReadInChunks(request)
+    ? await readCachedOrChunked(call)
+    : toWholeRangeResponse(deps.replica, await readWholeRange(call));
   deps.onCall?.("range");
-  return answer;
+  return response;
 }
 
-function comesInPieces(request: RangeRequest): boolean {
+function canReadInChunks(request: RangeRequest): boolean {
   return !request.countOnly && isInKeyOrder(request) && !hasFilter(request);
 }
 
-function responseOf(replica: Replica, { kvs, count, more, revision }: RangeResult): RangeResponse {
+function toRangeResponse(replica: Replica, { kvs, count, more, revision }: RangeResult): RangeResponse {
   return { header: headerAt(replica, revision), kvs: [...kvs], more, count: BigInt(count) };
 }
 
-function wholeAnswer(replica: Replica, whole: RangeResult | WholeRange): RangeResponse | Encoded {
-  if ("kvs" in whole) return responseOf(replica, whole);
+function toWholeRangeResponse(replica: Replica, whole: RangeResult | WholeRange): RangeResponse | Encoded {
+  if ("kvs" in whole) return toRangeResponse(replica, whole);
   const { pairs, ...others } = whole;
-  return new Encoded([...encodeAnswer(responseOf(replica, { ...others, kvs: [] }), []), pairs]);
+  return new Encoded([...encodeRangeResponse(toRangeResponse(replica, { ...others, kvs: [] }), []), pairs]);
 }
 
-async function encodedAnswer(reading: Reading): Promise<RangeResponse | Encoded> {
-  const { deps, request, caller } = reading;
-  const known = readKnown(deps, request, () => deps.newestAnswers.find(request, caller));
-  if (known !== undefined) return known;
+async function readCachedOrChunked(call: RangeCall): Promise<RangeResponse | Encoded> {
+  const { deps, request, caller } = call;
+  const cached = readFromCache(deps, request, () => deps.responseCache.find(request, caller));
+  if (cached !== undefined) return cached;
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
     try {
-      const { revision, pieces } = await readInPieces(reading);
-      const answer = new Encoded(pieces);
-      deps.newestAnswers.keep(request, revision, answer);
-      return answer;
+      const { revision, chunks } = await readChunked(call);
+      const response = new Encoded(chunks);
+      deps.responseCache.store(request, revision, response);
+      return response;
     } catch (error) {
       // A read of the latest revision must not fail because of a concurrent compaction.
-      const overtaken = error instanceof WireError && error.message === status.Compacted.message;
-      if (!overtaken || request.revision > 0n) throw error;
+      const compacted = error instanceof WireError && error.message === status.Compacted.message;
+      if (!compacted || request.revision > 0n) throw error;
     }
   }
-  return wholeAnswer(deps.replica, await readWhole(reading));
+  return toWholeRangeResponse(deps.replica, await readWholeRange(call));
 }
 
-interface ReadAnswer {
+interface ChunkedResponse {
   readonly revision: number;
-  readonly pieces: readonly Uint8Array[];
+  readonly chunks: readonly Uint8Array[];
 }
 
 /** Throws WireError Compacted if the revision is compacted between two chunks. */
-async function readInPieces(reading: Reading): Promise<ReadAnswer> {
-  const { deps, request } = reading;
-  const { first, count } = await readFirst(reading, firstKeys);
+async function readChunked(call: RangeCall): Promise<ChunkedResponse> {
+  const { deps, request } = call;
+  const { first, count } = await readFirstChunk(call, unaryFirstChunkKeys);
   const { revision, pairs } = first;
-  const progress: Progress = { revision, rest: [], piece: first, keys: firstKeys, taken: pairs.length };
+  const progress: RangeProgress = { revision, rest: [], chunk: first, keys: unaryFirstChunkKeys, taken: pairs.length };
   if (!isDone(request, progress)) {
-    const turn = await readAside(reading, first);
-    if (turn !== undefined) return await goOnFrom(turn, first, reading);
+    const workerResult = await continueOnWorker(call, first);
+    if (workerResult !== undefined) return await finishWorkerRead(workerResult, first, call);
     // Most reads finish in their first time slice, and so never queue behind long reads.
-    await readTurn(reading, progress);
-    if (!isDone(request, progress)) await deps.longReads.take(() => readRest(reading, progress));
+    await readChunksForTimeSlice(call, progress);
+    if (!isDone(request, progress)) await deps.chunkedReadQueue.run(() => readRemainingChunks(call, progress));
   }
   const header = headerAt(deps.replica, revision);
-  const response = { header, kvs: [], more: progress.piece.more, count: BigInt(count ?? progress.taken) };
-  return { revision, pieces: [...encodeAnswer(response, pairs), ...progress.rest] };
+  const response = { header, kvs: [], more: progress.chunk.more, count: BigInt(count ?? progress.taken) };
+  return { revision, chunks: [...encodeRangeResponse(response, pairs), ...progress.rest] };
 }
 
 /** Whether the request has no limit and reads the latest revision. */
-function isWhole({ limit, revision }: RangeRequest): boolean {
+function isUnlimitedAtLatest({ limit, revision }: RangeRequest): boolean {
   return limit <= 0n && revision <= 0n;
 }
 
 /** Continues the read on a worker thread after the first chunk. Returns undefined if the request is not eligible or no worker is idle. */
-function readAside({ deps, request }: Reading, first: RangePiece): Promise<RangeTurn> | undefined {
-  const { rangeAside } = deps.replica.state;
-  if (rangeAside === undefined || !isWhole(request)) return undefined;
-  let isRead = false;
-  const turn = new Promise<RangeTurn>((resolve) => {
-    isRead = rangeAside(request, pieceAfter(first, deps), resolve);
+function continueOnWorker({ deps, request }: RangeCall, first: RangeChunk): Promise<WorkerRangeResult> | undefined {
+  const { rangeOnWorker } = deps.replica.state;
+  if (rangeOnWorker === undefined || !isUnlimitedAtLatest(request)) return undefined;
+  let accepted = false;
+  const workerResult = new Promise<WorkerRangeResult>((resolve) => {
+    accepted = rangeOnWorker(request, secondChunkPosition(first, deps), resolve);
   });
-  return isRead ? turn : undefined;
+  return accepted ? workerResult : undefined;
 }
 
 /** Returns the position and size of the second chunk, where the worker starts. */
-function pieceAfter(first: RangePiece, { limits: { requestBytesMax: bytes } }: RangeDependencies): PieceAside {
-  const keys = nextKeys(bytesOf(first), firstKeys, bytes);
-  return { keys, bytes, lastKey: lastKeyOf(first), revision: first.revision };
+function secondChunkPosition(
+  first: RangeChunk,
+  { limits: { requestBytesMax: bytes } }: RangeDependencies,
+): WorkerRangeRequest {
+  const keys = nextChunkKeys(chunkSizeBytes(first), unaryFirstChunkKeys, bytes);
+  return { keys, bytes, lastKey: lastKeyInChunk(first), revision: first.revision };
 }
 
 /** Builds the response from the worker's result, and reads any remaining chunks. The worker may have used a newer revision. */
-async function goOnFrom(turn: RangeTurn, first: RangePiece, reading: Reading): Promise<ReadAnswer> {
-  const { deps, request, caller } = reading;
+async function finishWorkerRead(
+  workerResult: WorkerRangeResult,
+  first: RangeChunk,
+  call: RangeCall,
+): Promise<ChunkedResponse> {
+  const { deps, request, caller } = call;
   const { state } = deps.replica;
-  const { revision, more, last } = turn;
+  const { revision, more, last } = workerResult;
   // The caller's permissions may have changed by that revision.
-  state.assertAllowed({ caller, right: "read" }, request);
-  const before = turn.isAnew ? [] : first.pairs;
-  const piece = { pairs: last === undefined ? [] : [last], more, revision };
-  const taken = before.length + turn.taken;
-  const progress: Progress = { revision, rest: [turn.pairs], piece, keys: firstKeys, taken };
-  if (!isDone(request, progress)) await deps.longReads.take(() => readRest(reading, progress));
+  state.assertAllowed({ caller, accessType: "read" }, request);
+  const before = workerResult.restarted ? [] : first.pairs;
+  const chunk = { pairs: last === undefined ? [] : [last], more, revision };
+  const taken = before.length + workerResult.taken;
+  const progress: RangeProgress = { revision, rest: [workerResult.pairs], chunk, keys: unaryFirstChunkKeys, taken };
+  if (!isDone(request, progress)) await deps.chunkedReadQueue.run(() => readRemainingChunks(call, progress));
   const response = { header: headerAt(deps.replica, revision), kvs: [], more: false, count: BigInt(progress.taken) };
-  return { revision, pieces: [...encodeAnswer(response, before), ...progress.rest] };
+  return { revision, chunks: [...encodeRangeResponse(response, before), ...progress.rest] };
 }
 
-async function readRest(reading: Reading, progress: Progress): Promise<void> {
-  const { deps, request, context } = reading;
+async function readRemainingChunks(call: RangeCall, progress: RangeProgress): Promise<void> {
+  const { deps, request, context } = call;
   while (!isDone(request, progress)) {
-    await nextTurn(deps.clock);
+    await yieldToEventLoop(deps.clock);
     if (context.signal.aborted) throw abortErrorOr(context.signal, status.Canceled);
-    await readTurn(reading, progress);
+    await readChunksForTimeSlice(call, progress);
   }
 }
 
 /** Reads at least one chunk, and continues until the time slice ends. A slow chunk is read on the worker thread instead. */
-async function readTurn(reading: Reading, progress: Progress): Promise<void> {
-  const { deps, request, caller } = reading;
-  const pieceBytes = deps.limits.requestBytesMax;
-  const next = followingPiece(request, progress, pieceBytes);
-  const long = await readPieceIfLong(reading, next);
-  if (long !== undefined) return addPiece(progress, next, long);
-  const endMs = deps.clock.monotonicMs() + turnMs;
+async function readChunksForTimeSlice(call: RangeCall, progress: RangeProgress): Promise<void> {
+  const { deps, request, caller } = call;
+  const chunkBytes = deps.limits.requestBytesMax;
+  const next = followingChunkRequest(request, progress, chunkBytes);
+  const workerChunk = await readChunkOnWorkerIfLong(call, next);
+  if (workerChunk !== undefined) return addChunk(progress, next, workerChunk);
+  const endMs = deps.clock.monotonicMs() + timeSliceMs;
   const { state } = deps.replica;
-  readOn(request, progress, {
-    reader: { rangePiece: (piece) => state.rangePiece(piece, caller) },
-    pieceBytes,
-    goesOn: () => deps.clock.monotonicMs() < endMs,
+  readMoreChunks(request, progress, {
+    reader: { rangeChunk: (chunk) => state.rangeChunk(chunk, caller) },
+    chunkBytes,
+    shouldContinue: () => deps.clock.monotonicMs() < endMs,
   });
 }
 
 /** Keys in the first message of a RangeStream. */
-const firstChunkKeys = 10;
+const streamFirstChunkKeys = 10;
 
 /**
  * Streams a range, all of it read at one revision. Only the last message has `header`, `count` and `more`, so merging the messages gives
@@ -221,20 +228,21 @@ export async function* rangeStream(
   if (!request.serializable) await replica.linearizableRead(context);
   const caller = await guard.caller(context);
   onCall?.("range");
-  const reading = { deps, request, context, caller };
-  if (request.countOnly || !isInKeyOrder(request)) return yield* inChunks(deps, await readWhole(reading), context);
-  const { first, count } = await readFirst(reading, firstChunkKeys);
+  const call = { deps, request, context, caller };
+  if (request.countOnly || !isInKeyOrder(request))
+    return yield* streamWholeRange(deps, await readWholeRange(call), context);
+  const { first, count } = await readFirstChunk(call, streamFirstChunkKeys);
   const { revision } = first;
   let chunk = first;
-  let chunkKeys = firstChunkKeys;
+  let chunkKeys = streamFirstChunkKeys;
   let taken = chunk.pairs.length;
   while (chunk.more && (request.limit <= 0n || BigInt(taken) < request.limit)) {
-    yield part(chunk.pairs.map(decodePair));
-    await nextTurn(clock);
+    yield partialResponse(chunk.pairs.map(decodePair));
+    await yieldToEventLoop(clock);
     if (context.signal.aborted) throw abortErrorOr(context.signal, status.Canceled);
-    chunkKeys = nextKeys(bytesOf(chunk), chunkKeys, deps.limits.requestBytesMax);
-    const next = nextPiece(request, chunkKeys, { lastKey: lastKeyOf(chunk), taken, revision });
-    chunk = (await readPieceIfLong(reading, next)) ?? replica.state.rangePiece(next, caller);
+    chunkKeys = nextChunkKeys(chunkSizeBytes(chunk), chunkKeys, deps.limits.requestBytesMax);
+    const next = nextChunkRequest(request, chunkKeys, { lastKey: lastKeyInChunk(chunk), taken, revision });
+    chunk = (await readChunkOnWorkerIfLong(call, next)) ?? replica.state.rangeChunk(next, caller);
     taken += chunk.pairs.length;
   }
   const ending = { header: headerAt(replica, revision), count: BigInt(count ?? taken), more: chunk.more };
@@ -242,22 +250,22 @@ export async function* rangeStream(
 }
 
 /** Streams a result that was read in one call, because it had to be sorted or counted. */
-async function* inChunks(
+async function* streamWholeRange(
   { replica, clock, limits }: LongReadDependencies,
   whole: RangeResult | WholeRange,
   { signal }: CallContext,
 ): AsyncGenerator<RangeStreamResponse> {
   const { count, more, revision } = whole;
   let chunk: KeyValue[] = [];
-  let chunkKeys = firstChunkKeys;
+  let chunkKeys = streamFirstChunkKeys;
   let bytes = 0;
   for (const pair of "kvs" in whole ? whole.kvs : splitPairs(whole.pairs)) {
     const kv = pair instanceof Uint8Array ? decodePair(pair) : pair;
     if (chunk.length >= chunkKeys || bytes > 2 * limits.requestBytesMax) {
-      yield part(chunk);
-      await nextTurn(clock);
+      yield partialResponse(chunk);
+      await yieldToEventLoop(clock);
       if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
-      chunkKeys = nextKeys(bytes, chunkKeys, limits.requestBytesMax);
+      chunkKeys = nextChunkKeys(bytes, chunkKeys, limits.requestBytesMax);
       chunk = [];
       bytes = 0;
     }
@@ -268,7 +276,7 @@ async function* inChunks(
 }
 
 /** Builds a stream message other than the last. */
-function part(kvs: readonly KeyValue[]): RangeStreamResponse {
+function partialResponse(kvs: readonly KeyValue[]): RangeStreamResponse {
   return { rangeResponse: { header: undefined, kvs: [...kvs], more: false, count: 0n } };
 }
 

@@ -1,15 +1,15 @@
 /** The Times service, a litecd extension: looks up when a revision was written, and by which user. */
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { nextTurn } from "../replica/waiting.js";
+import { yieldToEventLoop } from "../replica/waiting.js";
 import type { Caller } from "../state/auth-types.js";
-import type { MomentAnswer } from "../state/types.js";
+import type { TimestampResult } from "../state/types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, headerAt, headerNow, type TimesHandlers } from "./types.js";
 
 const revisionsMax = 1000;
 /** Revisions looked up before yielding to the event loop. */
-const turnRevisions = 100;
+const revisionsPerSlice = 100;
 
 export function createTimes(deps: GuardedDependencies): TimesHandlers {
   return {
@@ -29,16 +29,16 @@ async function revisionAt(
   }
   await replica.linearizableRead(context);
   await guard.user(context);
-  const then = replica.state.revisionAt(Number(seconds), milliseconds);
-  const isKnown = then.revision > 0;
+  const match = replica.state.revisionAt(Number(seconds), milliseconds);
+  const isKnown = match.revision > 0;
   return {
     header: headerNow(replica),
-    revision: BigInt(then.revision),
-    uncertain: then.isDoubtful || (isKnown && then.gap !== undefined),
-    earliestSeconds: BigInt(then.earliestSeconds),
-    earliestMilliseconds: then.earliestMilliseconds === 0 ? undefined : then.earliestMilliseconds,
-    orderedRevision: isKnown ? BigInt(then.orderedRevision) : undefined,
-    backupEndMs: isKnown && then.gap !== undefined ? BigInt(then.gap.fromMs) : undefined,
+    revision: BigInt(match.revision),
+    uncertain: match.isDoubtful || (isKnown && match.gap !== undefined),
+    earliestSeconds: BigInt(match.earliestSeconds),
+    earliestMilliseconds: match.earliestMilliseconds === 0 ? undefined : match.earliestMilliseconds,
+    orderedRevision: isKnown ? BigInt(match.orderedRevision) : undefined,
+    backupEndMs: isKnown && match.gap !== undefined ? BigInt(match.gap.fromMs) : undefined,
   };
 }
 
@@ -58,8 +58,8 @@ async function moments(
   const header = headerAt(replica, replica.state.revision());
   const found: times.Moment[] = [];
   for (const [at, revision] of request.revisions.entries()) {
-    if (at > 0 && at % turnRevisions === 0) await nextTurn(clock);
-    const moment = await momentOf(deps, { ...request, revision: Number(revision) }, { caller, context });
+    if (at > 0 && at % revisionsPerSlice === 0) await yieldToEventLoop(clock);
+    const moment = await findTimestamp(deps, { ...request, revision: Number(revision) }, { caller, context });
     if (moment === undefined) continue;
     const { seconds, milliseconds, isDoubtful, user, lease } = moment;
     found.push({
@@ -80,16 +80,16 @@ interface Keys {
   readonly revision: number;
 }
 
-async function momentOf(
+async function findTimestamp(
   { replica, clock }: GuardedDependencies,
   keys: Keys,
   { caller, context }: { readonly caller: Caller; readonly context: CallContext },
-): Promise<Extract<MomentAnswer, { kind: "found" }>["moment"] | undefined> {
-  for (let position = 0; ; await nextTurn(clock)) {
+): Promise<Extract<TimestampResult, { kind: "found" }>["moment"] | undefined> {
+  for (let position = 0; ; await yieldToEventLoop(clock)) {
     if (context.signal.aborted) throw new WireError(status.Canceled);
-    const answer = replica.state.moment({ ...keys, position }, caller);
-    if (answer.kind === "found") return answer.moment;
-    if (answer.kind === "none") return undefined;
-    ({ position } = answer);
+    const result = replica.state.moment({ ...keys, position }, caller);
+    if (result.kind === "found") return result.moment;
+    if (result.kind === "none") return undefined;
+    ({ position } = result);
   }
 }

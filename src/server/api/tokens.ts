@@ -29,16 +29,16 @@ const pattern = /^([A-Za-z]{16})\.(\d{1,15})$/;
  */
 export class SimpleTokens implements TokenProvider {
   private readonly replica: Replica;
-  private readonly book: TokenBook;
+  private readonly store: TokenStore;
 
-  constructor(replica: Replica, book: TokenBook) {
+  constructor(replica: Replica, store: TokenStore) {
     this.replica = replica;
-    this.book = book;
+    this.store = store;
   }
 
   async assign({ user, authRevision }: Identity, options: WaitOptions): Promise<string> {
     const secret = newSecret();
-    const value = { user, secretDigest: digestOf(secret), authRevision: BigInt(authRevision) };
+    const value = { user, secretDigest: sha256(secret), authRevision: BigInt(authRevision) };
     const { response } = await this.replica.propose<"token">(
       { $case: "auth", value: { op: { $case: "tokenAssign", value } } },
       options,
@@ -53,7 +53,7 @@ export class SimpleTokens implements TokenProvider {
     const index = Number(digits);
     const ahead = index > this.replica.status().appliedIndex;
     if (ahead) await this.replica.linearizableRead(options);
-    const user = this.book.use(index, digestOf(secret));
+    const user = this.store.use(index, sha256(secret));
     // A simple token always has the user's current permissions, so its auth revision is never stale.
     return user === undefined ? undefined : { user, authRevision: this.replica.state.auth().revision };
   }
@@ -63,7 +63,7 @@ function newSecret(): string {
   return Array.from({ length: secretLetters }, () => letters[randomInt(letters.length)]).join("");
 }
 
-function digestOf(secret: string): Uint8Array {
+function sha256(secret: string): Uint8Array {
   return createHash("sha256").update(secret).digest();
 }
 
@@ -73,7 +73,7 @@ interface Token {
   readonly validUntilMs: number;
 }
 
-export interface TokenBookOptions {
+export interface TokenStoreOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   /** How long an unused token stays valid. */
   readonly ttlMs: number;
@@ -83,12 +83,12 @@ export interface TokenBookOptions {
  * The valid simple tokens, which each member derives from applied entries. Only digests of the secrets are stored, and only in memory, as
  * in etcd: a restart invalidates all tokens on that member.
  */
-export class TokenBook {
-  private readonly options: TokenBookOptions;
+export class TokenStore {
+  private readonly options: TokenStoreOptions;
   /** Keyed by log index, in order of expiry: all tokens have the same TTL, and using a token moves it to the end. */
   private readonly tokens = new Map<number, Token>();
 
-  constructor(options: TokenBookOptions) {
+  constructor(options: TokenStoreOptions) {
     this.options = options;
   }
 
@@ -103,7 +103,7 @@ export class TokenBook {
       switch (auth.kind) {
         case "tokenAssigned":
           this.dropExpired();
-          this.keep(index, auth);
+          this.save(index, auth);
           break;
         case "userTokensVoid":
           for (const [key, { user }] of this.tokens) if (user === auth.user) this.tokens.delete(key);
@@ -127,11 +127,11 @@ export class TokenBook {
     if (token === undefined || !timingSafeEqual(token.secretDigest, secretDigest)) return undefined;
     this.tokens.delete(index);
     if (token.validUntilMs <= this.options.clock.monotonicMs()) return undefined;
-    this.keep(index, token);
+    this.save(index, token);
     return token.user;
   }
 
-  private keep(index: number, { user, secretDigest }: Pick<Token, "user" | "secretDigest">): void {
+  private save(index: number, { user, secretDigest }: Pick<Token, "user" | "secretDigest">): void {
     const validUntilMs = this.options.clock.monotonicMs() + this.options.ttlMs;
     this.tokens.set(index, { user, secretDigest, validUntilMs });
   }

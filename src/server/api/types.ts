@@ -31,16 +31,16 @@ export type Duplex<Req, Res> = (requests: AsyncIterable<Req>, context: CallConte
 
 /** A response that is already encoded: chunks of one message, each consisting of complete fields. */
 export class Encoded {
-  readonly pieces: readonly Uint8Array[];
+  readonly chunks: readonly Uint8Array[];
 
-  constructor(pieces: readonly Uint8Array[]) {
-    this.pieces = pieces;
+  constructor(chunks: readonly Uint8Array[]) {
+    this.chunks = chunks;
   }
 }
 
 /** Returns a response as a decoded message, for callers inside the server. */
 export function decoded<Response>(type: rpc.MessageFns<Response>, response: Response | Encoded): Response {
-  return response instanceof Encoded ? type.decode(Buffer.concat(response.pieces)) : response;
+  return response instanceof Encoded ? type.decode(Buffer.concat(response.chunks)) : response;
 }
 
 /** Appends fields that a worker thread has encoded, if any, to a response. The first chunk holds everything except the list. */

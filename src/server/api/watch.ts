@@ -9,13 +9,13 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError, type WireStatus, watchCancelReason } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
-import { intervalOf } from "../../base/keys.js";
+import { rangeToInterval } from "../../base/keys.js";
 import type { Replica } from "../replica/types.js";
-import { abortErrorOr, nextTurn, WakeUp } from "../replica/waiting.js";
+import { abortErrorOr, WakeUp, yieldToEventLoop } from "../replica/waiting.js";
 import type { Clock } from "../runtime/clock.js";
 import type { WatchHub } from "../watch/hub.js";
-import { everyWatcher, type Refusal, type WatchMessage, type WatchStream } from "../watch/stream.js";
-import { chunkBytesMax, encodeInChunks, type WatchOptions, wireFormOf } from "../watch/watcher.js";
+import { allWatchersId, type Refusal, type WatchMessage, type WatchStream } from "../watch/stream.js";
+import { chunkBytesMax, encodeEventsCached, encodeInChunks, type WatchOptions } from "../watch/watcher.js";
 import { type Budget, costs, type Work } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, Encoded, headerAt, type WatchHandlers } from "./types.js";
@@ -35,10 +35,10 @@ function encodeResponse(response: WatchResponse, chunks?: readonly Uint8Array[])
   const { events } = response;
   if (events.length === 0) return response;
   const head = encoded((writer) => WatchResponse.encode({ ...response, events: [] }, writer));
-  return new Encoded([head, ...(chunks ?? [wireFormOf(events)])]);
+  return new Encoded([head, ...(chunks ?? [encodeEventsCached(events)])]);
 }
 
-interface Watching<Output> {
+interface WatchCall<Output> {
   readonly deps: GuardedDependencies;
   readonly context: CallContext;
   /** Converts a response for the transport. `chunks` holds the encoded events of a large response. */
@@ -46,7 +46,7 @@ interface Watching<Output> {
 }
 
 async function* watch<Output>(
-  { deps, context, finish }: Watching<Output>,
+  { deps, context, finish }: WatchCall<Output>,
   requests: AsyncIterable<WatchRequest>,
 ): AsyncGenerator<Output> {
   const { hub, clock, replica } = deps;
@@ -56,13 +56,15 @@ async function* watch<Output>(
   const fragmentBytes = deps.limits.requestBytesMax + fragmentSlackBytes;
   try {
     for await (const message of feed.messages()) {
-      const response = responseOf(replica, message);
+      const response = toWatchResponse(replica, message);
       if (message.kind !== "events" || message.sizeBytes < chunkBytesMax || message.events.length === 1) {
         yield finish(response);
         continue;
       }
-      const isCut = message.fragment && message.sizeBytes >= fragmentBytes / 2;
-      const parts = isCut ? await feed.perform(fragments(response, fragmentBytes, hub.streamWork)) : [response];
+      const shouldFragment = message.fragment && message.sizeBytes >= fragmentBytes / 2;
+      const parts = shouldFragment
+        ? await feed.perform(fragments(response, fragmentBytes, hub.streamWork))
+        : [response];
       for (const part of parts) yield finish(part, await feed.perform(encodeInChunks(part.events, hub.streamWork)));
     }
   } finally {
@@ -71,10 +73,14 @@ async function* watch<Output>(
 }
 
 /** Handles the client's requests. Watchers stay active after the client half-closes the stream. */
-async function readRequests(requests: AsyncIterable<WatchRequest>, feed: WatchFeed, assert: Assert): Promise<void> {
+async function readRequests(
+  requests: AsyncIterable<WatchRequest>,
+  feed: WatchFeed,
+  assert: PermissionCheck,
+): Promise<void> {
   try {
     for await (const { requestUnion } of requests) {
-      await feed.room();
+      await feed.waitForCapacity();
       await handle(feed, requestUnion, assert);
     }
   } catch (error) {
@@ -83,14 +89,14 @@ async function readRequests(requests: AsyncIterable<WatchRequest>, feed: WatchFe
 }
 
 /** The feed may be closed during any wait. A watcher created after that would never be removed from the hub. */
-async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], assert: Assert): Promise<void> {
+async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], assert: PermissionCheck): Promise<void> {
   const { stream } = feed;
   if (feed.closed) return;
   switch (request?.$case) {
     case "createRequest": {
-      const denial = await denialOf(assert(request.value));
+      const denial = await denialReason(assert(request.value));
       if (feed.closed) return;
-      return denial === undefined ? stream.create(optionsOf(request.value)) : stream.deny(denial);
+      return denial === undefined ? stream.create(toWatchOptions(request.value)) : stream.deny(denial);
     }
     case "cancelRequest":
       return stream.cancel(request.value.watchId);
@@ -102,7 +108,7 @@ async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], as
 }
 
 /** Rejects unless the caller has read permission on the watched range. */
-type Assert = (request: WatchCreateRequest) => Promise<void>;
+type PermissionCheck = (request: WatchCreateRequest) => Promise<void>;
 
 /** Checks the range as requested, because an interval does not distinguish a single key from a range that contains one key. */
 async function assertReadable(
@@ -111,7 +117,7 @@ async function assertReadable(
   context: CallContext,
 ): Promise<void> {
   const caller = await guard.caller(context);
-  replica.state.assertAllowed({ caller, right: "read" }, { key: keyOf(request), rangeEnd: request.rangeEnd });
+  replica.state.assertAllowed({ caller, accessType: "read" }, { key: startKey(request), rangeEnd: request.rangeEnd });
 }
 
 /** Go's names for the status codes that can deny a watch. */
@@ -122,7 +128,7 @@ const goCodeNames = new Map<Code, string>([
 ]);
 
 /** Returns the error message in Go's format if the check denies the watch, otherwise undefined. Rethrows any other error. */
-async function denialOf(check: Promise<void>): Promise<string | undefined> {
+async function denialReason(check: Promise<void>): Promise<string | undefined> {
   try {
     await check;
     return undefined;
@@ -134,15 +140,15 @@ async function denialOf(check: Promise<void>): Promise<string | undefined> {
 }
 
 /** An empty key means the smallest possible key. */
-function keyOf({ key }: WatchCreateRequest): Uint8Array {
+function startKey({ key }: WatchCreateRequest): Uint8Array {
   return key.length === 0 ? Uint8Array.of(0) : key;
 }
 
-function optionsOf(request: WatchCreateRequest): WatchOptions {
+function toWatchOptions(request: WatchCreateRequest): WatchOptions {
   const { filters, prevKv, progressNotify, fragment, watchId, startRevision, rangeEnd } = request;
-  const key = keyOf(request);
+  const key = startKey(request);
   return {
-    interval: intervalOf(key, rangeEnd),
+    interval: rangeToInterval(key, rangeEnd),
     startRevision: safeRevision(startRevision),
     watchId,
     puts: !filters.includes(WatchCreateRequest_FilterType.NOPUT),
@@ -164,32 +170,37 @@ const refusalReason: Readonly<Record<Refusal, string>> = {
   compacted: watchCancelReason.compacted,
 };
 
-function responseOf(replica: Replica, message: WatchMessage): WatchResponse {
+function toWatchResponse(replica: Replica, message: WatchMessage): WatchResponse {
   switch (message.kind) {
     case "created":
-      return { ...blank(replica, message), created: true };
+      return { ...emptyResponse(replica, message), created: true };
     case "refused":
       return refused(replica, message.revision, refusalReason[message.reason]);
     case "denied":
       return refused(replica, message.revision, message.reason);
     case "canceled":
-      return { ...blank(replica, message), canceled: true };
+      return { ...emptyResponse(replica, message), canceled: true };
     case "compacted": {
       const head = { watchId: message.watchId, revision: 0 };
-      return { ...blank(replica, head), canceled: true, compactRevision: BigInt(message.compactRevision) };
+      return { ...emptyResponse(replica, head), canceled: true, compactRevision: BigInt(message.compactRevision) };
     }
     case "progress":
-      return blank(replica, message);
+      return emptyResponse(replica, message);
     case "events":
-      return { ...blank(replica, message), events: message.events };
+      return { ...emptyResponse(replica, message), events: message.events };
   }
 }
 
 function refused(replica: Replica, revision: number, cancelReason: string): WatchResponse {
-  return { ...blank(replica, { watchId: everyWatcher, revision }), created: true, canceled: true, cancelReason };
+  return {
+    ...emptyResponse(replica, { watchId: allWatchersId, revision }),
+    created: true,
+    canceled: true,
+    cancelReason,
+  };
 }
 
-function blank(replica: Replica, head: { readonly watchId: bigint; readonly revision: number }): WatchResponse {
+function emptyResponse(replica: Replica, head: { readonly watchId: bigint; readonly revision: number }): WatchResponse {
   return {
     header: headerAt(replica, head.revision),
     watchId: head.watchId,
@@ -206,20 +217,20 @@ function blank(replica: Replica, head: { readonly watchId: bigint; readonly revi
 function* fragments(response: WatchResponse, bytesMax: number, budget: Budget): Work<readonly WatchResponse[]> {
   const parts: WatchResponse[] = [];
   const emptyBytes = WatchResponse.encode({ ...response, events: [], fragment: true }).finish().length;
-  let piece: Event[] = [];
+  let batch: Event[] = [];
   let bytes = emptyBytes;
   for (const event of response.events) {
     const eventBytes = encodedBytes(event);
-    if (piece.length > 0 && bytes + eventBytes >= bytesMax) {
-      parts.push({ ...response, events: piece, fragment: true });
-      piece = [];
+    if (batch.length > 0 && bytes + eventBytes >= bytesMax) {
+      parts.push({ ...response, events: batch, fragment: true });
+      batch = [];
       bytes = emptyBytes;
     }
-    piece.push(event);
+    batch.push(event);
     bytes += eventBytes;
     if (budget.spend(costs.encodeEvent + costs.byte * eventBytes)) yield;
   }
-  return [...parts, { ...response, events: piece, fragment: false }];
+  return [...parts, { ...response, events: batch, fragment: false }];
 }
 
 /** Returns the encoded size of an event, including its tag and a length prefix of up to five bytes. */
@@ -265,14 +276,14 @@ export class WatchFeed {
   async *messages(): AsyncGenerator<WatchMessage> {
     let stepped = false;
     for (;;) {
-      this.throwIfOver();
+      this.throwIfEnded();
       const message = this.stream.take();
       if (message !== undefined) {
         this.taken.wake();
         yield message;
       } else if (this.stream.behind && !this.stream.catchingUp) {
         // Run one catch-up step per event-loop iteration, so that a long catch-up does not block the loop.
-        if (stepped) await nextTurn(this.options.clock);
+        if (stepped) await yieldToEventLoop(this.options.clock);
         stepped = true;
         this.stream.catchUp((error) => this.fail(error));
       } else {
@@ -286,7 +297,7 @@ export class WatchFeed {
    * Resolves when the response queue has capacity. Waiting for this before each request applies backpressure to a client that sends
    * requests but does not read responses.
    */
-  async room(): Promise<void> {
+  async waitForCapacity(): Promise<void> {
     while (this.stream.full && !this.options.signal.aborted) await this.taken.wait();
   }
 
@@ -320,7 +331,7 @@ export class WatchFeed {
     this.taken.wake();
   }
 
-  private throwIfOver(): void {
+  private throwIfEnded(): void {
     const { signal, abortStatus } = this.options;
     if (signal.aborted) throw abortErrorOr(signal, abortStatus);
     if (this.failure !== undefined) throw this.failure.error;

@@ -3,7 +3,7 @@
  * starts read the ids from disk. Error messages start with etcd's text.
  */
 import { createHash } from "node:crypto";
-import { fit } from "../../base/versions.js";
+import { versionCompatibility } from "../../base/versions.js";
 import type { InitialMember, ServerConfig } from "./config.js";
 
 /** A running cluster, as reported by one of its members. */
@@ -56,12 +56,12 @@ export function otherPeerUrls({ initialCluster, name }: ServerConfig): readonly 
  * Returns the reason why an initial member must not bootstrap, if any: it already belonged to this cluster and has lost its data. With an
  * empty log, it could vote for a leader that lacks entries which it once acknowledged.
  */
-export function foundingProblem(config: ServerConfig, view: ClusterView): string | undefined {
-  return returningProblem(view, memberIdOf(config.initialAdvertisePeerUrls, config.initialClusterToken));
+export function newClusterProblem(config: ServerConfig, view: ClusterView): string | undefined {
+  return rejoinProblem(view, computeMemberId(config.initialAdvertisePeerUrls, config.initialClusterToken));
 }
 
 /** A member with client URLs has started before. If it has lost its data, it must be added again under a new id. */
-function lostProblem({ id, clientUrls }: ViewedMember): string | undefined {
+function lostDataProblem({ id, clientUrls }: ViewedMember): string | undefined {
   return clientUrls.length > 0 ? `member ${id.toString(16)} has already been bootstrapped` : undefined;
 }
 
@@ -83,7 +83,7 @@ export function joiningIdentity(
       problem = identity;
       continue;
     }
-    const final = views.map((other) => returningProblem(other, identity.memberId)).find((text) => text !== undefined);
+    const final = views.map((other) => rejoinProblem(other, identity.memberId)).find((text) => text !== undefined);
     if (final === undefined) return identity;
     returning = final;
   }
@@ -91,10 +91,10 @@ export function joiningIdentity(
 }
 
 /** Returns the reason why the member with this id must not start with an empty data directory, if any. */
-function returningProblem(view: ClusterView, memberId: bigint): string | undefined {
+function rejoinProblem(view: ClusterView, memberId: bigint): string | undefined {
   if (view.removed.includes(memberId)) return removedText(memberId);
   const known = view.members.find(({ id }) => id === memberId);
-  return known === undefined ? undefined : lostProblem(known);
+  return known === undefined ? undefined : lostDataProblem(known);
 }
 
 /** Finds the joining member in the cluster by its peer URLs. */
@@ -119,13 +119,13 @@ function mismatch(initial: readonly InitialMember[], members: readonly ViewedMem
   if (initial.length !== members.length) {
     return `error validating peerURLs: member count is unequal (${initial.length} in --initial-cluster, ${members.length} in the cluster)`;
   }
-  const stranger = members.find(({ peerUrls }) => !initial.some((named) => sameUrls(named.peerUrls, peerUrls)));
-  if (stranger === undefined) return undefined;
-  return `error validating peerURLs: no match found for existing member (${stranger.id.toString(16)}, ${stranger.peerUrls.join(",")})`;
+  const unlisted = members.find(({ peerUrls }) => !initial.some((named) => sameUrls(named.peerUrls, peerUrls)));
+  if (unlisted === undefined) return undefined;
+  return `error validating peerURLs: no match found for existing member (${unlisted.id.toString(16)}, ${unlisted.peerUrls.join(",")})`;
 }
 
 function versionProblem(clusterVersion: string, ours: string): string | undefined {
-  if (fit(ours, clusterVersion) === "fits") return undefined;
+  if (versionCompatibility(ours, clusterVersion) === "fits") return undefined;
   return `incompatible with current running cluster: the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
 }
 
@@ -139,14 +139,14 @@ function sameUrls(some: readonly string[], others: readonly string[]): boolean {
 }
 
 /** Computes the id of an initial member from its peer URLs and the cluster token, using etcd's algorithm. */
-export function memberIdOf(peerUrls: readonly string[], clusterToken: string): bigint {
+export function computeMemberId(peerUrls: readonly string[], clusterToken: string): bigint {
   const hash = createHash("sha1").update(peerUrls.toSorted().join("")).update(clusterToken);
   return hash.digest().readBigUInt64BE(0);
 }
 
 /** Computes the cluster id from the initial members, in any order, using etcd's algorithm. */
-export function clusterIdOf(founders: readonly InitialMember[], clusterToken: string): bigint {
-  const ids = founders.map((founder) => memberIdOf(founder.peerUrls, clusterToken));
+export function computeClusterId(initialMembers: readonly InitialMember[], clusterToken: string): bigint {
+  const ids = initialMembers.map((member) => computeMemberId(member.peerUrls, clusterToken));
   const bytes = Buffer.alloc(8 * ids.length);
   for (const [at, id] of ids.toSorted((a, b) => (a < b ? -1 : 1)).entries()) bytes.writeBigUInt64BE(id, 8 * at);
   return createHash("sha1").update(bytes).digest().readBigUInt64BE(0);
@@ -156,7 +156,7 @@ const addAgain =
   "run 'litectl member remove ID' and 'litectl member add', then start with the settings that 'member add' prints";
 
 /** Hints for the errors in this file, matched by pattern. The error keeps etcd's wording so that users can search for it. */
-const remedies: readonly (readonly [problem: RegExp, remedy: string])[] = [
+const hints: readonly (readonly [problem: RegExp, remedy: string])[] = [
   [/^couldn't find local name/, "add this member to --initial-cluster, under the name given in --name"],
   [/which differs from --initial-advertise-peer-urls/, "use the same peer URLs for this member in both flags"],
   [/has a duplicate url/, "each member needs its own peer URLs"],
@@ -191,6 +191,6 @@ const remedies: readonly (readonly [problem: RegExp, remedy: string])[] = [
 ];
 
 /** Returns the hint for a bootstrap or join error, or undefined if there is none. */
-export function remedyFor(problem: string): string | undefined {
-  return remedies.find(([pattern]) => pattern.test(problem))?.[1];
+export function findBootstrapHint(problem: string): string | undefined {
+  return hints.find(([pattern]) => pattern.test(problem))?.[1];
 }

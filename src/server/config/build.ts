@@ -11,11 +11,11 @@ import type {
   ServerConfig,
   TracingConfig,
 } from "./config.js";
-import { featuresOf } from "./feature-gates.js";
-import { hostOf, parseDurationMs, parseUrl } from "./flag-types.js";
+import { listFeatures } from "./feature-gates.js";
+import { parseDurationMs, parseHost, parseUrl } from "./flag-types.js";
 import type { FlagName, FlagValues } from "./flags.js";
-import { ConfigError, naming, type Settings } from "./settings.js";
-import { tlsCautions, tlsConfig } from "./tls.js";
+import { ConfigError, type Settings, withErrorPrefix } from "./settings.js";
+import { tlsConfig, tlsWarnings } from "./tls.js";
 
 /** Builds the config. Throws ConfigError (exit code 1). */
 export function buildConfig(settings: Settings): ServerConfig {
@@ -42,12 +42,12 @@ const quotaBytesUsualMax = 8 * 1024 * mebibyte;
 const requestBytesUsualMax = 10 * mebibyte;
 
 /** Returns warnings about values that are valid but rarely intended. */
-export function cautions(config: ServerConfig): readonly ConfigWarning[] {
+export function configWarnings(config: ServerConfig): readonly ConfigWarning[] {
   const { quotaBackendBytes, maxRequestBytes } = config;
   return [
-    ...caution("quota-backend-bytes", quotaBackendBytes, quotaBytesUsualMax),
-    ...caution("max-request-bytes", maxRequestBytes, requestBytesUsualMax),
-    ...tlsCautions(config),
+    ...warnIfAbove("quota-backend-bytes", quotaBackendBytes, quotaBytesUsualMax),
+    ...warnIfAbove("max-request-bytes", maxRequestBytes, requestBytesUsualMax),
+    ...tlsWarnings(config),
     ...(config.socketReusePort && !canSharePorts() ? [unsharedPorts] : []),
   ];
 }
@@ -62,7 +62,7 @@ function canSharePorts(): boolean {
   return major > 23 || (major === 23 && minor >= 1) || (major === 22 && minor >= 12);
 }
 
-function caution(flag: FlagName, value: number, usualMax: number): readonly ConfigWarning[] {
+function warnIfAbove(flag: FlagName, value: number, usualMax: number): readonly ConfigWarning[] {
   if (value <= usualMax) return [];
   const fields = { flag: `--${flag}`, value: String(value), "recommended-max": String(usualMax) };
   return [{ message: "this flag is above the recommended maximum", fields }];
@@ -96,7 +96,7 @@ function addressConfig(values: FlagValues) {
 }
 
 function clusterConfig(values: FlagValues, settings: Settings) {
-  const discovery = discoveryOf(values, settings);
+  const discovery = discoveryConfig(values, settings);
   return {
     discovery,
     initialCluster: discovery.kind === "none" ? initialCluster(values, settings) : [],
@@ -139,7 +139,7 @@ function monitoringConfig(values: FlagValues) {
     slowCallMs: values["warning-unary-request-duration"],
     slowApplyMs: values["warning-apply-duration"],
     tracing: values["enable-distributed-tracing"] ? tracingConfig(values) : undefined,
-    features: featuresOf(values["feature-gates"]),
+    features: listFeatures(values["feature-gates"]),
     log: logConfig(values),
   };
 }
@@ -170,7 +170,7 @@ function initialCluster(values: FlagValues, settings: Settings): readonly Initia
   if (!settings.isSet("initial-cluster") && values.name !== "default") {
     return [{ name: values.name, peerUrls: values["initial-advertise-peer-urls"] }];
   }
-  return naming("--initial-cluster", 1, () => parseInitialCluster(values["initial-cluster"]));
+  return withErrorPrefix("--initial-cluster", 1, () => parseInitialCluster(values["initial-cluster"]));
 }
 
 /** Periodic retention is a duration, or a bare number of hours; revision retention is a number of revisions. */
@@ -182,7 +182,7 @@ function autoCompaction(values: FlagValues): AutoCompaction {
     case "periodic": {
       const subject = `--auto-compaction-retention=${retention}:`;
       const retentionMs =
-        count === undefined ? naming(subject, 1, () => parseDurationMs(retention)) : count * 3_600_000;
+        count === undefined ? withErrorPrefix(subject, 1, () => parseDurationMs(retention)) : count * 3_600_000;
       return retentionMs === 0 ? { kind: "off" } : { kind: "periodic", retentionMs };
     }
     case "revision":
@@ -217,8 +217,8 @@ const listenFlags = [
 ] as const satisfies readonly FlagName[];
 
 function checkUrls(values: FlagValues, settings: Settings): void {
-  const isTold = settings.isSet("advertise-client-urls") || settings.source === "file";
-  if (settings.isSet("listen-client-urls") && !isTold) {
+  const isAdvertiseSet = settings.isSet("advertise-client-urls") || settings.source === "file";
+  if (settings.isSet("listen-client-urls") && !isAdvertiseSet) {
     throw new ConfigError("--advertise-client-urls is required when --listen-client-urls is set");
   }
   for (const flag of ["listen-peer-urls", "listen-client-urls", "advertise-client-urls"] as const) {
@@ -226,14 +226,14 @@ function checkUrls(values: FlagValues, settings: Settings): void {
   }
   for (const flag of listenFlags) {
     for (const url of values[flag]) {
-      const host = hostOf(url);
+      const host = parseHost(url);
       if (host !== undefined && !isBindable(host)) {
         throw new ConfigError(`--${flag} contains ${url}, but a listen URL must use an IP address or localhost`);
       }
     }
   }
   for (const flag of ["initial-advertise-peer-urls", "advertise-client-urls"] as const) {
-    const hostless = values[flag].find((url) => hostOf(url) === "");
+    const hostless = values[flag].find((url) => parseHost(url) === "");
     if (hostless !== undefined) throw new ConfigError(`--${flag} contains ${hostless}, which has no host`);
   }
 }
@@ -277,7 +277,7 @@ export function parseAuthToken(text: string): AuthTokenConfig {
     method,
     publicKeyFile: given.get("pub-key"),
     privateKeyFile: given.get("priv-key"),
-    ttlMs: ttl === undefined ? jwtTtlMsDefault : naming("--auth-token: ttl", 1, () => parseDurationMs(ttl)),
+    ttlMs: ttl === undefined ? jwtTtlMsDefault : withErrorPrefix("--auth-token: ttl", 1, () => parseDurationMs(ttl)),
   };
 }
 
@@ -367,28 +367,28 @@ function malformed(what: string): ConfigError {
 }
 
 /** Builds the discovery config. Throws ConfigError if several bootstrap methods are set, or if one is incomplete. */
-function discoveryOf(values: FlagValues, settings: Settings): Discovery {
+function discoveryConfig(values: FlagValues, settings: Settings): Discovery {
   const domain = values["discovery-srv"];
   const endpoints = values["discovery-endpoints"];
-  const ways = [
+  const methods = [
     ...(settings.isSet("initial-cluster") && values["initial-cluster"] !== "" ? ["--initial-cluster"] : []),
     ...(endpoints.length > 0 ? ["--discovery-endpoints"] : []),
     ...(domain === "" ? [] : ["--discovery-srv"]),
   ];
-  if (ways.length > 1) {
-    throw new ConfigError(`${ways.join(" and ")} cannot be used together: choose one bootstrap method`);
+  if (methods.length > 1) {
+    throw new ConfigError(`${methods.join(" and ")} cannot be used together: choose one bootstrap method`);
   }
   if (endpoints.length > 0 !== (values["discovery-token"] !== "")) {
     throw new ConfigError("--discovery-endpoints and --discovery-token must be set together");
   }
   if (endpoints.includes("")) throw new ConfigError("--discovery-endpoints contains an empty endpoint");
-  if (endpoints.length > 0) return serviceOf(values);
+  if (endpoints.length > 0) return discoveryServiceConfig(values);
   const serviceName = values["discovery-srv-name"];
   if (domain === "" && serviceName !== "") throw new ConfigError("--discovery-srv-name requires --discovery-srv");
   return domain === "" ? { kind: "none" } : { kind: "dns", domain, serviceName };
 }
 
-function serviceOf(values: FlagValues): Discovery {
+function discoveryServiceConfig(values: FlagValues): Discovery {
   return {
     kind: "service",
     endpoints: values["discovery-endpoints"],
@@ -397,18 +397,18 @@ function serviceOf(values: FlagValues): Discovery {
     requestTimeoutMs: values["discovery-request-timeout"],
     keepaliveTimeMs: values["discovery-keepalive-time"],
     keepaliveTimeoutMs: values["discovery-keepalive-timeout"],
-    tls: tlsOf(values),
-    user: userOf(values),
+    tls: discoveryTls(values),
+    user: discoveryUser(values),
   };
 }
 
-function tlsOf(values: FlagValues): (Discovery & { kind: "service" })["tls"] {
+function discoveryTls(values: FlagValues): (Discovery & { kind: "service" })["tls"] {
   const [certFile, keyFile, caFile] = [values["discovery-cert"], values["discovery-key"], values["discovery-cacert"]];
   if ((certFile === "") !== (keyFile === ""))
     throw new ConfigError("--discovery-cert and --discovery-key must be set together");
   const skipVerify = values["discovery-insecure-skip-tls-verify"];
-  const isAsked = certFile !== "" || caFile !== "" || skipVerify || !values["discovery-insecure-transport"];
-  if (!isAsked) return undefined;
+  const wantsTls = certFile !== "" || caFile !== "" || skipVerify || !values["discovery-insecure-transport"];
+  if (!wantsTls) return undefined;
   return {
     caFile: caFile === "" ? undefined : caFile,
     keyPair: certFile === "" ? undefined : { certFile, keyFile },
@@ -417,11 +417,11 @@ function tlsOf(values: FlagValues): (Discovery & { kind: "service" })["tls"] {
 }
 
 /** `--discovery-user` is `name`, or `name:password` if `--discovery-password` is not set. */
-function userOf(values: FlagValues): (Discovery & { kind: "service" })["user"] {
+function discoveryUser(values: FlagValues): (Discovery & { kind: "service" })["user"] {
   const [user, password] = [values["discovery-user"], values["discovery-password"]];
   if (user === "" && password === "") return undefined;
   const [, name = user, inlinePassword = ""] = password === "" ? (/^([^:]*):(.*)$/s.exec(user) ?? []) : [];
-  const known = password === "" ? inlinePassword : password;
-  if (name !== "" && known !== "") return { name, password: known };
+  const effectivePassword = password === "" ? inlinePassword : password;
+  if (name !== "" && effectivePassword !== "") return { name, password: effectivePassword };
   throw new ConfigError("--discovery-user and --discovery-password must be set together");
 }

@@ -2,7 +2,7 @@
  * Finds cluster flags that contradict a member's data. These flags apply only to an empty data directory, so an operator who changes them
  * later runs a different cluster than the settings describe. Flags that are only outdated by membership changes cause no warning.
  */
-import { clusterIdOf, memberIdOf } from "./bootstrap-checks.js";
+import { computeClusterId, computeMemberId } from "./bootstrap-checks.js";
 import type { ConfigWarning, InitialMember, ServerConfig } from "./config.js";
 import { flags } from "./flags.js";
 
@@ -22,7 +22,7 @@ export interface StoredCluster {
   /** Members added or updated by entries in the Raft log, which may not have been applied yet. */
   readonly logged: readonly KnownMember[];
   /** The initial members; empty for a member that joined or was restored. */
-  readonly founders: readonly KnownMember[];
+  readonly initialMembers: readonly KnownMember[];
   readonly removedCount: number;
 }
 
@@ -37,8 +37,8 @@ const startOver =
 function initialCluster(config: ServerConfig, stored: StoredCluster): ConfigWarning | undefined {
   // A single-member list is the default, and is normal in a cluster that has grown from one member.
   if (config.initialCluster.length < 2) return undefined;
-  if (clusterIdOf(config.initialCluster, config.initialClusterToken) === stored.clusterId) return undefined;
-  const known = [...stored.members, ...stored.logged, ...stored.founders];
+  if (computeClusterId(config.initialCluster, config.initialClusterToken) === stored.clusterId) return undefined;
+  const known = [...stored.members, ...stored.logged, ...stored.initialMembers];
   const unknown = config.initialCluster.filter((named) => {
     return named.name !== config.name && !known.some((member) => isSameMember(named, member));
   });
@@ -75,9 +75,10 @@ function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredClu
 }
 
 /** The ids of the initial members depend on the token that the cluster was bootstrapped with. */
-function token({ initialClusterToken }: ServerConfig, { founders }: StoredCluster): ConfigWarning | undefined {
+function token({ initialClusterToken }: ServerConfig, { initialMembers }: StoredCluster): ConfigWarning | undefined {
   if (initialClusterToken === flags["initial-cluster-token"].defaultText) return undefined;
-  if (founders.every((founder) => memberIdOf(founder.peerUrls, initialClusterToken) === founder.id)) return undefined;
+  if (initialMembers.every((member) => computeMemberId(member.peerUrls, initialClusterToken) === member.id))
+    return undefined;
   return {
     message: "--initial-cluster-token is ignored: the data directory belongs to a cluster with a different token",
     fields: { hint: startOver },

@@ -33,7 +33,7 @@ const decidedByDev: readonly FlagName[] = [
 ];
 
 /** TLS flags. They are rejected because `--dev` members use plaintext, and ignoring them silently would be easy to miss. */
-const encrypting = [
+const tlsFlags = [
   "auto-tls",
   "cert-file",
   "client-cert-auth",
@@ -56,10 +56,10 @@ export function devConfig(settings: Settings): DevConfig | undefined {
   const decided = decidedByDev.find((flag) => settings.isSet(flag));
   if (decided !== undefined)
     throw new ConfigError(`--${decided} cannot be used with --dev, which chooses names and addresses itself`);
-  const wanted = encrypting.find((flag) => settings.isSet(flag) && values[flag] !== false && values[flag] !== "");
+  const wanted = tlsFlags.find((flag) => settings.isSet(flag) && values[flag] !== false && values[flag] !== "");
   if (wanted !== undefined)
     throw new ConfigError(`--${wanted} cannot be used with --dev, which uses plaintext on loopback only`);
-  const passedOn = settings.commandWords().filter(({ name }) => !ownFlags.includes(name));
+  const passedOn = settings.commandArguments().filter(({ name }) => !ownFlags.includes(name));
   return {
     memberCount: values.dev,
     portBase: values["dev-port"],

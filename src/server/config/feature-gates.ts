@@ -36,15 +36,15 @@ const groups: ReadonlyMap<string, Feature["stage"]> = new Map([
   ["AllBeta", "BETA"],
 ]);
 
-function stageOf(gate: string): Feature["stage"] {
+function gateStage(gate: string): Feature["stage"] {
   return beta.has(gate) ? "BETA" : "ALPHA";
 }
 
 /** Lists all gates. A gate counts as enabled only if it is set and has an effect, so the list reflects the member's behaviour. */
-export function featuresOf(given: FeatureGates): readonly Feature[] {
+export function listFeatures(given: FeatureGates): readonly Feature[] {
   return [...gates.keys()].map((name) => ({
     name,
-    stage: stageOf(name),
+    stage: gateStage(name),
     enabled: effective.has(name) && given.get(name) === true,
   }));
 }
@@ -73,7 +73,7 @@ function parseGates(text: string): FeatureGates {
   const words = text.split(",").map((word) => word.trim());
   const given = words.filter((word) => word !== "").map(parseGate);
   const byGroup = given.flatMap(([name, on]) =>
-    [...gates.keys()].filter((gate) => stageOf(gate) === groups.get(name)).map((gate) => [gate, on] as const),
+    [...gates.keys()].filter((gate) => gateStage(gate) === groups.get(name)).map((gate) => [gate, on] as const),
   );
   return new Map([...byGroup, ...given.filter(([name]) => gates.has(name))]);
 }

@@ -1,11 +1,11 @@
 /** Reads the config file (YAML or JSON) the way etcd does. */
 import { createRequire } from "node:module";
 import type { Document, Scalar } from "yaml";
-import { nearest } from "../../base/nearest.js";
+import { closestMatch } from "../../base/did-you-mean.js";
 import type { ConfigWarning } from "./config.js";
-import { earlierReading, inQuotes, NeedsQuotes, shownAsWritten, Unquoted } from "./flag-types.js";
+import { formatAsWritten, formatQuoted, legacyStringValue, NeedsQuotes, Unquoted } from "./flag-types.js";
 import { type FlagName, flags } from "./flags.js";
-import { ConfigError, naming, type Settings, type Target, targetOf } from "./settings.js";
+import { ConfigError, findTarget, type Settings, type Target, withErrorPrefix } from "./settings.js";
 
 type Mapping = Readonly<Record<string, unknown>>;
 
@@ -28,12 +28,12 @@ function readMapping(keys: Mapping, prefix: string, settings: Settings): readonl
   return Object.entries(keys).flatMap(([key, value]) => {
     const path = prefix + key;
     // Keys are case-insensitive, as in Go.
-    const place = placeInFile(path.toLowerCase());
-    if (place === "section") return value === null ? [] : readMapping(mapping(value, path), `${path}.`, settings);
+    const position = classifyPath(path.toLowerCase());
+    if (position === "section") return value === null ? [] : readMapping(mapping(value, path), `${path}.`, settings);
     const isSet = value !== null && value !== undefined;
-    if (place === "obsolete")
+    if (position === "obsolete")
       return isSet ? [{ message: "ignoring an obsolete key in the config file", fields: { key: path } }] : [];
-    const target = place === undefined ? undefined : targetOf(place.name);
+    const target = position === undefined ? undefined : findTarget(position.name);
     if (target === undefined) return [unrecognized(path)];
     if (!isSet) return [];
     setValue({ path, target, value }, settings);
@@ -55,13 +55,17 @@ interface Assignment {
 
 function setValue({ path, target, value }: Assignment, settings: Settings): void {
   const isSecret = /password/i.test(path);
-  const subject = `${path}: ${isSecret ? "..." : shownAsWritten(value)} in the config file`;
-  naming(subject, 1, () => {
+  const subject = `${path}: ${isSecret ? "..." : formatAsWritten(value)} in the config file`;
+  withErrorPrefix(subject, 1, () => {
     try {
       settings.setFileValue(target, value);
     } catch (error) {
       if (!(error instanceof NeedsQuotes) || isSecret) throw error;
-      throw new ConfigError(`${subject} ${error.message}: ${path}: ${inQuotes(value)}`, 1, earlierName(path, value));
+      throw new ConfigError(
+        `${subject} ${error.message}: ${path}: ${formatQuoted(value)}`,
+        1,
+        legacyNameWarning(path, value),
+      );
     }
   });
 }
@@ -70,12 +74,12 @@ function setValue({ path, target, value }: Assignment, settings: Settings): void
  * litecd 0.1.0 converted an unquoted number to a string that could differ from the file. A member or cluster created that way still has the
  * converted name, so the warning shows the value to use.
  */
-function earlierName(path: string, value: unknown): readonly ConfigWarning[] {
-  const reading = earlierReading(value);
+function legacyNameWarning(path: string, value: unknown): readonly ConfigWarning[] {
+  const reading = legacyStringValue(value);
   if (reading === undefined) return [];
   const message =
     "litecd 0.1.0 read this unquoted number as a different string; if it created this member, use the value in 'keeps'";
-  return [{ message, fields: { written: `${path}: ${shownAsWritten(value)}`, keeps: `${path}: ${reading}` } }];
+  return [{ message, fields: { written: `${path}: ${formatAsWritten(value)}`, keeps: `${path}: ${reading}` } }];
 }
 
 interface Parsed {
@@ -96,13 +100,13 @@ function parseDocument(content: string): Parsed {
       logLevel: "error",
       // etcd's parser reads yes and no as booleans, but does not support dates or base-60 numbers.
       version: "1.1",
-      customTags: (tags) => tags.filter((tag) => typeof tag === "string" || !isForeign(tag)),
+      customTags: (tags) => tags.filter((tag) => typeof tag === "string" || !isUnsupportedTag(tag)),
     });
     const repeated = document.errors.filter(({ code }) => code === "DUPLICATE_KEY");
     const problem = [...document.errors, ...document.warnings].find((one) => one.code !== "DUPLICATE_KEY");
     if (problem !== undefined) throw problem;
-    yaml.visit(document, { Scalar: keepWritten });
-    return { root: rootOf(document), repeated: repeated.map(({ message }) => firstLine(message)) };
+    yaml.visit(document, { Scalar: preserveSourceText });
+    return { root: rootMapping(document), repeated: repeated.map(({ message }) => firstLine(message)) };
   } catch (error) {
     if (error instanceof ConfigError) throw error;
     throw new ConfigError(
@@ -112,17 +116,17 @@ function parseDocument(content: string): Parsed {
 }
 
 /** Preserves the source text of numbers and booleans. A key is replaced by its source text. */
-function keepWritten(place: unknown, node: Scalar): void {
+function preserveSourceText(position: unknown, node: Scalar): void {
   const { value, source } = node;
   if (source === undefined || (typeof value !== "number" && typeof value !== "boolean")) return;
-  node.value = place === "key" ? source : new Unquoted(value, source);
+  node.value = position === "key" ? source : new Unquoted(value, source);
 }
 
-function isForeign({ tag, format }: { readonly tag: string; readonly format?: string }): boolean {
+function isUnsupportedTag({ tag, format }: { readonly tag: string; readonly format?: string }): boolean {
   return format === "TIME" || /:(timestamp|binary)$/.test(tag);
 }
 
-function rootOf(document: Document.Parsed): Mapping {
+function rootMapping(document: Document.Parsed): Mapping {
   return mapping(document.toJS() ?? {}, "the config file");
 }
 
@@ -208,7 +212,7 @@ const obsolete: ReadonlySet<string> = new Set([
 ]);
 
 /** Classifies a key path as a section, an obsolete option or a flag name. Returns undefined for a flag that a file cannot set. */
-function placeInFile(path: string): "section" | "obsolete" | { readonly name: string } | undefined {
+function classifyPath(path: string): "section" | "obsolete" | { readonly name: string } | undefined {
   if (sections.has(path)) return "section";
   if (obsolete.has(path)) return "obsolete";
   const name = sectioned.get(path) ?? path;
@@ -223,5 +227,5 @@ export function pathInFile(flag: FlagName): string | undefined {
 /** Returns the known path that is most similar to an unknown one. */
 function nearestPath(path: string): string | undefined {
   const known = (Object.keys(flags) as FlagName[]).flatMap((flag) => pathInFile(flag) ?? []);
-  return nearest(path.replaceAll("_", "-"), [...known, ...sections]);
+  return closestMatch(path.replaceAll("_", "-"), [...known, ...sections]);
 }

@@ -1,5 +1,5 @@
 /** Flag types, and their parsers for strings (command line and environment) and for config file values. */
-import { hostInUrl } from "../../base/zones.js";
+import { decodeUrlHost } from "../../base/ipv6-zones.js";
 
 /** Whether a flag has an effect: "now", "later" (in a future version), or "never" (litecd has no equivalent feature). */
 export type Effect = "now" | "later" | "never";
@@ -27,10 +27,10 @@ export class BadValue extends Error {
 }
 
 export function text(defaultText: string, effect: Effect, meaning: string): Flag<string> {
-  return { argument: "text", defaultText, effect, meaning, parse: asItIs, fromFile: oneText(asItIs) };
+  return { argument: "text", defaultText, effect, meaning, parse: identity, fromFile: oneText(identity) };
 }
 
-function asItIs(word: string): string {
+function identity(word: string): string {
   return word;
 }
 
@@ -71,7 +71,7 @@ function parseBoolean(word: string): boolean {
 }
 
 function boolean(given: unknown): boolean {
-  const value = meant(given);
+  const value = yamlValue(given);
   if (typeof value !== "boolean") throw new BadValue("must be true or false");
   return value;
 }
@@ -88,25 +88,25 @@ export function integer(initial: number, effect: Effect, meaning: string, bounds
   const { min = 0, max = Number.MAX_SAFE_INTEGER, unit } = bounds;
   const check = (value: number, written: string): number => {
     if (Number.isInteger(value) && value >= min && value <= max) return value;
-    throw new BadValue(`must be ${wholeNumber({ min, max, unit }, written)}`);
+    throw new BadValue(`must be ${describeInteger({ min, max, unit }, written)}`);
   };
   const parse = (word: string): number => check(/^[+-]?(\d+|0[xX][0-9a-fA-F]+)$/.test(word) ? Number(word) : NaN, word);
   const fromFile = (given: unknown): number => {
-    const value = meant(given);
+    const value = yamlValue(given);
     return check(typeof value === "number" ? value : NaN, typeof value === "string" ? value : "");
   };
   return { argument: "number", defaultText: String(initial), effect, meaning, parse, fromFile };
 }
 
-interface Wanted {
+interface IntegerConstraints {
   readonly min: number;
   readonly max: number;
   readonly unit: Unit | undefined;
 }
 
 /** Describes the expected value, for the error about `written`. */
-function wholeNumber({ min, max, unit }: Wanted, written: string): string {
-  const advice = unit === undefined ? undefined : withoutUnit(written, unit);
+function describeInteger({ min, max, unit }: IntegerConstraints, written: string): string {
+  const advice = unit === undefined ? undefined : unitHint(written, unit);
   if (advice !== undefined) return `an integer number of ${unit}, without a unit suffix: ${advice}`;
   if (min === Number.MIN_SAFE_INTEGER) return "an integer between -2^53 and 2^53";
   return max === Number.MAX_SAFE_INTEGER ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`;
@@ -134,9 +134,9 @@ function daysToHours(given: string): string {
 }
 
 function msOfNanoseconds(given: unknown): number {
-  const value = meant(given);
+  const value = yamlValue(given);
   if (typeof value === "number" && Number.isInteger(value)) return value / 1e6;
-  const advice = typeof value === "string" ? withoutUnit(value, "nanoseconds") : undefined;
+  const advice = typeof value === "string" ? unitHint(value, "nanoseconds") : undefined;
   throw new BadValue(
     `must be an integer number of nanoseconds in a config file${advice === undefined ? "" : `: ${advice}`}`,
   );
@@ -227,15 +227,15 @@ function durationMs(given: string): number | undefined {
 }
 
 /** Returns a hint such as "5m is 300", or undefined if the string has no valid unit suffix or is not an integer number of `unit`. */
-function withoutUnit(given: string, unit: Unit): string | undefined {
-  if (unit === "bytes" || unit === "MiB") return sizesIn(given, unit === "bytes" ? 1 : 1024 ** 2);
+function unitHint(given: string, unit: Unit): string | undefined {
+  if (unit === "bytes" || unit === "MiB") return sizeHint(given, unit === "bytes" ? 1 : 1024 ** 2);
   const ms = durationMs(given.trim());
   const count = ms === undefined ? NaN : Number((ms / msIn[unit]).toFixed(3));
   return Number.isSafeInteger(count) ? `${given} is ${count}` : undefined;
 }
 
 /** Converts a size with both the decimal and the binary unit, since users often write GB and mean GiB. */
-function sizesIn(given: string, bytesEach: number): string | undefined {
+function sizeHint(given: string, bytesEach: number): string | undefined {
   const [, amount, prefix = ""] = /^\s*(\d+(?:\.\d+)?)\s*([kmgt])i?b?\s*$/i.exec(given) ?? [];
   if (amount === undefined) return undefined;
   const power = "kmgt".indexOf(prefix.toLowerCase()) + 1;
@@ -279,11 +279,11 @@ function hasPort(hostPort: string): boolean {
 }
 
 /** Returns the host of a URL accepted by {@link parseUrl}, without IPv6 brackets. Returns undefined for Unix sockets. */
-export function hostOf(url: string): string | undefined {
+export function parseHost(url: string): string | undefined {
   if (/^unixs?:/.test(url)) return undefined;
   const [, name, ipv6] = /^\w+:\/\/(?:[^@/]*@)?(\[([^\]]*)\]|[^:]*):\d+$/.exec(url) ?? [];
   const host = ipv6 ?? name;
-  return host === undefined ? undefined : hostInUrl(host);
+  return host === undefined ? undefined : decodeUrlHost(host);
 }
 
 /** Whether a URL accepted by {@link parseUrl} uses TLS. */
@@ -312,7 +312,7 @@ export class Unquoted {
   }
 }
 
-/** A string must be quoted because YAML parses it as another type. {@link inQuotes} returns the correct form. */
+/** A string must be quoted because YAML parses it as another type. {@link formatQuoted} returns the correct form. */
 export class NeedsQuotes extends BadValue {
   constructor(what: "number" | "boolean") {
     super(`is a ${what} in YAML, but must be a quoted string`);
@@ -320,7 +320,7 @@ export class NeedsQuotes extends BadValue {
 }
 
 /** Returns the number or boolean of an `Unquoted`, and any other value unchanged. */
-function meant(value: unknown): unknown {
+function yamlValue(value: unknown): unknown {
   return value instanceof Unquoted ? value.value : value;
 }
 
@@ -333,7 +333,7 @@ export function parseWritten<Value>(words: readonly unknown[], parse: (text: str
   const parsed = parse(words.map(writtenText).join(","));
   const other = words.find((word) => word instanceof Unquoted && !word.isPlain());
   if (other === undefined) return parsed;
-  throw new NeedsQuotes(typeof meant(other) === "number" ? "number" : "boolean");
+  throw new NeedsQuotes(typeof yamlValue(other) === "number" ? "number" : "boolean");
 }
 
 function writtenText(value: unknown): string {
@@ -343,26 +343,26 @@ function writtenText(value: unknown): string {
 }
 
 /** Formats a value as one line of JSON, with unquoted scalars as they appear in the file. */
-export function shownAsWritten(value: unknown): string {
-  return shown(value, ({ written }) => written);
+export function formatAsWritten(value: unknown): string {
+  return formatValue(value, ({ written }) => written);
 }
 
 /** Formats a value that was rejected with {@link NeedsQuotes}, with the quotes added. */
-export function inQuotes(value: unknown): string {
-  return shown(value, ({ written }) => JSON.stringify(written));
+export function formatQuoted(value: unknown): string {
+  return formatValue(value, ({ written }) => JSON.stringify(written));
 }
 
 /** Returns the string that litecd 0.1.0 converted this value to, in quotes, or undefined if 0.1.0 also rejected the value. */
-export function earlierReading(value: unknown): string | undefined {
+export function legacyStringValue(value: unknown): string | undefined {
   const words = Array.isArray(value) ? value : [value];
-  if (words.some((word) => typeof meant(word) === "boolean")) return undefined;
-  return shown(value, (word) => JSON.stringify(String(word.value)));
+  if (words.some((word) => typeof yamlValue(word) === "boolean")) return undefined;
+  return formatValue(value, (word) => JSON.stringify(String(word.value)));
 }
 
-function shown(value: unknown, form: (word: Unquoted) => string): string {
+function formatValue(value: unknown, form: (word: Unquoted) => string): string {
   if (value instanceof Unquoted) return form(value);
-  if (Array.isArray(value)) return `[${value.map((item) => shown(item, form)).join(",")}]`;
+  if (Array.isArray(value)) return `[${value.map((item) => formatValue(item, form)).join(",")}]`;
   if (typeof value !== "object" || value === null) return JSON.stringify(value);
-  const pairs = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${shown(item, form)}`);
+  const pairs = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${formatValue(item, form)}`);
   return `{${pairs.join(",")}}`;
 }

@@ -235,7 +235,7 @@ const logging = {
   ),
 } as const;
 
-const upkeep = {
+const maintenance = {
   "corrupt-check-time": duration(
     "0s",
     "now",
@@ -300,7 +300,7 @@ export const flagSections = {
   Auth: auth,
   "Profiling and monitoring": monitoring,
   Logging: logging,
-  Maintenance: upkeep,
+  Maintenance: maintenance,
   "Unsafe, for recovery and experiments": unsafe,
   "Development (litecd extensions)": development,
   General: general,
@@ -314,7 +314,7 @@ export const flags = {
   ...auth,
   ...monitoring,
   ...logging,
-  ...upkeep,
+  ...maintenance,
   ...unsafe,
   ...development,
   ...general,

@@ -55,7 +55,7 @@ function effectNote(flag: Flag<unknown>): string {
 }
 
 function describeChapter({ title, text, terms }: Chapter): string {
-  const opening = text === "" ? "" : `  ${folded(text, 2)}\n`;
+  const opening = text === "" ? "" : `  ${wrapText(text, 2)}\n`;
   return `${title}:\n${opening}${terms.map(([name, meaning]) => term(name, meaning)).join("")}`;
 }
 
@@ -65,13 +65,13 @@ function describeExamples(): string {
 }
 
 function term(name: string, meaning: string): string {
-  return `  ${name}\n    ${folded(meaning, 4)}\n`;
+  return `  ${name}\n    ${wrapText(meaning, 4)}\n`;
 }
 
 const columnsMax = 100;
 
 /** Wraps text to the terminal width, and indents all lines except the first. */
-function folded(text: string, margin: number): string {
+function wrapText(text: string, margin: number): string {
   const lines: string[] = [];
   for (const word of text.split(" ")) {
     const last = lines.at(-1);
@@ -181,9 +181,9 @@ export function sampleConfig(): string {
     const section = emptySection();
     for (const [name, flag] of Object.entries<Flag<unknown>>(rows)) {
       const path = flag.effect === "now" ? pathInFile(name as FlagName) : undefined;
-      if (path !== undefined) place(section, path.split("."), flag);
+      if (path !== undefined) addOption(section, path.split("."), flag);
     }
-    const lines = linesOf(section, "#");
+    const lines = formatSection(section, "#");
     return lines.length === 0 ? "" : `\n# ---- ${title} ----\n${lines.join("\n")}\n`;
   });
   return preamble + shown.join("");
@@ -198,25 +198,25 @@ function emptySection(): Section {
   return { options: new Map(), sections: new Map() };
 }
 
-function place(section: Section, [name = "", ...rest]: readonly string[], flag: Flag<unknown>): void {
+function addOption(section: Section, [name = "", ...rest]: readonly string[], flag: Flag<unknown>): void {
   if (rest.length === 0) {
     section.options.set(name, flag);
     return;
   }
   const inner = section.sections.get(name) ?? emptySection();
   section.sections.set(name, inner);
-  place(inner, rest, flag);
+  addOption(inner, rest, flag);
 }
 
-function linesOf({ options, sections }: Section, margin: string): readonly string[] {
+function formatSection({ options, sections }: Section, margin: string): readonly string[] {
   return [
-    ...[...options].map(([name, flag]) => `${margin}${name}: ${defaultOf(flag)}  # ${flag.meaning}`),
-    ...[...sections].flatMap(([name, section]) => [`${margin}${name}:`, ...linesOf(section, `${margin}  `)]),
+    ...[...options].map(([name, flag]) => `${margin}${name}: ${formatDefault(flag)}  # ${flag.meaning}`),
+    ...[...sections].flatMap(([name, section]) => [`${margin}${name}:`, ...formatSection(section, `${margin}  `)]),
   ];
 }
 
 /** Returns the flag's default in config file syntax. */
-function defaultOf({ argument, defaultText }: Flag<unknown>): string {
+function formatDefault({ argument, defaultText }: Flag<unknown>): string {
   switch (argument) {
     case undefined:
     case "number":

@@ -1,6 +1,6 @@
 /** Parses the command line, the environment and the config file into a server config, help or version text, or an error. */
-import { nearest } from "../../base/nearest.js";
-import { buildConfig, cautions } from "./build.js";
+import { closestMatch } from "../../base/did-you-mean.js";
+import { buildConfig, configWarnings } from "./build.js";
 import type { ConfigWarning, ServerConfig } from "./config.js";
 import { type DevConfig, devConfig } from "./dev.js";
 import { gatesWithoutEffect } from "./feature-gates.js";
@@ -8,7 +8,7 @@ import { readConfigFile } from "./file.js";
 import type { Flag } from "./flag-types.js";
 import { flags, ignoredFlags } from "./flags.js";
 import { helpText, versionText } from "./help.js";
-import { ConfigError, isSwitch, naming, Settings, type Target, targetOf } from "./settings.js";
+import { ConfigError, findTarget, isSwitch, Settings, type Target, withErrorPrefix } from "./settings.js";
 
 /** Inputs of `parseConfig`. */
 export interface ConfigSources {
@@ -76,8 +76,8 @@ export function defaultConfig(): ServerConfig {
 function parse({ argv, env, readFile, defaultHost = () => undefined, isAtTerminal }: ConfigSources): ParsedConfig {
   const build = (from: Settings): ServerConfig => {
     const config = withAdvertisedUrls(buildConfig(from), from, defaultHost);
-    const isForPerson = isAtTerminal === true && !from.isSet("log-format");
-    return isForPerson ? { ...config, log: { ...config.log, format: "console" } } : config;
+    const useConsoleFormat = isAtTerminal === true && !from.isSet("log-format");
+    return useConsoleFormat ? { ...config, log: { ...config.log, format: "console" } } : config;
   };
   const settings = new Settings();
   const request = readArguments(argv, settings);
@@ -102,7 +102,7 @@ function fromFlags(env: Environment, settings: Settings, build: Build): ParsedCo
   const config = build(settings);
   const dev = devConfig(settings);
   if (dev !== undefined) return { kind: "dev", dev };
-  return { kind: "config", config, warnings: [...unknown, ...warningsOfEffect(settings), ...cautions(config)] };
+  return { kind: "config", config, warnings: [...unknown, ...noEffectWarnings(settings), ...configWarnings(config)] };
 }
 
 interface FileSource extends Pick<ConfigSources, "readFile"> {
@@ -113,17 +113,21 @@ interface FileSource extends Pick<ConfigSources, "readFile"> {
 
 function fromFile({ path, readFile, ignored }: FileSource, build: Build): ParsedConfig {
   const settings = new Settings("file");
-  const found = readConfigFile(contentOf(path, readFile), settings);
+  const found = readConfigFile(readConfigText(path, readFile), settings);
   const config = build(settings);
   const ignoring = {
     message: "using a config file: other flags and environment variables are ignored",
     fields: { path, ignored: ignored.join(", ") },
   };
   const alone = ignored.length === 0 ? [] : [ignoring];
-  return { kind: "config", config, warnings: [...alone, ...found, ...warningsOfEffect(settings), ...cautions(config)] };
+  return {
+    kind: "config",
+    config,
+    warnings: [...alone, ...found, ...noEffectWarnings(settings), ...configWarnings(config)],
+  };
 }
 
-function contentOf(path: string, readFile: (path: string) => string): string {
+function readConfigText(path: string, readFile: (path: string) => string): string {
   try {
     return readFile(path);
   } catch (error) {
@@ -166,27 +170,27 @@ interface Argument {
 
 /** Sets one flag. Without `=value`, the value may be taken from `rest`. */
 function setArgument({ name, text }: Argument, rest: string[], settings: Settings): void {
-  const target = targetOf(name);
+  const target = findTarget(name);
   if (target === undefined) throw unknownFlag(name);
-  const value = text ?? textWithout(target, rest);
+  const value = text ?? takeValue(target, rest);
   if (value === undefined) throw new ConfigError(`--${name} requires a value`, 2);
   const exitCode = target.kind === "flag" ? ((flags[target.flag] as Flag<unknown>).badValueExit ?? 2) : 2;
-  naming(`--${name}=${value}:`, exitCode, () => settings.setText(target, value));
-  settings.keepWord({ name, value });
+  withErrorPrefix(`--${name}=${value}:`, exitCode, () => settings.setText(target, value));
+  settings.recordArgument({ name, value });
 }
 
 function unknownFlag(name: string): ConfigError {
   const near = nearestFlag(name);
-  const question = near === undefined ? "" : `; did you mean --${near}?`;
-  return new ConfigError(`unknown flag --${name}${question} (see litecd --help)`, 2);
+  const suggestion = near === undefined ? "" : `; did you mean --${near}?`;
+  return new ConfigError(`unknown flag --${name}${suggestion} (see litecd --help)`, 2);
 }
 
 function nearestFlag(name: string): string | undefined {
-  return nearest(name.replaceAll("_", "-"), Object.keys(flags));
+  return closestMatch(name.replaceAll("_", "-"), Object.keys(flags));
 }
 
 /** Returns the value of a flag that was given without `=`. */
-function textWithout(target: Target, rest: string[]): string | undefined {
+function takeValue(target: Target, rest: string[]): string | undefined {
   if (isSwitch(target)) return "true";
   const bareText = target.kind === "flag" ? (flags[target.flag] as Flag<unknown>).bareText : undefined;
   return bareText === undefined || /^\d+$/.test(rest[0] ?? "") ? rest.shift() : bareText;
@@ -198,11 +202,11 @@ type Environment = Readonly<Record<string, string | undefined>>;
 const prefix = "ETCD_";
 
 /** Converts a variable name such as `ETCD_MAX_TXN_OPS` to the flag name `max-txn-ops`. */
-function flagOfVariable(variable: string): string {
+function toFlagName(variable: string): string {
   return variable.slice(prefix.length).toLowerCase().replaceAll("_", "-");
 }
 
-function variableOf(flag: string): string {
+function toVariableName(flag: string): string {
   return prefix + flag.toUpperCase().replaceAll("-", "_");
 }
 
@@ -212,10 +216,10 @@ export function readEnvironment(env: Environment, settings: Settings): readonly 
   const warnings: ConfigWarning[] = [];
   const variables = Object.entries(env).filter(([variable]) => variable.startsWith(prefix));
   for (const [variable, text = ""] of variables) {
-    const target = targetOf(flagOfVariable(variable));
+    const target = findTarget(toFlagName(variable));
     if (target === undefined) {
-      const near = nearestFlag(flagOfVariable(variable));
-      const hint = near === undefined ? {} : { "did-you-mean": variableOf(near) };
+      const near = nearestFlag(toFlagName(variable));
+      const hint = near === undefined ? {} : { "did-you-mean": toVariableName(near) };
       warnings.push({ message: "unrecognized environment variable", fields: { variable, ...hint } });
       continue;
     }
@@ -224,7 +228,7 @@ export function readEnvironment(env: Environment, settings: Settings): readonly 
         `${variable} and --${target.flag} are both set; the flag shadows the variable, so unset one`,
       );
     }
-    if (text !== "") naming(`${variable}=${text}:`, 1, () => settings.setText(target, text));
+    if (text !== "") withErrorPrefix(`${variable}=${text}:`, 1, () => settings.setText(target, text));
   }
   return warnings;
 }
@@ -242,13 +246,13 @@ function ignoredBesideFile(env: Environment, settings: Settings): readonly strin
   const path = configFile(env, settings);
   const variables = Object.entries(env).filter(([variable, text = ""]) => {
     if (!variable.startsWith(prefix) || text === "") return false;
-    return variable === "ETCD_CONFIG_FILE" ? text !== path : targetOf(flagOfVariable(variable)) !== undefined;
+    return variable === "ETCD_CONFIG_FILE" ? text !== path : findTarget(toFlagName(variable)) !== undefined;
   });
   return [...given, ...variables.map(([variable]) => variable)];
 }
 
 /** Returns warnings about flags and feature gates that are set but have no effect. */
-function warningsOfEffect(settings: Settings): readonly ConfigWarning[] {
+function noEffectWarnings(settings: Settings): readonly ConfigWarning[] {
   const gates = gatesWithoutEffect(settings.values()["feature-gates"]).map((gate) => {
     return { message: "this feature gate has no effect in this version", fields: { gate } };
   });
@@ -269,7 +273,7 @@ function flagsWithoutEffect(settings: Settings): readonly ConfigWarning[] {
 }
 
 /** Matches a listen URL that binds to all interfaces. */
-const everywhere = /^(https?):\/\/0\.0\.0\.0:(\d+)$/;
+const wildcardUrl = /^(https?):\/\/0\.0\.0\.0:(\d+)$/;
 
 /**
  * Derives the advertised URLs that are not set, as etcd does. If a member listens on all interfaces, the default `localhost` URL is useless
@@ -284,7 +288,7 @@ function withAdvertisedUrls(
     flag: "initial-advertise-peer-urls" | "advertise-client-urls",
     listenUrl = "",
   ): string | undefined => {
-    const [, scheme, port] = everywhere.exec(listenUrl) ?? [];
+    const [, scheme, port] = wildcardUrl.exec(listenUrl) ?? [];
     const host = settings.isSet(flag) || port === undefined ? undefined : defaultHost();
     return host === undefined ? undefined : `${scheme}://${host}:${port}`;
   };

@@ -24,7 +24,7 @@ export type Target =
   | { readonly kind: "gate"; readonly gate: string; readonly spelling: string };
 
 /** Looks up a flag name (without dashes). Returns undefined for an unknown flag. */
-export function targetOf(spelling: string): Target | undefined {
+export function findTarget(spelling: string): Target | undefined {
   if (isFlagName(spelling)) return { kind: "flag", flag: spelling, spelling };
   const flag = flagOfExperimentalName(spelling);
   if (flag !== undefined) return { kind: "flag", flag, spelling };
@@ -38,7 +38,7 @@ export function isSwitch(target: Target): boolean {
 }
 
 /** A flag from the command line, without its dashes. */
-export interface CommandWord {
+export interface CommandArgument {
   readonly name: string;
   readonly value: string;
 }
@@ -51,7 +51,7 @@ export class Settings {
   readonly source: "flags" | "file";
   private readonly given = new Map<FlagName, unknown>();
   private readonly spellings = new Map<FlagName, string>();
-  private readonly words: CommandWord[] = [];
+  private readonly words: CommandArgument[] = [];
 
   constructor(source: "flags" | "file" = "flags") {
     this.source = source;
@@ -73,13 +73,13 @@ export class Settings {
     return this.given.has(flag);
   }
 
-  /** Records a command-line flag for {@link commandWords}. */
-  keepWord(word: CommandWord): void {
+  /** Records a command-line flag for {@link commandArguments}. */
+  recordArgument(word: CommandArgument): void {
     this.words.push(word);
   }
 
   /** Returns the command-line flags in order, with their unparsed values. */
-  commandWords(): readonly CommandWord[] {
+  commandArguments(): readonly CommandArgument[] {
     return this.words;
   }
 
@@ -111,7 +111,7 @@ export class Settings {
 }
 
 /** Runs `work`, and converts a BadValue to a ConfigError that starts with `subject`: the flag, variable or key being parsed. */
-export function naming<T>(subject: string, exitCode: 1 | 2, work: () => T): T {
+export function withErrorPrefix<T>(subject: string, exitCode: 1 | 2, work: () => T): T {
   try {
     return work();
   } catch (error) {

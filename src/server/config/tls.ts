@@ -4,14 +4,14 @@ import type { KeyPairFiles, NameRule, TlsConfig, TlsIdentity, TlsProtocol } from
 import type { ConfigWarning, ServerConfig } from "./config.js";
 import { BadValue, isSecureUrl } from "./flag-types.js";
 import type { FlagName, FlagValues } from "./flags.js";
-import { ConfigError, naming } from "./settings.js";
+import { ConfigError, withErrorPrefix } from "./settings.js";
 
 /** Throws ConfigError. */
 export function tlsConfig(values: FlagValues) {
-  const protocol = protocolOf(values);
+  const protocol = tlsProtocol(values);
   const config = {
-    clientTls: clientTlsOf(values, protocol),
-    peerTls: peerTlsOf(values, protocol),
+    clientTls: clientTlsConfig(values, protocol),
+    peerTls: peerTlsConfig(values, protocol),
     clientCertAuth: values["client-cert-auth"],
   };
   checkListenFlags(values, clientListenFlags, { flag: "--cert-file", tls: config.clientTls });
@@ -19,40 +19,40 @@ export function tlsConfig(values: FlagValues) {
   return config;
 }
 
-function clientTlsOf(values: FlagValues, protocol: TlsProtocol): TlsConfig {
+function clientTlsConfig(values: FlagValues, protocol: TlsProtocol): TlsConfig {
   // Validated but unused: etcd's gateway connects to the server with this certificate, but litecd's gateway runs in-process.
-  pairOf(values, "client-cert-file", "client-key-file");
+  keyPairFiles(values, "client-cert-file", "client-key-file");
   return {
     side: "client",
-    identity: identityOf(values, pairOf(values, "cert-file", "key-file"), values["auto-tls"]),
+    identity: tlsIdentity(values, keyPairFiles(values, "cert-file", "key-file"), values["auto-tls"]),
     callerIdentity: undefined,
     requireCertificate: values["client-cert-auth"] || values["trusted-ca-file"] !== "",
     trustedCaFile: orUndefined(values["trusted-ca-file"]),
     crlFile: orUndefined(values["client-crl-file"]),
-    nameRule: nameRuleOf(values, "client-cert-allowed-cn", "client-cert-allowed-hostname"),
+    nameRule: parseNameRule(values, "client-cert-allowed-cn", "client-cert-allowed-hostname"),
     skipAddressCheck: true,
     protocol,
   };
 }
 
-function peerTlsOf(values: FlagValues, protocol: TlsProtocol): TlsConfig {
+function peerTlsConfig(values: FlagValues, protocol: TlsProtocol): TlsConfig {
   return {
     side: "peer",
-    identity: identityOf(values, pairOf(values, "peer-cert-file", "peer-key-file"), values["peer-auto-tls"]),
-    callerIdentity: pairOf(values, "peer-client-cert-file", "peer-client-key-file"),
+    identity: tlsIdentity(values, keyPairFiles(values, "peer-cert-file", "peer-key-file"), values["peer-auto-tls"]),
+    callerIdentity: keyPairFiles(values, "peer-client-cert-file", "peer-client-key-file"),
     requireCertificate: values["peer-client-cert-auth"] || values["peer-trusted-ca-file"] !== "",
     trustedCaFile: orUndefined(values["peer-trusted-ca-file"]),
     crlFile: orUndefined(values["peer-crl-file"]),
-    nameRule: nameRuleOf(values, "peer-cert-allowed-cn", "peer-cert-allowed-hostname"),
+    nameRule: parseNameRule(values, "peer-cert-allowed-cn", "peer-cert-allowed-hostname"),
     skipAddressCheck: values["peer-skip-client-san-verification"],
     protocol,
   };
 }
 
 /** As in etcd, certificate files take precedence over a self-signed certificate. */
-function identityOf(values: FlagValues, pair: KeyPairFiles | undefined, made: boolean): TlsIdentity | undefined {
+function tlsIdentity(values: FlagValues, pair: KeyPairFiles | undefined, selfSigned: boolean): TlsIdentity | undefined {
   if (pair !== undefined) return { kind: "files", ...pair };
-  if (!made) return undefined;
+  if (!selfSigned) return undefined;
   const validityYears = values["self-signed-cert-validity"];
   if (validityYears === 0) throw new ConfigError("--self-signed-cert-validity must be at least 1 year");
   return { kind: "selfSigned", validityYears };
@@ -61,13 +61,13 @@ function identityOf(values: FlagValues, pair: KeyPairFiles | undefined, made: bo
 type TextFlag = { [Name in FlagName]: FlagValues[Name] extends string ? Name : never }[FlagName];
 type ListFlag = { [Name in FlagName]: FlagValues[Name] extends readonly string[] ? Name : never }[FlagName];
 
-function pairOf(values: FlagValues, cert: TextFlag, key: TextFlag): KeyPairFiles | undefined {
+function keyPairFiles(values: FlagValues, cert: TextFlag, key: TextFlag): KeyPairFiles | undefined {
   const [certFile, keyFile] = [values[cert], values[key]];
   if ((certFile === "") !== (keyFile === "")) throw new ConfigError(`--${cert} and --${key} must be set together`);
   return certFile === "" ? undefined : { certFile, keyFile };
 }
 
-function nameRuleOf(values: FlagValues, cnFlag: ListFlag, hostFlag: ListFlag): NameRule {
+function parseNameRule(values: FlagValues, cnFlag: ListFlag, hostFlag: ListFlag): NameRule {
   const [commonNames, hostnames] = [values[cnFlag], values[hostFlag]];
   if (commonNames.length > 0 && hostnames.length > 0) {
     throw new ConfigError(`--${cnFlag} and --${hostFlag} cannot be used together`);
@@ -76,7 +76,7 @@ function nameRuleOf(values: FlagValues, cnFlag: ListFlag, hostFlag: ListFlag): N
   return hostnames.length > 0 ? { kind: "hostnames", names: hostnames } : { kind: "any" };
 }
 
-function protocolOf(values: FlagValues): TlsProtocol {
+function tlsProtocol(values: FlagValues): TlsProtocol {
   const suites = values["cipher-suites"];
   const [min, max] = [values["tls-min-version"], values["tls-max-version"]];
   if (min === "TLS1.3" && (max === "TLS1.2" || suites.length > 0)) {
@@ -84,7 +84,7 @@ function protocolOf(values: FlagValues): TlsProtocol {
       "--tls-min-version=TLS1.3 cannot be used with --tls-max-version=TLS1.2 or with --cipher-suites",
     );
   }
-  const ciphers = naming("--cipher-suites", 1, () => suites.map(opensslName));
+  const ciphers = withErrorPrefix("--cipher-suites", 1, () => suites.map(opensslName));
   if (max === "TLS1.2" && ciphers.length > 0 && ciphers.every((cipher) => cipher.startsWith("TLS_"))) {
     throw new ConfigError("--cipher-suites contains only TLS 1.3 suites, but --tls-max-version is TLS1.2");
   }
@@ -123,16 +123,16 @@ function orUndefined(text: string): string | undefined {
 }
 
 /** Returns warnings about likely mistakes: unused certificate files, and ports that are less protected than they seem. */
-export function tlsCautions(config: ServerConfig): readonly ConfigWarning[] {
+export function tlsWarnings(config: ServerConfig): readonly ConfigWarning[] {
   const clientUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
   return [
-    ...cautionsOfSide(config.clientTls, clientUrls),
-    ...cautionsOfSide(config.peerTls, config.listenPeerUrls),
-    ...(sharesAuthority(config) ? [sharedAuthority] : []),
+    ...warningsForSide(config.clientTls, clientUrls),
+    ...warningsForSide(config.peerTls, config.listenPeerUrls),
+    ...(sharesCa(config) ? [sharedCaWarning] : []),
   ];
 }
 
-function cautionsOfSide(tls: TlsConfig, urls: readonly string[]): readonly ConfigWarning[] {
+function warningsForSide(tls: TlsConfig, urls: readonly string[]): readonly ConfigWarning[] {
   const fields = { side: tls.side };
   const isUsed = urls.some(isSecureUrl);
   const messages: (readonly [boolean, string])[] = [
@@ -157,13 +157,13 @@ function cautionsOfSide(tls: TlsConfig, urls: readonly string[]): readonly Confi
   return messages.flatMap(([applies, message]) => (applies ? [{ message, fields }] : []));
 }
 
-const sharedAuthority: ConfigWarning = {
+const sharedCaWarning: ConfigWarning = {
   message:
     "client certificates are also valid as peer certificates: both use the same CA, and --peer-cert-allowed-cn is not set",
   fields: { side: "peer" },
 };
 
-function sharesAuthority({ clientTls, peerTls, listenPeerUrls }: ServerConfig): boolean {
+function sharesCa({ clientTls, peerTls, listenPeerUrls }: ServerConfig): boolean {
   if (!listenPeerUrls.some(isSecureUrl) || peerTls.nameRule.kind !== "any") return false;
   return peerTls.trustedCaFile !== undefined && peerTls.trustedCaFile === clientTls.trustedCaFile;
 }

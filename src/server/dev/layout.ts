@@ -16,7 +16,7 @@ export interface DevMember {
 export interface DevLayout {
   readonly directory: string;
   /** Whether the directory remains after the cluster stops. */
-  readonly kept: boolean;
+  readonly persistent: boolean;
   readonly members: readonly DevMember[];
 }
 
@@ -39,27 +39,27 @@ export async function createLayout(
   { memberCount, portBase, dataDir }: DevConfig,
   isTaken: (port: number) => Promise<boolean> = hasListener,
 ): Promise<DevLayout> {
-  const kept = dataDir !== undefined;
-  const directory = kept ? resolve(dataDir) : mkdtempSync(join(tmpdir(), "litecd-dev-"));
-  if (kept) makeDirectory(directory);
-  const saved = kept ? readSavedPorts(directory) : undefined;
-  if (kept && saved === undefined && existsSync(join(directory, "member"))) {
+  const persistent = dataDir !== undefined;
+  const directory = persistent ? resolve(dataDir) : mkdtempSync(join(tmpdir(), "litecd-dev-"));
+  if (persistent) makeDirectory(directory);
+  const saved = persistent ? readSavedPorts(directory) : undefined;
+  if (persistent && saved === undefined && existsSync(join(directory, "member"))) {
     throw new DevRefused(
       `${directory} is the data directory of a single member; start it without --dev, or use another directory`,
     );
   }
   if (saved !== undefined) assertSameCluster(saved, { memberCount, portBase, directory });
   const ports = saved?.ports ?? (await choosePorts(2 * memberCount, portBase));
-  const taken = await firstOf(ports, isTaken);
+  const taken = await findPortInUse(ports, isTaken);
   if (taken !== undefined) {
-    if (!kept) rmSync(directory, { recursive: true });
+    if (!persistent) rmSync(directory, { recursive: true });
     const advice = saved === undefined ? "choose other ports with --dev-port" : "use another directory with --data-dir";
     throw new DevRefused(`port ${taken} is in use, possibly by this same cluster: stop that program, or ${advice}`);
   }
-  if (kept && saved === undefined)
+  if (persistent && saved === undefined)
     writeFileSync(join(directory, portsFile), `${JSON.stringify({ ports })}\n`, { mode: 0o600 });
   const members = Array.from({ length: memberCount }, (_, at) => memberAt(directory, { at, ports }));
-  return { directory, kept, members };
+  return { directory, persistent, members };
 }
 
 function makeDirectory(directory: string): void {
@@ -114,9 +114,9 @@ export async function choosePorts(count: number, portBase = 0): Promise<readonly
   return ports;
 }
 
-async function firstOf(ports: readonly number[], isTaken: (port: number) => Promise<boolean>) {
-  const answers = await Promise.all(ports.map(isTaken));
-  return ports.find((_, at) => answers[at]);
+async function findPortInUse(ports: readonly number[], isTaken: (port: number) => Promise<boolean>) {
+  const inUse = await Promise.all(ports.map(isTaken));
+  return ports.find((_, at) => inUse[at]);
 }
 
 async function hasListener(port: number): Promise<boolean> {

@@ -11,11 +11,11 @@ export interface DevOptions {
   readonly config: DevConfig;
   readonly program: DevProgram;
   /** Prints the summary of members and endpoints. */
-  readonly say: (text: string) => void;
+  readonly print: (text: string) => void;
   /** Prints a log line of a member, or a notice that a member has exited. */
   readonly report: (line: string) => void;
   /** Resolves when shutdown is requested. */
-  readonly told: Promise<void>;
+  readonly shutdown: Promise<void>;
 }
 
 /** Runs the cluster until shutdown is requested or all members have exited. Rejects if the cluster fails to start. */
@@ -25,14 +25,14 @@ export async function runDev(options: DevOptions): Promise<void> {
   const children = layout.members.map((member) => start(options, layout, member));
   try {
     const ready = Promise.all(children.map((child) => child.ready)).then(() => "ready" as const);
-    const outcome = await Promise.race([ready, options.told]);
+    const outcome = await Promise.race([ready, options.shutdown]);
     if (outcome !== "ready") return;
     const tookMs = performance.now() - startedMs;
-    options.say(describe(layout, { children, tookMs, leader: await leaderOf(layout.members) }));
-    await Promise.race([options.told, watch(children, options)]);
+    options.print(describe(layout, { children, tookMs, leader: await findLeader(layout.members) }));
+    await Promise.race([options.shutdown, watch(children, options)]);
   } finally {
-    await end(children);
-    if (!layout.kept) rmSync(layout.directory, { recursive: true, force: true });
+    await stopAll(children);
+    if (!layout.persistent) rmSync(layout.directory, { recursive: true, force: true });
   }
 }
 
@@ -40,8 +40,8 @@ export async function runDev(options: DevOptions): Promise<void> {
 const leaderMsMax = 1_000;
 
 /** Returns the leader, or undefined if no member reports itself as the leader. */
-async function leaderOf(members: readonly DevMember[]): Promise<DevMember | undefined> {
-  const statuses = await Promise.all(members.map(statusOf));
+async function findLeader(members: readonly DevMember[]): Promise<DevMember | undefined> {
+  const statuses = await Promise.all(members.map(fetchStatus));
   const at = statuses.findIndex((status) => status !== undefined && status.leader === status.header.member_id);
   return members[at];
 }
@@ -52,7 +52,7 @@ interface Status {
   readonly header: { readonly member_id: string };
 }
 
-async function statusOf({ clientUrl }: DevMember): Promise<Status | undefined> {
+async function fetchStatus({ clientUrl }: DevMember): Promise<Status | undefined> {
   const signal = AbortSignal.timeout(leaderMsMax);
   try {
     const response = await fetch(`${clientUrl}/v3/maintenance/status`, { method: "POST", body: "{}", signal });
@@ -98,7 +98,7 @@ interface Start {
   readonly leader: DevMember | undefined;
 }
 
-function describe({ directory, kept, members }: DevLayout, { children, tookMs, leader }: Start): string {
+function describe({ directory, persistent, members }: DevLayout, { children, tookMs, leader }: Start): string {
   const isAlone = members.length === 1;
   const lines = members.map((member, at) => {
     const role = member === leader && !isAlone ? ", the leader" : "";
@@ -109,19 +109,19 @@ function describe({ directory, kept, members }: DevLayout, { children, tookMs, l
     `${isAlone ? "One member is" : `${members.length} members are`} ready after ${Math.round(tookMs)} ms:`,
     ...lines,
     `export ETCDCTL_ENDPOINTS=${endpoints}`,
-    `The data is in ${directory} and ${kept ? "is kept on exit" : "is deleted on exit"}. Stop with Ctrl-C.`,
+    `The data is in ${directory} and ${persistent ? "is kept on exit" : "is deleted on exit"}. Stop with Ctrl-C.`,
     "With that variable set, run 'litectl console' to view the cluster in a browser.",
     "",
   ].join("\n");
 }
 
 /** Reports members that exit unexpectedly. Resolves when all have exited. */
-async function watch(children: readonly DevChild[], { told, report }: DevOptions): Promise<void> {
+async function watch(children: readonly DevChild[], { shutdown, report }: DevOptions): Promise<void> {
   let ending = false;
-  void told.then(() => (ending = true));
+  void shutdown.then(() => (ending = true));
   await Promise.all(
-    children.map(async ({ name, flags, gone }) => {
-      const how = await gone;
+    children.map(async ({ name, flags, exited }) => {
+      const how = await exited;
       if (!ending) report(`${name} exited (${how}). To restart it:\n  litecd ${flags.map(quoted).join(" ")}`);
     }),
   );
@@ -132,18 +132,18 @@ function quoted(word: string): string {
   return /^[\w\-./:=,@%+]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-async function allGone(children: readonly DevChild[]): Promise<void> {
-  await Promise.all(children.map(({ gone }) => gone));
+async function waitForExit(children: readonly DevChild[]): Promise<void> {
+  await Promise.all(children.map(({ exited }) => exited));
 }
 
 /** Members that take longer than this to stop are killed. */
-const endMsMax = 10_000;
+const stopMsMax = 10_000;
 
-async function end(children: readonly DevChild[]): Promise<void> {
+async function stopAll(children: readonly DevChild[]): Promise<void> {
   for (const child of children) child.signal("SIGTERM");
-  const cut = setTimeout(() => children.forEach((child) => child.signal("SIGKILL")), endMsMax);
-  await allGone(children);
-  clearTimeout(cut);
+  const killTimer = setTimeout(() => children.forEach((child) => child.signal("SIGKILL")), stopMsMax);
+  await waitForExit(children);
+  clearTimeout(killTimer);
 }
 
 /** The command that starts a member, without the member's flags. */
@@ -160,7 +160,7 @@ interface DevChild {
   /** Resolves when the member is ready. Rejects with DevRefused if it exits first. */
   readonly ready: Promise<void>;
   /** Resolves with a description of the exit code, signal or spawn error when the process exits. */
-  readonly gone: Promise<string>;
+  readonly exited: Promise<string>;
   signal(signal: "SIGTERM" | "SIGKILL"): void;
 }
 
@@ -185,7 +185,7 @@ function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild
   child.stdin?.end();
   child.stdout?.resume();
   forwardLines(child, onLine);
-  const gone = new Promise<string>((resolve) => {
+  const exited = new Promise<string>((resolve) => {
     child.once("error", (error) => resolve(error.message));
     child.once("close", (code, signal) => resolve(signal ?? `exit code ${code}`));
   });
@@ -193,9 +193,9 @@ function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild
     child.on("message", (message) => {
       if (message === "ready") resolve();
     });
-    void gone.then((how) => reject(new DevRefused(`${name} failed to start: ${how}`)));
+    void exited.then((how) => reject(new DevRefused(`${name} failed to start: ${how}`)));
   });
-  return { name, flags, pid: child.pid, ready, gone, signal: (signal) => void child.kill(signal) };
+  return { name, flags, pid: child.pid, ready, exited, signal: (signal) => void child.kill(signal) };
 }
 
 function forwardLines(child: ChildProcess, onLine: (line: string) => void): void {

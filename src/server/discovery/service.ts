@@ -12,16 +12,16 @@ import {
   type KeyValue,
   type TlsOptions,
 } from "../../client/index.js";
-import { endpointsIn } from "../../client/transport/endpoint-forms.js";
+import { splitEndpoints } from "../../client/transport/endpoint-urls.js";
 import type { DiscoveryService } from "../config/config.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { DiscoveryFailed } from "./founders.js";
+import { DiscoveryFailed } from "./initial-members.js";
 
 const retryFirstMs = 1000;
 const retryMaxMs = 30_000;
 
-export interface ServiceWorld {
+export interface ServiceDependencies {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Aborts the wait for the service and for the other members, which has no timeout. */
@@ -32,19 +32,19 @@ export interface ServiceWorld {
  * Registers this member, and resolves with all initial members once they have registered. Retries indefinitely while the service is
  * unreachable, but not after a rejected request. Rejects with {@link DiscoveryFailed} or the signal's reason.
  */
-export async function foundersByService(
+export async function discoverByService(
   service: DiscoveryService,
   self: { readonly memberId: bigint; readonly member: string },
-  { clock, logger, signal }: ServiceWorld,
+  { clock, logger, signal }: ServiceDependencies,
 ): Promise<readonly string[]> {
   await using client = createClient(clientOptions(service));
   for (let delayMs = retryFirstMs; ; delayMs = Math.min(2 * delayMs, retryMaxMs)) {
     try {
-      return await registerFounder({ ...self, token: service.token }, { client, logger, signal });
+      return await registerMember({ ...self, token: service.token }, { client, logger, signal });
     } catch (error) {
       signal.throwIfAborted();
       if (!isEtcdError(error)) throw error;
-      const reason = `request to the discovery service at ${endpointsIn(service.endpoints).join(",")} failed: ${error.message}`;
+      const reason = `request to the discovery service at ${splitEndpoints(service.endpoints).join(",")} failed: ${error.message}`;
       if (!error.retryable) throw new DiscoveryFailed(reason, { cause: error });
       logger.warn("retry connecting to discovery service", { reason, backoff: `${delayMs / 1000}s` });
       await pause(clock, delayMs, signal);
@@ -96,7 +96,7 @@ interface Registration {
   readonly member: string;
 }
 
-interface RegistryWorld {
+interface RegistryDependencies {
   readonly client: Pick<EtcdClient, "get" | "list" | "put" | "follow">;
   readonly logger: Logger;
   readonly signal: AbortSignal;
@@ -106,24 +106,24 @@ interface RegistryWorld {
  * Registers this member, and returns the entries of all initial members in registration order. Rejects with {@link DiscoveryFailed} or an
  * SDK error.
  */
-async function registerFounder(registration: Registration, world: RegistryWorld): Promise<readonly string[]> {
-  const { client, logger, signal } = world;
+async function registerMember(registration: Registration, deps: RegistryDependencies): Promise<readonly string[]> {
+  const { client, logger, signal } = deps;
   const registry = `/_etcd/registry/${registration.token}`;
   const prefix = `${registry}/members/`;
   const ownKey = `${prefix}${registration.memberId.toString(16)}`;
-  const size = sizeOf(await client.get(`${registry}/_config/size`, { signal }), registry);
+  const size = parseClusterSize(await client.get(`${registry}/_config/size`, { signal }), registry);
   const present = inOrder((await client.list({ prefix }, { signal })).kvs);
   assertNotFull(present, { ownKey, size });
   assertNewName(present, { ownKey, member: registration.member });
   await client.put(ownKey, registration.member, { signal, retry: "idempotent" });
   logger.info("register member itself successfully", { memberKey: ownKey, memberInfo: registration.member });
-  const founders = await allFounders(prefix, size, world);
+  const registered = await waitForMembers(prefix, size, deps);
   // Check again: several members may have competed for the last slot.
-  assertNotFull(founders, { ownKey, size });
-  return founders.slice(0, size).map(({ value }) => value.trim());
+  assertNotFull(registered, { ownKey, size });
+  return registered.slice(0, size).map(({ value }) => value.trim());
 }
 
-function sizeOf(found: KeyValue<string> | undefined, registry: string): number {
+function parseClusterSize(found: KeyValue<string> | undefined, registry: string): number {
   if (found === undefined) {
     const advice = `set ${registry}/_config/size to the number of members first`;
     throw new DiscoveryFailed(`discovery: size key not found: ${advice}`);
@@ -142,27 +142,31 @@ function assertNotFull(members: readonly KeyValue<string>[], { ownKey, size }: {
 
 /** Rejects a duplicate member name, which etcd would treat as one member with two URLs. */
 function assertNewName(members: readonly KeyValue<string>[], own: { ownKey: string; member: string }): void {
-  const name = nameIn(own.member);
-  const taken = members.find(({ key, value }) => key !== own.ownKey && nameIn(value) === name);
+  const name = parseMemberName(own.member);
+  const taken = members.find(({ key, value }) => key !== own.ownKey && parseMemberName(value) === name);
   if (taken === undefined) return;
   const advice = "give each member a unique --name, or use a new token";
   throw new DiscoveryFailed(`discovery: ${taken.value} has registered with the same name: ${advice}`);
 }
 
-function nameIn(member: string): string {
+function parseMemberName(member: string): string {
   return member.trim().split("=", 1)[0] ?? "";
 }
 
 /** Resolves when at least `size` members have registered. */
-async function allFounders(prefix: string, size: number, world: RegistryWorld): Promise<readonly KeyValue<string>[]> {
-  const { client, logger, signal } = world;
+async function waitForMembers(
+  prefix: string,
+  size: number,
+  deps: RegistryDependencies,
+): Promise<readonly KeyValue<string>[]> {
+  const { client, logger, signal } = deps;
   const members = new Map<string, KeyValue<string>>();
-  for await (const news of client.follow({ prefix }, { signal })) {
-    if (news.kind === "snapshot") {
+  for await (const update of client.follow({ prefix }, { signal })) {
+    if (update.kind === "snapshot") {
       members.clear();
-      for (const [key, kv] of news.kvs) members.set(key, kv);
+      for (const [key, kv] of update.kvs) members.set(key, kv);
     } else {
-      for (const event of news.events) {
+      for (const event of update.events) {
         if (event.type === "put") members.set(event.kv.key, event.kv);
         else members.delete(event.key);
       }

@@ -6,14 +6,14 @@ import { timerMsMax } from "../../base/timers.js";
 import {
   type Codec,
   encodeFrame,
+  frameChunks,
   frameHeaderBytes,
-  frameOfPieces,
   MessageReader,
-  metadataOf,
   okStatus,
+  parseMetadata,
+  parseTimeoutMs,
   responseFields,
   statusFields,
-  timeoutMsOf,
 } from "../../grpc/frames.js";
 import type { Head } from "../../http2/headers.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
@@ -31,7 +31,7 @@ export type CallStream = Pick<
 >;
 
 /** A new stream and its request headers. */
-export interface Arrival extends Head {
+export interface IncomingStream extends Head {
   readonly stream: CallStream;
 }
 
@@ -46,7 +46,7 @@ export interface Receiver {
 }
 
 /** Smaller responses are not charged to the connection, because the limit on concurrent calls already bounds them. */
-const longAnswerBytes = 4 * 1024;
+const largeResponseBytes = 4 * 1024;
 
 /**
  * Extra time after the client's deadline before the server ends a call. Until its own timer fires, etcd's Go client treats
@@ -56,7 +56,7 @@ const longAnswerBytes = 4 * 1024;
 const graceMs = (timeoutMs: number): number => 50 + timeoutMs / 1000;
 
 export class Call implements CallContext, StreamListener {
-  private readonly arrival: Arrival;
+  private readonly incoming: IncomingStream;
   private readonly host: CallHost;
   private readonly method: Method;
   private readonly counts: MethodCounts;
@@ -68,22 +68,22 @@ export class Call implements CallContext, StreamListener {
   private abortReason: WireError | undefined;
   private cancelDeadline: (() => void) | undefined;
   /** Request bytes charged to the connection for this call. `waitingBytes` is the part that belongs to a queued request. */
-  private keptBytes = 0;
+  private chargedBytes = 0;
   private waitingBytes = 0;
-  private hasTurn = false;
+  private wasDequeued = false;
   private whenDrained: (() => void) | undefined;
   private responding = false;
   /** Whether the handler has paused delivery of requests. */
-  private isHeld = false;
+  private isPaused = false;
   private over = false;
 
-  constructor(arrival: Arrival, host: CallHost, method: Method) {
-    this.arrival = arrival;
+  constructor(incoming: IncomingStream, host: CallHost, method: Method) {
+    this.incoming = incoming;
     this.host = host;
     this.method = method;
     const counts = host.metrics.of(method);
     this.counts = counts;
-    const encoding = arrival.headers["grpc-encoding"];
+    const encoding = incoming.headers["grpc-encoding"];
     this.reader = new MessageReader({
       encoding: typeof encoding === "string" ? encoding : undefined,
       bytesMax: host.messageBytesMax,
@@ -104,17 +104,17 @@ export class Call implements CallContext, StreamListener {
   }
 
   get metadata(): ReadonlyMap<string, readonly string[]> {
-    this.knownMetadata ??= metadataOf(this.arrival.rawHeaders);
+    this.knownMetadata ??= parseMetadata(this.incoming.rawHeaders);
     return this.knownMetadata;
   }
 
   /** Returns the first value of a metadata key. Avoids building the metadata map if the key is absent. */
   firstMetadata(key: string): string | undefined {
-    return this.arrival.headers[key] === undefined ? undefined : this.metadata.get(key)?.[0];
+    return this.incoming.headers[key] === undefined ? undefined : this.metadata.get(key)?.[0];
   }
 
   get userAgent(): string {
-    return this.arrival.headers["user-agent"] ?? "";
+    return this.incoming.headers["user-agent"] ?? "";
   }
 
   /** Created lazily, since most handlers never use it. */
@@ -141,10 +141,10 @@ export class Call implements CallContext, StreamListener {
   /** Starts delivering the client's messages to `receiver`, and starts the deadline timer. */
   receive(receiver: Receiver): void {
     this.receiver = receiver;
-    const { stream, headers } = this.arrival;
+    const { stream, headers } = this.incoming;
     stream.listen(this);
     const timeout = headers["grpc-timeout"];
-    if (typeof timeout === "string") this.startDeadline(timeoutMsOf(timeout) ?? timerMsMax);
+    if (typeof timeout === "string") this.startDeadline(parseTimeoutMs(timeout) ?? timerMsMax);
   }
 
   onData(chunk: Buffer): void {
@@ -154,7 +154,7 @@ export class Call implements CallContext, StreamListener {
   }
 
   onEnd(): void {
-    if (!this.over) this.receiver?.end(this.reader.leftBytes === 0 ? "between messages" : "within a message");
+    if (!this.over) this.receiver?.end(this.reader.bufferedBytes === 0 ? "between messages" : "within a message");
   }
 
   onDrain(): void {
@@ -164,19 +164,19 @@ export class Call implements CallContext, StreamListener {
   onClose(): void {
     if (this.over) return;
     this.settle(status.Canceled);
-    this.tellAborted(status.Canceled);
+    this.notifyAborted(status.Canceled);
   }
 
   pause(): void {
-    this.isHeld = true;
-    this.arrival.stream.pause();
+    this.isPaused = true;
+    this.incoming.stream.pause();
   }
 
   resume(): void {
-    this.isHeld = false;
+    this.isPaused = false;
     // A single frame may hold thousands of requests.
     this.deliver();
-    if (!this.isHeld) this.arrival.stream.resume();
+    if (!this.isPaused) this.incoming.stream.resume();
   }
 
   /** Sends one message of a stream. Returns false under backpressure: await {@link drained} before sending the next. */
@@ -184,21 +184,21 @@ export class Call implements CallContext, StreamListener {
     if (this.gone) return true;
     const frame = this.frame(codec, message);
     this.respond();
-    return this.arrival.stream.write(frame, this.whenSent(frame));
+    return this.incoming.stream.write(frame, this.trackResponse(frame));
   }
 
   /** {@link send} for a message that is already encoded. */
-  sendPieces(pieces: readonly Uint8Array[]): boolean {
+  sendEncoded(chunks: readonly Uint8Array[]): boolean {
     if (this.gone) return true;
-    const frame = frameOfPieces(pieces);
+    const frame = frameChunks(chunks);
     this.count(frame.reduce((sum, { length }) => sum + length, 0));
     this.respond();
-    return frame.map((piece) => this.arrival.stream.write(piece, this.whenSent(piece))).at(-1) ?? true;
+    return frame.map((chunk) => this.incoming.stream.write(chunk, this.trackResponse(chunk))).at(-1) ?? true;
   }
 
   /** Resolves when more can be sent or the call has ended. */
   drained(): Promise<void> {
-    if (this.over || !this.arrival.stream.isBehind) return Promise.resolve();
+    if (this.over || !this.incoming.stream.isBehind) return Promise.resolve();
     return new Promise((resolve) => {
       this.whenDrained = resolve;
     });
@@ -210,20 +210,20 @@ export class Call implements CallContext, StreamListener {
     const frame = this.frame(codec, message);
     this.respond();
     this.settle(okStatus);
-    const { stream } = this.arrival;
-    stream.write(frame, this.whenSent(frame));
+    const { stream } = this.incoming;
+    stream.write(frame, this.trackResponse(frame));
     stream.end(statusFields(okStatus));
   }
 
   /** {@link finishWith} for a message that is already encoded. */
-  finishWithPieces(pieces: readonly Uint8Array[]): void {
+  finishWithEncoded(chunks: readonly Uint8Array[]): void {
     if (this.gone) return;
-    const frame = frameOfPieces(pieces);
+    const frame = frameChunks(chunks);
     this.count(frame.reduce((sum, { length }) => sum + length, 0));
     this.respond();
     this.settle(okStatus);
-    const { stream } = this.arrival;
-    for (const piece of frame) stream.write(piece, this.whenSent(piece));
+    const { stream } = this.incoming;
+    for (const chunk of frame) stream.write(chunk, this.trackResponse(chunk));
     stream.end(statusFields(okStatus));
   }
 
@@ -231,7 +231,7 @@ export class Call implements CallContext, StreamListener {
   finish(wireStatus: WireStatus): void {
     if (this.over) return;
     this.settle(wireStatus);
-    const { stream } = this.arrival;
+    const { stream } = this.incoming;
     if (this.responding) stream.end(statusFields(wireStatus));
     else stream.respond([...responseFields, ...statusFields(wireStatus)], "end of stream");
   }
@@ -251,12 +251,12 @@ export class Call implements CallContext, StreamListener {
   abort(wireStatus: WireStatus): void {
     if (this.over) return;
     this.finish(wireStatus);
-    this.tellAborted(wireStatus);
+    this.notifyAborted(wireStatus);
   }
 
   /** Counts a handler as running. Call the returned function when the handler finishes. */
-  work(): () => void {
-    return this.host.load.work();
+  trackHandler(): () => void {
+    return this.host.load.trackHandler();
   }
 
   /** Whether the client has too many unread responses for another request to be handled. */
@@ -265,69 +265,69 @@ export class Call implements CallContext, StreamListener {
   }
 
   /** Queues a request of `requestBytes` bytes until the client has read its responses. Rejects if too many bytes are queued. */
-  async turn(requestBytes: number): Promise<void> {
+  async waitForCapacity(requestBytes: number): Promise<void> {
     const { load } = this.host;
     this.waitingBytes = requestBytes;
-    this.keep(this.keptBytes + requestBytes);
-    await load.room();
+    this.setChargedBytes(this.chargedBytes + requestBytes);
+    await load.waitForCapacity();
     this.waitingBytes = 0;
     if (this.over) return load.next();
-    this.keep(this.keptBytes - requestBytes);
-    this.hasTurn = true;
+    this.setChargedBytes(this.chargedBytes - requestBytes);
+    this.wasDequeued = true;
   }
 
   private deliver(): void {
     if (this.over) return;
     const { reader } = this;
     try {
-      for (let bytes = reader.next(); bytes !== undefined; bytes = this.isHeld ? undefined : reader.next()) {
+      for (let bytes = reader.next(); bytes !== undefined; bytes = this.isPaused ? undefined : reader.next()) {
         this.counts.received += 1;
         this.host.metrics.receivedBytes.inc(bytes.length);
         this.receiver?.message(bytes);
         if (this.over) return;
       }
-      reader.keep();
-      this.keep(this.waitingBytes + reader.leftBytes);
+      reader.detach();
+      this.setChargedBytes(this.waitingBytes + reader.bufferedBytes);
     } catch (error) {
       this.host.metrics.countReceiveFailure(this.method);
       this.fail(error);
-      this.tellAborted(error instanceof WireError ? error : unknownStatus(error));
+      this.notifyAborted(error instanceof WireError ? error : unknownStatus(error));
     }
   }
 
-  private keep(bytes: number): void {
-    const more = bytes - this.keptBytes;
-    this.keptBytes = bytes;
-    if (more !== 0) this.host.load.keep(more);
+  private setChargedBytes(bytes: number): void {
+    const more = bytes - this.chargedBytes;
+    this.chargedBytes = bytes;
+    if (more !== 0) this.host.load.chargeRequest(more);
   }
 
   /** Charges response bytes to the connection and returns the callback that releases them once they are sent or dropped. */
-  private whenSent({ length }: Uint8Array): (() => void) | undefined {
-    if (length < longAnswerBytes) return undefined;
-    this.host.load.sending(length);
-    return () => this.host.load.sent(length);
+  private trackResponse({ length }: Uint8Array): (() => void) | undefined {
+    if (length < largeResponseBytes) return undefined;
+    this.host.load.chargeResponse(length);
+    return () => this.host.load.releaseResponse(length);
   }
 
   private get gone(): boolean {
-    return this.over || this.arrival.stream.isOver;
+    return this.over || this.incoming.stream.isOver;
   }
 
   private respond(): void {
     if (this.responding) return;
     this.responding = true;
-    this.arrival.stream.respond(responseFields);
+    this.incoming.stream.respond(responseFields);
   }
 
   private settle(wireStatus: WireStatus): void {
     this.over = true;
     this.cancelDeadline?.();
     this.whenDrained?.();
-    this.keep(0); // cannot throw
+    this.setChargedBytes(0); // cannot throw
     const { handled, handlingSeconds } = this.counts;
     handled[wireStatus.code] = (handled[wireStatus.code] ?? 0) + 1;
     handlingSeconds?.observe((this.host.clock.monotonicMs() - this.startedMs) / 1000);
     this.host.callEnded(this);
-    if (this.hasTurn) this.host.load.next();
+    if (this.wasDequeued) this.host.load.next();
   }
 
   private frame<Message>(codec: Codec<Message>, message: Message): Uint8Array {
@@ -349,7 +349,7 @@ export class Call implements CallContext, StreamListener {
     this.cancelDeadline = this.host.clock.after(endMs, () => this.abort(status.ContextDeadlineExceeded));
   }
 
-  private tellAborted(wireStatus: WireStatus): void {
+  private notifyAborted(wireStatus: WireStatus): void {
     this.abortReason = new WireError(wireStatus);
     this.controller?.abort(this.abortReason);
     this.receiver?.abort(this.abortReason);

@@ -21,13 +21,13 @@ export const defaultLoadLimits: LoadLimits = { unfinishedBytesMax: 256 << 20, un
  */
 const handlersMax = 10_000;
 
-export class Load {
+export class ConnectionLoad {
   private readonly limits: LoadLimits;
   private unfinishedBytes = 0;
   private unsentBytes = 0;
   private waiting: (() => void)[] = [];
   private over = false;
-  private atWork = 0;
+  private runningHandlers = 0;
   /** Calls waiting for a handler slot, in arrival order. */
   private readonly calls = new Set<() => void>();
 
@@ -37,7 +37,7 @@ export class Load {
 
   /** Whether the handler limit is reached, so that new calls must wait. */
   get busy(): boolean {
-    return this.atWork >= handlersMax;
+    return this.runningHandlers >= handlersMax;
   }
 
   /** Queues `begin` until the connection is not {@link busy}. Returns a function that cancels the wait. */
@@ -47,10 +47,10 @@ export class Load {
   }
 
   /** Counts a handler as running. Call the returned function when the handler finishes. */
-  work(): () => void {
-    this.atWork += 1;
+  trackHandler(): () => void {
+    this.runningHandlers += 1;
     return () => {
-      this.atWork -= 1;
+      this.runningHandlers -= 1;
       for (const begin of this.calls) {
         if (this.busy) return;
         this.calls.delete(begin);
@@ -60,7 +60,7 @@ export class Load {
   }
 
   /** Charges buffered request bytes, or releases them if `bytes` is negative. Throws a WireError above the limit. */
-  keep(bytes: number): void {
+  chargeRequest(bytes: number): void {
     this.unfinishedBytes += bytes;
     if (bytes > 0 && this.unfinishedBytes > this.limits.unfinishedBytesMax) {
       const message = `litecd: this connection has more than ${this.limits.unfinishedBytesMax} bytes of requests in flight`;
@@ -69,12 +69,12 @@ export class Load {
   }
 
   /** Charges the bytes of an unsent response. */
-  sending(bytes: number): void {
+  chargeResponse(bytes: number): void {
     this.unsentBytes += bytes;
   }
 
   /** Releases the bytes of a response that was sent or dropped. */
-  sent(bytes: number): void {
+  releaseResponse(bytes: number): void {
     this.unsentBytes -= bytes;
     this.next();
   }
@@ -85,7 +85,7 @@ export class Load {
   }
 
   /** Resolves when a queued request may proceed. The caller must call {@link next} after producing the response. */
-  room(): Promise<void> {
+  waitForCapacity(): Promise<void> {
     return new Promise((resolve) => {
       if (this.full) this.waiting.push(resolve);
       else resolve();

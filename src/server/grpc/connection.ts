@@ -1,7 +1,7 @@
 /** A client's HTTP/2 connection: its calls, keepalive pings in both directions, and shutdown. */
 import type { Socket } from "node:net";
 import { status } from "../../../proto/status.js";
-import { remoteOf } from "../../base/sockets.js";
+import { formatRemoteAddress } from "../../base/sockets.js";
 import { timerMsMax } from "../../base/timers.js";
 import type { Head } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
@@ -10,11 +10,11 @@ import type { Stream } from "../../http2/stream.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Call } from "./call.js";
-import { Load, type LoadLimits } from "./connection-load.js";
+import { ConnectionLoad, type LoadLimits } from "./connection-load.js";
 import { pausedListener } from "./election-hold.js";
 import type { CallMetrics } from "./metrics.js";
-import { OutputWatch } from "./output-watch.js";
 import type { LeaderWatch } from "./server.js";
+import { StallDetector } from "./stall-detector.js";
 import type { CallHost } from "./types.js";
 
 export interface KeepaliveLimits {
@@ -63,7 +63,7 @@ class CallSource implements CallHost {
   readonly remote: string;
   readonly certificateName: string | undefined;
   readonly onFatal: (error: unknown) => void;
-  readonly load: Load;
+  readonly load: ConnectionLoad;
   protected readonly options: ConnectionOptions;
   protected readonly calls = new Set<Call>();
 
@@ -74,7 +74,7 @@ class CallSource implements CallHost {
     this.metrics = options.metrics;
     this.messageBytesMax = options.messageBytesMax;
     this.onFatal = options.onFatal;
-    this.load = new Load(options.load);
+    this.load = new ConnectionLoad(options.load);
     this.remote = caller.remote;
     this.certificateName = caller.certificateName;
   }
@@ -94,7 +94,7 @@ export class Connection extends CallSource {
   private readonly http2: ServerConnection;
   private readonly events: ConnectionEvents;
   private readonly pings: PingGuard;
-  private readonly output: OutputWatch;
+  private readonly output: StallDetector;
   private cancelKeepalive: (() => void) | undefined;
   private idleSinceMs: number;
 
@@ -104,7 +104,7 @@ export class Connection extends CallSource {
     options: ConnectionOptions,
     events: ConnectionEvents,
   ) {
-    super(options, { remote: remoteOf(socket), certificateName });
+    super(options, { remote: formatRemoteAddress(socket), certificateName });
     this.socket = socket;
     this.events = events;
     this.pings = new PingGuard(options.keepalive.clientMinTimeMs);
@@ -116,11 +116,11 @@ export class Connection extends CallSource {
       concurrentStreamsMax: Math.min(options.concurrentStreamsMax, streamsMax),
       onRequest: (stream, head) => this.requested(stream, head),
       onPing: () => this.pinged(),
-      hasRest: () => this.output.hasRest,
+      hasUndeliveredData: () => this.output.hasUndeliveredData,
       onClose: (failure) => this.closed(failure),
     });
     this.scheduleKeepalive(this.idleMsMax);
-    this.output = new OutputWatch(socket, this.http2, this.clock);
+    this.output = new StallDetector(socket, this.http2, this.clock);
   }
 
   override callStarted(call: Call): void {
@@ -150,14 +150,14 @@ export class Connection extends CallSource {
   }
 
   private pinged(): void {
-    const facts = {
+    const state = {
       nowMs: this.clock.monotonicMs(),
       activeCalls: this.calls.size,
       sentFrames: this.http2.messageFramesSent,
     };
-    if (this.pings.ping(facts) === "fine") return;
+    if (this.pings.ping(state) === "fine") return;
     this.logger.warn("disconnecting client: too many pings", { remote: this.remote });
-    this.http2.sendAway(errorCode.enhanceYourCalm, "too_many_pings");
+    this.http2.closeWithError(errorCode.enhanceYourCalm, "too_many_pings");
   }
 
   private closed(failure: string | undefined): void {
@@ -183,24 +183,24 @@ export class Connection extends CallSource {
   }
 
   private sendPing(): void {
-    const mark = this.http2.waitingBytes > 0 ? this.output.mark : undefined;
+    const mark = this.http2.waitingBytes > 0 ? this.output.progressMark : undefined;
     this.http2.ping(() => {
       this.cancelKeepalive?.();
       this.idleSinceMs = this.clock.monotonicMs();
       this.scheduleKeepalive(this.idleMsMax);
     });
-    this.awaitAnswer(this.movedBytes(), mark);
+    this.awaitPingAck(this.movedBytes(), mark);
   }
 
   /** Closes the connection if the ping times out and no data has moved. On a slow link, the ping can be queued behind other data. */
-  private awaitAnswer(movedBytes: number, mark: string | undefined): void {
+  private awaitPingAck(movedBytes: number, mark: string | undefined): void {
     const { timeoutMs } = this.options.keepalive;
     if (timeoutMs <= 0) return;
     this.cancelKeepalive = this.clock.after(Math.min(timeoutMs, timerMsMax), () => {
       const nowBytes = this.movedBytes();
-      const nowMark = this.output.mark;
+      const nowMark = this.output.progressMark;
       if (nowBytes === movedBytes && (mark === undefined || nowMark === mark)) this.destroy();
-      else this.awaitAnswer(nowBytes, nowMark);
+      else this.awaitPingAck(nowBytes, nowMark);
     });
   }
 
@@ -210,11 +210,11 @@ export class Connection extends CallSource {
 }
 
 /** Represents a connection that does not use gRPC (the JSON gateway). Its calls share memory limits and a remote address. */
-export class Entrance extends CallSource {
-  private readonly inUse: Set<Entrance>;
+export class VirtualConnection extends CallSource {
+  private readonly inUse: Set<VirtualConnection>;
 
   /** The instance is a member of `inUse` while it has active calls. */
-  constructor(options: ConnectionOptions, remote: string, inUse: Set<Entrance>) {
+  constructor(options: ConnectionOptions, remote: string, inUse: Set<VirtualConnection>) {
     // As in etcd, client certificates authenticate only over gRPC.
     super(options, { remote, certificateName: undefined });
     this.inUse = inUse;
@@ -247,7 +247,7 @@ const strikesMax = 2;
 const idleMinTimeMs = 2 * 3_600_000;
 
 /** The state of the connection when a ping arrives. */
-export interface PingFacts {
+export interface PingState {
   readonly nowMs: number;
   readonly activeCalls: number;
   /** Number of HEADERS and DATA frames that the server has sent. */
@@ -269,7 +269,7 @@ export class PingGuard {
    * Records a ping. Returns "too many" if the connection must be closed. A ping is always allowed if the server has sent anything since the
    * previous one, even part of a response, because Go clients use pings to estimate bandwidth while receiving.
    */
-  ping({ nowMs, activeCalls, sentFrames }: PingFacts): "fine" | "too many" {
+  ping({ nowMs, activeCalls, sentFrames }: PingState): "fine" | "too many" {
     const sinceMs = nowMs - this.lastPingMs;
     const hasSent = sentFrames > this.sentFrames;
     this.lastPingMs = nowMs;

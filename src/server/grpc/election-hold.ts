@@ -3,9 +3,9 @@
  * election timeout, so it accepts clients that reconnect. A litecd follower drops that leader immediately, and a "no leader" error would
  * permanently end the watches of etcd's Go client, even as the response to the preceding Authenticate call.
  */
-import { metadataOf, timeoutMsOf } from "../../grpc/frames.js";
+import { parseMetadata, parseTimeoutMs } from "../../grpc/frames.js";
 import type { Clock } from "../runtime/clock.js";
-import type { Arrival } from "./call.js";
+import type { IncomingStream } from "./call.js";
 
 export interface ElectionHoldOptions {
   readonly clock: Clock;
@@ -35,18 +35,18 @@ export class ElectionHold {
   }
 
   /** Whether a call has to wait for the result of an election. */
-  applies({ headers, rawHeaders }: Arrival): boolean {
+  applies({ headers, rawHeaders }: IncomingStream): boolean {
     if (headers["hasleader"] === undefined || this.options.isElecting?.() !== true) return false;
-    return metadataOf(rawHeaders).get("hasleader")?.[0] === "true";
+    return parseMetadata(rawHeaders).get("hasleader")?.[0] === "true";
   }
 
   /**
    * Calls `begin` when the election ends, unless the client disconnects first. A call waits for at most half of its timeout, because "no
    * leader" proves that a write was not applied, whereas an expired deadline does not.
    */
-  hold({ stream, headers }: Arrival, begin: () => void): void {
+  hold({ stream, headers }: IncomingStream, begin: () => void): void {
     const { clock, electionTimeoutMs } = this.options;
-    const timeoutMs = timeoutMsOf(headers["grpc-timeout"] ?? "") ?? Infinity;
+    const timeoutMs = parseTimeoutMs(headers["grpc-timeout"] ?? "") ?? Infinity;
     const call = {
       untilMs: clock.monotonicMs() + Math.min(electionTimeoutMs, timeoutMs / 2),
       begin: () => {

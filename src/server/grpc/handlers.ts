@@ -53,7 +53,7 @@ class UnaryReceiver implements Receiver {
     this.received = true;
     const request = decode(this.method.request, bytes, "grpc: error unmarshalling request");
     this.admit(this.call, request);
-    void answer(this.method, this.call, { request, bytes: bytes.length });
+    void runUnary(this.method, this.call, { request, bytes: bytes.length });
   }
 
   end(where: "between messages" | "within a message"): void {
@@ -72,13 +72,13 @@ interface Received {
   readonly bytes: number;
 }
 
-async function answer(method: UnaryMethod, call: Call, { request, bytes }: Received): Promise<void> {
-  const done = call.work();
+async function runUnary(method: UnaryMethod, call: Call, { request, bytes }: Received): Promise<void> {
+  const done = call.trackHandler();
   try {
-    if (call.mustWait) await call.turn(bytes);
+    if (call.mustWait) await call.waitForCapacity(bytes);
     if (call.finished) return;
     const response = await (method.encoded ?? method.handler)(request, call);
-    if (response instanceof Encoded) call.finishWithPieces(response.pieces);
+    if (response instanceof Encoded) call.finishWithEncoded(response.chunks);
     else call.finishWith(method.response, response);
   } catch (error) {
     call.fail(error);
@@ -106,8 +106,8 @@ class ServerStreamReceiver implements Receiver {
 
   end(where: "between messages" | "within a message"): void {
     if (this.received) return;
-    const nothing = "cardinality violation: received no request message from non-client-streaming RPC";
-    const message = where === "within a message" ? "unexpected EOF" : nothing;
+    const noRequest = "cardinality violation: received no request message from non-client-streaming RPC";
+    const message = where === "within a message" ? "unexpected EOF" : noRequest;
     this.call.fail(new WireError({ code: Code.INTERNAL, message }));
   }
 
@@ -143,11 +143,11 @@ class DuplexReceiver implements Receiver {
 
 /** Sends the responses that the handler yields, with backpressure. Closes the handler's iterator if the call ends early. */
 async function pump(codec: Codec<unknown>, call: Call, start: () => AsyncIterable<unknown>): Promise<void> {
-  const done = call.work();
+  const done = call.trackHandler();
   try {
     for await (const response of start()) {
-      const goesOn = response instanceof Encoded ? call.sendPieces(response.pieces) : call.send(codec, response);
-      if (!goesOn) await call.drained();
+      const writable = response instanceof Encoded ? call.sendEncoded(response.chunks) : call.send(codec, response);
+      if (!writable) await call.drained();
       if (call.finished) return;
     }
     call.finish(okStatus);

@@ -7,7 +7,7 @@ export interface FlowControl {
 }
 
 /** Maximum buffered requests before the call is paused. */
-const heldMax = 64;
+const bufferedMax = 64;
 
 type Result<Request> = IteratorResult<Request, undefined>;
 
@@ -19,7 +19,7 @@ interface Waiter<Request> {
 /** Iteration ends after the last request once the client half-closes. If the call is aborted, it throws the reason immediately. */
 export class Inbox<Request> implements AsyncIterableIterator<Request, undefined> {
   private readonly flowControl: FlowControl;
-  private held: Request[] = [];
+  private buffered: Request[] = [];
   private waiter: Waiter<Request> | undefined;
   private ended = false;
   private failure: { readonly reason: unknown } | undefined;
@@ -32,8 +32,8 @@ export class Inbox<Request> implements AsyncIterableIterator<Request, undefined>
   push(request: Request): void {
     if (this.ended || this.failure !== undefined) return;
     if (this.waiter !== undefined) return this.settle((waiter) => waiter.resolve({ value: request, done: false }));
-    this.held.push(request);
-    if (this.held.length < heldMax || this.paused) return;
+    this.buffered.push(request);
+    if (this.buffered.length < bufferedMax || this.paused) return;
     this.paused = true;
     this.flowControl.pause();
   }
@@ -47,15 +47,15 @@ export class Inbox<Request> implements AsyncIterableIterator<Request, undefined>
   /** Called when the call is aborted. The consumer's `next` rejects with `reason`. */
   fail(reason: unknown): void {
     this.failure ??= { reason };
-    this.held = [];
+    this.buffered = [];
     this.settle((waiter) => waiter.reject(reason));
   }
 
   next(): Promise<Result<Request>> {
     if (this.failure !== undefined) return Promise.reject(this.failure.reason);
-    const request = this.held.shift();
+    const request = this.buffered.shift();
     if (request !== undefined) {
-      if (this.paused && this.held.length === 0) this.resume();
+      if (this.paused && this.buffered.length === 0) this.resume();
       return Promise.resolve({ value: request, done: false });
     }
     if (this.ended) return Promise.resolve({ value: undefined, done: true });
@@ -65,7 +65,7 @@ export class Inbox<Request> implements AsyncIterableIterator<Request, undefined>
   /** Called when the consumer stops iterating. Later requests are dropped. */
   return(): Promise<Result<Request>> {
     this.ended = true;
-    this.held = [];
+    this.buffered = [];
     if (this.paused) this.resume();
     return Promise.resolve({ value: undefined, done: true });
   }

@@ -6,10 +6,10 @@ import { type Collectable, Counter, type Family, Histogram, type Labels, type Sa
 import { type Method, splitPath } from "./types.js";
 
 /** Label values for status codes, indexed by code. */
-const codeWords: readonly string[] = Object.keys(Code).map(codeWord);
+const codeLabels: readonly string[] = Object.keys(Code).map(toCodeLabel);
 
 /** `INVALID_ARGUMENT` -> `InvalidArgument`. */
-function codeWord(name: string): string {
+function toCodeLabel(name: string): string {
   if (name === "OK") return name;
   if (name === "CANCELLED") return "Canceled";
   return name.toLowerCase().replace(/(?:^|_)([a-z])/g, (_match, letter: string) => letter.toUpperCase());
@@ -19,7 +19,7 @@ const methodLabels = ["grpc_method", "grpc_service", "grpc_type"];
 
 type ReadSamples = (counts: MethodCounts) => readonly Sample[];
 
-const kindWords = { unary: "unary", serverStream: "server_stream", duplex: "bidi_stream" } as const;
+const kindLabels = { unary: "unary", serverStream: "server_stream", duplex: "bidi_stream" } as const;
 
 /** Histogram buckets for call duration, in seconds. */
 const handlingBounds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
@@ -30,14 +30,14 @@ export class MethodCounts {
   received = 0;
   sent = 0;
   /** Completed calls, indexed by status code. */
-  readonly handled: number[] = codeWords.map(() => 0);
+  readonly handled: number[] = codeLabels.map(() => 0);
   /** Call duration in seconds. Recorded only with `--metrics extensive`. */
   readonly handlingSeconds: Histogram | undefined;
   readonly labels: Labels;
 
   constructor(method: Method, level: MetricsLevel) {
     const { service = "", name = "" } = splitPath(method.path) ?? {};
-    this.labels = { grpc_method: name, grpc_service: service, grpc_type: kindWords[method.kind] };
+    this.labels = { grpc_method: name, grpc_service: service, grpc_type: kindLabels[method.kind] };
     this.handlingSeconds = level === "extensive" ? new Histogram(handlingBounds) : undefined;
   }
 }
@@ -71,8 +71,8 @@ export class CallMetrics {
 
   /** Counts a request by the API version that the client reports. The value is arbitrary, so the label's cardinality is capped. */
   countRequest(type: "unary" | "stream", version = "unknown"): void {
-    const kept = this.requestsBy.get(`${type} ${version}`);
-    if (kept !== undefined) kept.inc();
+    const cached = this.requestsBy.get(`${type} ${version}`);
+    if (cached !== undefined) cached.inc();
     else this.firstRequest(type, this.requestsBy.size < versionsMax ? version : "unknown").inc();
   }
 
@@ -131,7 +131,7 @@ function one({ labels }: MethodCounts, value: number): readonly Sample[] {
 function handledSamples(counts: MethodCounts): readonly Sample[] {
   return counts.handled.map((value, code) => ({
     suffix: "",
-    labels: { grpc_code: codeWords[code] ?? String(code), ...counts.labels },
+    labels: { grpc_code: codeLabels[code] ?? String(code), ...counts.labels },
     value,
   }));
 }

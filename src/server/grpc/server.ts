@@ -6,23 +6,23 @@
 import type { Socket } from "node:net";
 import type { MemberListRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
-import { goQuote } from "../../base/go.js";
+import { goQuote } from "../../base/go-formats.js";
 import { isEncrypted } from "../../base/sockets.js";
 import {
   encodingProblem,
   isGrpcContentType,
   isText,
+  parseTimeoutMs,
   responseFields,
   statusFields,
-  timeoutMsOf,
 } from "../../grpc/frames.js";
 import type { FieldMap, Head } from "../../http2/headers.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Metrics } from "../metrics/definitions.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { type Arrival, Call, type CallStream } from "./call.js";
-import { Connection, type ConnectionOptions, Entrance, type KeepaliveLimits } from "./connection.js";
+import { Call, type CallStream, type IncomingStream } from "./call.js";
+import { Connection, type ConnectionOptions, type KeepaliveLimits, VirtualConnection } from "./connection.js";
 import { defaultLoadLimits, type LoadLimits } from "./connection-load.js";
 import { ElectionHold } from "./election-hold.js";
 import { serve } from "./handlers.js";
@@ -56,13 +56,13 @@ export interface RpcServerOptions {
   /** Whether this member is paused for lack of disk space. */
   readonly isPaused?: (() => boolean) | undefined;
   /** Handles non-gRPC HTTP requests on TLS connections. They are rejected if this is unset or the connection is plaintext. */
-  readonly onOther?: ((request: OtherRequest) => void) | undefined;
+  readonly onHttpRequest?: ((request: PlainHttpRequest) => void) | undefined;
   /** Called when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
 /** A non-gRPC HTTP request from a client that negotiated HTTP/2 in the TLS handshake. */
-export interface OtherRequest extends Head {
+export interface PlainHttpRequest extends Head {
   readonly stream: Stream;
   readonly socket: Socket;
 }
@@ -71,9 +71,9 @@ export interface RpcServer {
   /** Takes over an HTTP/2 connection. `certificateName` is the name in the client's verified certificate. */
   accept(socket: Socket, certificateName?: string): void;
   /** Creates a virtual connection for a non-gRPC client at `remote`. Close it when the client disconnects. */
-  entrance(remote: string): Entrance;
+  virtualConnection(remote: string): VirtualConnection;
   /** Serves a call on a virtual connection. The stream translates between the client's protocol and gRPC. */
-  enter(arrival: Arrival, entrance: Entrance): void;
+  serveVirtual(incoming: IncomingStream, virtualConnection: VirtualConnection): void;
   /** Sends GOAWAY, ends streaming calls with "server stopped", and gives unary calls up to `graceMs` to finish. */
   close(graceMs: number): Promise<void>;
 }
@@ -95,9 +95,9 @@ class Http2RpcServer implements RpcServer {
   private readonly options: RpcServerOptions;
   private readonly connections = new Set<Connection>();
   /** Virtual connections with calls in flight. */
-  private readonly entrances = new Set<Entrance>();
+  private readonly virtualConnections = new Set<VirtualConnection>();
   private closing = false;
-  private allGone: (() => void) | undefined;
+  private onAllClosed: (() => void) | undefined;
 
   constructor(options: RpcServerOptions) {
     const { clock, logger, limits, electionTimeoutMs, hasLeader, isPaused, onFatal } = options;
@@ -126,63 +126,63 @@ class Http2RpcServer implements RpcServer {
       onRequest: (from, stream, head) => this.arrived(from, stream, head),
       onClose: (gone) => {
         this.connections.delete(gone);
-        if (this.connections.size === 0) this.allGone?.();
+        if (this.connections.size === 0) this.onAllClosed?.();
       },
     });
     this.connections.add(connection);
   }
 
-  entrance(remote: string): Entrance {
-    return new Entrance(this.connectionOptions, remote, this.entrances);
+  virtualConnection(remote: string): VirtualConnection {
+    return new VirtualConnection(this.connectionOptions, remote, this.virtualConnections);
   }
 
-  enter(arrival: Arrival, entrance: Entrance): void {
-    this.begin(arrival, entrance);
+  serveVirtual(incoming: IncomingStream, virtualConnection: VirtualConnection): void {
+    this.begin(incoming, virtualConnection);
   }
 
   async close(graceMs: number): Promise<void> {
     this.closing = true;
     this.electionHold.releaseAll();
-    for (const entrance of this.entrances) entrance.drain();
-    const gone = new Promise<void>((resolve) => (this.allGone = resolve));
+    for (const virtualConnection of this.virtualConnections) virtualConnection.drain();
+    const gone = new Promise<void>((resolve) => (this.onAllClosed = resolve));
     for (const connection of this.connections) connection.drain();
-    const cut = this.options.clock.after(graceMs, () => {
+    const cancelGraceTimer = this.options.clock.after(graceMs, () => {
       for (const connection of this.connections) connection.destroy();
     });
     if (this.connections.size > 0) await gone;
-    cut();
+    cancelGraceTimer();
   }
 
   private arrived(connection: Connection, stream: Stream, head: Head): void {
-    const { onOther } = this.options;
+    const { onHttpRequest } = this.options;
     const { socket } = connection;
     // Browsers and curl negotiate HTTP/2 in the TLS handshake and then send ordinary HTTP requests.
-    if (onOther !== undefined && isEncrypted(socket) && !this.closing && !mayBeGrpc(head.headers)) {
-      return onOther({ ...head, stream, socket });
+    if (onHttpRequest !== undefined && isEncrypted(socket) && !this.closing && !mayBeGrpc(head.headers)) {
+      return onHttpRequest({ ...head, stream, socket });
     }
     this.begin({ ...head, stream }, connection);
   }
 
-  private begin(arrival: Arrival, host: CallHost): void {
-    const { stream, headers } = arrival;
-    const refusal = this.refusalOf(headers);
+  private begin(incoming: IncomingStream, host: CallHost): void {
+    const { stream, headers } = incoming;
+    const refusal = this.checkHeaders(headers);
     if (refusal !== undefined) return refuse(stream, refusal);
     const method = this.methods.get(headers[":path"] ?? "");
     if (method === undefined) return refuse(stream, { httpStatus: 200, status: this.unknown(headers[":path"] ?? "") });
-    if (this.closing || !this.electionHold.applies(arrival)) this.start(arrival, host, method);
-    else this.electionHold.hold(arrival, () => this.start(arrival, host, method));
+    if (this.closing || !this.electionHold.applies(incoming)) this.start(incoming, host, method);
+    else this.electionHold.hold(incoming, () => this.start(incoming, host, method));
   }
 
-  private start(arrival: Arrival, host: CallHost, method: Method): void {
-    const { stream } = arrival;
+  private start(incoming: IncomingStream, host: CallHost, method: Method): void {
+    const { stream } = incoming;
     // A call can arrive before the client receives GOAWAY. Serve it unless it is a stream, which would never end.
     if (this.closing && method.kind !== "unary") return refuse(stream, { httpStatus: 200, status: status.Stopped });
-    const call = new Call(arrival, host, method);
+    const call = new Call(incoming, host, method);
     serve(method, call, (admitted, request) => this.admit(method, admitted, request));
   }
 
   /** Validates the headers common to all methods, with etcd's order and error texts. Returns the rejection, if any. */
-  private refusalOf(headers: FieldMap): Refusal | undefined {
+  private checkHeaders(headers: FieldMap): Refusal | undefined {
     const contentType = headers["content-type"] ?? "";
     if (!isGrpcContentType(contentType)) {
       const message = `invalid gRPC request content-type ${quoted(contentType)}`;
@@ -220,10 +220,10 @@ class Http2RpcServer implements RpcServer {
     const version = call.firstMetadata("client-api-version");
     if (version !== undefined && !isText(version)) throw new WireError(status.InvalidClientAPIVersion);
     this.metrics.countRequest(method.kind === "unary" ? "unary" : "stream", version);
-    const isSentAway = this.options.isPaused?.() === true && isFromGoClient(call);
-    if (isSentAway && !pausedMemberServes(method, request)) throw new WireError(tryAnotherMember);
+    const shouldRedirect = this.options.isPaused?.() === true && isFromGoClient(call);
+    if (shouldRedirect && !pausedMemberServes(method, request)) throw new WireError(tryAnotherMember);
     if (call.firstMetadata("hasleader") !== "true") return;
-    if (!this.options.hasLeader()) throw new WireError(isSentAway ? tryAnotherMember : status.NoLeader);
+    if (!this.options.hasLeader()) throw new WireError(shouldRedirect ? tryAnotherMember : status.NoLeader);
     if (method.kind !== "unary") this.leaderWatch.add(call);
   }
 }
@@ -235,7 +235,7 @@ function quoted(header: string): string {
 
 /** Returns grpc-go's error text for an invalid `grpc-timeout`, or undefined if it is valid. */
 function timeoutProblem(timeout: string | undefined): string | undefined {
-  if (timeout === undefined || timeoutMsOf(timeout) !== undefined) return undefined;
+  if (timeout === undefined || parseTimeoutMs(timeout) !== undefined) return undefined;
   if (timeout.length < 2) return `transport: timeout string is too short: ${quoted(timeout)}`;
   if (timeout.length > 9) return `transport: timeout string is too long: ${quoted(timeout)}`;
   if (!/[HMSmun]$/.test(timeout)) return `transport: timeout unit is not recognized: ${quoted(timeout)}`;

@@ -4,29 +4,29 @@ import type { Duplex, Encoded, ServerStream, Unary } from "../api/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Call } from "./call.js";
-import type { Load } from "./connection-load.js";
+import type { ConnectionLoad } from "./connection-load.js";
 import type { CallMetrics } from "./metrics.js";
 
-interface Shape<Request, Response> {
+interface MethodBase<Request, Response> {
   /** `/package.Service/Method`. */
   readonly path: string;
   readonly request: Codec<Request>;
   readonly response: Codec<Response>;
 }
 
-export interface UnaryMethod<Request = unknown, Response = unknown> extends Shape<Request, Response> {
+export interface UnaryMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
   readonly kind: "unary";
   readonly handler: Unary<Request, Response>;
   /** Variant of `handler` that returns large responses already encoded. */
   readonly encoded?: Unary<Request, Response | Encoded>;
 }
 
-export interface ServerStreamMethod<Request = unknown, Response = unknown> extends Shape<Request, Response> {
+export interface ServerStreamMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
   readonly kind: "serverStream";
   readonly handler: ServerStream<Request, Response>;
 }
 
-export interface DuplexMethod<Request = unknown, Response = unknown> extends Shape<Request, Response> {
+export interface DuplexMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
   readonly kind: "duplex";
   readonly handler: Duplex<Request, Response>;
   /** Variant of `handler` that yields responses shared by several clients already encoded. */
@@ -91,7 +91,7 @@ export interface CallHost {
   readonly remote: string;
   readonly certificateName: string | undefined;
   /** Memory accounting for the connection's calls. */
-  readonly load: Load;
+  readonly load: ConnectionLoad;
   callStarted(call: Call): void;
   callEnded(call: Call): void;
   /** Called when an invariant is violated. The process must exit. */

@@ -5,7 +5,7 @@ import { litecdVersion } from "../../base/versions.js";
 import type { Metrics } from "../metrics/definitions.js";
 import type { Logger } from "../runtime/logger.js";
 import { openFilesMax } from "../runtime/process.js";
-import { type CheckKind, checksOf, type HttpHealth, healthVerdict, runChecks } from "./health-checks.js";
+import { type CheckKind, checksByKind, type HttpHealth, healthVerdict, runChecks } from "./health-checks.js";
 
 /** The versions reported by /version, as plain x.y.z because clients parse them. */
 export interface HttpVersions {
@@ -32,7 +32,7 @@ export interface HttpHandlerOptions {
 }
 
 /** The parsed request that is passed to an endpoint. */
-export interface Ask {
+export interface EndpointRequest {
   readonly method: string;
   readonly path: string;
   readonly query: URLSearchParams;
@@ -40,19 +40,22 @@ export interface Ask {
   readonly signal: AbortSignal;
 }
 
-export type Endpoint = (ask: Ask) => Promise<Reply> | Reply;
+export type Endpoint = (request: EndpointRequest) => Promise<Reply> | Reply;
 
 export function createHttpHandler(options: HttpHandlerOptions): RequestListener {
-  const endpoints = new Map([...observing(options), ...(options.paths === "all" ? describing(options) : [])]);
+  const endpoints = new Map([
+    ...monitoringEndpoints(options),
+    ...(options.paths === "all" ? infoEndpoints(options) : []),
+  ]);
   return (request, response) => {
-    void answer({ endpoints, options }, request, response);
+    void handleRequest({ endpoints, options }, request, response);
   };
 }
 
 /** Returns a listener that serves only these endpoints, without access rules. */
 export function serveEndpoints(endpoints: ReadonlyMap<string, Endpoint>, logger: Logger): RequestListener {
   const options = { logger, paths: "metrics", access: { corsOrigins: [], hostWhitelist: [] } } as const;
-  return (request, response) => void answer({ endpoints, options }, request, response);
+  return (request, response) => void handleRequest({ endpoints, options }, request, response);
 }
 
 interface Routing {
@@ -60,13 +63,13 @@ interface Routing {
   readonly options: Pick<HttpHandlerOptions, "access" | "gateway" | "logger" | "paths">;
 }
 
-async function answer({ endpoints, options }: Routing, request: IncomingMessage, response: ServerResponse) {
+async function handleRequest({ endpoints, options }: Routing, request: IncomingMessage, response: ServerResponse) {
   const gone = new AbortController();
   response.once("close", () => gone.abort());
   try {
-    const refusal = options.paths === "all" ? control(options.access, request, response) : undefined;
+    const refusal = options.paths === "all" ? applyAccessRules(options.access, request, response) : undefined;
     if (refusal === undefined && options.gateway?.(request, response) === true) return;
-    const reply = refusal ?? (await route(endpoints, askOf(request, gone.signal)));
+    const reply = refusal ?? (await route(endpoints, parseRequest(request, gone.signal)));
     if (!response.destroyed) send(response, reply);
   } catch (error) {
     options.logger.error("HTTP request failed", { path: request.url ?? "", error });
@@ -75,36 +78,36 @@ async function answer({ endpoints, options }: Routing, request: IncomingMessage,
   }
 }
 
-function askOf(request: IncomingMessage, signal: AbortSignal): Ask {
+function parseRequest(request: IncomingMessage, signal: AbortSignal): EndpointRequest {
   const [path = "/", ...query] = (request.url ?? "/").split("?");
   return { method: request.method ?? "GET", path, query: new URLSearchParams(query.join("?")), signal };
 }
 
-function route(endpoints: Routing["endpoints"], ask: Ask): Promise<Reply> | Reply {
-  return endpoints.get(ask.path)?.(ask) ?? notFound;
+function route(endpoints: Routing["endpoints"], request: EndpointRequest): Promise<Reply> | Reply {
+  return endpoints.get(request.path)?.(request) ?? notFound;
 }
 
 /** Returns the metrics and health endpoints. */
-function observing(options: HttpHandlerOptions): [string, Endpoint][] {
+function monitoringEndpoints(options: HttpHandlerOptions): [string, Endpoint][] {
   return [
     ["/metrics", () => metricsReply(options)],
-    ["/health", onlyGet((ask) => healthReply(ask, options))],
+    ["/health", onlyGet((request) => healthReply(request, options))],
     ...checkEndpoints("livez", options),
     ...checkEndpoints("readyz", options),
   ];
 }
 
 /** Returns the version and debug endpoints. */
-function describing({ versions, debug, raftStatus }: HttpHandlerOptions): [string, Endpoint][] {
+function infoEndpoints({ versions, debug, raftStatus }: HttpHandlerOptions): [string, Endpoint][] {
   return [
     ["/version", onlyGet(() => versionReply(versions))],
-    ["/debug/vars", onlyGet(() => variables(raftStatus))],
+    ["/debug/vars", onlyGet(() => debugVarsReply(raftStatus))],
     ...(debug === true ? profileEndpoints() : []).map(([path, serve]): [string, Endpoint] => [path, onlyGet(serve)]),
   ];
 }
 
 export function onlyGet(endpoint: Endpoint): Endpoint {
-  return (ask) => (ask.method === "GET" ? endpoint(ask) : methodNotAllowed);
+  return (request) => (request.method === "GET" ? endpoint(request) : methodNotAllowed);
 }
 
 async function metricsReply({ metrics }: HttpHandlerOptions): Promise<Reply> {
@@ -123,7 +126,10 @@ function versionReply(versions: HttpVersions): Reply {
   });
 }
 
-async function healthReply({ query, signal }: Ask, { health, metrics, logger }: HttpHandlerOptions): Promise<Reply> {
+async function healthReply(
+  { query, signal }: EndpointRequest,
+  { health, metrics, logger }: HttpHandlerOptions,
+): Promise<Reply> {
   const verdict = await healthVerdict(health, {
     consistency: query.get("serializable") === "true" ? "serializable" : "linearizable",
     excludedAlarms: query.getAll("exclude"),
@@ -141,23 +147,27 @@ async function healthReply({ query, signal }: Ask, { health, metrics, logger }: 
 
 /** /livez and /readyz run all of their checks; /livez/<check> and /readyz/<check> run a single check. */
 function checkEndpoints(kind: CheckKind, options: HttpHandlerOptions): [string, Endpoint][] {
-  const single = checksOf[kind].map(({ name }): [string, Endpoint] => [
+  const single = checksByKind[kind].map(({ name }): [string, Endpoint] => [
     `/${kind}/${name}`,
-    onlyGet((ask) => checkReply(kind, { ask, names: [name] }, options)),
+    onlyGet((request) => checkReply(kind, { request, names: [name] }, options)),
   ]);
-  const names = checksOf[kind].map((check) => check.name);
-  return [[`/${kind}`, onlyGet((ask) => checkReply(kind, { ask, names }, options))], ...single];
+  const names = checksByKind[kind].map((check) => check.name);
+  return [[`/${kind}`, onlyGet((request) => checkReply(kind, { request, names }, options))], ...single];
 }
 
-interface CheckAsk {
-  readonly ask: Ask;
+interface CheckRequest {
+  readonly request: EndpointRequest;
   readonly names: readonly string[];
 }
 
-async function checkReply(kind: CheckKind, { ask, names }: CheckAsk, options: HttpHandlerOptions): Promise<Reply> {
-  const excluded = ask.query.getAll("exclude");
-  const checks = checksOf[kind].filter(({ name }) => names.includes(name) && !excluded.includes(name));
-  const results = await runChecks(options.health, { kind, checks, signal: ask.signal }, options.metrics);
+async function checkReply(
+  kind: CheckKind,
+  { request, names }: CheckRequest,
+  options: HttpHandlerOptions,
+): Promise<Reply> {
+  const excluded = request.query.getAll("exclude");
+  const checks = checksByKind[kind].filter(({ name }) => names.includes(name) && !excluded.includes(name));
+  const results = await runChecks(options.health, { kind, checks, signal: request.signal }, options.metrics);
   const lines = results.map(({ name, verdict }) =>
     verdict === undefined ? `[+]${name} ok\n` : `[-]${name} failed: ${verdict}\n`,
   );
@@ -165,7 +175,9 @@ async function checkReply(kind: CheckKind, { ask, names }: CheckAsk, options: Ht
     options.logger.warn("health check failed", { kind, results: lines.join("").trimEnd() });
     return errorReply(503, lines.join(""));
   }
-  return textReply(`${ask.query.has("verbose") ? lines.join("") : ""}ok\n`, { "X-Content-Type-Options": "nosniff" });
+  return textReply(`${request.query.has("verbose") ? lines.join("") : ""}ok\n`, {
+    "X-Content-Type-Options": "nosniff",
+  });
 }
 
 /** Access rules based on the request's Host header and, for browsers, its Origin. */
@@ -179,13 +191,17 @@ export interface AccessRules {
   readonly hostWhitelist: readonly string[];
 }
 
-function isOpen(list: readonly string[]): boolean {
+function allowsAll(list: readonly string[]): boolean {
   return list.length === 0 || list.includes("*");
 }
 
 /** Applies the access rules and sets the CORS headers. Returns a reply for a disallowed host or an OPTIONS request, otherwise undefined. */
-export function control(rules: AccessRules, request: IncomingMessage, response: ServerResponse): Reply | undefined {
-  const refusal = hostRefusal(rules, request);
+export function applyAccessRules(
+  rules: AccessRules,
+  request: IncomingMessage,
+  response: ServerResponse,
+): Reply | undefined {
+  const refusal = checkHost(rules, request);
   if (refusal !== undefined) return refusal;
   const origin = allowedOrigin(rules.corsOrigins, request.headers.origin);
   if (origin !== undefined) {
@@ -200,25 +216,25 @@ export function control(rules: AccessRules, request: IncomingMessage, response: 
  * Returns the error reply for a disallowed WebSocket, or undefined. Browsers do not apply CORS to WebSockets, so the server must check the
  * Origin header itself.
  */
-export function socketRefusal(rules: AccessRules, request: IncomingMessage): Reply | undefined {
+export function checkWebSocketAccess(rules: AccessRules, request: IncomingMessage): Reply | undefined {
   const { origin } = request.headers;
-  const refusal = hostRefusal(rules, request);
+  const refusal = checkHost(rules, request);
   if (refusal !== undefined || origin === undefined || allowedOrigin(rules.corsOrigins, origin) !== undefined)
     return refusal;
   return errorReply(403, `origin ${JSON.stringify(origin)} is not allowed: add it to --cors`);
 }
 
-function hostRefusal({ hostWhitelist }: AccessRules, request: IncomingMessage): Reply | undefined {
+function checkHost({ hostWhitelist }: AccessRules, request: IncomingMessage): Reply | undefined {
   const host = hostname(request.headers.host ?? "");
   // With TLS, the browser has already verified the host name against the certificate.
-  if (isEncrypted(request.socket) || isOpen(hostWhitelist) || hostWhitelist.includes(host)) return undefined;
+  if (isEncrypted(request.socket) || allowsAll(hostWhitelist) || hostWhitelist.includes(host)) return undefined;
   const why = `host ${JSON.stringify(host)} is not allowed over plaintext HTTP`;
   return errorReply(421, `${why}: use https, or add the host to --host-whitelist`);
 }
 
-function allowedOrigin(origins: readonly string[], asked: string | undefined): string | undefined {
-  if (isOpen(origins)) return "*";
-  return asked !== undefined && origins.includes(asked) ? asked : undefined;
+function allowedOrigin(origins: readonly string[], requested: string | undefined): string | undefined {
+  if (allowsAll(origins)) return "*";
+  return requested !== undefined && origins.includes(requested) ? requested : undefined;
 }
 
 /** Returns the host in a Host header, without the port or IPv6 brackets. */
@@ -230,8 +246,8 @@ function hostname(host: string): string {
 export function profileEndpoints(): [string, Endpoint][] {
   return [
     ["/debug/pprof/", () => textReply(profilesIndex)],
-    ["/debug/pprof/profile", async (ask) => (await import("./profiles.js")).cpuProfile(ask)],
-    ["/debug/pprof/heap", async (ask) => (await import("./profiles.js")).heapProfile(ask)],
+    ["/debug/pprof/profile", async (request) => (await import("./profiles.js")).cpuProfile(request)],
+    ["/debug/pprof/heap", async (request) => (await import("./profiles.js")).heapProfile(request)],
   ];
 }
 
@@ -242,9 +258,9 @@ const profilesIndex = `Profiles of this process, for Chrome's developer tools (P
 `;
 
 /** Serves /debug/vars with etcd's variable names, one per line like Go's expvar. Does not require `--enable-pprof`. */
-export function variables(raftStatus: (() => object) | undefined): Reply {
+export function debugVarsReply(raftStatus: (() => object) | undefined): Reply {
   const values = {
-    cmdline: withoutSecrets(process.argv),
+    cmdline: redactSecrets(process.argv),
     file_descriptor_limit: openFilesMax(),
     memstats: memoryStats(),
     "raft.status": raftStatus?.(),
@@ -268,7 +284,7 @@ const secretFlag =
   /^(?!--?initial-cluster-token)(--?[\w-]*(?:password|passwd|secret|user|credentials?|api-?key|token))(=|$)/i;
 
 /** Returns the command line with secret flag values and URL credentials redacted. */
-export function withoutSecrets(words: readonly string[]): readonly string[] {
+export function redactSecrets(words: readonly string[]): readonly string[] {
   return words.map((word, at) => {
     const [, flag, equals] = secretFlag.exec(word) ?? [];
     if (flag !== undefined) return equals === "=" ? `${flag}=***` : word;

@@ -20,7 +20,7 @@ export interface HttpHealth {
 /** The reason why a check failed, or undefined if it passed. */
 export type Verdict = string | undefined;
 
-export interface HealthQuestion {
+export interface HealthRequest {
   readonly consistency: "linearizable" | "serializable";
   /** Alarms to ignore. */
   readonly excludedAlarms: readonly string[];
@@ -28,17 +28,17 @@ export interface HealthQuestion {
 }
 
 /** Runs the /health checks in order (alarms, disk, leader, a read) and returns the first failure. */
-export async function healthVerdict(health: HttpHealth, question: HealthQuestion): Promise<Verdict> {
-  const alarm = health.alarms().find((type) => !question.excludedAlarms.includes(type));
+export async function healthVerdict(health: HttpHealth, request: HealthRequest): Promise<Verdict> {
+  const alarm = health.alarms().find((type) => !request.excludedAlarms.includes(type));
   if (alarm !== undefined) return `ALARM ${knownAlarms.has(alarm) ? alarm : "UNKNOWN"}`;
   const { diskShortage } = health.disk?.() ?? {};
-  if (diskShortage !== undefined && !question.excludedAlarms.includes("NOSPACE")) {
+  if (diskShortage !== undefined && !request.excludedAlarms.includes("NOSPACE")) {
     return `DISK NEARLY FULL: ${describeShortage(diskShortage)}`;
   }
-  const serializable = question.consistency === "serializable";
+  const serializable = request.consistency === "serializable";
   if (!serializable && !health.hasLeader()) return "RAFT NO LEADER";
-  const failure = await failureOf(() =>
-    serializable ? health.serializableRead() : health.linearizableRead(question.signal),
+  const failure = await captureFailure(() =>
+    serializable ? health.serializableRead() : health.linearizableRead(request.signal),
   );
   return failure === undefined ? undefined : `RANGE ERROR:${failure}`;
 }
@@ -53,14 +53,14 @@ export interface Check {
 
 const serializableRead: Check = {
   name: "serializable_read",
-  run: (health) => failureOf(() => health.serializableRead()),
+  run: (health) => captureFailure(() => health.serializableRead()),
 };
 
 const linearizableRead: Check = {
   name: "linearizable_read",
   run: async (health, signal) => {
     const { diskShortage, paused } = health.disk?.() ?? {};
-    if (paused !== true || diskShortage === undefined) return failureOf(() => health.linearizableRead(signal));
+    if (paused !== true || diskShortage === undefined) return captureFailure(() => health.linearizableRead(signal));
     return `the member is paused because its disk is nearly full: ${describeShortage(diskShortage)}`;
   },
 };
@@ -76,12 +76,12 @@ const nonLearner: Check = {
 };
 
 /** A member that fails /livez should be restarted. A member that fails /readyz should receive no traffic. */
-export const checksOf = {
+export const checksByKind = {
   livez: [serializableRead],
   readyz: [dataCorruption, serializableRead, linearizableRead, nonLearner],
 } as const satisfies Readonly<Record<string, readonly Check[]>>;
 
-export type CheckKind = keyof typeof checksOf;
+export type CheckKind = keyof typeof checksByKind;
 
 export interface CheckResult {
   readonly name: string;
@@ -109,7 +109,7 @@ export async function runChecks(health: HttpHealth, run: CheckRun, metrics: Metr
   return results;
 }
 
-async function failureOf(work: () => Promise<void>): Promise<Verdict> {
+async function captureFailure(work: () => Promise<void>): Promise<Verdict> {
   try {
     await work();
     return undefined;

@@ -6,7 +6,7 @@ import { Session } from "node:inspector/promises";
 import { sleep } from "../../base/abort.js";
 import { errorReply, type Reply, textReply } from "./handler.js";
 
-export interface ProfileAsk {
+export interface ProfileRequest {
   readonly query: URLSearchParams;
   /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
@@ -18,11 +18,11 @@ const secondsMax = 300;
 const heapSampleBytes = 32_768;
 
 /** Only one profile runs at a time, because concurrent profiles would measure each other. */
-let underWay = false;
+let inProgress = false;
 
 /** Records CPU time by function for `?seconds=N` (default 30). */
-export function cpuProfile(ask: ProfileAsk): Promise<Reply> {
-  return profile(ask, "cpu.cpuprofile", async (session, recorded) => {
+export function cpuProfile(request: ProfileRequest): Promise<Reply> {
+  return profile(request, "cpu.cpuprofile", async (session, recorded) => {
     await session.post("Profiler.enable");
     await session.post("Profiler.start");
     await recorded();
@@ -34,10 +34,10 @@ export function cpuProfile(ask: ProfileAsk): Promise<Reply> {
  * Records memory that is allocated during `?seconds=N` (default 30) and still live at the end, by function. This is much cheaper than a
  * heap snapshot.
  */
-export async function heapProfile(ask: ProfileAsk): Promise<Reply> {
+export async function heapProfile(request: ProfileRequest): Promise<Reply> {
   if (process.versions["bun"] !== undefined)
     return errorReply(501, "the standalone binary does not support heap profiles: run litecd on Node");
-  return profile(ask, "heap.heapprofile", async (session, recorded) => {
+  return profile(request, "heap.heapprofile", async (session, recorded) => {
     await session.post("HeapProfiler.startSampling", { samplingInterval: heapSampleBytes });
     await recorded();
     return (await session.post("HeapProfiler.stopSampling")).profile;
@@ -46,13 +46,13 @@ export async function heapProfile(ask: ProfileAsk): Promise<Reply> {
 
 type Recording = (session: Session, recorded: () => Promise<void>) => Promise<unknown>;
 
-async function profile({ query, signal }: ProfileAsk, fileName: string, record: Recording): Promise<Reply> {
+async function profile({ query, signal }: ProfileRequest, fileName: string, record: Recording): Promise<Reply> {
   const seconds = Number(query.get("seconds") ?? secondsDefault);
   if (!(seconds > 0 && seconds <= secondsMax)) {
     return errorReply(400, `seconds must be greater than 0 and at most ${secondsMax}`);
   }
-  if (underWay) return errorReply(503, "another profile is in progress; try again when it has finished");
-  underWay = true;
+  if (inProgress) return errorReply(503, "another profile is in progress; try again when it has finished");
+  inProgress = true;
   const session = new Session();
   try {
     session.connect();
@@ -65,6 +65,6 @@ async function profile({ query, signal }: ProfileAsk, fileName: string, record: 
     return textReply(JSON.stringify(result), headers);
   } finally {
     session.disconnect();
-    underWay = false;
+    inProgress = false;
   }
 }

@@ -38,7 +38,7 @@ export interface Upgrades {
 }
 
 /** Maximum pipelined requests per connection. A connection that exceeds it is closed. */
-const waitingMax = 100;
+const pipelinedMax = 100;
 const headerMsMaxDefault = 300_000;
 
 export function createHttpServer(handler: RequestListener, options: HttpServerOptions = {}): HttpServer {
@@ -51,7 +51,7 @@ class InjectedHttpServer implements HttpServer {
   private readonly requests = new Map<Socket, (() => void)[]>();
   private readonly headerMsMax: number;
   /** Header timeout timers of the connections that are waiting for a request. */
-  private readonly waits = new Map<Socket, NodeJS.Timeout>();
+  private readonly headerTimers = new Map<Socket, NodeJS.Timeout>();
   private closing = false;
 
   constructor(handler: RequestListener, { headerMsMax = headerMsMaxDefault, upgrades }: HttpServerOptions) {
@@ -60,15 +60,15 @@ class InjectedHttpServer implements HttpServer {
     const options = { shouldUpgradeCallback: (request: IncomingMessage) => upgrades?.acceptsUpgrade(request) === true };
     this.server = createServer(options as ServerOptions, (request, response) => {
       if (this.closing) response.shouldKeepAlive = false;
-      response.once("close", () => this.answered(request.socket));
-      this.asked(request.socket, () => handler(request, response));
+      response.once("close", () => this.onResponseDone(request.socket));
+      this.enqueue(request.socket, () => handler(request, response));
     });
     this.server.timeout = headerMsMax;
     this.server.keepAliveTimeout = headerMsMax;
     // Without an "upgrade" listener, Node serves upgrade requests as ordinary requests.
     if (upgrades === undefined) return;
     this.server.on("upgrade", (request: IncomingMessage, socket: Socket, head: Buffer) => {
-      clearTimeout(this.waits.get(socket));
+      clearTimeout(this.headerTimers.get(socket));
       if (upgrades.acceptsUpgrade(request)) {
         this.requests.delete(socket);
         return upgrades.upgrade(request, socket, head);
@@ -88,8 +88,8 @@ class InjectedHttpServer implements HttpServer {
     this.requests.set(socket, []);
     this.awaitRequest(socket);
     socket.once("close", () => {
-      clearTimeout(this.waits.get(socket));
-      this.waits.delete(socket);
+      clearTimeout(this.headerTimers.get(socket));
+      this.headerTimers.delete(socket);
       this.requests.delete(socket);
     });
     this.server.emit("connection", socket);
@@ -100,16 +100,16 @@ class InjectedHttpServer implements HttpServer {
     for (const [socket, { length }] of this.requests) if (length === 0) socket.destroy();
   }
 
-  private asked(socket: Socket, serve: () => void): void {
-    clearTimeout(this.waits.get(socket));
+  private enqueue(socket: Socket, serve: () => void): void {
+    clearTimeout(this.headerTimers.get(socket));
     const requests = this.requests.get(socket);
     if (requests === undefined) return; // the connection has closed
     requests.push(serve);
     if (requests.length === 1) serve();
-    else if (requests.length > waitingMax) socket.destroy();
+    else if (requests.length > pipelinedMax) socket.destroy();
   }
 
-  private answered(socket: Socket): void {
+  private onResponseDone(socket: Socket): void {
     const requests = this.requests.get(socket);
     if (this.closing) return void socket.end();
     if (requests === undefined) return;
@@ -120,7 +120,7 @@ class InjectedHttpServer implements HttpServer {
 
   /** Closes the connection if no request headers arrive in time. Node's own timeout works only on servers that call `listen`. */
   private awaitRequest(socket: Socket): void {
-    this.waits.set(
+    this.headerTimers.set(
       socket,
       setTimeout(() => socket.destroy(), this.headerMsMax),
     );
@@ -139,15 +139,15 @@ export function withoutUpgrade({ method, url, httpVersion, rawHeaders }: Incomin
   for (let at = 0; at + 1 < rawHeaders.length; at += 2) {
     const [name = "", value = ""] = [rawHeaders[at], rawHeaders[at + 1]];
     if (upgradeHeader.test(name)) continue;
-    const kept = /^connection$/i.test(name) ? withoutUpgradeOptions(value) : value;
-    if (kept !== "" || value === "") lines.push(`${name}: ${kept}`);
+    const remaining = /^connection$/i.test(name) ? withoutUpgradeOptions(value) : value;
+    if (remaining !== "" || value === "") lines.push(`${name}: ${remaining}`);
   }
   return Buffer.concat([Buffer.from(`${lines.join("\r\n")}\r\n\r\n`, "latin1"), head]);
 }
 
 function withoutUpgradeOptions(options: string): string {
-  const kept = options.split(",").filter((option) => !upgradeHeader.test(option.trim()));
-  return kept.join(",").trim();
+  const remaining = options.split(",").filter((option) => !upgradeHeader.test(option.trim()));
+  return remaining.join(",").trim();
 }
 
 /** A non-gRPC request over HTTP/2, which browsers and curl negotiate in the TLS handshake. */

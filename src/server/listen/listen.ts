@@ -7,15 +7,15 @@ import {
   type Admit,
   isSecure,
   ListenError,
-  listenOptionsOf,
   Port,
+  type ProtocolHandlers,
+  parseListenUrl,
   type Secure,
-  sharing,
-  type Takers,
+  withReusePort,
 } from "./port.js";
 
 /** A URL to listen on and its handler for each protocol. Connections that use another protocol are reset. */
-export interface ListenRequest extends Takers {
+export interface ListenRequest extends ProtocolHandlers {
   readonly url: string;
   /** Accept connections immediately, but do not serve them until {@link Listeners.serve} is called. */
   readonly hold?: true;
@@ -57,20 +57,20 @@ export async function openListeners(
   options: ListenOptions = {},
 ): Promise<Listeners> {
   const ports: Port[] = [];
-  const portOf = new Map<ListenRequest, Port>();
+  const portsByRequest = new Map<ListenRequest, Port>();
   try {
-    for (const group of byPlace(requests)) {
-      const port = portFor(group, options);
+    for (const group of groupByAddress(requests)) {
+      const port = createPort(group, options);
       ports.push(port);
-      for (const request of group) portOf.set(request, port);
-      await port.open(requests.map(({ url }) => listenOptionsOf(url)));
+      for (const request of group) portsByRequest.set(request, port);
+      await port.open(requests.map(({ url }) => parseListenUrl(url)));
     }
   } catch (error) {
     await Promise.all(ports.map((port) => port.close(0)));
     throw error;
   }
   return {
-    urls: requests.map((request) => portOf.get(request)?.bound(request.url) ?? request.url),
+    urls: requests.map((request) => portsByRequest.get(request)?.bound(request.url) ?? request.url),
     serve: () => ports.forEach((port) => port.serve()),
     close: async (drainMs) => {
       await Promise.all(ports.map((port) => port.close(drainMs)));
@@ -79,12 +79,12 @@ export async function openListeners(
 }
 
 /** Groups requests by address. An address may appear twice, once for plaintext and once for TLS, and then serves both. */
-function byPlace(requests: readonly ListenRequest[]): readonly (readonly ListenRequest[])[] {
+function groupByAddress(requests: readonly ListenRequest[]): readonly (readonly ListenRequest[])[] {
   const groups: ListenRequest[][] = [];
   for (const request of requests) {
     const group = groups.find(([first, second]) => {
       if (first === undefined || second !== undefined || isSecure(first.url) === isSecure(request.url)) return false;
-      return !request.url.endsWith(":0") && placeOf(first.url) === placeOf(request.url);
+      return !request.url.endsWith(":0") && addressKey(first.url) === addressKey(request.url);
     });
     if (group === undefined) groups.push([request]);
     else group.push(request);
@@ -92,23 +92,23 @@ function byPlace(requests: readonly ListenRequest[]): readonly (readonly ListenR
   return groups;
 }
 
-function placeOf(url: string): string {
-  const { host, port, path } = listenOptionsOf(url);
+function addressKey(url: string): string {
+  const { host, port, path } = parseListenUrl(url);
   return path ?? `${host} ${port}`;
 }
 
-function portFor(group: readonly ListenRequest[], options: ListenOptions): Port {
+function createPort(group: readonly ListenRequest[], options: ListenOptions): Port {
   const [first] = group;
   if (first === undefined) throw new ListenError("no URLs to listen on");
-  const clear = group.find(({ url }) => !isSecure(url));
+  const plaintext = group.find(({ url }) => !isSecure(url));
   const secured = group.find(({ url }) => isSecure(url));
   const { secure } = options;
   if (secured !== undefined && secure === undefined) {
     throw new ListenError(`cannot listen on ${secured.url}: no certificate and key are configured`);
   }
   return new Port({
-    where: sharing(listenOptionsOf(first.url), options.reusePort === true),
-    clear,
+    where: withReusePort(parseListenUrl(first.url), options.reusePort === true),
+    plaintext,
     secured: secured === undefined || secure === undefined ? undefined : { ...secured, secure },
     hold: group.some(({ hold }) => hold === true),
     firstBytesTimeoutMs: options.firstBytesTimeoutMs ?? firstBytesTimeoutMsDefault,

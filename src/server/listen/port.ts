@@ -3,9 +3,9 @@ import { once } from "node:events";
 import { lstatSync, unlinkSync } from "node:fs";
 import { connect, createServer, isIPv6, type ListenOptions, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { decodeUrlHost } from "../../base/ipv6-zones.js";
 import { socketPathProblem } from "../../base/socket-path.js";
-import { remoteOf } from "../../base/sockets.js";
-import { hostInUrl } from "../../base/zones.js";
+import { formatRemoteAddress } from "../../base/sockets.js";
 
 /** The client's identity as established by TLS. */
 export interface ClientIdentity {
@@ -34,7 +34,7 @@ export type Secure = (
 export type AlpnProtocol = "h2" | "http/1.1";
 
 /** The connection handler for each protocol. Connections that use another protocol are closed. */
-export interface Takers {
+export interface ProtocolHandlers {
   readonly http1?: Accept | undefined;
   readonly http2?: Accept | undefined;
 }
@@ -42,8 +42,8 @@ export interface Takers {
 export interface PortOptions {
   readonly where: ListenOptions;
   /** Handlers for plaintext connections. At least one of this field and `secured` must be set. */
-  readonly clear: Takers | undefined;
-  readonly secured: (Takers & { readonly secure: Secure }) | undefined;
+  readonly plaintext: ProtocolHandlers | undefined;
+  readonly secured: (ProtocolHandlers & { readonly secure: Secure }) | undefined;
   readonly hold: boolean;
   readonly firstBytesTimeoutMs: number;
   /** Maximum wait for the first byte on a TLS-only port, in ms. */
@@ -64,14 +64,14 @@ const visitMs = 5000;
 
 /** The handlers for plaintext connections, and the function that starts a TLS handshake. */
 interface Route {
-  readonly clear: Takers | undefined;
-  readonly shakeHands: ((plain: Socket) => void) | undefined;
+  readonly plaintext: ProtocolHandlers | undefined;
+  readonly startHandshake: ((plain: Socket) => void) | undefined;
 }
 
 /** Options for accepted sockets: TCP_NODELAY for low latency, and TCP keepalive to detect dead clients. */
 export const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 } as const;
 
-const unnamed: ClientIdentity = { certificateName: undefined };
+const anonymous: ClientIdentity = { certificateName: undefined };
 
 export class Port {
   private readonly options: PortOptions;
@@ -83,13 +83,13 @@ export class Port {
   private state: "held" | "serving";
 
   constructor(options: PortOptions) {
-    const { clear, secured } = options;
+    const { plaintext, secured } = options;
     this.options = options;
     this.state = options.hold ? "held" : "serving";
     this.routes = {
-      stays: this.routeOf(clear, secured),
-      visits: this.routeOf(
-        clear && { http1: clear.http1 },
+      stays: this.createRoute(plaintext, secured),
+      visits: this.createRoute(
+        plaintext && { http1: plaintext.http1 },
         secured && { http1: secured.http1, secure: secured.secure },
       ),
     };
@@ -109,7 +109,7 @@ export class Port {
   serve(): void {
     if (this.state === "serving") return;
     this.state = "serving";
-    for (const [socket, route] of this.undecided) this.take(socket, route);
+    for (const [socket, route] of this.undecided) this.dispatch(socket, route);
   }
 
   async close(drainMs: number): Promise<void> {
@@ -123,17 +123,17 @@ export class Port {
     clearTimeout(cut);
   }
 
-  private routeOf(clear: Takers | undefined, secured: PortOptions["secured"]): Route {
+  private createRoute(plaintext: ProtocolHandlers | undefined, secured: PortOptions["secured"]): Route {
     return {
-      clear,
-      shakeHands: secured?.secure(protocolsOf(secured), (connection) => this.secured(connection)),
+      plaintext,
+      startHandshake: secured?.secure(alpnProtocols(secured), (connection) => this.secured(connection)),
     };
   }
 
   private accept(socket: Socket): void {
     const entry = this.options.admit(socket);
     if (entry === "refused") return reset(socket);
-    if (entry === "visits") cutAfter(socket, visitMs);
+    if (entry === "visits") destroyAfter(socket, visitMs);
     const route = this.routes[entry];
     this.connections.add(socket);
     this.undecided.set(socket, route);
@@ -141,62 +141,62 @@ export class Port {
       this.connections.delete(socket);
       this.undecided.delete(socket);
     });
-    if (this.state === "serving") this.take(socket, route);
+    if (this.state === "serving") this.dispatch(socket, route);
     // A disconnect is detected later, when the connection is read.
     else socket.once("error", () => socket.destroy());
   }
 
-  private take(socket: Socket, route: Route): void {
+  private dispatch(socket: Socket, route: Route): void {
     const { firstBytesTimeoutMs, handshakeTimeoutMs } = this.options;
-    detectProtocol(socket, route.clear === undefined ? handshakeTimeoutMs : firstBytesTimeoutMs, (protocol) => {
-      if (protocol === "tls") this.takeTls(socket, route);
-      else this.takeClear(socket, route, protocol);
+    detectProtocol(socket, route.plaintext === undefined ? handshakeTimeoutMs : firstBytesTimeoutMs, (protocol) => {
+      if (protocol === "tls") this.dispatchTls(socket, route);
+      else this.dispatchPlaintext(socket, route, protocol);
     });
   }
 
-  private takeTls(socket: Socket, { clear, shakeHands }: Route): void {
+  private dispatchTls(socket: Socket, { plaintext, startHandshake }: Route): void {
     // The connection stays in `undecided` until the handshake completes.
-    if (shakeHands !== undefined) return shakeHands(socket);
+    if (startHandshake !== undefined) return startHandshake(socket);
     this.mismatch(socket, "the client uses TLS, but this port is plaintext");
     // The HTTP/1 server replies with a 400 error, which TLS clients report clearly.
-    this.hand(socket, clear?.http1);
+    this.handOver(socket, plaintext?.http1);
   }
 
-  private takeClear(socket: Socket, { clear }: Route, protocol: "http1" | "http2"): void {
-    if (clear !== undefined) return this.hand(socket, clear[protocol]);
+  private dispatchPlaintext(socket: Socket, { plaintext }: Route, protocol: "http1" | "http2"): void {
+    if (plaintext !== undefined) return this.handOver(socket, plaintext[protocol]);
     this.mismatch(socket, "the client uses plaintext, but this port requires TLS");
     if (protocol === "http1") {
       socket.on("error", () => socket.destroy());
       // Close the connection even if the client keeps sending.
-      cutAfter(socket, this.options.handshakeTimeoutMs);
+      destroyAfter(socket, this.options.handshakeTimeoutMs);
       socket.resume().end(refusal);
     } else reset(socket);
   }
 
-  private hand(socket: Socket, taker: Accept | undefined): void {
+  private handOver(socket: Socket, handler: Accept | undefined): void {
     this.undecided.delete(socket);
-    if (taker === undefined) reset(socket);
-    else taker(socket, unnamed);
+    if (handler === undefined) reset(socket);
+    else handler(socket, anonymous);
   }
 
   private secured({ socket, plain, commonName }: SecuredConnection): void {
     const protocol = socket.alpnProtocol === "h2" ? "http2" : "http1";
-    const taker = this.options.secured?.[protocol];
-    const take = (): void => {
+    const handler = this.options.secured?.[protocol];
+    const dispatch = (): void => {
       this.undecided.delete(plain);
-      if (taker === undefined) socket.destroy();
-      else taker(socket, { certificateName: commonName });
+      if (handler === undefined) socket.destroy();
+      else handler(socket, { certificateName: commonName });
     };
-    if (protocol === "http1") return take();
+    if (protocol === "http1") return dispatch();
     // A client may negotiate HTTP/2 and then send something else.
-    detectProtocol(socket, this.options.firstBytesTimeoutMs, (spoken) => {
-      if (spoken === "http2") take();
+    detectProtocol(socket, this.options.firstBytesTimeoutMs, (detected) => {
+      if (detected === "http2") dispatch();
       else socket.destroy();
     });
   }
 
   private mismatch(socket: Socket, reason: string): void {
-    this.options.onMismatch(remoteOf(socket), reason);
+    this.options.onMismatch(formatRemoteAddress(socket), reason);
   }
 }
 
@@ -208,15 +208,15 @@ const refusal = [
   "This port requires TLS: use https.\n",
 ].join("\r\n");
 
-function protocolsOf(takers: Takers): readonly AlpnProtocol[] {
+function alpnProtocols(handlers: ProtocolHandlers): readonly AlpnProtocol[] {
   return [
-    ...(takers.http2 === undefined ? [] : (["h2"] as const)),
-    ...(takers.http1 === undefined ? [] : (["http/1.1"] as const)),
+    ...(handlers.http2 === undefined ? [] : (["h2"] as const)),
+    ...(handlers.http1 === undefined ? [] : (["http/1.1"] as const)),
   ];
 }
 
 /** Destroys a connection after a delay, regardless of activity. */
-function cutAfter(socket: Socket, delayMs: number): void {
+function destroyAfter(socket: Socket, delayMs: number): void {
   const cut = setTimeout(() => socket.destroy(), delayMs);
   socket.once("close", () => clearTimeout(cut));
 }
@@ -272,7 +272,7 @@ async function bind(server: Server, where: ListenOptions): Promise<void> {
 }
 
 /** Parses a URL (`http://host:port`, `unix://path` or their TLS forms) into listen options. Throws {@link ListenError}. */
-export function listenOptionsOf(url: string): ListenOptions {
+export function parseListenUrl(url: string): ListenOptions {
   const [, scheme = "", rest = ""] = /^([a-z]+):\/\/(.*)$/.exec(url) ?? [];
   switch (scheme) {
     case "unix":
@@ -292,12 +292,12 @@ function hostAndPort(url: string, rest: string): ListenOptions {
   if (host === undefined || port === undefined)
     throw new ListenError(`cannot listen on ${url}: expected scheme://host:port`);
   // "localhost" may resolve to IPv4 or IPv6. Bind 127.0.0.1 so that clients can use either that address or the name.
-  return { host: host === "localhost" ? "127.0.0.1" : hostInUrl(host), port: Number(port) };
+  return { host: host === "localhost" ? "127.0.0.1" : decodeUrlHost(host), port: Number(port) };
 }
 
 /** Adds `reusePort` to TCP listen options if requested. Node's type definitions lack this option. */
-export function sharing<Place extends object>(place: Place, reusePort: boolean): Place {
-  return reusePort && !("path" in place) ? { ...place, reusePort } : place;
+export function withReusePort<Place extends object>(address: Place, reusePort: boolean): Place {
+  return reusePort && !("path" in address) ? { ...address, reusePort } : address;
 }
 
 /** Returns the URL with port 0 replaced by the assigned port. */
@@ -322,24 +322,24 @@ export type Protocol = "tls" | "http1" | "http2";
 export function detectProtocol(socket: Socket, timeoutMs: number, decided: (protocol: Protocol) => void): void {
   let received: Buffer = Buffer.alloc(0);
   const giveUp = (): void => void socket.destroy();
-  const look = (): void => {
+  const onReadable = (): void => {
     for (let chunk = socket.read() as Buffer | null; chunk !== null; chunk = socket.read() as Buffer | null) {
       received = received.length === 0 ? chunk : Buffer.concat([received, chunk]);
     }
-    const protocol = protocolOf(received);
+    const protocol = sniffProtocol(received);
     if (protocol === undefined) return;
     socket.setTimeout(0);
-    socket.off("readable", look).off("end", giveUp).off("error", giveUp).off("timeout", giveUp);
+    socket.off("readable", onReadable).off("end", giveUp).off("error", giveUp).off("timeout", giveUp);
     socket.unshift(received);
     decided(protocol);
   };
   // An error before the first request only means that the client disconnected, so it is not logged.
-  socket.on("readable", look).on("end", giveUp).on("error", giveUp).on("timeout", giveUp);
+  socket.on("readable", onReadable).on("end", giveUp).on("error", giveUp).on("timeout", giveUp);
   socket.setTimeout(timeoutMs);
 }
 
 /** Returns the protocol that starts with these bytes, or undefined if more bytes are needed. */
-export function protocolOf(bytes: Uint8Array): Protocol | undefined {
+export function sniffProtocol(bytes: Uint8Array): Protocol | undefined {
   if (bytes[0] === handshakeByte) return "tls";
   const length = Math.min(bytes.length, preface.length);
   if (preface.compare(bytes, 0, length, 0, length) !== 0) return "http1";

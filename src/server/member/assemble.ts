@@ -84,7 +84,7 @@ export interface WatchOptions {
 }
 
 /** A member's external dependencies: storage, peer connections, time and randomness. */
-export interface MemberWorld extends Omit<ReplicaOptions, "onApplied" | "onRestored" | "onPaused"> {
+export interface MemberDependencies extends Omit<ReplicaOptions, "onApplied" | "onRestored" | "onPaused"> {
   readonly watch: WatchOptions;
   /** Called with each applied batch, after the watch hub has processed it. */
   readonly onApplied?: AppliedListener;
@@ -108,18 +108,24 @@ export interface AssembledMember {
   close(how?: { readonly transfer?: boolean }): Promise<void>;
 }
 
-export function assembleMember(world: MemberWorld): AssembledMember {
-  const { clock, random, state, log, watch } = world;
-  const hub = createWatchHub({ source: { state: state.reader }, clock, random, schedule: guarded(world), ...watch });
+export function assembleMember(deps: MemberDependencies): AssembledMember {
+  const { clock, random, state, log, watch } = deps;
+  const hub = createWatchHub({
+    source: { state: state.reader },
+    clock,
+    random,
+    schedule: fatalOnError(deps),
+    ...watch,
+  });
   const replica = new LocalReplica({
-    ...world,
+    ...deps,
     onApplied: (batch) => {
       hub.onApplied(batch);
-      world.onApplied?.(batch);
+      deps.onApplied?.(batch);
     },
     onRestored: () => {
       hub.restored();
-      world.onRestored?.();
+      deps.onRestored?.();
     },
     onPaused: (paused) => hub.suspend(paused),
   });
@@ -132,7 +138,7 @@ export function assembleMember(world: MemberWorld): AssembledMember {
     stopTicking?.();
     await replica.close(how);
     hub.close();
-    await world.closePeers?.();
+    await deps.closePeers?.();
     await new Promise<void>((resolve) => log.close(resolve));
     await new Promise<void>((resolve) => state.close(resolve));
   };
@@ -150,7 +156,7 @@ export function assembleMember(world: MemberWorld): AssembledMember {
 }
 
 /** Returns a scheduler that reports any exception as a fatal error. */
-function guarded({ schedule, onFatal }: MemberWorld): (work: () => void) => void {
+function fatalOnError({ schedule, onFatal }: MemberDependencies): (work: () => void) => void {
   return (work) =>
     schedule(() => {
       try {
@@ -178,7 +184,7 @@ const heartbeatsAwaited = 3;
  * (`--initial-election-tick-advance`). This is always safe, because a pre-vote comes first. Stops when there is a leader, when this member
  * has campaigned, or when the normal election timeout takes over. Returns a function that cancels it.
  */
-export function hurryFirstElection(options: FirstElectionOptions): () => void {
+export function startEarlyElection(options: FirstElectionOptions): () => void {
   const { clock, electionMs } = options;
   const endMs = clock.monotonicMs() + 2 * electionMs;
   let cancel: (() => void) | undefined;
@@ -196,7 +202,7 @@ export function hurryFirstElection(options: FirstElectionOptions): () => void {
 
 function quorumReachable({ replica, peers }: FirstElectionOptions): boolean {
   const { memberId } = replica.status();
-  const voters = votersOf(replica);
+  const voters = sortedVoterIds(replica);
   const reachable = voters.filter((id) => id === memberId || peers.connectedSinceMs(id) !== undefined);
   return voters.includes(memberId) && reachable.length >= majority(voters.length);
 }
@@ -207,14 +213,14 @@ function quorumReachable({ replica, peers }: FirstElectionOptions): boolean {
  */
 function campaignDelayMs({ replica, heartbeatMs }: FirstElectionOptions): number {
   const { memberId, term } = replica.status();
-  const position = votersOf(replica).indexOf(memberId);
-  return (position + (term <= foundingTerm ? 0 : heartbeatsAwaited)) * heartbeatMs;
+  const position = sortedVoterIds(replica).indexOf(memberId);
+  return (position + (term <= initialTerm ? 0 : heartbeatsAwaited)) * heartbeatMs;
 }
 
 /** The term of a new cluster, before its first election. */
-const foundingTerm = 1;
+const initialTerm = 1;
 
-function votersOf({ state }: FirstElectionOptions["replica"]): readonly bigint[] {
+function sortedVoterIds({ state }: FirstElectionOptions["replica"]): readonly bigint[] {
   const voters = state.members().filter(({ learner }) => !learner);
   return voters.map(({ id }) => id).toSorted((a, b) => (a < b ? -1 : 1));
 }

@@ -1,7 +1,7 @@
 /** Sets up password hashing and the token provider from the server config. */
 import { JwtTokens } from "../api/jwt-tokens.js";
 import { bcryptCostDefault, isBcryptCost, type Passwords, PasswordThreads } from "../api/passwords.js";
-import { SimpleTokens, TokenBook, type TokenProvider } from "../api/tokens.js";
+import { SimpleTokens, type TokenProvider, TokenStore } from "../api/tokens.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Replica } from "../replica/types.js";
 import { systemClock } from "../runtime/clock.js";
@@ -22,19 +22,19 @@ export async function openAuthentication(config: ServerConfig, logger: Logger): 
   const cost = isBcryptCost(bcryptCost) ? bcryptCost : bcryptCostDefault;
   if (cost !== bcryptCost)
     logger.warn("--bcrypt-cost is out of range; using the default", { given: bcryptCost, used: cost });
-  const book = new TokenBook({ clock: systemClock, ttlMs: authTokenTtlSeconds * 1000 });
-  const tokens = await tokensOf(authToken, book);
+  const tokenStore = new TokenStore({ clock: systemClock, ttlMs: authTokenTtlSeconds * 1000 });
+  const tokens = await openTokenProvider(authToken, tokenStore);
   const passwords = new PasswordThreads({ cost });
-  return { passwords, follower: book, tokens, close: () => passwords.close() };
+  return { passwords, follower: tokenStore, tokens, close: () => passwords.close() };
 }
 
-async function tokensOf(
+async function openTokenProvider(
   config: ServerConfig["authToken"],
-  book: TokenBook,
+  tokenStore: TokenStore,
 ): Promise<(replica: Replica) => TokenProvider> {
   switch (config.kind) {
     case "simple":
-      return (replica) => new SimpleTokens(replica, book);
+      return (replica) => new SimpleTokens(replica, tokenStore);
     case "jwt": {
       const tokens = await JwtTokens.open({ ...config, clock: systemClock });
       return () => tokens;

@@ -10,15 +10,15 @@ import { memberVersion } from "../../base/versions.js";
 import {
   bootstrapProblem,
   type ClusterView,
-  clusterIdOf,
-  foundingProblem,
+  computeClusterId,
+  computeMemberId,
   joiningIdentity,
-  memberIdOf,
+  newClusterProblem,
   otherPeerUrls,
 } from "../config/bootstrap-checks.js";
 import type { ServerConfig } from "../config/config.js";
 import { contradictedFlags } from "../config/contradicted-flags.js";
-import { withFounders } from "../discovery/founders.js";
+import { resolveInitialCluster } from "../discovery/initial-members.js";
 import { PeerIsEtcd } from "../peer/connection.js";
 import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
@@ -29,9 +29,9 @@ import type { Member } from "../state/types.js";
 import type { Durable } from "../workers/threaded.js";
 
 /** Sends a request to a peer URL whose member id is not known yet. Rejects if there is no response within `timeoutMs`. */
-export type AskStranger = (
+export type PeerUrlRequester = (
   peerUrl: string,
-  question: Question,
+  request: Question,
   options: { readonly timeoutMs: number },
 ) => Promise<Answer>;
 
@@ -39,7 +39,7 @@ export interface BootstrapOptions {
   readonly config: ServerConfig;
   readonly logger: Logger;
   readonly clock: Clock;
-  readonly ask: AskStranger;
+  readonly requestPeer: PeerUrlRequester;
   /** Default: the system resolver. */
   readonly names?: NameService;
   /** Aborts the start: every wait rejects with the signal's reason. */
@@ -70,8 +70,8 @@ export class BootstrapRefused extends Error {
 const unfinishedLog = /^raft\.db(-wal|-shm|-journal)?$/;
 
 /** An initial member only checks whether it was a member before, and continues without a response. A joining member needs one. */
-const founderAskMs = 1000;
-const joinerAskMs = 5000;
+const bootstrapTimeoutMs = 1000;
+const joinTimeoutMs = 5000;
 /** After one peer accepts a joining member, the other peers have this long to report that it was a member before. */
 const objectionMs = 1000;
 
@@ -85,79 +85,79 @@ export function hasData(memberDir: string): boolean {
 
 /** Plans the bootstrap or join of a member without data. Rejects with BootstrapRefused or DiscoveryFailed. */
 export async function bootstrapMember(given: BootstrapOptions): Promise<BootstrapPlan> {
-  const options = { ...given, config: await withFounders(given.config, given) };
+  const options = { ...given, config: await resolveInitialCluster(given.config, given) };
   const problem = bootstrapProblem(options.config);
   if (problem !== undefined) throw new BootstrapRefused(problem);
   switch (options.config.initialClusterState) {
     case "new":
-      return found(options);
+      return planNewCluster(options);
     case "existing":
-      return join(options);
+      return planJoin(options);
   }
 }
 
 /** Plans a new cluster. All initial members write the same initial data, so the others do not need to be running. */
-async function found(options: BootstrapOptions): Promise<BootstrapPlan> {
+async function planNewCluster(options: BootstrapOptions): Promise<BootstrapPlan> {
   const { config, clock } = options;
-  for await (const view of views(options, { timeoutMs: founderAskMs })) {
-    const problem = foundingProblem(config, view);
+  for await (const view of views(options, { timeoutMs: bootstrapTimeoutMs })) {
+    const problem = newClusterProblem(config, view);
     if (problem !== undefined) throw new BootstrapRefused(problem);
   }
-  const founders = foundersOf(config);
+  const initialMembers = toInitialMembers(config);
   return {
     firstPeers: [],
     bootstrap: {
       kind: "found",
       identity: {
-        clusterId: clusterIdOf(config.initialCluster, config.initialClusterToken),
-        memberId: memberIdOf(config.initialAdvertisePeerUrls, config.initialClusterToken),
+        clusterId: computeClusterId(config.initialCluster, config.initialClusterToken),
+        memberId: computeMemberId(config.initialAdvertisePeerUrls, config.initialClusterToken),
       },
-      membership: { voters: founders.map(({ id }) => id), learners: [] },
-      founders,
+      membership: { voters: initialMembers.map(({ id }) => id), learners: [] },
+      initialMembers,
       createdSeconds: nowSeconds(clock),
     },
   };
 }
 
 /** Plans a join. One peer that lists this member is enough, unless another peer reports that it was a member before. */
-async function join(options: BootstrapOptions): Promise<BootstrapPlan> {
+async function planJoin(options: BootstrapOptions): Promise<BootstrapPlan> {
   const seen: ClusterView[] = [];
   const decide = () => joiningIdentity(options.config, seen, memberVersion);
-  const isLetIn = (): boolean => typeof decide() !== "string";
+  const isAccepted = (): boolean => typeof decide() !== "string";
   const etcds: PeerIsEtcd[] = [];
-  const limits = { timeoutMs: joinerAskMs, enough: isLetIn, onEtcd: (error: PeerIsEtcd) => etcds.push(error) };
+  const limits = { timeoutMs: joinTimeoutMs, enough: isAccepted, onEtcd: (error: PeerIsEtcd) => etcds.push(error) };
   for await (const view of views(options, limits)) seen.push(view);
   if (seen.length === 0 && etcds[0] !== undefined) throw new BootstrapRefused(etcds[0].message);
   const identity = decide();
   if (typeof identity === "string") throw new BootstrapRefused(identity);
   const createdSeconds = nowSeconds(options.clock);
   const bootstrap: Bootstrap = { kind: "join", identity, membership: { voters: [], learners: [] }, createdSeconds };
-  const knowing = seen.filter(({ members }) => members.some(({ id }) => id === identity.memberId));
-  const origin = knowing.map((view) => view.origin).find(isValidOrigin);
-  return { bootstrap, firstPeers: othersIn(seen, identity.memberId), origin };
+  const viewsWithMember = seen.filter(({ members }) => members.some(({ id }) => id === identity.memberId));
+  const origin = viewsWithMember.map((view) => view.origin).find(isValidOrigin);
+  return { bootstrap, firstPeers: otherMembers(seen, identity.memberId), origin };
 }
 
 /** Returns the other members from all views that include this member. */
-function othersIn(seen: readonly ClusterView[], memberId: bigint): readonly FirstPeer[] {
-  const knowing = seen.filter(({ members }) => members.some(({ id }) => id === memberId));
-  const byId = new Map(knowing.flatMap(({ members }) => members).map((member) => [member.id, member]));
+function otherMembers(seen: readonly ClusterView[], memberId: bigint): readonly FirstPeer[] {
+  const viewsWithMember = seen.filter(({ members }) => members.some(({ id }) => id === memberId));
+  const byId = new Map(viewsWithMember.flatMap(({ members }) => members).map((member) => [member.id, member]));
   byId.delete(memberId);
   return [...byId.values()];
 }
 
 /** Finds the first peers again for a member that joined earlier, but stopped before it received the membership. */
-export async function firstPeersOf(options: BootstrapOptions, memberId: bigint): Promise<readonly FirstPeer[]> {
+export async function findFirstPeers(options: BootstrapOptions, memberId: bigint): Promise<readonly FirstPeer[]> {
   // Only initial members use a discovery service.
   if (options.config.discovery.kind === "service") return [];
-  const config = await withFounders(options.config, options);
-  for await (const view of views({ ...options, config }, { timeoutMs: joinerAskMs })) {
-    const others = othersIn([view], memberId);
+  const config = await resolveInitialCluster(options.config, options);
+  for await (const view of views({ ...options, config }, { timeoutMs: joinTimeoutMs })) {
+    const others = otherMembers([view], memberId);
     if (others.length > 0) return others;
   }
   return [];
 }
 
-interface AskLimits {
+interface QueryLimits {
   readonly timeoutMs: number;
   /** Checked after each response. Once it returns true, the remaining peers have {@link objectionMs} to respond. */
   readonly enough?: () => boolean;
@@ -168,15 +168,15 @@ interface AskLimits {
 /** The response or error from one peer URL. */
 interface Reply {
   readonly url: string;
-  readonly answer: Answer | undefined;
+  readonly response: Answer | undefined;
   readonly error: unknown;
 }
 
 /** Yields each peer's view of the cluster as the responses arrive. Peers that do not respond are skipped. */
-async function* views(options: BootstrapOptions, limits: AskLimits): AsyncGenerator<ClusterView> {
+async function* views(options: BootstrapOptions, limits: QueryLimits): AsyncGenerator<ClusterView> {
   const { timeoutMs, enough, onEtcd } = limits;
   const { logger, clock, signal } = options;
-  const pending = askAll(options, timeoutMs);
+  const pending = queryPeers(options, timeoutMs);
   const late = new AbortController();
   const lateOrStopped = AbortSignal.any([signal, late.signal]);
   let cancel: (() => void) | undefined;
@@ -186,28 +186,28 @@ async function* views(options: BootstrapOptions, limits: AskLimits): AsyncGenera
       const reply = await orUndefined(Promise.race(pending.values()), lateOrStopped);
       signal.throwIfAborted();
       if (reply === undefined) return;
-      const { url, answer, error } = reply;
+      const { url, response, error } = reply;
       pending.delete(url);
-      if (answer?.kind?.$case === "clusterView") yield answer.kind.value;
+      if (response?.kind?.$case === "clusterView") yield response.kind.value;
       else if (error instanceof PeerIsEtcd) {
         logger.warn("a member of --initial-cluster runs etcd", { "peer-url": url, error });
         onEtcd?.(error);
       } else
-        logger.info("failed to get the member list from a peer", { "peer-url": url, error: describe(answer, error) });
+        logger.info("failed to get the member list from a peer", { "peer-url": url, error: describe(response, error) });
     }
   } finally {
     cancel?.();
   }
 }
 
-function askAll({ config, ask }: BootstrapOptions, timeoutMs: number): Map<string, Promise<Reply>> {
-  const question: Question = { kind: { $case: "clusterView", value: {} } };
+function queryPeers({ config, requestPeer }: BootstrapOptions, timeoutMs: number): Map<string, Promise<Reply>> {
+  const request: Question = { kind: { $case: "clusterView", value: {} } };
   return new Map(
     otherPeerUrls(config).map((url) => [
       url,
-      ask(url, question, { timeoutMs }).then(
-        (answer) => ({ url, answer, error: undefined }),
-        (error: unknown) => ({ url, answer: undefined, error }),
+      requestPeer(url, request, { timeoutMs }).then(
+        (response) => ({ url, response, error: undefined }),
+        (error: unknown) => ({ url, response: undefined, error }),
       ),
     ]),
   );
@@ -221,14 +221,14 @@ export function orUndefined<T>(work: Promise<T>, signal: AbortSignal): Promise<T
   });
 }
 
-function describe(answer: Answer | undefined, error: unknown): string {
-  if (answer?.kind?.$case === "failure") return answer.kind.value.message;
+function describe(response: Answer | undefined, error: unknown): string {
+  if (response?.kind?.$case === "failure") return response.kind.value.message;
   return error instanceof Error ? error.message : "unexpected response type";
 }
 
-function foundersOf({ initialCluster, initialClusterToken }: ServerConfig): readonly Member[] {
+function toInitialMembers({ initialCluster, initialClusterToken }: ServerConfig): readonly Member[] {
   return initialCluster.map(({ peerUrls }) => ({
-    id: memberIdOf(peerUrls, initialClusterToken),
+    id: computeMemberId(peerUrls, initialClusterToken),
     name: "",
     peerUrls,
     clientUrls: [],
@@ -246,7 +246,7 @@ export function warnOfContradictedFlags(config: ServerConfig, logger: Logger, { 
     ...initial.identity,
     members: state.reader.members(),
     logged: peerAddressesIn(initial.entries),
-    founders: initial.founders ?? [],
+    initialMembers: initial.initialMembers ?? [],
     removedCount: state.reader.removedMembers().length,
   });
   for (const { message, fields } of warnings) logger.warn(message, fields);

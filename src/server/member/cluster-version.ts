@@ -6,7 +6,14 @@
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/abort.js";
 import { InvariantError } from "../../base/invariant.js";
-import { compareMinors, compareVersions, fit, fullVersion, type Minor, parseMinor } from "../../base/versions.js";
+import {
+  compareMinors,
+  compareVersions,
+  fullVersion,
+  type MinorVersion,
+  parseMinor,
+  versionCompatibility,
+} from "../../base/versions.js";
 import type { Peers, Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
@@ -19,7 +26,7 @@ export interface ClusterVersionOptions {
   /** This member's version. */
   readonly memberVersion: string;
   /** Maximum wait for a new cluster's version, in ms. Up to half of it is spent waiting for initial members that have not responded. */
-  readonly foundingMs: number;
+  readonly bootstrapWaitMs: number;
   /** Interval between downgrade checks, in ms; 0 disables them. */
   readonly downgradeCheckMs: number;
   /** Called when the cluster version changes. */
@@ -30,15 +37,15 @@ export interface ClusterVersionOptions {
  * Intervals between version checks, in ms. Short while the version is unknown, since a new cluster waits for it before serving. Long once
  * the version equals this member's, since it cannot increase further.
  */
-const reviewMs = { unknown: 10, older: 500, ours: 4000 } as const;
-const askTimeoutMs = 1000;
+const checkMs = { unknown: 10, older: 500, ours: 4000 } as const;
+const requestTimeoutMs = 1000;
 
 export class ClusterVersion {
   private readonly options: ClusterVersionOptions;
   private readonly ended = new AbortController();
   private announced: string | undefined;
   /** Monotonic time at which this member first tried to determine a new cluster's version. */
-  private foundingSinceMs: number | undefined;
+  private bootstrapSinceMs: number | undefined;
   /** The downgrade target seen by the previous check. */
   private seenTarget: string | undefined;
   private readonly waiting: (() => void)[] = [];
@@ -52,7 +59,7 @@ export class ClusterVersion {
     const { clock, downgradeCheckMs } = this.options;
     this.repeat(
       () => this.decide(),
-      () => this.reviewIntervalMs(),
+      () => this.checkIntervalMs(),
     );
     if (downgradeCheckMs === 0) return;
     const cancel = clock.after(downgradeCheckMs, () => {
@@ -64,11 +71,11 @@ export class ClusterVersion {
     onAbort(this.ended.signal, cancel);
   }
 
-  /** Resolves when the cluster has a version, or after `foundingMs`, since a member can serve without one. */
+  /** Resolves when the cluster has a version, or after `bootstrapWaitMs`, since a member can serve without one. */
   known(): Promise<void> {
     if (this.announced !== undefined) return Promise.resolve();
     return new Promise((resolve) => {
-      const cancel = this.options.clock.after(this.options.foundingMs, resolve);
+      const cancel = this.options.clock.after(this.options.bootstrapWaitMs, resolve);
       this.waiting.push(cancel, resolve);
     });
   }
@@ -101,10 +108,10 @@ export class ClusterVersion {
     void once();
   }
 
-  private reviewIntervalMs(): number {
+  private checkIntervalMs(): number {
     const version = this.options.replica.state.clusterVersion();
-    if (version === undefined) return reviewMs.unknown;
-    return compareVersions(version, this.options.memberVersion) < 0 ? reviewMs.older : reviewMs.ours;
+    if (version === undefined) return checkMs.unknown;
+    return compareVersions(version, this.options.memberVersion) < 0 ? checkMs.older : checkMs.ours;
   }
 
   private async decide(): Promise<void> {
@@ -119,9 +126,9 @@ export class ClusterVersion {
 
   /** Whether to keep waiting for initial members, which rarely start at the same time. */
   private mayWait(): boolean {
-    const { clock, foundingMs } = this.options;
-    this.foundingSinceMs ??= clock.monotonicMs();
-    return clock.monotonicMs() - this.foundingSinceMs < foundingMs / 2;
+    const { clock, bootstrapWaitMs } = this.options;
+    this.bootstrapSinceMs ??= clock.monotonicMs();
+    return clock.monotonicMs() - this.bootstrapSinceMs < bootstrapWaitMs / 2;
   }
 
   /** Acts only on a target seen by two consecutive checks, so a downgrade that is canceled in between has no effect. */
@@ -154,10 +161,10 @@ export class ClusterVersion {
     return Promise.all(
       replica.state.members().map(async ({ id }) => {
         if (id === memberId) return memberVersion;
-        const question = { kind: { $case: "clusterView", value: {} } } as const;
+        const request = { kind: { $case: "clusterView", value: {} } } as const;
         // The request fails if the member is unreachable or too slow. It is repeated at the next interval.
-        const answer = await peers.ask(id, question, { timeoutMs: askTimeoutMs }).catch(() => undefined);
-        return answer?.kind?.$case === "clusterView" ? answer.kind.value.serverVersion : undefined;
+        const response = await peers.ask(id, request, { timeoutMs: requestTimeoutMs }).catch(() => undefined);
+        return response?.kind?.$case === "clusterView" ? response.kind.value.serverVersion : undefined;
       }),
     );
   }
@@ -188,7 +195,7 @@ export class VersionRefused extends Error {
 /** Returns an error if this member must not run in a cluster of this version, otherwise undefined. Uses etcd's text where possible. */
 export function versionRefusal(ours: string, clusterVersion: string | undefined): VersionRefused | undefined {
   const versions = `the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
-  switch (fit(ours, clusterVersion ?? ours)) {
+  switch (versionCompatibility(ours, clusterVersion ?? ours)) {
     case "fits":
       return undefined;
     case "tooOld": {
@@ -212,7 +219,7 @@ export function nextVersion(
   current: string | undefined,
   versions: readonly (string | undefined)[],
 ): string | undefined {
-  const known = minorsOf(versions).toSorted(compareMinors);
+  const known = parseMinors(versions).toSorted(compareMinors);
   const [lowest, newest] = [known[0], known.at(-1)];
   if (lowest === undefined || newest === undefined) return undefined;
   const areAllKnown = known.length === versions.length;
@@ -224,10 +231,10 @@ export function nextVersion(
 
 /** Whether every member runs the downgrade's target version. */
 export function haveReached(target: string, versions: readonly (string | undefined)[]): boolean {
-  const known = minorsOf(versions);
+  const known = parseMinors(versions);
   return known.length === versions.length && known.every((version) => fullVersion(version) === target);
 }
 
-function minorsOf(versions: readonly (string | undefined)[]): readonly Minor[] {
+function parseMinors(versions: readonly (string | undefined)[]): readonly MinorVersion[] {
   return versions.flatMap((version) => parseMinor(version ?? "") ?? []);
 }

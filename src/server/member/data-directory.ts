@@ -4,7 +4,7 @@ import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { DurableMode } from "../runtime/process.js";
 import { removeStrayStateFiles } from "../sqlite/files.js";
-import { openState, type StateOptions, stateBootstrapOf } from "../state/state.js";
+import { openState, type StateOptions, stateBootstrapFromLog } from "../state/state.js";
 import type { State } from "../state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../workers/inline.js";
 import { type Durable, openThreads, SpawnedThreads } from "../workers/threaded.js";
@@ -80,7 +80,7 @@ function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialSt
     dir,
     file: initial.stateFile,
     clusterId: initial.identity.clusterId,
-    bootstrap: stateBootstrapOf(initial),
+    bootstrap: stateBootstrapFromLog(initial),
     unsafeNoFsync,
   };
 }

@@ -12,10 +12,10 @@ import {
   dropBallast,
   freeBytesMin,
   lacksBallast,
-  layBallast,
   needsBallastSpace,
   reserveBytes,
   resumeBytes,
+  writeBallast,
 } from "../replica/ballast.js";
 import type { LocalReplica } from "../replica/replica.js";
 import type { Replica } from "../replica/types.js";
@@ -24,7 +24,7 @@ import type { Logger } from "../runtime/logger.js";
 import { isSystemError } from "../sqlite/system-errors.js";
 import type { Applied } from "../state/types.js";
 
-export interface SpaceWatchOptions {
+export interface SpaceMonitorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   /** A negative value disables the quota. */
@@ -54,8 +54,8 @@ type MeasuredDisk = DiskSpace & DiskShortage;
 /** The two checks run independently: raising an alarm can take seconds, during which a disk can fill up. */
 type CheckName = "quota" | "disks";
 
-export class SpaceWatch {
-  private readonly options: SpaceWatchOptions;
+export class SpaceMonitor {
+  private readonly options: SpaceMonitorOptions;
   private readonly ended = new AbortController();
   private readonly startedMs: number;
   private readonly cancels: Partial<Record<CheckName, () => void>> = {};
@@ -65,7 +65,7 @@ export class SpaceWatch {
   private grown = false;
   private defragmenting: Promise<void> = Promise.resolve();
 
-  constructor(options: SpaceWatchOptions) {
+  constructor(options: SpaceMonitorOptions) {
     this.options = options;
     this.startedMs = options.clock.monotonicMs();
   }
@@ -159,7 +159,7 @@ export class SpaceWatch {
       // On a small disk, the WAL alone could cause a shortage, and would never shrink while writes are rejected.
       const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
       replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
-      if (lowest === undefined) for (const disk of disks) await this.keepBallast(disk);
+      if (lowest === undefined) for (const disk of disks) await this.ensureBallast(disk);
     } catch (error) {
       this.report(error, "failed to check the free disk space");
       this.intervalsMs.disks = intervalMs;
@@ -189,10 +189,10 @@ export class SpaceWatch {
     return disk;
   }
 
-  private async keepBallast(disk: MeasuredDisk): Promise<void> {
+  private async ensureBallast(disk: MeasuredDisk): Promise<void> {
     const { clock, logger } = this.options;
     if (clock.monotonicMs() - this.startedMs < ballastAfterMs || !lacksBallast(disk.dir, disk)) return;
-    await layBallast(disk.dir, disk, this.ended.signal);
+    await writeBallast(disk.dir, disk, this.ended.signal);
     logger.info("wrote the ballast file, which is deleted when the disk is full", { dir: disk.dir });
   }
 }

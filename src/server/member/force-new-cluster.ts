@@ -15,13 +15,13 @@ import {
 } from "../raft-log/origin.js";
 import type { Identity } from "../raft-log/types.js";
 import { systemRandom } from "../runtime/clock.js";
-import { forceNewCluster, forgottenIn, peerAddressesIn } from "../state/rewrite-log.js";
+import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/rewrite-log.js";
 import type { Durable } from "../workers/threaded.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 
 /** Lost members may not respond at all, in which case each round of requests delays the recovery by this timeout. */
-const askTimeoutMs = 2000;
+const requestTimeoutMs = 2000;
 
 /** The other members still have a quorum. Nothing was changed. */
 export class ForceRefused extends Error {
@@ -71,11 +71,11 @@ export function recordForceFlag(dir: string, isSet: boolean): OriginRecord {
 type Views = ReadonlyMap<string, ClusterViewAnswer>;
 
 async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<void> {
-  const first = await viewsAt(options, identity, urls);
+  const first = await fetchViews(options, identity, urls);
   // Members may have been added or changed their URLs while this member was down.
   const listed = [...first.values()].flatMap(({ members }) => peerUrlsExcept(identity, members));
-  const unasked = listed.filter((url) => !urls.includes(url));
-  const views: Views = new Map([...first, ...(await viewsAt(options, identity, unasked))]);
+  const unqueried = listed.filter((url) => !urls.includes(url));
+  const views: Views = new Map([...first, ...(await fetchViews(options, identity, unqueried))]);
   for (const { members } of views.values()) {
     const voters = members.filter(({ learner }) => !learner);
     const running = voters.filter(
@@ -98,19 +98,19 @@ async function assertNoQuorum(options: BootstrapOptions, identity: Identity, url
 }
 
 /** Queries the URLs. Skips those that do not respond, as expected of lost members, and those that belong to another cluster. */
-async function viewsAt(options: BootstrapOptions, { clusterId }: Identity, urls: readonly string[]): Promise<Views> {
-  const { ask, logger, signal } = options;
-  const question: Question = { kind: { $case: "clusterView", value: {} } };
+async function fetchViews(options: BootstrapOptions, { clusterId }: Identity, urls: readonly string[]): Promise<Views> {
+  const { requestPeer, logger, signal } = options;
+  const request: Question = { kind: { $case: "clusterView", value: {} } };
   const views = new Map<string, ClusterViewAnswer>();
-  const asked = [...new Set(urls)].map(async (url) => {
+  const queries = [...new Set(urls)].map(async (url) => {
     try {
-      const { kind } = await ask(url, question, { timeoutMs: askTimeoutMs });
+      const { kind } = await requestPeer(url, request, { timeoutMs: requestTimeoutMs });
       if (kind?.$case === "clusterView" && kind.value.clusterId === clusterId) views.set(url, kind.value);
     } catch (error) {
       logger.info("a former member did not respond", { "peer-url": url, error });
     }
   });
-  await orUndefined(Promise.all(asked), signal);
+  await orUndefined(Promise.all(queries), signal);
   signal.throwIfAborted();
   return views;
 }
@@ -134,7 +134,7 @@ export function peerAdmission(
 ): Pick<PeerOptions, "origin" | "forgotten" | "isStranger"> {
   return {
     origin,
-    forgotten: new Set(forgottenIn(initial.entries)),
+    forgotten: new Set(forciblyRemovedMembers(initial.entries)),
     // The old cluster may have added members that this member never saw. A sole voter takes part in every membership change, so any id that
     // is missing from its state belongs to the old cluster.
     isStranger: (id) => {

@@ -7,18 +7,18 @@ import { memberVersion } from "../../base/versions.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Metrics } from "../metrics/definitions.js";
 import { observeReplica } from "../metrics/replica.js";
-import { leaveTo } from "../offline/maintain.js";
-import { peerUrlAsker } from "../peer/connection.js";
-import { startPeers } from "../peer/peers.js";
+import { downgradeMemberFiles } from "../offline/maintenance.js";
+import { createPeerUrlRequester } from "../peer/connection.js";
+import { startPeers } from "../peer/transport.js";
 import type { PeerNetwork } from "../peer/types.js";
 import { memberOrigin, writeOriginRecord } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
-import { placeLog } from "../raft-log/wal-directory.js";
+import { prepareWalDirectory } from "../raft-log/wal-directory.js";
 import { diskSpace, dropBallast } from "../replica/ballast.js";
 import { RevisionHistoryFile } from "../replica/compaction.js";
 import type { ReplicaLimits } from "../replica/options.js";
 import type { LocalReplica } from "../replica/replica.js";
-import { snapshotFilesIn } from "../replica/snapshots.js";
+import { snapshotFilesIn } from "../replica/snapshot-files.js";
 import { pause } from "../replica/waiting.js";
 import { type Clock, systemClock, systemRandom } from "../runtime/clock.js";
 import type { FileReserve } from "../runtime/file-reserve.js";
@@ -30,12 +30,12 @@ import type { Applied } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { Durable } from "../workers/threaded.js";
 import type { AppliedBatch } from "../workers/types.js";
-import { assembleMember, createCore, type FirstElectionOptions, hurryFirstElection } from "./assemble.js";
+import { assembleMember, createCore, type FirstElectionOptions, startEarlyElection } from "./assemble.js";
 import {
   type BootstrapOptions,
   bootstrapMember,
   type FirstPeer,
-  firstPeersOf,
+  findFirstPeers,
   hasData,
   warnOfContradictedFlags,
 } from "./bootstrap.js";
@@ -43,7 +43,7 @@ import { versionRefusal } from "./cluster-version.js";
 import { closeDurable, type DurableOpener, type DurableOptions, prepareDurable } from "./data-directory.js";
 import { forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
-import type { Security } from "./security.js";
+import type { Security } from "./tls-setup.js";
 
 export interface MemberOptions {
   readonly config: ServerConfig;
@@ -93,15 +93,15 @@ export class MemberRemoved extends Error {
  * ForceRefused, StorageRefused, StorageFailure, PeerUrlError, the system error for a port in use, or the signal's reason.
  */
 export async function openMember(given: MemberOptions): Promise<Member> {
-  const options = { ...given, onFatal: freeingBallast(given) };
+  const options = { ...given, onFatal: freeBallastOnFatal(given) };
   const opened = await openDespiteFullDisk(options);
   let peers: PeerNetwork | undefined;
   try {
     warnIfRemoved(options, opened.durable);
     assertVersion(opened.durable);
     warnOfContradictedFlags(options.config, options.logger, opened.durable);
-    const origin = settleOrigin(options, opened);
-    const removals = removalsOf(opened.durable);
+    const origin = updateOrigin(options, opened);
+    const removals = removalsFromState(opened.durable);
     peers = await listenForPeers(options, opened.durable, removals, origin);
     const member = assemble(options, opened, peers);
     removals.isRemoved = (id) => member.replica.isRemoved(id);
@@ -135,7 +135,7 @@ function assertVersion({ state: { reader } }: Durable): void {
 }
 
 /** Updates origin.json for this start, and returns the member's origin. */
-function settleOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }: Opened): string | undefined {
+function updateOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }: Opened): string | undefined {
   if (joinedOrigin !== undefined) writeOriginRecord(dir, { origin: joinedOrigin });
   return memberOrigin(recordForceFlag(dir, config.forceNewCluster), durable.initial);
 }
@@ -146,7 +146,7 @@ interface Removals {
 }
 
 /** Reads removals from the state, until the replica has been created. */
-function removalsOf({ state }: Durable): Removals {
+function removalsFromState({ state }: Durable): Removals {
   return { isRemoved: (id) => state.reader.isRemoved(id) };
 }
 
@@ -156,7 +156,7 @@ export function memberDirectory({ dataDir }: Pick<ServerConfig, "dataDir">): str
 }
 
 /** Returns the directories that a member writes to, which may be on different disks. */
-export function disksOf(config: Pick<ServerConfig, "dataDir" | "walDir">): readonly string[] {
+export function storageDirectories(config: Pick<ServerConfig, "dataDir" | "walDir">): readonly string[] {
   return [memberDirectory(config), ...(config.walDir === undefined ? [] : [config.walDir])];
 }
 
@@ -164,13 +164,13 @@ const ballastFreed = "the disk is full: deleted the ballast file; delete keys an
 
 /** Deletes the ballast file on each disk. Returns false if there was none. */
 function freeBallast({ config, logger }: MemberOptions): boolean {
-  const dropped = disksOf(config).filter(dropBallast).length > 0;
+  const dropped = storageDirectories(config).filter(dropBallast).length > 0;
   if (dropped) logger.warn(ballastFreed);
   return dropped;
 }
 
 /** Wraps `onFatal` to delete the ballast when a full disk stops the member, so that the member can restart. */
-function freeingBallast(options: MemberOptions): (error: unknown) => void {
+function freeBallastOnFatal(options: MemberOptions): (error: unknown) => void {
   return (error) => {
     if (isDiskFull(error)) freeBallast(options);
     options.onFatal(error);
@@ -200,15 +200,15 @@ interface Opened {
 async function openDirectory(options: MemberOptions): Promise<Opened> {
   const opener = prepareDurable(options.durable);
   const dir = memberDirectory(options.config);
-  for (const path of [options.config.dataDir, ...disksOf(options.config)]) {
+  for (const path of [options.config.dataDir, ...storageDirectories(options.config)]) {
     const error = permissionProblem(path);
     // As in etcd, only warn about a directory that other users can read, and leave its permissions unchanged.
     if (error !== undefined) options.logger.warn("check file permission", { error });
   }
   try {
     const isKnown = hasData(dir);
-    placeLog({ dir, walDir: options.config.walDir, hasData: isKnown });
-    return await (isKnown ? reopen(options, opener, dir) : begin(options, opener, dir));
+    prepareWalDirectory({ dir, walDir: options.config.walDir, hasData: isKnown });
+    return await (isKnown ? reopen(options, opener, dir) : initialize(options, opener, dir));
   } catch (error) {
     await opener.abandon();
     throw error;
@@ -222,18 +222,18 @@ async function reopen(options: MemberOptions, opener: DurableOpener, dir: string
   // A member that joined but stopped before it received the membership must request it again.
   const knowsMembers = durable.state.reader.members().length > 0;
   const { memberId } = durable.initial.identity;
-  return { durable, dir, firstPeers: knowsMembers ? [] : await firstPeersOf(bootstrapOptions(options), memberId) };
+  return { durable, dir, firstPeers: knowsMembers ? [] : await findFirstPeers(bootstrapOptions(options), memberId) };
 }
 
 /** Bootstraps or joins a cluster, and creates the data files. */
-async function begin(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
+async function initialize(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
   const { bootstrap, firstPeers, origin: joinedOrigin } = await bootstrapMember(bootstrapOptions(options));
   return { durable: await opener.open(durableOptions(options, dir, bootstrap)), dir, firstPeers, joinedOrigin };
 }
 
 function bootstrapOptions({ config, logger, signal, security }: MemberOptions): BootstrapOptions {
-  const ask = peerUrlAsker(security.peers.dialer);
-  return { config, logger: logger.in("bootstrap"), clock: systemClock, ask, signal };
+  const requestPeer = createPeerUrlRequester(security.peers.dialer);
+  return { config, logger: logger.in("bootstrap"), clock: systemClock, requestPeer, signal };
 }
 
 function durableOptions(
@@ -285,7 +285,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
   const files = snapshotFilesIn(opened.dir, options.logger);
   const revisionHistory = new RevisionHistoryFile(opened.dir, options.logger);
   const assembled = assembleMember({
-    ...worldOf(options, opened),
+    ...memberDependencies(options, opened),
     files,
     revisionHistory,
     peers,
@@ -306,7 +306,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
     start: () => {
       assembled.start();
       if (options.config.initialElectionTickAdvance)
-        stopElection = hurryFirstElection(electionOptions(options, replica, peers));
+        stopElection = startEarlyElection(electionOptions(options, replica, peers));
     },
     handOver: async () => {
       if (replica.status().role !== "leader") return;
@@ -322,7 +322,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
       await peers.close();
       await Promise.all([files.settled(), revisionHistory.settled()]);
       // Leave the files in a format that every version allowed in the cluster can open.
-      if (clusterVersion !== undefined) leaveTo(clusterVersion, opened.dir);
+      if (clusterVersion !== undefined) downgradeMemberFiles(clusterVersion, opened.dir);
     },
   };
 }
@@ -339,7 +339,10 @@ function electionOptions({ config }: MemberOptions, replica: LocalReplica, peers
 }
 
 /** Returns the dependencies of `assembleMember`, except the files and the peer connections. */
-function worldOf({ config, logger, onFatal, metrics, follower }: MemberOptions, { durable, dir, firstPeers }: Opened) {
+function memberDependencies(
+  { config, logger, onFatal, metrics, follower }: MemberOptions,
+  { durable, dir, firstPeers }: Opened,
+) {
   const { initial } = durable;
   const appliedIndex = durable.state.reader.appliedIndex();
   const { electionTimeoutMs: electionMs, heartbeatIntervalMs: heartbeatMs, preVote } = config;
@@ -359,7 +362,7 @@ function worldOf({ config, logger, onFatal, metrics, follower }: MemberOptions, 
     reconfiguration: { strict: config.strictReconfigCheck, learnersMax: config.learnersMax },
     leaseCheckpoint: config.leaseCheckpoint,
     autoCompaction: config.autoCompaction,
-    ...damageChecks(config),
+    ...corruptionChecks(config),
     dataDir: dir,
     diskSpace: () => diskSpace(dir),
     watch: {
@@ -380,7 +383,7 @@ function worldOf({ config, logger, onFatal, metrics, follower }: MemberOptions, 
   };
 }
 
-function damageChecks({ corruptCheckIntervalMs, compactHashCheckIntervalMs, scrubIntervalMs }: ServerConfig) {
+function corruptionChecks({ corruptCheckIntervalMs, compactHashCheckIntervalMs, scrubIntervalMs }: ServerConfig) {
   return { corruptCheckIntervalMs, compactHashCheckIntervalMs, scrubIntervalMs };
 }
 

@@ -127,16 +127,16 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
     const { diskShortage: short } = replica.status();
     if (short !== undefined) metrics.diskNeededBytes.labels({ dir: short.dir }).set(short.neededBytes);
   });
-  metrics.beforeScrape(showing(metrics.clusterVersion, () => versionLabels(replica)));
-  metrics.beforeScrape(showing(metrics.debuggingServerAlarms, () => alarmLabels(replica)));
-  metrics.beforeScrape(showing(metrics.networkKnownPeers, () => peerLabels(replica)));
+  metrics.beforeScrape(presenceGauges(metrics.clusterVersion, () => versionLabels(replica)));
+  metrics.beforeScrape(presenceGauges(metrics.debuggingServerAlarms, () => alarmLabels(replica)));
+  metrics.beforeScrape(presenceGauges(metrics.networkKnownPeers, () => peerLabels(replica)));
 }
 
 /**
  * Returns a function that sets gauges to 1 for current label sets and to 0 for former ones. A series that simply disappeared would not show
  * the change.
  */
-function showing<Name extends string>(
+function presenceGauges<Name extends string>(
   family: Family<Name, Gauge>,
   present: () => readonly Readonly<Record<Name, string>>[],
 ): () => void {

@@ -9,12 +9,12 @@ import type { Clock } from "../runtime/clock.js";
 import type { LogFields, Logger } from "../runtime/logger.js";
 import type { Metrics } from "./definitions.js";
 import {
+  capitalize,
   describeKeys,
   describePut,
   describeRange,
   describeTxn,
   durationText,
-  withCapital,
 } from "./describe-requests.js";
 import type { Histogram } from "./instruments.js";
 
@@ -29,11 +29,11 @@ export interface CallObserverOptions {
 /** Returns the services with latency metrics and slow-call logging added. */
 export function observeCalls(services: Services, options: CallObserverOptions): Services {
   const { clock, slowCallMs } = options;
-  return aroundCalls(services, (path, handler) => {
-    const [succeeded, failed] = histogramsOf(options.metrics, path);
+  return wrapUnaryHandlers(services, (path, handler) => {
+    const [succeeded, failed] = getHistograms(options.metrics, path);
     return (request, context) => {
       const startedMs = clock.monotonicMs();
-      const answer = handler(request, context);
+      const result = handler(request, context);
       const ended = (histogram: Histogram | undefined, response: unknown): void => {
         const tookMs = clock.monotonicMs() - startedMs;
         histogram?.observe(tookMs / 1000);
@@ -41,11 +41,11 @@ export function observeCalls(services: Services, options: CallObserverOptions): 
         if (tookMs > slowCallMs) options.logger.warn("request stats", stats());
         else options.logger.debug("request stats", stats);
       };
-      answer.then(
+      result.then(
         (response) => ended(succeeded, response),
         () => ended(failed, undefined),
       );
-      return answer;
+      return result;
     };
   });
 }
@@ -77,14 +77,14 @@ const packages: Readonly<Record<keyof Services, string>> = {
 type AnyUnary = Unary<unknown, unknown>;
 
 /** Wraps a handler. `path` is the gRPC method path. */
-export type Around = (path: string, handler: AnyUnary) => AnyUnary;
+export type HandlerWrapper = (path: string, handler: AnyUnary) => AnyUnary;
 
-/** Returns the services with `around` applied to each unary handler. */
-export function aroundCalls(services: Services, around: Around): Services {
+/** Returns the services with `wrap` applied to each unary handler. */
+export function wrapUnaryHandlers(services: Services, wrap: HandlerWrapper): Services {
   const wrapped = Object.entries(services).map(([service, handlers]: [string, Record<string, AnyUnary>]) => {
     const all = Object.entries(handlers).map(([name, handler]) => {
       const path = `/${packages[service as keyof Services]}/${methodName(name)}`;
-      return [name, streams.has(`${service}.${name}`) ? handler : around(path, handler)];
+      return [name, streams.has(`${service}.${name}`) ? handler : wrap(path, handler)];
     });
     return [service, Object.fromEntries(all)];
   });
@@ -94,11 +94,11 @@ export function aroundCalls(services: Services, around: Around): Services {
 
 /** Returns the gRPC method name for a handler. */
 function methodName(handler: string): string {
-  return handler === "hashKv" ? "HashKV" : withCapital(handler.replace(/Encoded$/, ""));
+  return handler === "hashKv" ? "HashKV" : capitalize(handler.replace(/Encoded$/, ""));
 }
 
 /** Returns the success and failure histograms for a method. Only methods that use the Raft log or the store have them. */
-function histogramsOf({ serverRequestDurationSeconds }: Metrics, path: string): readonly (Histogram | undefined)[] {
+function getHistograms({ serverRequestDurationSeconds }: Metrics, path: string): readonly (Histogram | undefined)[] {
   const [, service, type = ""] = /\/etcdserverpb\.(KV|Lease|Auth|Maintenance)\/(.*)$/.exec(path) ?? [];
   if (service === undefined || (service === "Maintenance" && type !== "Alarm")) return [];
   return ["true", "false"].map((success) => serverRequestDurationSeconds.labels({ type, success }));
@@ -115,7 +115,7 @@ interface SlowCall {
 
 /** Returns the fields of etcd's "request stats" log line. */
 function statsLine({ clock }: CallObserverOptions, call: SlowCall): LogFields {
-  const { requests, requestBytes, responses, responseBytes, content } = statsOf(call);
+  const { requests, requestBytes, responses, responseBytes, content } = collectStats(call);
   return {
     "start time": new Date(clock.wallMs() - call.tookMs).toISOString(),
     "time spent": durationText(call.tookMs),
@@ -140,24 +140,24 @@ interface CallStats {
 /** As in etcd, only basic KV calls are described in the log, because other calls may contain secrets. */
 const undescribed: CallStats = { requests: -1, requestBytes: -1, responses: -1, responseBytes: -1, content: "" };
 
-function statsOf({ path, request, response }: SlowCall): CallStats {
+function collectStats({ path, request, response }: SlowCall): CallStats {
   switch (path) {
     case "/etcdserverpb.KV/Range": {
-      const { asked, done, sizes } = measure([rpc.RangeRequest, rpc.RangeResponse], request, response);
-      return { requests: 0, responses: Number(done?.count ?? 0), ...sizes, content: describeRange(asked) };
+      const { req, res, sizes } = measure([rpc.RangeRequest, rpc.RangeResponse], request, response);
+      return { requests: 0, responses: Number(res?.count ?? 0), ...sizes, content: describeRange(req) };
     }
     case "/etcdserverpb.KV/Put": {
-      const { asked, sizes } = measure([rpc.PutRequest, rpc.PutResponse], request, response);
-      return { requests: 1, responses: 0, ...sizes, content: describePut(asked) };
+      const { req, sizes } = measure([rpc.PutRequest, rpc.PutResponse], request, response);
+      return { requests: 1, responses: 0, ...sizes, content: describePut(req) };
     }
     case "/etcdserverpb.KV/DeleteRange": {
-      const { asked, done, sizes } = measure([rpc.DeleteRangeRequest, rpc.DeleteRangeResponse], request, response);
-      return { requests: 0, responses: Number(done?.deleted ?? 0), ...sizes, content: describeKeys(asked) };
+      const { req, res, sizes } = measure([rpc.DeleteRangeRequest, rpc.DeleteRangeResponse], request, response);
+      return { requests: 0, responses: Number(res?.deleted ?? 0), ...sizes, content: describeKeys(req) };
     }
     case "/etcdserverpb.KV/Txn": {
-      const { asked, done, sizes } = measure([rpc.TxnRequest, rpc.TxnResponse], request, response);
-      const requests = done?.succeeded === true ? asked.success.length : asked.failure.length;
-      return { requests, responses: 0, ...sizes, content: describeTxn(asked) };
+      const { req, res, sizes } = measure([rpc.TxnRequest, rpc.TxnResponse], request, response);
+      const requests = res?.succeeded === true ? req.success.length : req.failure.length;
+      return { requests, responses: 0, ...sizes, content: describeTxn(req) };
     }
     default:
       return undescribed;
@@ -165,9 +165,9 @@ function statsOf({ path, request, response }: SlowCall): CallStats {
 }
 
 interface Measured<Req, Res> {
-  readonly asked: Req;
+  readonly req: Req;
   /** The response. For an encoded response, only the first chunk is decoded, which has every field except the list. */
-  readonly done: Res | undefined;
+  readonly res: Res | undefined;
   readonly sizes: Pick<CallStats, "requestBytes" | "responseBytes">;
 }
 
@@ -177,14 +177,14 @@ function measure<Req, Res>(
   request: unknown,
   response: unknown,
 ): Measured<Req, Res> {
-  const asked = request as Req;
-  const requestBytes = encodedLength((writer) => requests.encode(asked, writer));
+  const req = request as Req;
+  const requestBytes = encodedLength((writer) => requests.encode(req, writer));
   if (response instanceof Encoded) {
-    const [head = new Uint8Array()] = response.pieces;
-    const responseBytes = response.pieces.reduce((sum, { length }) => sum + length, 0);
-    return { asked, done: responses.decode(head), sizes: { requestBytes, responseBytes } };
+    const [head = new Uint8Array()] = response.chunks;
+    const responseBytes = response.chunks.reduce((sum, { length }) => sum + length, 0);
+    return { req, res: responses.decode(head), sizes: { requestBytes, responseBytes } };
   }
-  const done = response as Res | undefined;
-  const responseBytes = done === undefined ? 0 : responses.encode(done).finish().length;
-  return { asked, done, sizes: { requestBytes, responseBytes } };
+  const res = response as Res | undefined;
+  const responseBytes = res === undefined ? 0 : responses.encode(res).finish().length;
+  return { req, res, sizes: { requestBytes, responseBytes } };
 }

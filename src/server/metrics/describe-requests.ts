@@ -25,7 +25,7 @@ const keyBytesMax = 256;
 export function describeEntry(data: Uint8Array): string {
   const { request, caller, body } = decodeCommand(data);
   const user = caller.kind === "user" ? ` username:${quoted(caller.name)} auth_revision:${caller.authRevision}` : "";
-  return cut(`header:<ID:${request.sequence}${user} > ${describeCommand(body)}`);
+  return truncate(`header:<ID:${request.sequence}${user} > ${describeCommand(body)}`);
 }
 
 function describeCommand(body: CommandBody): string {
@@ -46,8 +46,8 @@ function describeCommand(body: CommandBody): string {
       return `lease_checkpoint:<leases:${body.value.leases.length} >`;
     case "alarm": {
       const { action, alarm, memberID } = body.value;
-      const [does, type] = [nameIn(AlarmRequest_AlarmAction, action), nameIn(AlarmType, alarm)];
-      return `alarm:<action:${does} memberID:${hex(memberID)} alarm:${type} >`;
+      const [actionName, type] = [enumName(AlarmRequest_AlarmAction, action), enumName(AlarmType, alarm)];
+      return `alarm:<action:${actionName} memberID:${hex(memberID)} alarm:${type} >`;
     }
     case "clusterVersionSet":
       return `cluster_version_set:<ver:${quoted(body.value.version)} >`;
@@ -87,13 +87,13 @@ function describeAuth(op: NonNullable<Auth["op"]>): string {
       return `${what}:<role:${quoted(op.value.role)} >`;
     case "roleGrantPermission":
     case "roleRevokePermission":
-      return `${what}:<${quoted(roleOf(op.value))} >`;
+      return `${what}:<${quoted(getRoleName(op.value))} >`;
     case "tokenAssign":
       return `authenticate:<name:${quoted(op.value.user)}>`;
   }
 }
 
-function roleOf(request: AuthRoleGrantPermissionRequest | AuthRoleRevokePermissionRequest): string {
+function getRoleName(request: AuthRoleGrantPermissionRequest | AuthRoleRevokePermissionRequest): string {
   return "role" in request ? request.role : request.name;
 }
 
@@ -126,13 +126,13 @@ export function describeRange(request: RangeRequest): string {
 export function describeTxn({ compare, success, failure }: TxnRequest): string {
   const branches = [`success:<${success.map(describeOperation).join(" ")}>`];
   if (failure.length > 0) branches.push(`failure:<${failure.map(describeOperation).join(" ")}>`);
-  return cut([...compare.map(describeCompare), ...branches].join(" "));
+  return truncate([...compare.map(describeCompare), ...branches].join(" "));
 }
 
 function describeCompare({ target, key, rangeEnd, targetUnion }: Compare): string {
   // The operand of a value comparison is a value, so log only its size.
   const value = targetUnion?.$case === "value" ? `value_size:${targetUnion.value.length} ` : "";
-  return `compare:<target:${nameIn(Compare_CompareTarget, target)} ${describeKeys({ key, rangeEnd })}${value}>`;
+  return `compare:<target:${enumName(Compare_CompareTarget, target)} ${describeKeys({ key, rangeEnd })}${value}>`;
 }
 
 function describeOperation({ request }: RequestOp): string {
@@ -162,7 +162,7 @@ function octal(character: string): string {
   return `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`;
 }
 
-function cut(text: string): string {
+function truncate(text: string): string {
   return text.length > textLengthMax ? `${text.slice(0, textLengthMax)}...` : text;
 }
 
@@ -174,7 +174,7 @@ function snakeCase(name: string): string {
   return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
-function nameIn(names: Readonly<Record<string, number>>, value: number): string {
+function enumName(names: Readonly<Record<string, number>>, value: number): string {
   return Object.keys(names).find((name) => names[name] === value) ?? String(value);
 }
 
@@ -189,6 +189,6 @@ function trimmed(value: number): string {
 }
 
 /** Capitalizes a name, which turns litecd's method names into Go's exported names. */
-export function withCapital(name: string): string {
+export function capitalize(name: string): string {
   return `${name.charAt(0).toUpperCase()}${name.slice(1)}`;
 }

@@ -4,10 +4,10 @@ import type { ObservedRead } from "../api/dependencies.js";
 import type { ReplicaObserver } from "../replica/options.js";
 import type { Logger } from "../runtime/logger.js";
 import { decodePair } from "../state/key-value.js";
-import type { RangePiece, RangeResult } from "../state/types.js";
+import type { RangeChunk, RangeResult } from "../state/types.js";
 import { type AppliedBatch, type AppliedCommand, commandsIn } from "../workers/types.js";
 import type { Metrics } from "./definitions.js";
-import { describeEntry, describeRange, describeTxn, durationText, withCapital } from "./describe-requests.js";
+import { capitalize, describeEntry, describeRange, describeTxn, durationText } from "./describe-requests.js";
 import type { Histogram } from "./instruments.js";
 
 export interface ReplicaObserverOptions {
@@ -28,7 +28,7 @@ export function observeReplica(options: ReplicaObserverOptions): ReplicaObserver
       metrics.diskWalWriteDurationSeconds.observe(durationMs * secondsPerMs);
       metrics.diskWalWriteBytes.add(bytes);
     },
-    stateApplied: countingCommands(options),
+    stateApplied: observeCommands(options),
     scrubbed: (bytes) => metrics.scrubbedBytes.inc(bytes),
     scrubFinished: () => metrics.scrubsFinished.inc(),
     compactedStep: ({ deletedRevisions, durationMs }) => {
@@ -67,7 +67,7 @@ export function observeReads(options: ReplicaObserverOptions): (read: ObservedRe
   return (read, durationMs) => {
     if (read.kind === "range") (read.result === undefined ? failed : succeeded).observe(durationMs / 1000);
     if (durationMs <= slowApplyMs) return;
-    warnOfSlow(options, durationMs, {
+    logSlowRequest(options, durationMs, {
       prefix: read.kind === "range" ? "read-only range " : "read-only txn ",
       request: read.kind === "range" ? describeRange(read.request) : describeTxn(read.request),
       response: responseText(read),
@@ -75,10 +75,10 @@ export function observeReads(options: ReplicaObserverOptions): (read: ObservedRe
   };
 }
 
-function countingCommands(options: ReplicaObserverOptions): (batch: AppliedBatch) => void {
+function observeCommands(options: ReplicaObserverOptions): (batch: AppliedBatch) => void {
   const { metrics, slowApplyMs, onBatch } = options;
   const histograms = new Map<string, Histogram>();
-  const histogramOf = ({ operation, succeeded }: AppliedCommand): Histogram => {
+  const getHistogram = ({ operation, succeeded }: AppliedCommand): Histogram => {
     const key = succeeded ? operation : `${operation} failed`;
     const known = histograms.get(key);
     if (known !== undefined) return known;
@@ -92,11 +92,11 @@ function countingCommands(options: ReplicaObserverOptions): (batch: AppliedBatch
     onBatch?.(batch);
     metrics.diskBackendCommitDurationSeconds.observe(durationMs * secondsPerMs);
     for (const command of commandsIn(times)) {
-      histogramOf(command).observe(command.durationMs * secondsPerMs);
+      getHistogram(command).observe(command.durationMs * secondsPerMs);
       const entry = entries[command.at];
       if (command.durationMs <= slowApplyMs || entry === undefined) continue;
       const response = command.succeeded ? "" : "failed";
-      warnOfSlow(options, command.durationMs, { prefix: "", request: describeEntry(entry.data), response });
+      logSlowRequest(options, command.durationMs, { prefix: "", request: describeEntry(entry.data), response });
     }
   };
 }
@@ -108,7 +108,7 @@ interface SlowWork {
 }
 
 /** Logs a slow request with etcd's message and fields, which operators search for. */
-function warnOfSlow(
+function logSlowRequest(
   { metrics, logger, slowApplyMs }: ReplicaObserverOptions,
   durationMs: number,
   work: SlowWork,
@@ -131,11 +131,11 @@ const operationNames: ReadonlyMap<string, string> = new Map([
 ]);
 
 function withAuth(operation: string): [string, string] {
-  return [operation, `Auth${withCapital(operation)}`];
+  return [operation, `Auth${capitalize(operation)}`];
 }
 
 function operationName(operation: string): string {
-  return operationNames.get(operation) ?? withCapital(operation);
+  return operationNames.get(operation) ?? capitalize(operation);
 }
 
 function responseText({ kind, result }: ObservedRead): string {
@@ -151,6 +151,6 @@ function responseText({ kind, result }: ObservedRead): string {
   return `range_response_count:${kvs.length} size:${bytes.length}`;
 }
 
-function decoded({ pairs, more }: RangePiece): Omit<RangeResult, "revision"> {
+function decoded({ pairs, more }: RangeChunk): Omit<RangeResult, "revision"> {
   return { kvs: pairs.map(decodePair), more, count: pairs.length };
 }

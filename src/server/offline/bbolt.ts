@@ -8,7 +8,7 @@ import { fstatSync, readSync } from "node:fs";
 /** Size of a bucket's root page number and sequence. An inline bucket's page follows them. */
 const bucketHeaderBytes = 16;
 /** Size of the header that precedes the elements of every page. */
-const pageHeadBytes = 16;
+const pageHeaderBytes = 16;
 /** No valid tree is this high, since every branch has at least two children. */
 const heightMax = 64;
 /**
@@ -52,7 +52,7 @@ export class BboltDatabase {
     if (number < 2 || number >= pages)
       throw new BboltDamaged(`${where} is referenced but out of range (the file has ${pages} pages)`);
     const first = this.#source.read(number * pageBytes, pageBytes);
-    const { id, overflow } = headOf(first, where);
+    const { id, overflow } = parsePageHeader(first, where);
     if (id !== number) throw new BboltDamaged(`${where} has the wrong page ID ${id} in its header`);
     if (number + overflow >= pages) throw new BboltDamaged(`${where} overflows past the end of the file`);
     const runBytes = (overflow + 1) * pageBytes;
@@ -119,7 +119,7 @@ export class Bucket {
     if (value.length < bucketHeaderBytes) throw new BboltDamaged("a bucket has no header");
     const number = unsigned64(value, 0);
     if (number !== 0) return new Bucket(this.#pages, { kind: "page", number });
-    if (value.length < bucketHeaderBytes + pageHeadBytes) throw new BboltDamaged("an inline bucket has no page");
+    if (value.length < bucketHeaderBytes + pageHeaderBytes) throw new BboltDamaged("an inline bucket has no page");
     const page = new Page(value.subarray(bucketHeaderBytes), "the page of an inline bucket");
     if (page.kind !== "leaf") throw new BboltDamaged("the page of an inline bucket is not a leaf");
     return new Bucket(this.#pages, { kind: "inline", page });
@@ -139,7 +139,7 @@ export interface ByteSource {
 }
 
 /** Wraps an open file, fixing its length at the time of the call. Throws system errors. */
-export function bytesOf(descriptor: number): ByteSource {
+export function fileByteSource(descriptor: number): ByteSource {
   const { size } = fstatSync(descriptor);
   const read = (at: number, length: number): Buffer => {
     assertWithin(size, at, length);
@@ -201,28 +201,28 @@ function readMeta(source: ByteSource): Meta {
 }
 
 function candidates(source: ByteSource): readonly Meta[] {
-  const first = metaAt(source, 0);
-  if (first !== undefined) return [first, metaAt(source, first.pageBytes)].filter((meta) => meta !== undefined);
+  const first = parseMetaAt(source, 0);
+  if (first !== undefined) return [first, parseMetaAt(source, first.pageBytes)].filter((meta) => meta !== undefined);
   for (let pageBytes = pageBytesMin; pageBytes <= pageBytesMax; pageBytes *= 2) {
-    const second = metaAt(source, pageBytes);
+    const second = parseMetaAt(source, pageBytes);
     if (second?.pageBytes === pageBytes) return [second];
   }
   return [];
 }
 
 /** Returns undefined unless a complete, valid meta page is at this offset. */
-function metaAt(source: ByteSource, at: number): Meta | undefined {
-  if (at + pageHeadBytes + metaBytes > source.length) return undefined;
-  const bytes = source.read(at + pageHeadBytes, metaBytes);
+function parseMetaAt(source: ByteSource, at: number): Meta | undefined {
+  if (at + pageHeaderBytes + metaBytes > source.length) return undefined;
+  const bytes = source.read(at + pageHeaderBytes, metaBytes);
   const pageBytes = bytes.readUInt32LE(8);
-  const isSound =
+  const isValid =
     bytes.readUInt32LE(0) === magic &&
     bytes.readUInt32LE(4) === formatVersion &&
     bytes.readBigUInt64LE(checksumAt) === fnv1a(bytes.subarray(0, checksumAt)) &&
     pageBytes >= pageBytesMin &&
     pageBytes <= pageBytesMax &&
     (pageBytes & (pageBytes - 1)) === 0;
-  if (!isSound) return undefined;
+  if (!isValid) return undefined;
   return {
     pageBytes,
     root: unsigned64(bytes, 16),
@@ -243,7 +243,7 @@ const branchFlag = 0x01;
 const leafFlag = 0x02;
 const bucketFlag = 0x01;
 
-interface PageHead {
+interface PageHeader {
   readonly id: number;
   readonly kind: "branch" | "leaf";
   readonly count: number;
@@ -252,8 +252,8 @@ interface PageHead {
 }
 
 /** `where` identifies the page in error messages. Throws BboltDamaged unless it is a branch or leaf page. */
-function headOf(bytes: Buffer, where: string): PageHead {
-  if (bytes.length < pageHeadBytes) throw new BboltDamaged(`${where} is too short for a page header`);
+function parsePageHeader(bytes: Buffer, where: string): PageHeader {
+  if (bytes.length < pageHeaderBytes) throw new BboltDamaged(`${where} is too short for a page header`);
   const flags = bytes.readUInt16LE(8);
   if (flags !== branchFlag && flags !== leafFlag) {
     throw new BboltDamaged(`${where} is neither a branch nor a leaf (flags 0x${flags.toString(16)})`);
@@ -268,35 +268,35 @@ function headOf(bytes: Buffer, where: string): PageHead {
 
 /** A branch or leaf page with its overflow pages. Every offset is bounds-checked before use. */
 class Page {
-  readonly kind: PageHead["kind"];
+  readonly kind: PageHeader["kind"];
   readonly count: number;
   readonly #bytes: Buffer;
   readonly #where: string;
 
   /** `bytes` includes the overflow pages. Throws BboltDamaged. */
   constructor(bytes: Buffer, where: string) {
-    const { kind, count } = headOf(bytes, where);
+    const { kind, count } = parsePageHeader(bytes, where);
     this.kind = kind;
     this.count = count;
     this.#bytes = bytes;
     this.#where = where;
-    if (pageHeadBytes + count * elementBytes > bytes.length) {
+    if (pageHeaderBytes + count * elementBytes > bytes.length) {
       throw new BboltDamaged(`${where} is too short for its ${count} elements`);
     }
   }
 
   /** Returns the page number that a branch element points to. */
   child(index: number): number {
-    return unsigned64(this.#bytes, pageHeadBytes + index * elementBytes + 8);
+    return unsigned64(this.#bytes, pageHeaderBytes + index * elementBytes + 8);
   }
 
   /** Returns a leaf element, which shares memory with the page. Throws BboltDamaged. */
   element(index: number): { readonly isBucket: boolean; readonly key: Buffer; readonly value: Buffer } {
-    const at = pageHeadBytes + index * elementBytes;
+    const at = pageHeaderBytes + index * elementBytes;
     const keyAt = at + this.#bytes.readUInt32LE(at + 4);
     const valueAt = keyAt + this.#bytes.readUInt32LE(at + 8);
     const end = valueAt + this.#bytes.readUInt32LE(at + 12);
-    if (keyAt < pageHeadBytes + this.count * elementBytes || end > this.#bytes.length) {
+    if (keyAt < pageHeaderBytes + this.count * elementBytes || end > this.#bytes.length) {
       throw new BboltDamaged(`element ${index} of ${this.#where} is out of bounds`);
     }
     return {

@@ -5,9 +5,9 @@ import { type FileHandle, open } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { syncHandle } from "../../base/disk-sync.js";
 import { logFile } from "../raft-log/log-store.js";
-import { hasWal } from "../sqlite/at-rest.js";
 import { followLink } from "../sqlite/files.js";
 import { applicationId } from "../sqlite/migrations.js";
+import { hasWal } from "../sqlite/read-offline.js";
 
 /** Why an offline command rejected a file or directory. Nothing was changed. */
 export type OfflineReason =
@@ -61,30 +61,30 @@ export async function copyDatabase({ from, hashCheck, onProgress, prepare }: Cop
   const { size } = await source.stat();
   if (size < digestBytes) throw new OfflineRefused("damaged", `seek ${from}: invalid argument`);
   const to = prepare();
-  const isDigested = hasDigest(size);
-  if (!isDigested && hashCheck === "check") {
+  const hasTrailingDigest = hasDigest(size);
+  if (!hasTrailingDigest && hashCheck === "check") {
     throw new OfflineRefused("damaged", "snapshot missing hash but --skip-hash-check=false");
   }
-  const databaseBytes = isDigested ? size - digestBytes : size;
+  const databaseBytes = hasTrailingDigest ? size - digestBytes : size;
   if (to === undefined && hashCheck === "skip") return;
   await using target = to === undefined ? undefined : await open(to, "wx", 0o600);
   const digest = await copyBytes(source, target, { from, databaseBytes, onProgress });
   if (target !== undefined) await syncHandle(target);
-  if (!isDigested || hashCheck === "skip") return;
+  if (!hasTrailingDigest || hashCheck === "skip") return;
   const stored = await bytesAt(source, from, { at: databaseBytes, length: digestBytes });
   if (timingSafeEqual(stored, digest)) return;
-  throw new OfflineRefused("damaged", `expected sha256 ${decimal(stored)}, got ${decimal(digest)}`);
+  throw new OfflineRefused("damaged", `expected sha256 ${formatGoBytes(stored)}, got ${formatGoBytes(digest)}`);
 }
 
-interface Copying {
+interface CopyJob {
   readonly from: string;
   readonly databaseBytes: number;
   readonly onProgress: CopyOptions["onProgress"];
 }
 
 /** Returns the digest of the copied bytes. */
-async function copyBytes(source: FileHandle, target: FileHandle | undefined, copying: Copying): Promise<Buffer> {
-  const { from, databaseBytes, onProgress } = copying;
+async function copyBytes(source: FileHandle, target: FileHandle | undefined, job: CopyJob): Promise<Buffer> {
+  const { from, databaseBytes, onProgress } = job;
   const hash = createHash("sha256");
   for (let done = 0; done < databaseBytes; ) {
     const chunk = await bytesAt(source, from, { at: done, length: Math.min(chunkBytes, databaseBytes - done) });
@@ -108,7 +108,7 @@ async function bytesAt(source: FileHandle, from: string, part: { at: number; len
 }
 
 /** Formats bytes as Go prints a byte slice. */
-function decimal(bytes: Uint8Array): string {
+function formatGoBytes(bytes: Uint8Array): string {
   return `[${bytes.join(" ")}]`;
 }
 
@@ -118,12 +118,12 @@ const applicationIdAt = 68;
 /** bbolt's first page is a meta page: a 16-byte page header, then the magic number in the writer's byte order. */
 const bboltMagicAt = 16;
 const bboltMagic = 0xed0cdaed;
-const headBytes = 100;
+const headerBytes = 100;
 
 /** Throws OfflineRefused unless the file is a litecd database, or a system error if it cannot be opened. */
-export function assertOurFile(path: string): void {
+export function assertLitecdFile(path: string): void {
   // Before the first checkpoint, the application ID is only in the WAL. Opening the database checks the ID anyway.
-  const isOurs = !statSync(path).isDirectory() && (isOurFile(path) || hasWal(path));
+  const isOurs = !statSync(path).isDirectory() && (isLitecdFile(path) || hasWal(path));
   if (!isOurs || isLog(path)) throw new OfflineRefused("damaged", "invalid database");
 }
 
@@ -133,10 +133,10 @@ function isLog(path: string): boolean {
 }
 
 /** Throws like {@link isBboltFile}. */
-export function isOurFile(path: string): boolean {
-  const head = headOf(path);
+export function isLitecdFile(path: string): boolean {
+  const head = readHeader(path);
   return (
-    head.length >= headBytes &&
+    head.length >= headerBytes &&
     head.toString("latin1", 0, sqliteMagic.length) === sqliteMagic &&
     head.readUInt32BE(applicationIdAt) === applicationId
   );
@@ -144,7 +144,7 @@ export function isOurFile(path: string): boolean {
 
 /** Whether the file is an etcd bbolt database. Throws OfflineRefused for a directory, or a system error if the file cannot be opened. */
 export function isBboltFile(path: string): boolean {
-  const head = headOf(path);
+  const head = readHeader(path);
   if (head.length < bboltMagicAt + 4) return false;
   if (head.readUInt32BE(bboltMagicAt) === bboltMagic) {
     throw new OfflineRefused(
@@ -156,15 +156,15 @@ export function isBboltFile(path: string): boolean {
 }
 
 /** Returns the path of etcd's database in a data directory. */
-export function etcdFileOf(dataDir: string): string {
+export function etcdDatabasePath(dataDir: string): string {
   return join(dataDir, "member", "snap", "db");
 }
 
 /** Returns the member directory of a data directory. Throws OfflineRefused if it contains no litecd member. */
 export function memberDirectory(dataDir: string): string {
   const dir = join(dataDir, "member");
-  if (holdsMember(dir)) return dir;
-  const bbolt = etcdFileOf(dataDir);
+  if (containsMember(dir)) return dir;
+  const bbolt = etcdDatabasePath(dataDir);
   if (existsSync(bbolt)) {
     throw new OfflineRefused("bbolt", `${bbolt} is an etcd bbolt database; use etcd's own etcdutl for it`);
   }
@@ -172,18 +172,18 @@ export function memberDirectory(dataDir: string): string {
   throw new OfflineRefused("place", `stat ${bbolt}: no such file or directory`);
 }
 
-function headOf(path: string): Buffer {
+function readHeader(path: string): Buffer {
   const descriptor = openSync(path, "r");
   try {
-    const head = Buffer.alloc(headBytes);
+    const head = Buffer.alloc(headerBytes);
     if (fstatSync(descriptor).isDirectory()) throw new OfflineRefused("place", `read ${path}: is a directory`);
-    return head.subarray(0, readSync(descriptor, head, 0, headBytes, 0));
+    return head.subarray(0, readSync(descriptor, head, 0, headerBytes, 0));
   } finally {
     closeSync(descriptor);
   }
 }
 
 /** Whether a directory contains a member's Raft log. */
-export function holdsMember(dir: string): boolean {
+export function containsMember(dir: string): boolean {
   return existsSync(join(dir, logFile));
 }

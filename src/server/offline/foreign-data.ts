@@ -7,7 +7,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import type { ServerConfig } from "../config/config.js";
 import { logFile } from "../raft-log/log-store.js";
 import { stateFilePattern } from "../sqlite/files.js";
-import { hasDigest, holdsMember, isBboltFile, isOurFile, OfflineRefused } from "./files.js";
+import { containsMember, hasDigest, isBboltFile, isLitecdFile, OfflineRefused } from "./files.js";
 
 export type DataLocation = Pick<
   ServerConfig,
@@ -15,14 +15,14 @@ export type DataLocation = Pick<
 >;
 
 /** Changes nothing. Throws OfflineRefused, or a system error if the paths cannot be inspected. */
-export function assertPlace(config: DataLocation): void {
+export function assertDataLocationUsable(config: DataLocation): void {
   const { dataDir, walDir } = config;
   assertDirectory("--data-dir", dataDir, config);
-  if (!holdsMember(join(dataDir, "member"))) assertFree(config);
+  if (!containsMember(join(dataDir, "member"))) assertNoForeignData(config);
   if (walDir === undefined) return;
   assertDirectory("--wal-dir", walDir, config);
-  if (holdsEtcdLog(walDir) && !holdsMember(walDir)) {
-    throw inTheWay(`--wal-dir ${walDir} contains an etcd WAL, which litecd cannot read; use an empty directory`);
+  if (containsEtcdWal(walDir) && !containsMember(walDir)) {
+    throw locationError(`--wal-dir ${walDir} contains an etcd WAL, which litecd cannot read; use an empty directory`);
   }
 }
 
@@ -31,8 +31,10 @@ function assertDirectory(flag: string, path: string, config: DataLocation): void
   const [nearest, found] = nearestExisting(resolve(path));
   if (found.isDirectory()) return;
   const isSnapshot = nearest === resolve(path) && found.isFile() && isDatabase(nearest);
-  if (!isSnapshot) throw inTheWay(`${flag} ${path} cannot be a directory: ${nearest} is a file`);
-  throw inTheWay(`${flag} ${path} is a snapshot, not a directory. ${wayFrom(nearest, `${nearest}.litecd`, config)}`);
+  if (!isSnapshot) throw locationError(`${flag} ${path} cannot be a directory: ${nearest} is a file`);
+  throw locationError(
+    `${flag} ${path} is a snapshot, not a directory. ${migrationAdvice(nearest, `${nearest}.litecd`, config)}`,
+  );
 }
 
 function nearestExisting(path: string): readonly [path: string, found: Stats] {
@@ -46,55 +48,55 @@ function nearestExisting(path: string): readonly [path: string, found: Stats] {
 }
 
 function isDatabase(path: string): boolean {
-  return isBboltFile(path) || (isOurFile(path) && basename(path) !== logFile);
+  return isBboltFile(path) || (isLitecdFile(path) && basename(path) !== logFile);
 }
 
 /** Checks a directory that has no litecd member. Throws if it belongs to etcd or is a subdirectory of a data directory. */
-function assertFree(config: DataLocation): void {
+function assertNoForeignData(config: DataLocation): void {
   const { dataDir } = config;
-  if (holdsMember(dataDir) && readdirSync(dataDir).some((name) => stateFilePattern.test(name))) {
-    throw inTheWay(`${dataDir} is inside a data directory; use --data-dir ${dirname(dataDir)}`);
+  if (containsMember(dataDir) && readdirSync(dataDir).some((name) => stateFilePattern.test(name))) {
+    throw locationError(`${dataDir} is inside a data directory; use --data-dir ${dirname(dataDir)}`);
   }
   const database = ["member/snap/db", "snap/db", "db"].map((path) => join(dataDir, path)).find(isEtcdDatabase);
   if (database !== undefined) {
-    const whose = `${dataDir} is an etcd data directory, which litecd cannot use directly`;
-    const end = "First stop etcd with SIGTERM: if it is killed, its database lacks the latest writes";
-    throw inTheWay(`${whose}. ${end}. ${wayFrom(database, `${dataDir}.litecd`, config)}`);
+    const problem = `${dataDir} is an etcd data directory, which litecd cannot use directly`;
+    const stopAdvice = "First stop etcd with SIGTERM: if it is killed, its database lacks the latest writes";
+    throw locationError(`${problem}. ${stopAdvice}. ${migrationAdvice(database, `${dataDir}.litecd`, config)}`);
   }
-  if (!["member/wal", "wal"].some((path) => holdsEtcdLog(join(dataDir, path)))) return;
+  if (!["member/wal", "wal"].some((path) => containsEtcdWal(join(dataDir, path)))) return;
   const advice =
     "start etcd, take a snapshot with `etcdctl snapshot save`, and restore it with `litectl snapshot restore`";
-  throw inTheWay(`${dataDir} is an etcd data directory that contains only a WAL: ${advice}`);
+  throw locationError(`${dataDir} is an etcd data directory that contains only a WAL: ${advice}`);
 }
 
 function isEtcdDatabase(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isFile() === true && isBboltFile(path);
 }
 
-function holdsEtcdLog(dir: string): boolean {
+function containsEtcdWal(dir: string): boolean {
   return existsSync(dir) && readdirSync(dir).some((name) => /^[0-9a-f]{16}-[0-9a-f]{16}\.wal$/.test(name));
 }
 
 /** Returns migration instructions that use this member's flags. */
-function wayFrom(database: string, dataDir: string, config: DataLocation): string {
+function migrationAdvice(database: string, dataDir: string, config: DataLocation): string {
   const { walDir, initialCluster } = config;
-  const places = ["--data-dir", dataDir, ...(walDir === undefined ? [] : ["--wal-dir", `${walDir}.litecd`])];
+  const directoryFlags = ["--data-dir", dataDir, ...(walDir === undefined ? [] : ["--wal-dir", `${walDir}.litecd`])];
   const check = hasDigest(statSync(database).size) ? [] : ["--skip-hash-check"];
-  const command = ["litectl", "snapshot", "restore", database, ...check, ...places, ...identityFlags(config)];
+  const command = ["litectl", "snapshot", "restore", database, ...check, ...directoryFlags, ...identityFlags(config)];
   const others = initialCluster.length > 1 ? " Repeat for every member, using a copy of the same file." : "";
-  return `To migrate its keys, run: ${commandLine(command)}; then start litecd with ${commandLine(places)}.${others}`;
+  return `To migrate its keys, run: ${commandLine(command)}; then start litecd with ${commandLine(directoryFlags)}.${others}`;
 }
 
 /** Returns the flags that identify the member, omitting those that match the defaults of `litectl snapshot restore`. */
 function identityFlags({ name, initialCluster, initialAdvertisePeerUrls, initialClusterToken }: DataLocation) {
   // With discovery, the initial members are not known yet.
-  const isKnown = initialCluster.some((founder) => founder.name === name);
-  const founders = isKnown ? initialCluster : [{ name, peerUrls: initialAdvertisePeerUrls }];
+  const isKnown = initialCluster.some((member) => member.name === name);
+  const initialMembers = isKnown ? initialCluster : [{ name, peerUrls: initialAdvertisePeerUrls }];
   const flags = [
     { flag: "--name", value: name, initial: "default" },
     {
       flag: "--initial-cluster",
-      value: founders.flatMap((founder) => founder.peerUrls.map((url) => `${founder.name}=${url}`)).join(","),
+      value: initialMembers.flatMap((member) => member.peerUrls.map((url) => `${member.name}=${url}`)).join(","),
       initial: "default=http://localhost:2380",
     },
     {
@@ -111,6 +113,6 @@ function commandLine(words: readonly string[]): string {
   return words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(" ");
 }
 
-function inTheWay(message: string): OfflineRefused {
+function locationError(message: string): OfflineRefused {
   return new OfflineRefused("place", message);
 }

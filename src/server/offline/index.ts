@@ -2,6 +2,6 @@
 export { WireError } from "../../../proto/status.js";
 export { StorageFailure, StorageRefused } from "../sqlite/failure.js";
 export { OfflineRefused } from "./files.js";
-export { defragDirectory, migrateDirectory } from "./maintain.js";
+export { defragDirectory, migrateDirectory } from "./maintenance.js";
 export { hashKvAt, type SnapshotStatus, snapshotStatus, verifySnapshot } from "./read.js";
 export { type Restored, type RestoreOptions, restoreSnapshot } from "./restore.js";

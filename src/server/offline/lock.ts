@@ -6,12 +6,12 @@ import { closeSync, existsSync, openSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { directoryInUse, logFile } from "../raft-log/log-store.js";
 import { type BaseRow, logBase, logSchema } from "../raft-log/schema.js";
-import { readAtRest } from "../sqlite/at-rest.js";
-import { Database, neverWriting } from "../sqlite/database.js";
+import { Database, readOnlyOptions } from "../sqlite/database.js";
 import { lockShared } from "../sqlite/driver.js";
 import { StorageRefused } from "../sqlite/failure.js";
 import { followLink, stateFilePattern } from "../sqlite/files.js";
-import { holdsMember } from "./files.js";
+import { readOffline } from "../sqlite/read-offline.js";
+import { containsMember } from "./files.js";
 
 /** Prevents a member from opening the directory until the lock is disposed or the process exits. Needs no write permission. */
 export class ReadLock implements Disposable {
@@ -38,8 +38,14 @@ export class ReadLock implements Disposable {
   /** Path of the current state file. Throws StorageRefused (`notInitialized`) and StorageFailure. */
   stateFile(): string {
     const log = { path: join(this.#dir, logFile), descriptor: this.#descriptor, schema: logSchema };
-    return readAtRest(log, (path) => {
-      const database = new Database({ path, ...neverWriting, cacheSizeKib: 1024, busyTimeoutMs: 0, schema: logSchema });
+    return readOffline(log, (path) => {
+      const database = new Database({
+        path,
+        ...readOnlyOptions,
+        cacheSizeKib: 1024,
+        busyTimeoutMs: 0,
+        schema: logSchema,
+      });
       try {
         return currentStateFile(database, this.#dir);
       } finally {
@@ -55,12 +61,12 @@ export class ReadLock implements Disposable {
 }
 
 /** Locks the data directory that contains a state file, following a symlink. Returns undefined for any other file, such as a snapshot. */
-export function lockDirectoryOf(file: string): ReadLock | undefined {
+export function lockContainingDirectory(file: string): ReadLock | undefined {
   // A missing or inaccessible file is reported later, when the caller opens it.
   if (!existsSync(file)) return undefined;
   const path = followLink(file);
   const dir = dirname(path);
-  return stateFilePattern.test(basename(path)) && holdsMember(dir) ? new ReadLock(dir) : undefined;
+  return stateFilePattern.test(basename(path)) && containsMember(dir) ? new ReadLock(dir) : undefined;
 }
 
 /** Path of the state file that the log in `dir` points to. Throws StorageRefused (`notInitialized`) and StorageFailure. */

@@ -9,7 +9,7 @@ import { createDirectory } from "../sqlite/files.js";
 import { isSystemError } from "../sqlite/system-errors.js";
 import { OfflineRefused } from "./files.js";
 
-export interface NewPlace {
+export interface NewDirectoryPaths {
   /** Created if it is missing; must be empty. */
   readonly dataDir: string;
   /** Directory for the Raft log, if separate from the data directory. Must not exist. */
@@ -19,26 +19,26 @@ export interface NewPlace {
 export class NewDirectory {
   /** The member directory. */
   readonly dir: string;
-  readonly #place: NewPlace;
+  readonly #paths: NewDirectoryPaths;
   /** Directories that did not exist before, innermost first. */
   readonly #created: readonly string[];
   #log: Database | undefined;
 
   /** Changes nothing yet. Throws OfflineRefused if the data directory is not empty or the WAL directory exists. */
-  constructor(place: NewPlace) {
-    const { dataDir, walDir } = place;
+  constructor(paths: NewDirectoryPaths) {
+    const { dataDir, walDir } = paths;
     if (existsSync(dataDir) && !isEmptyDirectory(dataDir)) throw notEmpty(dataDir);
     if (walDir !== undefined && existsSync(walDir)) {
       throw new OfflineRefused("place", `wal-dir ${JSON.stringify(walDir)} exists`);
     }
     this.dir = join(dataDir, "member");
-    this.#place = place;
+    this.#paths = paths;
     this.#created = [...(walDir === undefined ? [] : [walDir]), this.dir, dataDir].filter((path) => !existsSync(path));
   }
 
   /** Creates the directory with an empty Raft log, which serves as its lock. Throws if a member has started there in the meantime. */
   lock(): void {
-    const { dataDir, walDir } = this.#place;
+    const { dataDir, walDir } = this.#paths;
     createDirectory(this.dir);
     if (walDir !== undefined) linkLog(this.dir, walDir);
     const log = openLogDatabase({ dir: this.dir });
@@ -56,7 +56,7 @@ export class NewDirectory {
 
   /** Deletes the files written under the lock, then the directories that this restore created if they are empty. */
   discard(): void {
-    const { walDir } = this.#place;
+    const { walDir } = this.#paths;
     if (this.#log !== undefined) {
       for (const name of readdirSync(this.dir)) if (!name.startsWith(logFile)) rmSync(join(this.dir, name));
       // Windows cannot delete an open file. Elsewhere the lock is held until the log is gone.

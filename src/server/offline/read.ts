@@ -2,15 +2,22 @@
 import { existsSync, statSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { storageVersionIn } from "../../base/versions.js";
-import { readAtRest } from "../sqlite/at-rest.js";
+import { storageVersionFor } from "../../base/versions.js";
+import { readOffline } from "../sqlite/read-offline.js";
 import { checkStateFile } from "../state/inspect.js";
 import { openStateReader } from "../state/reader.js";
 import { stateSchema } from "../state/schema.js";
 import type { HashResult, StateReader } from "../state/types.js";
-import { backendStatus, type EtcdBackend, readingBackend, withBackend } from "./etcd.js";
-import { assertOurFile, copyDatabase, etcdFileOf, isBboltFile, memberDirectory, OfflineRefused } from "./files.js";
-import { lockDirectoryOf, ReadLock } from "./lock.js";
+import { backendStatus, type EtcdBackend, withBackend, withBackendReader } from "./etcd-backend.js";
+import {
+  assertLitecdFile,
+  copyDatabase,
+  etcdDatabasePath,
+  isBboltFile,
+  memberDirectory,
+  OfflineRefused,
+} from "./files.js";
+import { lockContainingDirectory, ReadLock } from "./lock.js";
 
 /** Result of `snapshot status`. */
 export interface SnapshotStatus {
@@ -30,18 +37,18 @@ export interface SnapshotStatus {
  * nothing. Rejects with OfflineRefused, StorageRefused, StorageFailure, or a system error if the file cannot be opened.
  */
 export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
-  if (!statSync(path).isDirectory() && isBboltFile(path)) return withBackend(path, statusOf);
-  using _ = lockDirectoryOf(path);
-  assertOurFile(path);
-  return readAtRest({ path, schema: stateSchema }, (current) => {
+  if (!statSync(path).isDirectory() && isBboltFile(path)) return withBackend(path, etcdSnapshotStatus);
+  using _ = lockContainingDirectory(path);
+  assertLitecdFile(path);
+  return readOffline({ path, schema: stateSchema }, (current) => {
     const checked = checkStateFile(current);
-    if (checked.kind === "refused") throw damaged(path, checked.why);
-    return reading(current, (reader) => ({
+    if (checked.kind === "refused") throw damagedError(path, checked.why);
+    return withStateReader(current, (reader) => ({
       hash: reader.hashAll(),
       revision: reader.revision(),
       keys: reader.range(countAll).count,
       sizeBytes: reader.size().allocatedBytes,
-      version: storageVersionIn(reader.clusterVersion()),
+      version: storageVersionFor(reader.clusterVersion()),
     }));
   });
 }
@@ -56,9 +63,9 @@ export async function verifySnapshot(path: string, signal?: AbortSignal): Promis
   return snapshotStatus(path);
 }
 
-async function statusOf(backend: EtcdBackend): Promise<SnapshotStatus> {
+async function etcdSnapshotStatus(backend: EtcdBackend): Promise<SnapshotStatus> {
   const { keys, ...status } = backendStatus(backend);
-  return { ...status, keys: keys ?? (await readingBackend(backend, (reader) => reader.range(countAll).count)) };
+  return { ...status, keys: keys ?? (await withBackendReader(backend, (reader) => reader.range(countAll).count)) };
 }
 
 /**
@@ -67,20 +74,20 @@ async function statusOf(backend: EtcdBackend): Promise<SnapshotStatus> {
  */
 export async function hashKvAt(path: string, revision: number): Promise<HashResult> {
   const isDirectory = statSync(path).isDirectory();
-  if (isDirectory && !existsSync(etcdFileOf(path))) {
+  if (isDirectory && !existsSync(etcdDatabasePath(path))) {
     using lock = new ReadLock(memberDirectory(path));
     return hashStateFile(lock.stateFile(), revision);
   }
-  const file = isDirectory ? etcdFileOf(path) : path;
+  const file = isDirectory ? etcdDatabasePath(path) : path;
   if (isBboltFile(file)) {
-    return withBackend(file, (backend) => readingBackend(backend, (reader) => reader.hashKv(revision)));
+    return withBackend(file, (backend) => withBackendReader(backend, (reader) => reader.hashKv(revision)));
   }
-  using _ = lockDirectoryOf(file);
+  using _ = lockContainingDirectory(file);
   return hashStateFile(file, revision);
 }
 
 function hashStateFile(file: string, revision: number): HashResult {
-  assertOurFile(file);
+  assertLitecdFile(file);
   return readState(file, (reader) => reader.hashKv(revision));
 }
 
@@ -89,18 +96,18 @@ function hashStateFile(file: string, revision: number): HashResult {
  * StorageRefused or StorageFailure.
  */
 export function readState<T>(file: string, work: (reader: StateReader) => T): T {
-  return readAtRest({ path: file, schema: stateSchema }, (current) => reading(current, work));
+  return readOffline({ path: file, schema: stateSchema }, (current) => withStateReader(current, work));
 }
 
 /** `why` is a clause such as "it is inconsistent: …". */
-export function damaged(path: string, why = "it is damaged or not a state file"): OfflineRefused {
+export function damagedError(path: string, why = "it is damaged or not a state file"): OfflineRefused {
   return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path} cannot be used: ${why}`);
 }
 
 const everyKey = Uint8Array.of(0);
 const countAll = RangeRequest.fromPartial({ key: everyKey, rangeEnd: everyKey, countOnly: true });
 
-function reading<T>(path: string, work: (reader: StateReader) => T): T {
+function withStateReader<T>(path: string, work: (reader: StateReader) => T): T {
   const handle = openStateReader({ dir: dirname(path), file: basename(path) });
   try {
     return work(handle.reader);

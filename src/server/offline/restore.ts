@@ -3,20 +3,20 @@ import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTick } from "node:timers/promises";
 import { compareVersions, serverVersion } from "../../base/versions.js";
-import { clusterIdOf, memberIdOf } from "../config/bootstrap-checks.js";
+import { computeClusterId, computeMemberId } from "../config/bootstrap-checks.js";
 import type { InitialMember } from "../config/config.js";
 import { restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
-import { copyWal } from "../sqlite/at-rest.js";
 import { firstStateFile, syncDirectory } from "../sqlite/files.js";
+import { copyWal } from "../sqlite/read-offline.js";
 import { findDamage, migrateStateFile } from "../state/inspect.js";
 import { RevisionLimit, restoreState } from "../state/restore.js";
 import type { Member } from "../state/types.js";
-import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd.js";
-import { assertOurFile, copyDatabase, hasDigest, isBboltFile, OfflineRefused } from "./files.js";
-import { lockDirectoryOf } from "./lock.js";
+import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd-backend.js";
+import { assertLitecdFile, copyDatabase, hasDigest, isBboltFile, OfflineRefused } from "./files.js";
+import { lockContainingDirectory } from "./lock.js";
 import { NewDirectory } from "./new-directory.js";
-import { damaged } from "./read.js";
+import { damagedError } from "./read.js";
 
 export interface RestoreOptions {
   /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
@@ -69,11 +69,11 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
     options.onProgress?.(doneBytes, totalBytes);
   };
   const prepare = (): string | undefined => {
-    const isEtcds = isBboltFile(snapshot);
+    const isEtcdSnapshot = isBboltFile(snapshot);
     target.lock();
-    return isEtcds ? undefined : path;
+    return isEtcdSnapshot ? undefined : path;
   };
-  using _ = lockDirectoryOf(snapshot);
+  using _ = lockContainingDirectory(snapshot);
   await copyDatabase({ from: snapshot, hashCheck, onProgress, prepare });
   if (!existsSync(path)) {
     return await withBackend(snapshot, (backend) =>
@@ -82,7 +82,7 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
   }
   // The state file of a killed member has its newest commits in the WAL.
   if (!hasDigest(statSync(snapshot).size)) copyWal(snapshot, path);
-  assertOurFile(path);
+  assertLitecdFile(path);
 }
 
 /** Writes the identity last, so that an interrupted restore is never mistaken for a member. */
@@ -91,16 +91,16 @@ async function restoreInto(target: NewDirectory, options: RestoreOptions): Promi
   const { dir } = target;
   const { identity, members } = newCluster(options);
   const path = join(dir, firstStateFile);
-  if (!migrateStateFile(path)) throw damaged(snapshot);
+  if (!migrateStateFile(path)) throw damagedError(snapshot);
   // Check before the rewrite, since a bumped revision would hide changes that are newer than the stored revision.
   const why = findDamage(path);
-  if (why !== undefined) throw damaged(snapshot, why);
+  if (why !== undefined) throw damagedError(snapshot, why);
   await throwIfInterrupted(signal);
   const digest = restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
   writeOriginRecord(dir, { origin: restoredOrigin(digest) });
   syncDirectory(dir);
   await throwIfInterrupted(signal);
-  target.finish(bootstrapOf(identity, members));
+  target.finish(restoredBootstrap(identity, members));
   return identity;
 }
 
@@ -114,15 +114,15 @@ async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void
 /** Rejects snapshots from a newer etcd, which may contain data that the conversion would silently drop. */
 async function convert(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
   const { storageVersion: version } = backend.meta;
-  if (version !== "" && compareVersions(minorOf(version), minorOf(serverVersion)) > 0) {
-    const limit = `this litectl supports snapshots of etcd ${minorOf(serverVersion)} and older`;
+  if (version !== "" && compareVersions(majorMinor(version), majorMinor(serverVersion)) > 0) {
+    const limit = `this litectl supports snapshots of etcd ${majorMinor(serverVersion)} and older`;
     throw new OfflineRefused("unsupported", `the snapshot has storage version ${version}; ${limit}`);
   }
   await convertBackend(backend, options);
 }
 
 /** Returns the x.y part of x.y.z. */
-function minorOf(version: string): string {
+function majorMinor(version: string): string {
   return version.split(".", 2).join(".");
 }
 
@@ -132,22 +132,22 @@ function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { i
     throw new OfflineRefused("unsupported", `${JSON.stringify(name)} is not a member of the initial cluster`);
   }
   const members = initialCluster.map(({ peerUrls }) => ({
-    id: memberIdOf(peerUrls, clusterToken),
+    id: computeMemberId(peerUrls, clusterToken),
     name: "",
     peerUrls,
     clientUrls: [],
     learner: false,
   }));
-  const clusterId = clusterIdOf(initialCluster, clusterToken);
-  return { identity: { clusterId, memberId: memberIdOf(self.peerUrls, clusterToken) }, members };
+  const clusterId = computeClusterId(initialCluster, clusterToken);
+  return { identity: { clusterId, memberId: computeMemberId(self.peerUrls, clusterToken) }, members };
 }
 
 /**
  * Bootstraps the log as for an initial member, but without recording the initial members. If they were recorded, a lost state file would be
  * recreated from them, without the snapshot's keys.
  */
-function bootstrapOf(identity: Restored, members: readonly Member[]): Bootstrap {
+function restoredBootstrap(identity: Restored, members: readonly Member[]): Bootstrap {
   const membership = { voters: members.map(({ id }) => id), learners: [] };
   const createdSeconds = Math.floor(Date.now() / 1000);
-  return { kind: "found", identity, membership, founders: [], createdSeconds };
+  return { kind: "found", identity, membership, initialMembers: [], createdSeconds };
 }

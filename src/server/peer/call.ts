@@ -5,10 +5,10 @@ import type { FieldMap, Head } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Connection } from "./connection.js";
-import { type CallEnd, callEndIn, type Refusal, refusalFields } from "./handshake.js";
+import { type CallEnd, parseCallEnd, type Refusal, refusalFields } from "./handshake.js";
 
 /** Maximum chunks buffered for a slow reader before the stream pauses, since a paused stream copies its data. Each can pin 64 KiB. */
-const waitingChunksMax = 256;
+const bufferedChunksMax = 256;
 
 export class IncomingCall {
   readonly headers: FieldMap;
@@ -77,7 +77,7 @@ export class IncomingCall {
     this.stream.listen({
       onData: (chunk) => {
         try {
-          for (const message of messagesIn(this.reader, chunk)) if (!this.hasFinished) handlers.onMessage(message);
+          for (const message of readMessages(this.reader, chunk)) if (!this.hasFinished) handlers.onMessage(message);
         } catch (error) {
           handlers.onFailure(error);
         }
@@ -101,7 +101,7 @@ export class IncomingCall {
     stream.listen({
       onData: (chunk) => {
         chunks.push(chunk);
-        if (chunks.length >= waitingChunksMax) stream.pause();
+        if (chunks.length >= bufferedChunksMax) stream.pause();
         wake?.();
       },
       onEnd: () => ended("complete"),
@@ -110,7 +110,7 @@ export class IncomingCall {
     });
     for (;;) {
       const chunk = chunks.shift();
-      if (chunk !== undefined) yield* messagesIn(reader, chunk);
+      if (chunk !== undefined) yield* readMessages(reader, chunk);
       else if (end === "complete") return;
       else if (end === "aborted") throw new Error("the caller disconnected during the call");
       else {
@@ -198,12 +198,12 @@ export class OutgoingCall {
     return new Promise((resolve) => {
       stream.listen({
         onResponse: (head) => {
-          this.status = callEndIn(head.headers) ?? transportFailure(head);
+          this.status = parseCallEnd(head.headers) ?? transportFailure(head);
           if (this.status === undefined) opened();
         },
         onData: (chunk) => this.receive(chunk),
         onEnd: (trailers) => {
-          this.status ??= trailers && callEndIn(trailers);
+          this.status ??= trailers && parseCallEnd(trailers);
           // The peer has ended the call, so there is no point in sending more.
           stream.end();
         },
@@ -218,7 +218,7 @@ export class OutgoingCall {
 
   private receive(chunk: Buffer): void {
     try {
-      for (const message of messagesIn(this.reader, chunk)) if (!this.isOver) this.onMessage(message);
+      for (const message of readMessages(this.reader, chunk)) if (!this.isOver) this.onMessage(message);
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
       this.cancel(error.message);
@@ -229,11 +229,11 @@ export class OutgoingCall {
 const none: readonly Uint8Array[] = [];
 
 /** Returns the messages that `chunk` completes, as views into the received data. Throws WireError for invalid framing. */
-function messagesIn(reader: MessageReader, chunk: Buffer): readonly Uint8Array[] {
+function readMessages(reader: MessageReader, chunk: Buffer): readonly Uint8Array[] {
   reader.push(chunk);
   let messages: Uint8Array[] | undefined;
   for (let message = reader.next(); message !== undefined; message = reader.next()) (messages ??= []).push(message);
-  reader.keep();
+  reader.detach();
   return messages ?? none;
 }
 

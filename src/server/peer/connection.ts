@@ -7,7 +7,7 @@ import { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { PeerDefinition } from "../../../proto/gen/internal/raft.js";
 import { methodsOf } from "../../../proto/methods.js";
 import { Code, WireError } from "../../../proto/status.js";
-import { hostInUrl, withoutZone } from "../../base/zones.js";
+import { decodeUrlHost, withoutZone } from "../../base/ipv6-zones.js";
 import { encodeFrame } from "../../grpc/frames.js";
 import { ClientConnection } from "../../http2/client.js";
 import type { Stream } from "../../http2/stream.js";
@@ -43,7 +43,7 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
   const common = {
     ":method": "POST",
     ":scheme": endpoint.secure ? "https" : "http",
-    ":authority": authorityOf(endpoint),
+    ":authority": formatAuthority(endpoint),
   };
   return {
     call: (path, headers) =>
@@ -60,25 +60,25 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
   };
 }
 
-function plain({ place }: PeerEndpoint): Socket {
-  const socket = connect({ ...place, noDelay: true });
+function connectPlaintext({ address }: PeerEndpoint): Socket {
+  const socket = connect({ ...address, noDelay: true });
   // An unhandled error event would crash the process. A refused or reset connection also closes the socket, which ends its calls.
   socket.on("error", () => undefined);
   return socket;
 }
 
 function dial(endpoint: PeerEndpoint, dialer: TlsDialer, protocol: PeerProtocol): Socket {
-  const { place } = endpoint;
-  const socket = plain(endpoint);
+  const { address } = endpoint;
+  const socket = connectPlaintext(endpoint);
   if (!endpoint.secure) return socket;
-  const secure = dialer.secure(socket, "path" in place ? "localhost" : endpoint.name, protocol);
+  const secure = dialer.secure(socket, "path" in address ? "localhost" : endpoint.name, protocol);
   secure.once("close", () => socket.destroy());
   return secure;
 }
 
-function authorityOf({ place }: PeerEndpoint): string {
-  if ("path" in place) return "localhost";
-  return `${place.host.includes(":") ? `[${withoutZone(place.host)}]` : place.host}:${place.port}`;
+function formatAuthority({ address }: PeerEndpoint): string {
+  if ("path" in address) return "localhost";
+  return `${address.host.includes(":") ? `[${withoutZone(address.host)}]` : address.host}:${address.port}`;
 }
 
 /** Thrown for a URL that is not `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. */
@@ -89,7 +89,7 @@ export class PeerUrlError extends Error {
 export interface PeerEndpoint {
   readonly secure: boolean;
   /** The address in the form that node:net expects. An IPv6 address has no brackets. */
-  readonly place: { readonly host: string; readonly port: number } | { readonly path: string };
+  readonly address: { readonly host: string; readonly port: number } | { readonly path: string };
   /** The host from the URL, which the certificate must match, or the path of a Unix socket. */
   readonly name: string;
 }
@@ -100,7 +100,7 @@ export function parsePeerUrl(url: string): PeerEndpoint {
   switch (scheme) {
     case "unix":
     case "unixs":
-      return { secure: scheme === "unixs", place: { path: rest }, name: rest };
+      return { secure: scheme === "unixs", address: { path: rest }, name: rest };
     case "http":
     case "https":
       return { secure: scheme === "https", ...hostAndPort(url, rest) };
@@ -108,15 +108,15 @@ export function parsePeerUrl(url: string): PeerEndpoint {
   throw new PeerUrlError(`invalid peer URL ${url}: the scheme must be http, https, unix or unixs`);
 }
 
-function hostAndPort(url: string, rest: string): Pick<PeerEndpoint, "place" | "name"> {
+function hostAndPort(url: string, rest: string): Pick<PeerEndpoint, "address" | "name"> {
   const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/]+)):(\d{1,5})\/?$/.exec(rest) ?? [];
   const host = ipv6 ?? name;
   if (host === undefined || port === undefined || Number(port) > 65_535) {
     throw new PeerUrlError(`invalid peer URL ${url}: expected scheme://host:port`);
   }
   // "localhost" can resolve to IPv4 or IPv6. Map it to 127.0.0.1, so that listener and dialer always use the same address.
-  const place = { host: host === "localhost" ? "127.0.0.1" : hostInUrl(host), port: Number(port) };
-  return { place, name: withoutZone(host) };
+  const address = { host: host === "localhost" ? "127.0.0.1" : decodeUrlHost(host), port: Number(port) };
+  return { address, name: withoutZone(host) };
 }
 
 /** Returns the error for a peer RPC whose request or response was lost. */
@@ -124,7 +124,7 @@ export function peerUnreachable(cause?: unknown): WireError {
   return new WireError({ code: Code.UNAVAILABLE, message: "peer unreachable" }, { cause });
 }
 
-export interface AskRoute {
+export interface PeerRequestOptions {
   readonly connection: Connection;
   readonly headers: Readonly<Record<string, string>>;
   readonly clock: Pick<Clock, "after">;
@@ -132,31 +132,31 @@ export interface AskRoute {
 }
 
 /** Far above the largest response, which is the member list. */
-const answerBytesMax = 4 * 1024 * 1024;
+const responseBytesMax = 4 * 1024 * 1024;
 
 /** Sends a unary RPC to a peer, without retries. Rejects with WireError Unavailable. */
-export async function askOnce(
-  question: Question,
-  { connection, headers, clock, timeoutMs }: AskRoute,
+export async function sendPeerRequest(
+  request: Question,
+  { connection, headers, clock, timeoutMs }: PeerRequestOptions,
 ): Promise<Answer> {
-  let answer: Uint8Array | undefined;
+  let response: Uint8Array | undefined;
   const call = new OutgoingCall({
     connection,
     path: methods.ask.path,
     headers: { "grpc-timeout": `${Math.max(1, Math.ceil(timeoutMs))}m`, ...headers },
-    bytesMax: answerBytesMax,
+    bytesMax: responseBytesMax,
     onMessage: (bytes) => {
-      answer = bytes;
+      response = bytes;
     },
   });
-  call.write(encodeFrame(Question, question), () => undefined);
+  call.write(encodeFrame(Question, request), () => undefined);
   call.end();
   const cancel = clock.after(timeoutMs, () => call.cancel("timed out waiting for a response"));
   const status = await call.ended;
   cancel();
-  if (status.code !== Code.OK || answer === undefined) throw peerUnreachable(status);
+  if (status.code !== Code.OK || response === undefined) throw peerUnreachable(status);
   try {
-    return Answer.decode(answer);
+    return Answer.decode(response);
   } catch (error) {
     throw peerUnreachable(error);
   }
@@ -166,14 +166,14 @@ export async function askOnce(
  * Sends a unary RPC to a peer URL as a non-member, as a joining server does. Only the cluster view can be requested this way. Rejects with
  * WireError Unavailable or PeerUrlError.
  */
-export async function askStranger(
+export async function requestAsNonMember(
   url: string,
-  question: Question,
+  request: Question,
   { timeoutMs, dialer }: { readonly timeoutMs: number; readonly dialer: TlsDialer },
 ): Promise<Answer> {
   const connection = openConnection(parsePeerUrl(url), dialer);
   try {
-    return await askOnce(question, { connection, headers: helloHeaders(), clock: systemClock, timeoutMs });
+    return await sendPeerRequest(request, { connection, headers: helloHeaders(), clock: systemClock, timeoutMs });
   } finally {
     connection.close();
   }
@@ -188,17 +188,17 @@ export class PeerIsEtcd extends Error {
   }
 }
 
-/** Binds {@link askStranger} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server is an etcd. */
-export function peerUrlAsker(dialer: TlsDialer) {
-  return async (url: string, question: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> => {
+/** Binds {@link requestAsNonMember} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server is an etcd. */
+export function createPeerUrlRequester(dialer: TlsDialer) {
+  return async (url: string, request: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> => {
     const endpoint = parsePeerUrl(url);
     const deadlineMs = systemClock.monotonicMs() + timeoutMs;
     try {
-      return await askStranger(url, question, { timeoutMs, dialer });
+      return await requestAsNonMember(url, request, { timeoutMs, dialer });
     } catch (error) {
       const leftMs = deadlineMs - systemClock.monotonicMs();
       if (leftMs <= 0) throw error;
-      const version = await probeEtcdVersion(dial(endpoint, dialer, "http/1.1"), authorityOf(endpoint), leftMs);
+      const version = await probeEtcdVersion(dial(endpoint, dialer, "http/1.1"), formatAuthority(endpoint), leftMs);
       throw version === undefined ? error : new PeerIsEtcd(url, version);
     }
   };

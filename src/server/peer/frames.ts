@@ -32,7 +32,7 @@ const largeBytes = 128 * 1024;
 
 type AppendMessage = Extract<Message, { kind: "append" }>;
 type Kind = NonNullable<RaftMessage["kind"]>;
-interface Ends {
+interface Route {
   readonly from: MemberId;
   readonly to: MemberId;
 }
@@ -88,16 +88,16 @@ export function dataBytes(message: Message): number {
  * Encodes a frame for one peer, reserving `headroomBytes` at the start. If the last payload is large, it is returned as a second chunk
  * instead of being copied.
  */
-export function encodeFramePieces(
+export function encodeFrameChunks(
   { to, messages, pingMs }: FrameContent,
-  room: number,
+  headroomBytes: number,
 ): readonly [Buffer] | readonly [Buffer, Uint8Array] {
-  const wire = messages.map((message) => ({ term: BigInt(message.term), kind: kindOf(message) }));
+  const wire = messages.map((message) => ({ term: BigInt(message.term), kind: messageKindToWire(message) }));
   const head = Frame.encode({ to, messages: wire, pingMs, data: [] }).finish();
-  const elements = messages.flatMap(dataOf);
-  const last = elements.at(-1) ?? nothing;
+  const elements = messages.flatMap(getPayloads);
+  const last = elements.at(-1) ?? emptyBytes;
   const omitsLast = last.length >= largeBytes;
-  const first = withBytes(head, { number: dataField, elements, omitsLast }, room);
+  const first = appendBytesField(head, { number: dataField, elements, omitsLast }, headroomBytes);
   return omitsLast ? [first, last] : [first];
 }
 
@@ -106,13 +106,13 @@ export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
   const { to, messages, pingMs, data } = parse(bytes);
   if (!Number.isFinite(pingMs)) throw new FrameError("the ping time is not a finite number");
   const reader = new DataReader(data);
-  const decoded = messages.map((message) => messageOf(message, { from, to }, reader));
+  const decoded = messages.map((message) => messageFromWire(message, { from, to }, reader));
   if (reader.left > 0) throw new FrameError("it has payloads that belong to no message");
   return { to, messages: decoded, pingMs };
 }
 
 /** Returns the payloads of a message, which go at the end of the frame. */
-function dataOf(message: Message): readonly Uint8Array[] {
+function getPayloads(message: Message): readonly Uint8Array[] {
   if (message.kind === "append") return message.entries.map((entry) => entry.data);
   return message.kind === "proposeForward" ? [message.data] : [];
 }
@@ -125,7 +125,7 @@ function parse(bytes: Uint8Array): Frame {
   }
 }
 
-function kindOf(message: Message): Kind {
+function messageKindToWire(message: Message): Kind {
   switch (message.kind) {
     case "preVote":
     case "vote": {
@@ -227,17 +227,19 @@ function committedToWire({ committed }: { readonly committed?: CommittedEntry })
 function committedFromWire({ committed }: { readonly committed: CommittedWire | undefined }): {
   readonly committed?: CommittedEntry;
 } {
-  return committed === undefined ? {} : { committed: { index: safe(committed.index), term: safe(committed.term) } };
+  return committed === undefined
+    ? {}
+    : { committed: { index: toSafeInteger(committed.index), term: toSafeInteger(committed.term) } };
 }
 
-function messageOf(message: RaftMessage, ends: Ends, data: DataReader): Message {
-  const head = { ...ends, term: safe(message.term) };
+function messageFromWire(message: RaftMessage, ends: Route, data: DataReader): Message {
+  const head = { ...ends, term: toSafeInteger(message.term) };
   const { kind } = message;
   switch (kind?.$case) {
     case "preVote":
     case "vote": {
       const { lastIndex, lastTerm, forced } = kind.value;
-      const last = { lastIndex: safe(lastIndex), lastTerm: safe(lastTerm) };
+      const last = { lastIndex: toSafeInteger(lastIndex), lastTerm: toSafeInteger(lastTerm) };
       return { ...head, kind: kind.$case, ...last, forced, ...committedFromWire(kind.value) };
     }
     case "preVoteReply":
@@ -265,17 +267,21 @@ function replicationFrom(kind: Extract<Kind, { $case: "appendReply" | "heartbeat
   switch (kind.$case) {
     case "appendReply": {
       const { rejected, index, hintIndex, hintTerm } = kind.value;
-      const hint = { hintIndex: safe(hintIndex), hintTerm: safe(hintTerm) };
-      return { kind: "appendReply", rejected, index: safe(index), ...hint } as const;
+      const hint = { hintIndex: toSafeInteger(hintIndex), hintTerm: toSafeInteger(hintTerm) };
+      return { kind: "appendReply", rejected, index: toSafeInteger(index), ...hint } as const;
     }
     case "heartbeat": {
       const { commit, readRound } = kind.value;
-      const heartbeat = { kind: "heartbeat", commit: safe(commit), readRound: safe(readRound) } as const;
+      const heartbeat = {
+        kind: "heartbeat",
+        commit: toSafeInteger(commit),
+        readRound: toSafeInteger(readRound),
+      } as const;
       const space = spaceFromWire.get(kind.value.space);
       return space === undefined ? heartbeat : { ...heartbeat, space };
     }
     case "heartbeatReply": {
-      const reply = { kind: "heartbeatReply", readRound: safe(kind.value.readRound) } as const;
+      const reply = { kind: "heartbeatReply", readRound: toSafeInteger(kind.value.readRound) } as const;
       return kind.value.diskLow ? ({ ...reply, disk: kind.value.paused ? "paused" : "low" } as const) : reply;
     }
   }
@@ -285,15 +291,20 @@ function forwardFrom(
   kind: Extract<Kind, { $case: "readForward" | "readReply" | "proposeForward" | "proposeRejected" }>,
   data: DataReader,
 ) {
-  const request = { boot: safe(kind.value.boot), requestId: safe(kind.value.requestId) };
+  const request = { boot: toSafeInteger(kind.value.boot), requestId: toSafeInteger(kind.value.requestId) };
   switch (kind.$case) {
     case "readForward":
       return { kind: "readForward", ...request } as const;
     case "readReply":
-      return { kind: "readReply", ...request, index: safe(kind.value.index) } as const;
+      return { kind: "readReply", ...request, index: toSafeInteger(kind.value.index) } as const;
     case "proposeForward": {
-      const [proposal = nothing] = data.take(1);
-      return { kind: "proposeForward", ...request, sequence: safe(kind.value.sequence), data: proposal } as const;
+      const [proposal = emptyBytes] = data.take(1);
+      return {
+        kind: "proposeForward",
+        ...request,
+        sequence: toSafeInteger(kind.value.sequence),
+        data: proposal,
+      } as const;
     }
     case "proposeRejected": {
       const reason = kind.value.noSpace ? "noSpace" : reasonFromWire.get(kind.value.reason);
@@ -304,33 +315,39 @@ function forwardFrom(
 }
 
 function appendFromWire(append: AppendWire, messageTerm: number, reader: DataReader) {
-  const previousIndex = safe(append.previousIndex);
-  const previousTerm = safe(append.previousTerm);
+  const previousIndex = toSafeInteger(append.previousIndex);
+  const previousTerm = toSafeInteger(append.previousTerm);
   const count = append.runs.reduce((sum, run) => sum + run.count, 0);
   if (!Number.isSafeInteger(previousIndex + count)) throw new FrameError("an entry index exceeds 2^53");
   const data = reader.take(count);
   const entries: Entry[] = [];
   let lastTerm = previousTerm;
   for (const run of append.runs) {
-    const term = safe(run.term);
+    const term = toSafeInteger(run.term);
     const kind = kindFromWire.get(run.kind);
     if (kind === undefined || run.count === 0) throw new FrameError("unknown entry kind");
     if (term < lastTerm) throw new FrameError("entry terms decrease");
     const end = entries.length + run.count;
     while (entries.length < end) {
-      entries.push({ index: previousIndex + 1 + entries.length, term, kind, data: data[entries.length] ?? nothing });
+      entries.push({ index: previousIndex + 1 + entries.length, term, kind, data: data[entries.length] ?? emptyBytes });
     }
     lastTerm = term;
   }
   if (lastTerm > messageTerm) throw new FrameError("an entry has a later term than its message");
-  const decoded = { kind: "append", previousIndex, previousTerm, commit: safe(append.commit), entries } as const;
+  const decoded = {
+    kind: "append",
+    previousIndex,
+    previousTerm,
+    commit: toSafeInteger(append.commit),
+    entries,
+  } as const;
   return append.quiet ? ({ ...decoded, quiet: true } as const) : decoded;
 }
 
-const nothing = new Uint8Array(0);
+const emptyBytes = new Uint8Array(0);
 
 /** Converts to a number. Throws {@link FrameError} if the value is not a safe integer. */
-function safe(value: bigint): number {
+function toSafeInteger(value: bigint): number {
   const number = Number(value);
   if (!Number.isSafeInteger(number)) throw new FrameError("an integer exceeds 2^53");
   return number;
@@ -352,11 +369,18 @@ export interface BytesField {
 /**
  * Appends a repeated `bytes` field to a message that was encoded without it, which protobuf allows. Reserves `headroomBytes` at the start.
  */
-export function withBytes(head: Uint8Array, { number, elements, omitsLast }: BytesField, room: number): Buffer {
-  const size = elements.reduce((sum, { length }) => sum + 1 + varintBytes(length) + length, room + head.length);
+export function appendBytesField(
+  head: Uint8Array,
+  { number, elements, omitsLast }: BytesField,
+  headroomBytes: number,
+): Buffer {
+  const size = elements.reduce(
+    (sum, { length }) => sum + 1 + varintBytes(length) + length,
+    headroomBytes + head.length,
+  );
   const message = Buffer.allocUnsafe(omitsLast === true ? size - (elements.at(-1)?.length ?? 0) : size);
-  message.set(head, room);
-  let end = room + head.length;
+  message.set(head, headroomBytes);
+  let end = headroomBytes + head.length;
   for (const element of elements) {
     // The tag: field number and wire type 2 (length-delimited). It fits in one byte for field numbers below 16.
     message[end] = (number << 3) | 2;

@@ -2,7 +2,7 @@
 
 import { Code, type WireStatus } from "../../../proto/status.js";
 import { litecdVersion } from "../../base/versions.js";
-import { statusFields, statusIn } from "../../grpc/frames.js";
+import { parseStatus, statusFields } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
 import type { MemberId } from "../raft/types.js";
 import { isForcedOrigin } from "../raft-log/origin.js";
@@ -101,7 +101,7 @@ export function readHello(headers: FieldMap): Hello {
  * Checks a caller that claims to be a member. Returns the refusal, or undefined to accept it. An unknown member with the right cluster id
  * is accepted, because this member may not have applied the change that added it yet.
  */
-export function refusalOf(hello: Hello, gate: Gate): Refusal | undefined {
+export function checkHello(hello: Hello, gate: Gate): Refusal | undefined {
   const { clusterId, from, to, protocol } = hello;
   if (protocol === undefined || Math.abs(protocol - protocolVersion) > 1) {
     return {
@@ -156,8 +156,8 @@ export interface CallEnd extends WireStatus {
 }
 
 /** Parses the final status from headers or trailers. Returns undefined if they contain none. */
-export function callEndIn(headers: FieldMap): CallEnd | undefined {
-  const status = statusIn(headers);
+export function parseCallEnd(headers: FieldMap): CallEnd | undefined {
+  const status = parseStatus(headers);
   const kind = refusalKinds.find((each) => each === headers[keys.refusal]);
   return status === undefined || kind === undefined ? status : { ...status, refusal: { kind, reason: status.message } };
 }

@@ -14,8 +14,8 @@ import type { Logger } from "../runtime/logger.js";
 import { IncomingCall } from "./call.js";
 import { flowControlWindowBytes, headerListBytesMax, methods } from "./connection.js";
 import { decodeFrame, FrameError } from "./frames.js";
-import { type Gate, type Hello, helloHeaders, type Refusal, readHello, refusalOf } from "./handshake.js";
-import { receiveSnapshotParts } from "./snapshot.js";
+import { checkHello, type Gate, type Hello, helloHeaders, type Refusal, readHello } from "./handshake.js";
+import { receiveSnapshotParts } from "./snapshot-transfer.js";
 import type { PeerObserver } from "./types.js";
 
 export interface HostOptions {
@@ -37,7 +37,7 @@ export interface HostOptions {
 /** A peer uses one Raft stream per connection, plus an occasional unary RPC. */
 const streamsPerConnectionMax = 256;
 /** Maximum size of a unary request. Non-members can send these too, and the largest valid request is one member with its URLs. */
-const questionBytesMax = 256 * 1024;
+const requestBytesMax = 256 * 1024;
 
 export class PeerHost {
   private readonly options: HostOptions;
@@ -60,14 +60,15 @@ export class PeerHost {
       connectionWindowBytes: flowControlWindowBytes,
       headerListBytesMax,
       concurrentStreamsMax: streamsPerConnectionMax,
-      onRequest: (stream, { headers }) => this.arrived(new IncomingCall(stream, headers, this.bytesMaxOf(headers))),
+      onRequest: (stream, { headers }) =>
+        this.dispatch(new IncomingCall(stream, headers, this.messageBytesMax(headers))),
       onClose: () => this.keepalive.forget(connection),
     });
     this.keepalive.watch(connection);
   }
 
   /** Ends the streams of removed members with a "removed" refusal. */
-  cutRemoved(): void {
+  disconnectRemoved(): void {
     for (const [call, from] of this.streams) {
       if (this.options.gate.isRemoved(from)) {
         this.refuse(call, { kind: "removed", reason: "the caller was removed from the cluster" });
@@ -79,17 +80,17 @@ export class PeerHost {
     this.keepalive.close();
   }
 
-  private bytesMaxOf(headers: FieldMap): number {
+  private messageBytesMax(headers: FieldMap): number {
     const { frameBytesMax } = this.options;
-    const isQuestion = headers[":path"] === methods.ask.path;
-    return isQuestion ? Math.min(questionBytesMax, frameBytesMax) : frameBytesMax;
+    const isUnary = headers[":path"] === methods.ask.path;
+    return isUnary ? Math.min(requestBytesMax, frameBytesMax) : frameBytesMax;
   }
 
-  private arrived(call: IncomingCall): void {
+  private dispatch(call: IncomingCall): void {
     const path = call.headers[":path"];
     if (path === methods.raft.path) this.raft(call);
     else if (path === methods.snapshot.path) void this.snapshot(call);
-    else if (path === methods.ask.path) void this.ask(call);
+    else if (path === methods.ask.path) void this.serveUnary(call);
     else call.finish({ code: Code.UNIMPLEMENTED, message: `unknown method ${path}` });
   }
 
@@ -101,7 +102,7 @@ export class PeerHost {
     this.options.onStream(from, readHello(call.headers).peerUrls);
     call.receive({
       onMessage: (bytes) => this.frame(call, from, bytes),
-      onFailure: (error) => this.broken(call, error),
+      onFailure: (error) => this.failStream(call, error),
       onEnd: () => {
         this.ended(call);
         call.finish(okStatus);
@@ -121,7 +122,7 @@ export class PeerHost {
   }
 
   /** Ends a stream that delivered an invalid frame. */
-  private broken(call: IncomingCall, error: unknown): void {
+  private failStream(call: IncomingCall, error: unknown): void {
     if (error instanceof FrameError) {
       this.refuse(call, { kind: "frame", reason: `invalid frame: ${error.message}` });
     } else if (error instanceof WireError) {
@@ -163,39 +164,39 @@ export class PeerHost {
     }
   }
 
-  private async ask(call: IncomingCall): Promise<void> {
+  private async serveUnary(call: IncomingCall): Promise<void> {
     const listener = this.options.listener();
     if (listener === undefined) return call.finish(notReady);
-    const question = await questionOf(call);
-    if (question === undefined) {
+    const request = await readRequest(call);
+    if (request === undefined) {
       return call.finish({ code: Code.INVALID_ARGUMENT, message: "failed to read the request" });
     }
-    const from = this.memberIn(readHello(call.headers));
-    if (from === undefined && question.kind?.$case !== "clusterView") {
+    const from = this.identifyMember(readHello(call.headers));
+    if (from === undefined && request.kind?.$case !== "clusterView") {
       return call.finish({ code: Code.PERMISSION_DENIED, message: "a non-member may only request the cluster view" });
     }
-    call.finishWith(Answer, this.withOrigin(await listener.answer(from, question)));
+    call.finishWith(Answer, this.withOrigin(await listener.handleRequest(from, request)));
   }
 
   /** Adds the origin to a cluster view, from which a joining member adopts it. */
-  private withOrigin(answer: Answer): Answer {
-    if (answer.kind?.$case !== "clusterView") return answer;
-    return { kind: { $case: "clusterView", value: { ...answer.kind.value, origin: this.options.gate.origin } } };
+  private withOrigin(response: Answer): Answer {
+    if (response.kind?.$case !== "clusterView") return response;
+    return { kind: { $case: "clusterView", value: { ...response.kind.value, origin: this.options.gate.origin } } };
   }
 
   /** Returns the caller's id if it is a known member and passes the handshake. */
-  private memberIn(hello: Hello): MemberId | undefined {
+  private identifyMember(hello: Hello): MemberId | undefined {
     const { from } = hello;
     const isKnown = from !== undefined && this.options.isMember(from);
-    return isKnown && refusalOf(hello, this.options.gate) === undefined ? from : undefined;
+    return isKnown && checkHello(hello, this.options.gate) === undefined ? from : undefined;
   }
 
   /** Returns the caller's id if it passes the handshake. Otherwise refuses the call and returns undefined. */
   private admit(call: IncomingCall): MemberId | undefined {
     const hello = readHello(call.headers);
-    const refusal = refusalOf(hello, this.options.gate);
+    const refusal = checkHello(hello, this.options.gate);
     if (refusal === undefined) {
-      this.lastRefusals.delete(callerOf(hello));
+      this.lastRefusals.delete(callerKey(hello));
       return hello.from;
     }
     this.logRefusal(hello, refusal);
@@ -210,7 +211,7 @@ export class PeerHost {
   }
 
   private logRefusal(hello: Hello, refusal: Refusal): void {
-    const caller = callerOf(hello);
+    const caller = callerKey(hello);
     if (this.lastRefusals.get(caller) === refusal.reason) return;
     // Bound the map: an unauthenticated caller can use any number of ids.
     if (this.lastRefusals.size >= streamsPerConnectionMax) this.lastRefusals.clear();
@@ -226,7 +227,7 @@ export class PeerHost {
   }
 }
 
-function callerOf({ from, clusterId }: Hello): string {
+function callerKey({ from, clusterId }: Hello): string {
   return `${from?.toString(16)} of ${clusterId?.toString(16)}`;
 }
 
@@ -237,15 +238,15 @@ function failed(message: string): WireStatus {
 }
 
 /** Reads the request of a unary call. Returns undefined if it cannot be read or decoded. */
-async function questionOf(call: IncomingCall): Promise<Question | undefined> {
-  let question: Question | undefined;
+async function readRequest(call: IncomingCall): Promise<Question | undefined> {
+  let request: Question | undefined;
   try {
-    for await (const bytes of call.messages()) question ??= Question.decode(bytes);
+    for await (const bytes of call.messages()) request ??= Question.decode(bytes);
   } catch {
     // The stream broke, or its bytes are not a request. Either way the caller gets INVALID_ARGUMENT.
     return undefined;
   }
-  return question;
+  return request;
 }
 
 /** Yields the messages of a call and reports the size of each to `count`. */
@@ -262,13 +263,13 @@ const pingMs = 5_000;
  * Unacknowledged pings before a connection is closed. Counting pings instead of time avoids blaming the peer for a period in which this
  * process was suspended.
  */
-const unansweredMax = 3;
+const unackedPingsMax = 3;
 
 /** Detects dead connections with HTTP/2 pings and closes them. */
 export class Keepalive {
   private readonly clock: Pick<Clock, "after">;
   /** Number of unacknowledged pings on each connection. */
-  private readonly unanswered = new Map<ServerConnection, number>();
+  private readonly unackedPings = new Map<ServerConnection, number>();
   private cancel: (() => void) | undefined;
   private closed = false;
 
@@ -279,33 +280,33 @@ export class Keepalive {
 
   watch(connection: ServerConnection): void {
     if (this.closed) connection.destroy();
-    else this.unanswered.set(connection, 0);
+    else this.unackedPings.set(connection, 0);
   }
 
   /** Stops tracking a closed connection. */
   forget(connection: ServerConnection): void {
-    this.unanswered.delete(connection);
+    this.unackedPings.delete(connection);
   }
 
   /** Closes all connections. */
   close(): void {
     this.closed = true;
     this.cancel?.();
-    for (const connection of this.unanswered.keys()) connection.destroy();
+    for (const connection of this.unackedPings.keys()) connection.destroy();
   }
 
   private schedule(): void {
     this.cancel = this.clock.after(pingMs, () => {
-      for (const [connection, count] of this.unanswered) this.ping(connection, count);
+      for (const [connection, count] of this.unackedPings) this.ping(connection, count);
       if (!this.closed) this.schedule();
     });
   }
 
   private ping(connection: ServerConnection, count: number): void {
-    if (count >= unansweredMax) return connection.destroy();
-    this.unanswered.set(connection, count + 1);
+    if (count >= unackedPingsMax) return connection.destroy();
+    this.unackedPings.set(connection, count + 1);
     connection.ping(() => {
-      if (this.unanswered.has(connection)) this.unanswered.set(connection, 0);
+      if (this.unackedPings.has(connection)) this.unackedPings.set(connection, 0);
     });
   }
 }

@@ -7,16 +7,16 @@ import type { Clock, Random } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { TlsDialer } from "../tls/dialer.js";
 import {
-  askOnce,
   openConnection,
   type PeerEndpoint,
   PeerUrlError,
   parsePeerUrl,
   peerUnreachable,
+  sendPeerRequest,
 } from "./connection.js";
 import { type Gate, helloHeaders, type Refusal } from "./handshake.js";
-import { SnapshotSendError, sendSnapshotFile } from "./snapshot.js";
-import { Lane, type LaneEvents } from "./stream.js";
+import { Lane, type LaneEvents } from "./lane.js";
+import { SnapshotSendError, sendSnapshotFile } from "./snapshot-transfer.js";
 import type { PeerObserver } from "./types.js";
 
 /** Dependencies shared by all links of a member. */
@@ -44,10 +44,10 @@ const urgentLimits = { messagesMax: 4_096, bytesMax: 1024 * 1024 };
 /** Mainly a byte limit: thousands of small proposals can be forwarded at once. */
 const bulkLimits = { messagesMax: 65_536, bytesMax: 16 * 1024 * 1024 };
 /** Long enough not to drop a slow connection whose ping is behind a full queue: at 1 MiB/s, 16 MiB drain within this time. */
-const bulkUnansweredMs = 20_000;
+const bulkPingTimeoutMs = 20_000;
 const connectTimeoutMs = 1_000;
 /** A peer that stalls for up to this long still counts as active, as in etcd, whose peer connections time out after 5 s. */
-const standstillMs = 5_000;
+const activeWindowMs = 5_000;
 /** Maximum drop reports per election timeout, or about one per heartbeat. */
 const reportsPerElection = 10;
 
@@ -61,9 +61,9 @@ export class Link {
   /** The time at which each connected lane came up. */
   private readonly upSinceMs = new Map<LaneName, number>();
   /** Liveness in each direction: receipts for this member's pings, and frames sent by the peer. */
-  private readonly heard: Readonly<Record<"receipts" | "frames", Pulse>>;
+  private readonly liveness: Readonly<Record<"receipts" | "frames", LivenessTracker>>;
   /** Liveness from receipts only, with a longer window. Not reset when this side closes a lane after a ping timeout. */
-  private readonly active = new Pulse(standstillMs);
+  private readonly active = new LivenessTracker(activeWindowMs);
   private readonly end = new AbortController();
   private sending: Promise<void> | undefined;
   private lastReportMs = -Infinity;
@@ -73,8 +73,11 @@ export class Link {
     this.id = address.id;
     this.urls = address.peerUrls;
     this.context = context;
-    this.endpoints = address.peerUrls.flatMap((url) => this.endpointOf(url));
-    this.heard = { receipts: new Pulse(context.electionMs), frames: new Pulse(context.electionMs) };
+    this.endpoints = address.peerUrls.flatMap((url) => this.parseEndpoint(url));
+    this.liveness = {
+      receipts: new LivenessTracker(context.electionMs),
+      frames: new LivenessTracker(context.electionMs),
+    };
     this.urgent = this.openLane("urgent");
     this.bulk = this.openLane("bulk");
   }
@@ -86,9 +89,9 @@ export class Link {
   /**
    * Updates the peer's URLs. Open streams stay up until they break, because the handshake has verified that they reach the right member.
    */
-  moveTo(peerUrls: readonly string[]): void {
+  updateUrls(peerUrls: readonly string[]): void {
     this.urls = peerUrls;
-    this.endpoints = peerUrls.flatMap((url) => this.endpointOf(url));
+    this.endpoints = peerUrls.flatMap((url) => this.parseEndpoint(url));
     this.dialNow();
   }
 
@@ -117,7 +120,7 @@ export class Link {
 
   /** Records that a frame arrived from the peer. */
   frameArrived(nowMs: number): void {
-    this.heard.frames.beat(nowMs);
+    this.liveness.frames.beat(nowMs);
   }
 
   /** Makes disconnected lanes dial without waiting for their backoff. Called when the peer has connected to this member. */
@@ -133,8 +136,8 @@ export class Link {
 
   connectedSinceMs(nowMs: number): number | undefined {
     if (!this.isUp) return undefined;
-    const receiptsMs = this.heard.receipts.sinceMs(nowMs);
-    const framesMs = this.heard.frames.sinceMs(nowMs);
+    const receiptsMs = this.liveness.receipts.sinceMs(nowMs);
+    const framesMs = this.liveness.frames.sinceMs(nowMs);
     if (receiptsMs === undefined || framesMs === undefined) return undefined;
     return Math.max(receiptsMs, framesMs, ...this.upSinceMs.values());
   }
@@ -143,10 +146,10 @@ export class Link {
     return this.active.sinceMs(nowMs);
   }
 
-  ask(question: Question, timeoutMs: number): Promise<Answer> {
+  ask(request: Question, timeoutMs: number): Promise<Answer> {
     const { connection } = this.urgent;
     if (connection === undefined) return Promise.reject(peerUnreachable());
-    return askOnce(question, { connection, headers: this.headers(), clock: this.context.clock, timeoutMs });
+    return sendPeerRequest(request, { connection, headers: this.headers(), clock: this.context.clock, timeoutMs });
   }
 
   async sendSnapshot(snapshot: OutgoingSnapshot): Promise<void> {
@@ -184,7 +187,7 @@ export class Link {
   }
 
   /** Logs an invalid URL and returns an empty list: a mistake in a peer's URLs must not stop this member. */
-  private endpointOf(url: string): readonly PeerEndpoint[] {
+  private parseEndpoint(url: string): readonly PeerEndpoint[] {
     try {
       return [parsePeerUrl(url)];
     } catch (error) {
@@ -208,7 +211,7 @@ export class Link {
       headers: () => this.headers(),
       dialer,
       limits: name === "urgent" ? urgentLimits : bulkLimits,
-      unansweredMsMax: name === "urgent" ? electionMs * 2 : Math.max(bulkUnansweredMs, electionMs * 2),
+      pingTimeoutMs: name === "urgent" ? electionMs * 2 : Math.max(bulkPingTimeoutMs, electionMs * 2),
       connectTimeoutMs,
       clock,
       random,
@@ -232,10 +235,10 @@ export class Link {
         this.reportDrop();
         this.context.unsent(unsent);
         if (!isUrgent) return;
-        this.heard.receipts.stop();
+        this.liveness.receipts.stop();
         if (code !== Code.CANCELLED) this.active.stop();
         // If the urgent lane is down, the bulk lane is too. Close it now instead of waiting for its longer ping timeout.
-        this.bulk.cut(reason);
+        this.bulk.disconnect(reason);
         if (!this.end.signal.aborted) logger.warn("lost connection to peer", { member: this.id, reason });
         observer?.linked(this.id, "down");
       },
@@ -247,21 +250,21 @@ export class Link {
         this.active.stop();
         this.context.listener()?.refused(this.id);
       },
-      turnedAway: (refusal) => {
-        if (isUrgent) this.turnedAway(refusal);
+      handshakeRejected: (refusal) => {
+        if (isUrgent) this.handshakeRejected(refusal);
       },
       sent: (bytes) => observer?.sent(this.id, bytes),
       receipt: (roundTripMs) => {
         if (!isUrgent) return;
         const nowMs = clock.monotonicMs();
-        this.heard.receipts.beat(nowMs);
+        this.liveness.receipts.beat(nowMs);
         this.active.beat(nowMs);
         observer?.roundTrip(this.id, roundTripMs / 1000);
       },
     };
   }
 
-  private turnedAway(refusal: Refusal): void {
+  private handshakeRejected(refusal: Refusal): void {
     this.logFailure(refusal.reason);
     if (refusal.kind === "removed") this.context.listener()?.removed();
   }
@@ -287,7 +290,7 @@ export class Link {
 }
 
 /** Tracks how long a periodic signal has been arriving without interruption. */
-export class Pulse {
+export class LivenessTracker {
   private readonly windowMs: number;
   private firstMs = 0;
   private lastMs: number | undefined;

@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { invariant } from "../../base/invariant.js";
 import type { Entry, EntryKind, LogCompaction, SnapshotMeta } from "../raft/types.js";
-import { decodeId, type EntryRow, encodeId, entryChecksum, isSoundEntry } from "../sqlite/checksum.js";
+import { decodeId, type EntryRow, encodeId, entryChecksum, isIntactEntry } from "../sqlite/checksum.js";
 import { type CheckStep, Database, type Statement } from "../sqlite/database.js";
 import { StorageFailure, StorageRefused } from "../sqlite/failure.js";
 import { assertStateFileFollows, createDirectory, firstStateFile, syncDirectory } from "../sqlite/files.js";
@@ -13,8 +13,8 @@ import {
   assertIdentity,
   type BaseRow,
   baseRow,
-  decodeFounders,
-  encodeFounders,
+  decodeInitialMembers,
+  encodeInitialMembers,
   type HardRow,
   hardRow,
   hardState,
@@ -38,7 +38,7 @@ export interface LogStoreOptions {
   readonly dir: string;
   /** Written if the directory has no member data yet, ignored otherwise. */
   readonly bootstrap?: Bootstrap | undefined;
-  /** If true, `write` does not fsync, and the caller uses {@link PipelinedLogStore.sync} or `syncAside`. Otherwise every write fsyncs. */
+  /** If true, `write` does not fsync, and the caller uses {@link PipelinedLogStore.sync} or `syncAsync`. Otherwise every write fsyncs. */
   readonly syncsApart?: boolean | undefined;
   /** Disables fsync, so a power failure can lose acknowledged writes. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
@@ -87,7 +87,7 @@ export function directoryInUse(dir: string, cause?: unknown): StorageRefused {
 }
 
 /** The last log position and the latest vote. */
-interface Reached {
+interface DurablePoint {
   readonly last: LogPosition;
   readonly ballot: Ballot;
 }
@@ -101,9 +101,9 @@ class SqliteLogStore implements PipelinedLogStore {
   #last: LogPosition;
   #ballot: Ballot;
   /** The durable values of `#last` and `#ballot`, as recorded in the sentinel. */
-  #durable: Reached;
+  #durable: DurablePoint;
   /** The state that the fsync in flight will make durable. Undefined if none is in flight or a later state is already durable. */
-  #syncing: Reached | undefined;
+  #syncing: DurablePoint | undefined;
   /** The last index that {@link check} has verified. */
   #checkedTo = 0;
 
@@ -167,16 +167,16 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#reached({ last: this.#last, ballot: this.#ballot });
   }
 
-  syncAside(done: (failure?: unknown) => void): void {
-    const written: Reached = { last: this.#last, ballot: this.#ballot };
+  syncAsync(done: (failure?: unknown) => void): void {
+    const written: DurablePoint = { last: this.#last, ballot: this.#ballot };
     this.#syncing = written;
-    this.#database.syncWalAside((failure) => {
+    this.#database.syncWalAsync((failure) => {
       if (failure === undefined && this.#syncing === written) this.#reached(written);
       done(failure);
     });
   }
 
-  #reached(now: Reached): void {
+  #reached(now: DurablePoint): void {
     const { last, ballot } = this.#durable;
     this.#durable = now;
     if (now.last !== last || now.ballot !== ballot) this.#sentinel.write(now.last, now.ballot);
@@ -281,15 +281,20 @@ class SqliteLogStore implements PipelinedLogStore {
     const present = this.#database.read(() => this.#statements.identity.get() !== undefined);
     if (present) return;
     if (bootstrap === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} holds no member`);
-    const { kind, identity, membership, founders = [], createdSeconds = 0 } = bootstrap;
+    const { kind, identity, membership, initialMembers = [], createdSeconds = 0 } = bootstrap;
     const { clusterId, memberId } = identity;
     // An initial member's log starts after entry 1 of term 1, which represents the bootstrap. A joining member starts at index 0.
-    const founding = kind === "found" ? 1 : 0;
-    const base: LogBase = { firstIndex: founding + 1, previousTerm: founding, membership, stateFile: firstStateFile };
+    const bootstrapIndex = kind === "found" ? 1 : 0;
+    const base: LogBase = {
+      firstIndex: bootstrapIndex + 1,
+      previousTerm: bootstrapIndex,
+      membership,
+      stateFile: firstStateFile,
+    };
     this.#database.writeDurably(() => {
-      const known = encodeFounders(founders);
+      const known = encodeInitialMembers(initialMembers);
       this.#statements.putIdentity.run(encodeId(clusterId), encodeId(memberId), known, createdSeconds);
-      this.#statements.putHard.run(hardRow({ term: founding, vote: undefined, commit: founding }));
+      this.#statements.putHard.run(hardRow({ term: bootstrapIndex, vote: undefined, commit: bootstrapIndex }));
       this.#statements.putBase.run(baseRow(base));
     });
     syncDirectory(dir);
@@ -301,7 +306,7 @@ class SqliteLogStore implements PipelinedLogStore {
       const hard = this.#statements.hard.get();
       const base = this.#statements.base.get();
       const { path } = this.#database;
-      if (!singleRowTables.every((table) => this.#database.quickCheckOf(table))) {
+      if (!singleRowTables.every((table) => this.#database.quickCheckTable(table))) {
         throw new StorageFailure("corrupt", `${path} failed SQLite's integrity check; replace this member`);
       }
       if (identity === undefined || hard === undefined || base === undefined) {
@@ -316,7 +321,7 @@ class SqliteLogStore implements PipelinedLogStore {
         previousTerm,
         entries: this.#loadEntries({ index: firstIndex - 1, term: previousTerm }),
         membership,
-        founders: decodeFounders(identity.founders),
+        initialMembers: decodeInitialMembers(identity.founders),
         stateFile,
         bootCount: identity.boot + 1,
       };
@@ -342,7 +347,7 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 
   #assertSound(row: EntryRow): void {
-    if (isSoundEntry(row)) return;
+    if (isIntactEntry(row)) return;
     const { path } = this.#database;
     throw new StorageFailure("corrupt", `${path}: log entry ${row.idx} has a wrong checksum; replace this member`);
   }

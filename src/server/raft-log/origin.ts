@@ -43,8 +43,8 @@ export function isValidOrigin(text: unknown): text is string {
 }
 
 /** Returns the origin, or undefined if unknown. Only a member that bootstrapped an empty cluster has the initial members in its log. */
-export function memberOrigin({ origin }: OriginRecord, { founders = [] }: InitialState): string | undefined {
-  return origin ?? (founders.length > 0 ? "empty" : undefined);
+export function memberOrigin({ origin }: OriginRecord, { initialMembers = [] }: InitialState): string | undefined {
+  return origin ?? (initialMembers.length > 0 ? "empty" : undefined);
 }
 
 /** Throws StorageRefused if the file is damaged. */

@@ -2,7 +2,7 @@
 import type { HardState, MemberId, Membership } from "../raft/types.js";
 import { decodeId, encodeId, fieldsChecksum, rowChecksum } from "../sqlite/checksum.js";
 import { StorageFailure } from "../sqlite/failure.js";
-import type { Migrating, Schema, SchemaStep } from "../sqlite/migrations.js";
+import type { MigrationConnection, Schema, SchemaStep } from "../sqlite/migrations.js";
 import type { StoredMember } from "./types.js";
 
 /**
@@ -30,13 +30,14 @@ const tables = `
   ) STRICT`;
 
 /** Version 2 adds the initial members. The last builds that wrote version 1 already had the column. */
-const addFounders: SchemaStep = {
+const addInitialMembers: SchemaStep = {
   forward: (database) => {
-    if (!hasFounders(database)) database.exec("ALTER TABLE ident ADD COLUMN founders TEXT NOT NULL DEFAULT '[]'");
+    if (!hasInitialMembersColumn(database))
+      database.exec("ALTER TABLE ident ADD COLUMN founders TEXT NOT NULL DEFAULT '[]'");
   },
 };
 
-function hasFounders(database: Migrating): boolean {
+function hasInitialMembersColumn(database: MigrationConnection): boolean {
   return database.prepare("SELECT 1 FROM pragma_table_info('ident') WHERE name = 'founders'").get() !== undefined;
 }
 
@@ -45,7 +46,7 @@ const addIdentityChecksum: SchemaStep = {
   forward: (database) => database.exec("ALTER TABLE ident ADD COLUMN crc INTEGER"),
 };
 
-export const logSchema: Schema = { create: tables, steps: [addFounders, addIdentityChecksum] };
+export const logSchema: Schema = { create: tables, steps: [addInitialMembers, addIdentityChecksum] };
 
 export interface IdentityRow {
   readonly cluster_id: Buffer;
@@ -131,13 +132,13 @@ function decodeMembership(text: string): Membership {
   return { voters: voters.map(fromHex), learners: learners.map(fromHex) };
 }
 
-export function encodeFounders(founders: readonly StoredMember[]): string {
-  return JSON.stringify(founders.map((founder) => ({ ...founder, id: toHex(founder.id) })));
+export function encodeInitialMembers(founders: readonly StoredMember[]): string {
+  return JSON.stringify(founders.map((member) => ({ ...member, id: toHex(member.id) })));
 }
 
-export function decodeFounders(text: string): readonly StoredMember[] {
+export function decodeInitialMembers(text: string): readonly StoredMember[] {
   const founders = JSON.parse(text) as (Omit<StoredMember, "id"> & { id: string })[];
-  return founders.map((founder) => ({ ...founder, id: fromHex(founder.id) }));
+  return founders.map((member) => ({ ...member, id: fromHex(member.id) }));
 }
 
 function toHex(id: MemberId): string {

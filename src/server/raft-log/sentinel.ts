@@ -56,7 +56,7 @@ export class Sentinel {
     const read = readSync(this.#descriptor, this.#buffer, 0, this.#buffer.length, 0);
     const hasBallot = read > positionBytes;
     const whole = read === positionBytes || read === this.#buffer.length;
-    if (!whole || !isSound(this.#position) || (hasBallot && !isSound(this.#ballot))) {
+    if (!whole || !hasValidChecksum(this.#position) || (hasBallot && !hasValidChecksum(this.#ballot))) {
       throw new StorageFailure("corrupt", `${this.path} is damaged; replace this member`);
     }
     const [index, term] = [this.#position.readUIntLE(0, termBytes), this.#position.readUIntLE(termBytes, termBytes)];
@@ -68,10 +68,10 @@ export class Sentinel {
     invariant(index < positionMax && term < positionMax, "the log position does not fit the sentinel", { index, term });
     this.#position.writeUIntLE(index, 0, termBytes);
     this.#position.writeUIntLE(term, termBytes, termBytes);
-    seal(this.#position);
+    writeChecksum(this.#position);
     this.#ballot.writeUIntLE(ballot.term, 0, termBytes);
-    encodeId(ballot.vote ?? nobody).copy(this.#ballot, termBytes);
-    seal(this.#ballot);
+    encodeId(ballot.vote ?? noVote).copy(this.#ballot, termBytes);
+    writeChecksum(this.#ballot);
     try {
       writeSync(this.#descriptor, this.#buffer, 0, this.#buffer.length, 0);
     } catch (error) {
@@ -98,21 +98,21 @@ export class Sentinel {
 
   #readBallot(): Ballot {
     const vote = decodeId(this.#ballot.subarray(termBytes, -checksumBytes));
-    return { term: this.#ballot.readUIntLE(0, termBytes), vote: vote === nobody ? undefined : vote };
+    return { term: this.#ballot.readUIntLE(0, termBytes), vote: vote === noVote ? undefined : vote };
   }
 }
 
 /** Encodes "no vote". No member has this id. */
-const nobody = 0n;
+const noVote = 0n;
 
-function isSound(part: Buffer): boolean {
-  return checksumOf(part) === part.readUInt32LE(part.length - checksumBytes);
+function hasValidChecksum(part: Buffer): boolean {
+  return computeChecksum(part) === part.readUInt32LE(part.length - checksumBytes);
 }
 
-function seal(part: Buffer): void {
-  part.writeUInt32LE(checksumOf(part), part.length - checksumBytes);
+function writeChecksum(part: Buffer): void {
+  part.writeUInt32LE(computeChecksum(part), part.length - checksumBytes);
 }
 
-function checksumOf(part: Buffer): number {
+function computeChecksum(part: Buffer): number {
   return crc32(part.subarray(0, -checksumBytes));
 }

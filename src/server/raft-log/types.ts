@@ -18,7 +18,7 @@ export interface InitialState {
   /** The membership as of the entry before `firstIndex`. */
   readonly membership: Membership;
   /** The initial members of the cluster, as given at bootstrap. Empty for a member that joined later. */
-  readonly founders?: readonly StoredMember[];
+  readonly initialMembers?: readonly StoredMember[];
   /** Name (not path) of the current state file. */
   readonly stateFile: string;
   /** Incremented on every open. Makes request ids unique across restarts. */
@@ -36,7 +36,7 @@ export interface Bootstrap {
   /** The initial members. Empty for a joining member. */
   readonly membership: Membership;
   /** The initial members with their URLs, so that a state file lost soon after bootstrap can be rebuilt even if the flags have changed. */
-  readonly founders?: readonly StoredMember[];
+  readonly initialMembers?: readonly StoredMember[];
   /** Creation time in Unix seconds, for information only. Default: 0. */
   readonly createdSeconds?: number;
 }
@@ -73,7 +73,7 @@ export interface PipelinedLogStore extends LogStore {
   /** Makes all earlier writes durable. */
   sync(): void;
   /** Like `sync`, but on another thread. Calls `done` on completion, with the error if it failed. Only one may be in flight. */
-  syncAside(done: (failure?: unknown) => void): void;
+  syncAsync(done: (failure?: unknown) => void): void;
 }
 
 /** A cluster member as stored in the log and the state. */

@@ -8,7 +8,7 @@ import { StorageRefused } from "../sqlite/failure.js";
 import { createDirectory, isLink, syncDirectory } from "../sqlite/files.js";
 import { logFile, openLogDatabase } from "./log-store.js";
 
-export interface LogPlace {
+export interface LogLocation {
   /** The data directory. */
   readonly dir: string;
   /** The directory for the log. If undefined, the log stays where it is. */
@@ -21,12 +21,13 @@ export interface LogPlace {
  * Creates the symlink, or verifies that it points to the log. Never moves a log or adopts another member's log: in those cases it throws
  * StorageRefused (`misplacedLog`) with instructions.
  */
-export function placeLog({ dir, walDir, hasData }: LogPlace): void {
-  const usual = join(dir, logFile);
-  const linked = linkedPlace(usual);
+export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void {
+  const defaultPath = join(dir, logFile);
+  const linked = readLinkTarget(defaultPath);
   const wanted = walDir === undefined ? linked : join(resolve(walDir), logFile);
   if (wanted === undefined) return;
-  if (linked === undefined && existsSync(usual) && hasData) throw misplaced(dirname(usual), dirname(wanted));
+  if (linked === undefined && existsSync(defaultPath) && hasData)
+    throw misplaced(dirname(defaultPath), dirname(wanted));
   if (linked !== undefined && linked !== wanted && existsSync(linked))
     throw misplaced(dirname(linked), dirname(wanted));
   if (hasData && !existsSync(wanted)) {
@@ -39,7 +40,7 @@ export function placeLog({ dir, walDir, hasData }: LogPlace): void {
   }
   if (linked === wanted) return createDirectory(dirname(wanted));
   // Remove a dangling symlink, or the empty log left by an interrupted start.
-  if (linked !== undefined || existsSync(usual)) removeUnusedLog(dir, linked);
+  if (linked !== undefined || existsSync(defaultPath)) removeUnusedLog(dir, linked);
   linkLog(dir, dirname(wanted));
 }
 
@@ -58,8 +59,8 @@ export function linkLog(dir: string, walDir: string): void {
 }
 
 /** Returns the target of the symlink, or undefined if the path is not a symlink. */
-function linkedPlace(usual: string): string | undefined {
-  return isLink(usual) ? resolve(dirname(usual), readlinkSync(usual)) : undefined;
+function readLinkTarget(defaultPath: string): string | undefined {
+  return isLink(defaultPath) ? resolve(dirname(defaultPath), readlinkSync(defaultPath)) : undefined;
 }
 
 function misplaced(is: string, wanted: string): StorageRefused {

@@ -25,26 +25,26 @@
  *   may be needed.
  * - A rejected proposal was definitely not appended, so the driver may retry it.
  * - A follower that is notified that the leader's process is down does not wait for its election timeout.
- * - A member whose disk is nearly full accepts no entries while the others form a quorum without it (raft/space.ts).
+ * - A member whose disk is nearly full accepts no entries while the others form a quorum without it (raft/disk-space.ts).
  */
 import { InvariantError } from "../../base/invariant.js";
+import { isPaused, onDiskSpace, quorumSpace, spaceRefusal, votersWithSpace } from "./disk-space.js";
 import { campaign, checkQuorum, forgetLeader, onElectionTimeout } from "./election.js";
-import { flushRemoval, flushTransfer, mostCaughtUp, onTransfer, tickTransfer } from "./handover.js";
 import { checkPeers, checkRestored, EventTrace, StepCheck } from "./invariants.js";
+import { flushRemoval, flushTransfer, mostCaughtUp, onTransfer, tickTransfer } from "./leadership-transfer.js";
 import type { IndexRange } from "./log.js";
 import { isChangePending, onMessage, onPropose, onProposeChange } from "./messages.js";
 import type { ProgressState } from "./progress.js";
-import { flushReads, onRead, sendHeartbeats, tickReads } from "./reads.js";
+import { flushReads, onRead, sendHeartbeats, tickReads } from "./read-index.js";
 import {
   advanceCommit,
-  askForSnapshots,
   compact,
   onPeerUnreachable,
   onSnapshotReceived,
   onSnapshotSent,
+  requestSnapshots,
   sendAppends,
 } from "./replication.js";
-import { isPaused, onDiskSpace, quorumSpace, spaceRefusal, votersWithSpace } from "./space.js";
 import { RaftState } from "./state.js";
 import type {
   Append,
@@ -178,9 +178,9 @@ export class RaftCore {
   peer(id: MemberId): PeerStatus | undefined {
     const peer = this.role === "leader" ? this.#state.peers.get(id) : undefined;
     if (peer === undefined) return undefined;
-    const { state, match, next, active, heardAtTick, disk } = peer;
+    const { state, match, next, active, lastResponseTick, disk } = peer;
     const diskLow = disk === "low" || disk === "paused";
-    return { state, match, next, active, lastActiveTicks: this.#state.tickCount - heardAtTick, diskLow };
+    return { state, match, next, active, lastActiveTicks: this.#state.tickCount - lastResponseTick, diskLow };
   }
   /** Whether a membership change would be rejected because an earlier change, or the leader's no-op entry, is not applied yet. */
   get changePending(): boolean {
@@ -284,7 +284,7 @@ export class RaftCore {
     const state = this.#state;
     if (state.role === "leader") {
       sendAppends(state);
-      askForSnapshots(state);
+      requestSnapshots(state);
       checkPeers(state);
       flushTransfer(state);
       flushRemoval(state);
@@ -308,7 +308,7 @@ export class RaftCore {
    * Sole voter only: returns the next entries after `index` that will be committed as soon as the writes in flight are durable. The driver
    * can apply them right after those writes, so that the results are ready when the core emits the `apply` effect.
    */
-  decidedAfter(index: number): readonly Entry[] {
+  committedOnceDurable(index: number): readonly Entry[] {
     const { role, isAlone, log, config } = this.#state;
     return role === "leader" && isAlone && log.lastChange <= log.commit ? log.beingWritten(index, config.limits) : [];
   }

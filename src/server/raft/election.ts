@@ -10,24 +10,24 @@ type VoteReply = Extract<Message, { kind: "preVoteReply" | "voteReply" }>;
 
 /** Starts an election, unless this member is the leader or is not eligible. */
 export function campaign(state: RaftState): void {
-  if (state.role === "leader" || !mayStand(state)) return;
-  if (state.config.preVote) askForPreVotes(state);
-  else askForVotes(state, { forced: false });
+  if (state.role === "leader" || !canCampaign(state)) return;
+  if (state.config.preVote) requestPreVotes(state);
+  else requestVotes(state, { forced: false });
 }
 
 /** Starts an election for a leadership transfer. Skips PreVote, and voters respond even if they have a live leader. */
-export function standNow(state: RaftState): void {
-  askForVotes(state, { forced: true });
+export function campaignForTransfer(state: RaftState): void {
+  requestVotes(state, { forced: true });
 }
 
 /** Campaigns if this member is eligible. Otherwise only forgets the current leader. */
 export function onElectionTimeout(state: RaftState): void {
-  if (mayStand(state)) campaign(state);
+  if (canCampaign(state)) campaign(state);
   else becomeFollower(state, state.term, undefined);
 }
 
 /** Learners and removed members cannot campaign, nor can a member that is installing a snapshot. */
-export function mayStand(state: RaftState): boolean {
+export function canCampaign(state: RaftState): boolean {
   return state.isVoter && !state.log.installing;
 }
 
@@ -111,7 +111,7 @@ function isAwaited(state: RaftState, reply: VoteReply): boolean {
 function decide(state: RaftState): void {
   switch (tally(state.membership.voters, state.votes)) {
     case "won":
-      if (state.role === "preCandidate") askForVotes(state, { forced: false });
+      if (state.role === "preCandidate") requestVotes(state, { forced: false });
       else becomeLeader(state);
       return;
     case "lost":
@@ -121,7 +121,7 @@ function decide(state: RaftState): void {
   }
 }
 
-function askForPreVotes(state: RaftState): void {
+function requestPreVotes(state: RaftState): void {
   becomePreCandidate(state);
   const { id: from, term, log } = state;
   const { lastIndex, lastTerm } = log;
@@ -139,7 +139,7 @@ function askForPreVotes(state: RaftState): void {
  * entries in a crash and campaign again in the same term. A delayed vote for its earlier, longer log could then elect it with the shorter
  * log.
  */
-function askForVotes(state: RaftState, { forced }: { readonly forced: boolean }): void {
+function requestVotes(state: RaftState, { forced }: { readonly forced: boolean }): void {
   becomeCandidate(state);
   const { id: from, term, log } = state;
   const { lastIndex, lastTerm } = log;

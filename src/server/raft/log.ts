@@ -143,7 +143,7 @@ export class RaftLog {
   }
 
   /** Returns the last index <= `position.index` whose term is <= `position.term`, like etcd's findConflictByTerm. Thesis 3.3. */
-  lastNotNewer(position: { readonly index: number; readonly term: number }): number {
+  findConflictByTerm(position: { readonly index: number; readonly term: number }): number {
     let index = Math.min(position.index, this.lastIndex);
     while (index >= this.#firstIndex - 1) {
       if ((this.term(index) ?? 0) <= position.term) return index;
@@ -161,7 +161,7 @@ export class RaftLog {
   }
 
   /** Returns the prefix of `entries` that this log already contains. Returns the same array if it contains all of them. */
-  held(entries: readonly Entry[]): readonly Entry[] {
+  matchingPrefix(entries: readonly Entry[]): readonly Entry[] {
     const count = this.#heldCount(entries);
     return count === entries.length ? entries : entries.slice(0, count);
   }

@@ -2,36 +2,37 @@
  * Inputs of the Raft core: peer messages, whose term is checked here before any handler runs, and proposals, which a leader appends and a
  * follower forwards.
  */
+
+import { spaceRefusal } from "./disk-space.js";
 import { denyPreVote, isSticky, onVoteReply, onVoteRequest } from "./election.js";
-import { onTimeoutNow } from "./handover.js";
+import { onTimeoutNow } from "./leadership-transfer.js";
 import { encodeChange, nextMembership } from "./membership.js";
-import { onReadForward, onReadReply } from "./reads.js";
-import { answerStaleLeader, onAppend, onAppendReply, onHeartbeat, onHeartbeatReply } from "./replication.js";
+import { onReadForward, onReadReply } from "./read-index.js";
+import { onAppend, onAppendReply, onHeartbeat, onHeartbeatReply, replyToStaleLeader } from "./replication.js";
 import { becomeFollower } from "./roles.js";
-import { spaceRefusal } from "./space.js";
 import type { RaftState } from "./state.js";
 import type { EntryKind, MembershipChange, Message, RaftEvent, RejectReason } from "./types.js";
 
 export function onMessage(state: RaftState, message: Message): void {
   if (message.to !== state.id) return;
   if (message.term < state.term) {
-    answerOlderTerm(state, message);
+    handleOlderTerm(state, message);
     return;
   }
-  if (message.term > state.term && (isStrangersAnswer(state, message) || !enterNewerTerm(state, message))) return;
+  if (message.term > state.term && (isReplyFromNonMember(state, message) || !enterNewerTerm(state, message))) return;
   handle(state, message);
 }
 
 /** Ignores a message from an older term, unless its sender needs a reply to make progress: a stale leader or pre-candidate. */
-function answerOlderTerm(state: RaftState, message: Message): void {
-  if (message.kind === "append" || message.kind === "heartbeat") answerStaleLeader(state, message.from);
+function handleOlderTerm(state: RaftState, message: Message): void {
+  if (message.kind === "append" || message.kind === "heartbeat") replyToStaleLeader(state, message.from);
   else if (message.kind === "preVote") {
     denyPreVote(state, message.from);
   }
 }
 
 /** A removed member may still reply to earlier messages. Its higher term must not make the leader step down. */
-function isStrangersAnswer(state: RaftState, { kind, from }: Message): boolean {
+function isReplyFromNonMember(state: RaftState, { kind, from }: Message): boolean {
   return state.role === "leader" && (kind === "appendReply" || kind === "heartbeatReply") && !state.peers.has(from);
 }
 
@@ -113,7 +114,7 @@ type ProposeRejected = Extract<Message, { kind: "proposeRejected" }>;
 export function onPropose(state: RaftState, requestId: number, data: Uint8Array): void {
   state.proposedAtTick = state.tickCount;
   if (state.role === "leader") {
-    const reason = spaceRefusal(state, data) ?? pressure(state, data.length);
+    const reason = spaceRefusal(state, data) ?? checkBackpressure(state, data.length);
     if (reason === undefined) append(state, "command", data);
     else state.outbox.reject(requestId, reason);
   } else if (state.leader === undefined) {
@@ -128,7 +129,7 @@ export function onPropose(state: RaftState, requestId: number, data: Uint8Array)
 
 /** Handles a local membership change. The replica has just run all other checks, in the same synchronous call. */
 export function onProposeChange(state: RaftState, { requestId, change, data }: ProposeChange): void {
-  const reason = changeRefusal(state, change) ?? pressure(state, data.length);
+  const reason = changeRefusal(state, change) ?? checkBackpressure(state, data.length);
   if (reason === undefined) append(state, "change", encodeChange(change, data));
   else state.outbox.reject(requestId, reason);
 }
@@ -158,7 +159,7 @@ function onProposeForward(state: RaftState, message: ProposeForward): void {
   if (state.role !== "leader" || !isNew(state, message)) return;
   const { from: to, boot, sequence, requestId, data } = message;
   state.forwarded.set(to, { boot, sequence });
-  const reason = spaceRefusal(state, data) ?? pressure(state, data.length);
+  const reason = spaceRefusal(state, data) ?? checkBackpressure(state, data.length);
   if (reason === undefined) append(state, "command", data);
   else state.outbox.send({ kind: "proposeRejected", from: state.id, to, term: state.term, boot, requestId, reason });
 }
@@ -181,7 +182,7 @@ function append(state: RaftState, kind: EntryKind, data: Uint8Array): void {
  * Backpressure: returns the reason to reject a proposal if the leader is not committing or applying fast enough. When nothing is
  * uncommitted, one proposal may exceed the limit on uncommitted bytes.
  */
-function pressure(state: RaftState, bytes: number): RejectReason | undefined {
+function checkBackpressure(state: RaftState, bytes: number): RejectReason | undefined {
   if (state.handingOver) return "transferring";
   const { log } = state;
   const { limits } = state.config;

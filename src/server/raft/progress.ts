@@ -81,13 +81,13 @@ export class Progress {
   /** Set when a lagging peer replies to a heartbeat. The leader then sends an append, which reveals any lost entries. */
   nudged = false;
   /** Highest commit index sent to the peer. */
-  toldCommit = 0;
+  sentCommit = 0;
   /** Highest read round that the peer acknowledged. */
   readRound = 0;
   /** The leader's tick count at the peer's last response. */
-  heardAtTick = 0;
+  lastResponseTick = 0;
   /** While a removal is pending: the first heartbeat round that carried its commit to the peer. */
-  toldRound: number | undefined;
+  removalSentRound: number | undefined;
   /** Disk state from the peer's last heartbeat reply. A `paused` peer is sent only heartbeats. */
   disk: "unknown" | "enough" | "low" | "paused" = "unknown";
   /** Whether the peer needed a snapshot and has not returned to `replicate` since. */
@@ -117,7 +117,7 @@ export class Progress {
   }
 
   /** Handles a heartbeat reply. `lastIndex` is the leader's last index. */
-  echoed(lastIndex: number): void {
+  heartbeatAcked(lastIndex: number): void {
     if (!this.repairDue) return;
     this.repairDue = false;
     this.probing = false;
@@ -125,9 +125,9 @@ export class Progress {
   }
 
   /** Records a response from the peer at the leader's tick count `tick`. */
-  heard(tick: number): void {
+  markActive(tick: number): void {
     this.active = true;
-    this.heardAtTick = tick;
+    this.lastResponseTick = tick;
   }
 
   /** Whether the driver should be asked to send a snapshot. */
@@ -202,7 +202,7 @@ export class Progress {
   /** Enters the `probe` state, starting at `next`. */
   probe(next: number): void {
     this.#enter("probe", next);
-    this.toldCommit = Math.min(this.toldCommit, this.match);
+    this.sentCommit = Math.min(this.sentCommit, this.match);
   }
 
   #enter(state: ProgressState, next: number): void {

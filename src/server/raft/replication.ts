@@ -3,12 +3,12 @@
  * entries. Thesis 3.5, 3.6.
  */
 import { invariant } from "../../base/invariant.js";
+import { acceptsEntries, learnQuorumSpace, spendSpace } from "./disk-space.js";
 import { noEntries } from "./log.js";
 import { isMember, membershipAfter, quorumReached } from "./membership.js";
 import type { Progress } from "./progress.js";
-import { confirmReads, sendHeartbeats } from "./reads.js";
+import { confirmReads, sendHeartbeats } from "./read-index.js";
 import { becomeFollower } from "./roles.js";
-import { learnQuorumSpace, spendSpace, takesEntries } from "./space.js";
 import type { RaftState } from "./state.js";
 import type { MemberId, Membership, Message, RaftEvent } from "./types.js";
 
@@ -21,33 +21,33 @@ type SnapshotReceived = Extract<RaftEvent, { kind: "snapshotReceived" }>;
 /** Approximate memory use of an entry, excluding its payload. */
 const ENTRY_OVERHEAD_BYTES = 256;
 
-export function onAppendReply(state: RaftState, answer: AppendReply): void {
-  const peer = state.peers.get(answer.from);
+export function onAppendReply(state: RaftState, response: AppendReply): void {
+  const peer = state.peers.get(response.from);
   if (state.role !== "leader" || peer === undefined) return;
-  peer.heard(state.tickCount);
-  if (answer.rejected) {
-    const retry = state.log.lastNotNewer({ index: answer.hintIndex, term: answer.hintTerm });
-    peer.rejected(answer.index, retry, state.log.firstIndex);
+  peer.markActive(state.tickCount);
+  if (response.rejected) {
+    const retry = state.log.findConflictByTerm({ index: response.hintIndex, term: response.hintTerm });
+    peer.rejected(response.index, retry, state.log.firstIndex);
     return;
   }
-  invariant(answer.index <= state.log.lastIndex, "a peer acknowledged an index beyond the leader's log", {
-    peer: answer.from,
-    index: answer.index,
+  invariant(response.index <= state.log.lastIndex, "a peer acknowledged an index beyond the leader's log", {
+    peer: response.from,
+    index: response.index,
     lastIndex: state.log.lastIndex,
   });
-  peer.accepted(answer.index, state.log.firstIndex);
+  peer.accepted(response.index, state.log.firstIndex);
   advanceCommit(state);
 }
 
-export function onHeartbeatReply(state: RaftState, answer: HeartbeatReply): void {
-  const peer = state.peers.get(answer.from);
+export function onHeartbeatReply(state: RaftState, response: HeartbeatReply): void {
+  const peer = state.peers.get(response.from);
   if (state.role !== "leader" || peer === undefined) return;
-  peer.heard(state.tickCount);
+  peer.markActive(state.tickCount);
   // Appends that were in flight when the peer paused are lost.
-  if (answer.disk === "paused" && peer.state === "replicate") peer.probe(peer.match + 1);
-  peer.disk = answer.disk ?? "enough";
-  peer.echoed(state.log.lastIndex);
-  peer.readRound = Math.max(peer.readRound, answer.readRound);
+  if (response.disk === "paused" && peer.state === "replicate") peer.probe(peer.match + 1);
+  peer.disk = response.disk ?? "enough";
+  peer.heartbeatAcked(state.log.lastIndex);
+  peer.readRound = Math.max(peer.readRound, response.readRound);
   confirmReads(state);
 }
 
@@ -91,12 +91,12 @@ function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
   }
   while (peer.open && peer.next <= log.lastIndex) sendAppend(state, id, peer);
   if (peer.nudged) sendAppend(state, id, peer);
-  else if (peer.open && isCommitNews(state, peer)) sendCommitNews(state, id, peer);
+  else if (peer.open && needsCommitUpdate(state, peer)) sendCommitUpdate(state, id, peer);
 }
 
 /** Whether the peer can commit more than it was last sent. Its clients should not have to wait for the next heartbeat. */
-function isCommitNews(state: RaftState, peer: Progress): boolean {
-  return Math.min(state.log.commit, peer.next - 1) > peer.toldCommit;
+function needsCommitUpdate(state: RaftState, peer: Progress): boolean {
+  return Math.min(state.log.commit, peer.next - 1) > peer.sentCommit;
 }
 
 function sendAppend(state: RaftState, to: MemberId, peer: Progress): void {
@@ -107,7 +107,7 @@ function sendAppend(state: RaftState, to: MemberId, peer: Progress): void {
  * Sends the commit index in an append that needs no ack. The peer has already acknowledged the entries, and these acks would be half of all
  * messages for a put.
  */
-function sendCommitNews(state: RaftState, to: MemberId, peer: Progress): void {
+function sendCommitUpdate(state: RaftState, to: MemberId, peer: Progress): void {
   state.outbox.send({ ...nextAppend(state, to, peer), quiet: true });
 }
 
@@ -122,7 +122,7 @@ export function nextAppend(state: RaftState, to: MemberId, peer: Progress): Appe
     peer.open && range.from <= range.to ? log.slice(range, state.config.limits.messageBytesMax) : noEntries;
   const last = previousIndex + entries.length;
   const commit = log.commit;
-  peer.toldCommit = Math.max(peer.toldCommit, Math.min(commit, last));
+  peer.sentCommit = Math.max(peer.sentCommit, Math.min(commit, last));
   peer.sent(last, log.bytesBetween(previousIndex, last));
   return { kind: "append", from, to, term, previousIndex, previousTerm, entries, commit };
 }
@@ -144,7 +144,7 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
     // The append starts below our commit index. Acknowledge the commit index, through which our log matches the leader's.
     accept(log.commit);
   } else if (log.term(previousIndex) === previousTerm && isConfigured(state)) {
-    const taken = lagsTooFar(state) || !takesEntries(state) ? log.held(entries) : entries;
+    const taken = lagsTooFar(state) || !acceptsEntries(state) ? log.matchingPrefix(entries) : entries;
     log.merge(taken);
     spendSpace(state, taken);
     const last = previousIndex + taken.length;
@@ -165,7 +165,7 @@ export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
   learnQuorumSpace(state, heartbeat.space);
   const { from: to, readRound } = heartbeat;
   const plain: HeartbeatReply = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
-  const disk = takesEntries(state) ? "low" : "paused";
+  const disk = acceptsEntries(state) ? "low" : "paused";
   const echo: HeartbeatReply = state.reserveBytes === undefined ? plain : { ...plain, disk };
   // A removed leader stops once a majority has acknowledged its removal, so that commit must be durable before we reply.
   if (state.changeUnsaved) state.outbox.promise(echo);
@@ -176,7 +176,7 @@ export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
  * Replies to a leader from an older term. Members that still follow that leader ignore our vote requests, so this reply is its only way to
  * learn about the new term.
  */
-export function answerStaleLeader(state: RaftState, to: MemberId): void {
+export function replyToStaleLeader(state: RaftState, to: MemberId): void {
   acceptThrough(state, to, 0);
 }
 
@@ -222,7 +222,7 @@ function reply(
 ): void {
   const { index, rejectedTerm } = result;
   const rejected = rejectedTerm !== undefined;
-  const hintIndex = rejected ? state.log.lastNotNewer({ index, term: rejectedTerm }) : 0;
+  const hintIndex = rejected ? state.log.findConflictByTerm({ index, term: rejectedTerm }) : 0;
   const hintTerm = rejected ? (state.log.term(hintIndex) ?? 0) : 0;
   state.outbox.promise({
     kind: "appendReply",
@@ -297,7 +297,7 @@ function removePeers(state: RaftState): boolean {
 /** Broadcasts the commit of the removal at `index` and starts tracking which voters have persisted it. */
 function announceRemoval(state: RaftState, index: number): void {
   state.removal = { index, elapsedTicks: 0 };
-  for (const peer of state.peers.values()) peer.toldRound = undefined;
+  for (const peer of state.peers.values()) peer.removalSentRound = undefined;
   sendHeartbeats(state);
 }
 
@@ -307,7 +307,7 @@ export function onSnapshotSent(state: RaftState, id: MemberId, ok: boolean): voi
 }
 
 /** Asks the driver, once per peer, to send the snapshots that are needed. Skips inactive and paused peers. */
-export function askForSnapshots(state: RaftState): void {
+export function requestSnapshots(state: RaftState): void {
   for (const [id, peer] of state.peers) {
     if (!peer.needsSnapshot || !peer.active || peer.disk === "paused") continue;
     peer.sending = true;
@@ -318,7 +318,7 @@ export function askForSnapshots(state: RaftState): void {
 /** Handles a snapshot from the leader of `term`. It is installed only if its last entry is neither committed here nor in our log. */
 export function onSnapshotReceived(state: RaftState, { from, term, snapshot }: SnapshotReceived): void {
   if (term < state.term) {
-    answerStaleLeader(state, from);
+    replyToStaleLeader(state, from);
     return;
   }
   if (term > state.term) becomeFollower(state, term, from);

@@ -1,6 +1,6 @@
 /** Transitions between the four roles: follower, pre-candidate, candidate and leader. Thesis 3.4, figure 3.3. */
 import { invariant } from "../../base/invariant.js";
-import { abandonReads } from "./reads.js";
+import { abandonReads } from "./read-index.js";
 import type { RaftState } from "./state.js";
 import type { MemberId, Role } from "./types.js";
 

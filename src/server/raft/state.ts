@@ -2,7 +2,7 @@
 import { RaftLog } from "./log.js";
 import { isMember, membershipAfter } from "./membership.js";
 import { Progress } from "./progress.js";
-import { ReadQueue } from "./reads.js";
+import { ReadQueue } from "./read-index.js";
 import type {
   ConfirmedRead,
   MemberId,
@@ -173,7 +173,7 @@ export class RaftState {
 
   newPeer(): Progress {
     const peer = new Progress(this.log.lastIndex + 1, this.config.limits);
-    peer.heardAtTick = this.tickCount;
+    peer.lastResponseTick = this.tickCount;
     return peer;
   }
 }

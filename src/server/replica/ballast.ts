@@ -81,7 +81,7 @@ export function lacksBallast(dir: string, space: DiskSpace): boolean {
 }
 
 /** Writes the ballast. If a write fails, removes the file and rejects with the system error. */
-export async function layBallast(dir: string, space: DiskSpace, signal: AbortSignal): Promise<void> {
+export async function writeBallast(dir: string, space: DiskSpace, signal: AbortSignal): Promise<void> {
   // Use random data, because some file systems do not allocate space for zeros.
   const noise = randomFillSync(Buffer.allocUnsafe(stepBytes));
   const file = await open(join(dir, ballastFile), "w", fileMode);

@@ -3,7 +3,7 @@
  * state cannot recover earlier timestamps once it has discarded them. So the clock is suspect until it catches up again or has stayed on
  * its new time for a while.
  */
-import { driftSecondsMax } from "../state/times.js";
+import { driftSecondsMax } from "../state/timestamp-recorder.js";
 
 /** After this long, a backward jump is accepted as a correction. */
 const probationMs = 5 * 60_000;

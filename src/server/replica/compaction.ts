@@ -32,7 +32,7 @@ export interface AutoCompactorOptions {
 }
 
 /** Minimum retention for which samples are persisted. A shorter period can simply start over after a restart. */
-const rememberedRetentionMsMin = 10 * 60_000;
+const persistedRetentionMsMin = 10 * 60_000;
 
 /** Proposes automatic compactions while this member is the leader. */
 export class AutoCompactor {
@@ -43,7 +43,7 @@ export class AutoCompactor {
   constructor(options: AutoCompactorOptions) {
     this.options = options;
     const { rule, clock, state, revisionHistory } = options;
-    const remembers = rule.kind === "periodic" && rule.retentionMs >= rememberedRetentionMsMin;
+    const remembers = rule.kind === "periodic" && rule.retentionMs >= persistedRetentionMsMin;
     this.history = remembers ? revisionHistory : undefined;
     const nowMs = clock.monotonicMs();
     this.schedule = createAutoCompaction(rule, nowMs, this.history?.read(clock, state.revision()));
@@ -148,17 +148,17 @@ class PeriodicCompaction implements AutoCompaction {
 class RevisionCompaction implements AutoCompaction {
   readonly samples = [];
   private readonly retentionRevisions: number;
-  private lastLookMs: number;
+  private lastCheckMs: number;
   private lastRevision = 0;
 
   constructor(retentionRevisions: number, startedMs: number) {
     this.retentionRevisions = retentionRevisions;
-    this.lastLookMs = startedMs;
+    this.lastCheckMs = startedMs;
   }
 
   due(nowMs: number, revision: number): number | undefined {
-    if (nowMs - this.lastLookMs < revisionIntervalMs) return undefined;
-    this.lastLookMs = nowMs;
+    if (nowMs - this.lastCheckMs < revisionIntervalMs) return undefined;
+    this.lastCheckMs = nowMs;
     const target = revision - this.retentionRevisions;
     return target > 0 && target !== this.lastRevision ? target : undefined;
   }
@@ -207,8 +207,8 @@ export class RevisionHistoryFile implements RevisionHistory {
   write(clock: Clocks, samples: readonly RevisionSample[]): void {
     const sinceMs = clock.wallMs() - clock.monotonicMs();
     const step = Math.ceil(samples.length / samplesMax);
-    const kept = samples.filter((_, at) => at % step === 0 || at === samples.length - 1);
-    const text = JSON.stringify(kept.map(({ atMs, revision }) => [Math.round(atMs + sinceMs), revision]));
+    const thinned = samples.filter((_, at) => at % step === 0 || at === samples.length - 1);
+    const text = JSON.stringify(thinned.map(({ atMs, revision }) => [Math.round(atMs + sinceMs), revision]));
     this.writing = this.writing.then(() => this.save(text));
   }
 
@@ -263,7 +263,7 @@ const pinnedBytesFactor = 4;
  */
 export class LogCompactor {
   private readonly options: LogCompactorOptions;
-  private underWay = false;
+  private inFlight = false;
 
   constructor(options: LogCompactorOptions) {
     this.options = options;
@@ -271,12 +271,12 @@ export class LogCompactor {
 
   /** Called after each applied batch. */
   applied(): void {
-    if (this.underWay || this.target() === undefined) return;
-    this.underWay = true;
+    if (this.inFlight || this.target() === undefined) return;
+    this.inFlight = true;
     const { state, clock, observer } = this.options;
     const startedMs = clock.monotonicMs();
     state.makeDurable((durableIndex) => {
-      this.underWay = false;
+      this.inFlight = false;
       observer?.madeDurable(clock.monotonicMs() - startedMs);
       const index = Math.min(this.target() ?? 0, durableIndex);
       if (index >= this.options.core.firstIndex) this.options.step({ kind: "compact", index });

@@ -16,8 +16,8 @@ import type { LogRunner, StateRunner, TimedCheck, WorkObserver } from "../worker
 import type { Peers } from "./types.js";
 
 const intervalMs = 5000;
-const askTimeoutMs = 2000;
-const marksQuestion: Question = { kind: { $case: "stateMarks", value: {} } };
+const marksTimeoutMs = 2000;
+const marksRequest: Question = { kind: { $case: "stateMarks", value: {} } };
 
 interface DivergenceOptions extends HashCheckOptions {
   readonly state: Pick<StateReader, "stateMarks" | "alarms" | "members" | "compactRevision">;
@@ -32,11 +32,11 @@ type Groups = ReadonlyMap<number, readonly MemberId[]>;
  * Checks on the leader that members at the same applied index have the same state. Compares rolling hashes of the applied changes and, if
  * configured, hashes of the stored data. Raises the CORRUPT alarm for members that differ.
  */
-export class DivergenceWatch {
+export class DivergenceChecker {
   private readonly options: DivergenceOptions;
   private lastCheckMs = 0;
   private lastIndex = 0;
-  private underWay = false;
+  private inFlight = false;
   private readonly hashes: HashChecks;
   private closed = false;
 
@@ -63,31 +63,31 @@ export class DivergenceWatch {
 
   /** Compares the rolling hashes every few seconds, if a new mark was recorded. */
   private tickMarks(nowMs: number): void {
-    if (this.underWay || nowMs - this.lastCheckMs < intervalMs) return;
+    if (this.inFlight || nowMs - this.lastCheckMs < intervalMs) return;
     this.lastCheckMs = nowMs;
     const newest = this.options.state.stateMarks().at(-1)?.index ?? 0;
     if (newest === this.lastIndex) return;
-    this.underWay = true;
+    this.inFlight = true;
     void this.checkMarks(newest);
   }
 
   private async checkMarks(newest: number): Promise<void> {
     const { state, memberId } = this.options;
-    const answers = await Promise.all(
-      otherMembers(this.options).map(async (id) => ({ id, marks: await this.marksOf(id) })),
+    const responses = await Promise.all(
+      otherMembers(this.options).map(async (id) => ({ id, marks: await this.fetchMarks(id) })),
     );
-    this.underWay = false;
+    this.inFlight = false;
     if (this.closed) return;
     // If a member did not respond, repeat the check in the next round.
-    if (answers.every(({ marks }) => marks !== undefined)) this.lastIndex = newest;
-    const known = answers.filter((answer): answer is MemberMarks => answer.marks !== undefined);
+    if (responses.every(({ marks }) => marks !== undefined)) this.lastIndex = newest;
+    const known = responses.filter((reply): reply is MemberMarks => reply.marks !== undefined);
     const members = [{ id: memberId, marks: state.stateMarks() }, ...known];
     this.compare({ members, problem: "detected a state hash mismatch between members" });
   }
 
-  private async marksOf(id: MemberId): Promise<readonly StateMark[] | undefined> {
+  private async fetchMarks(id: MemberId): Promise<readonly StateMark[] | undefined> {
     try {
-      const { kind } = await this.options.peers.ask(id, marksQuestion, { timeoutMs: askTimeoutMs });
+      const { kind } = await this.options.peers.ask(id, marksRequest, { timeoutMs: marksTimeoutMs });
       if (kind?.$case !== "stateMarks") return undefined;
       return kind.value.marks.map(({ index, hash }) => ({ index: Number(index), hash }));
     } catch (error) {
@@ -99,7 +99,7 @@ export class DivergenceWatch {
   private compare({ members, problem }: Comparison): void {
     if (this.closed) return;
     const active = this.options.state.alarms();
-    for (const difference of differing(members)) {
+    for (const difference of findDivergent(members)) {
       const raised = active.some(({ memberId, type }) => memberId === difference.id && type === "CORRUPT");
       if (!raised) this.raise(difference, problem);
     }
@@ -109,7 +109,7 @@ export class DivergenceWatch {
     const { logger, proposeAsLeader } = this.options;
     const hashes = [...groups].flatMap(([hash, ids]) => ids.map((id) => `${id.toString(16)}: ${hash.toString(16)}`));
     const unknown = " but cannot identify the corrupted members, so intentionally set the memberID as 0";
-    logger.error(memberId === nobodyKnown ? problem + unknown : problem, { "member-id": memberId, index, hashes });
+    logger.error(memberId === unknownMember ? problem + unknown : problem, { "member-id": memberId, index, hashes });
     const value = { action: Action.ACTIVATE, memberID: memberId, alarm: AlarmType.CORRUPT };
     proposeAsLeader({ $case: "alarm", value }).catch((error: unknown) => {
       logger.warn("failed to raise an alarm", { error });
@@ -124,7 +124,7 @@ interface MemberMarks {
 }
 
 /** As in etcd, an alarm is raised for member 0 if the corrupted member cannot be identified. */
-const nobodyKnown = 0n;
+const unknownMember = 0n;
 
 interface Difference {
   readonly id: MemberId;
@@ -136,13 +136,13 @@ interface Difference {
  * Returns the members whose hash differs from the majority's at some index. Returns member 0 if hashes differ but no index with a mismatch
  * has a majority.
  */
-export function differing(members: readonly MemberMarks[]): readonly Difference[] {
+export function findDivergent(members: readonly MemberMarks[]): readonly Difference[] {
   const blamed = new Map<MemberId, Difference>();
   let undecided: Difference | undefined;
   for (const [index, groups] of groupsByIndex(members)) {
     if (groups.size < 2) continue;
-    const minority = minorityOf(groups);
-    if (minority === undefined) undecided = { id: nobodyKnown, index, groups };
+    const minority = findMinority(groups);
+    if (minority === undefined) undecided = { id: unknownMember, index, groups };
     else for (const id of minority) blamed.set(id, { id, index, groups });
   }
   return blamed.size > 0 || undecided === undefined ? [...blamed.values()] : [undecided];
@@ -161,7 +161,7 @@ function groupsByIndex(members: readonly MemberMarks[]): ReadonlyMap<number, Gro
 }
 
 /** Returns undefined if no hash has a majority. */
-function minorityOf(groups: Groups): readonly MemberId[] | undefined {
+function findMinority(groups: Groups): readonly MemberId[] | undefined {
   const all = [...groups.values()].flat();
   const majority = [...groups.values()].find((ids) => ids.length * 2 > all.length);
   return majority === undefined ? undefined : all.filter((id) => !majority.includes(id));
@@ -293,8 +293,8 @@ class HashChecks {
 
   /** Returns the number of peers that could be compared. */
   private async checkAt(own: HashResult, problem: string): Promise<number> {
-    const answers = await this.peerHashes(own.hashRevision);
-    const comparable = answers.flatMap((peer) =>
+    const responses = await this.peerHashes(own.hashRevision);
+    const comparable = responses.flatMap((peer) =>
       "failure" in peer || peer.compactRevision !== own.compactRevision ? [] : [peer],
     );
     const marks = [{ id: this.options.memberId, hash: own.hash }, ...comparable].map(({ id, hash }) => {
@@ -305,13 +305,13 @@ class HashChecks {
   }
 
   private peerHashes(revision: number): Promise<readonly PeerHash[]> {
-    return Promise.all(otherMembers(this.options).map((id) => this.hashOf(id, revision)));
+    return Promise.all(otherMembers(this.options).map((id) => this.fetchHash(id, revision)));
   }
 
-  private async hashOf(id: MemberId, revision: number): Promise<PeerHash> {
-    const question: Question = { kind: { $case: "hashKv", value: { revision: BigInt(revision) } } };
+  private async fetchHash(id: MemberId, revision: number): Promise<PeerHash> {
+    const request: Question = { kind: { $case: "hashKv", value: { revision: BigInt(revision) } } };
     try {
-      const { kind } = await this.options.peers.ask(id, question, { timeoutMs: hashTimeoutMs });
+      const { kind } = await this.options.peers.ask(id, request, { timeoutMs: hashTimeoutMs });
       if (kind?.$case === "failure") return { id, failure: kind.value.message };
       if (kind?.$case !== "hashKv") return { id, failure: "unexpected response" };
       return { id, hash: kind.value.hash, compactRevision: Number(kind.value.compactRevision) };
@@ -336,11 +336,11 @@ function initialFailure(failure: string): string {
 }
 
 /** Number of compaction hashes to retain, the same as in etcd. */
-const keptMax = 10;
+const cachedHashesMax = 10;
 /** A larger state is not hashed at compactions, because a full scan takes about 4 s of CPU per GB. This is etcd's default quota. */
 const hashedStateBytesMax = 2 * 1024 ** 3;
 
-type Answer = (hash: HashResult | undefined) => void;
+type HashCallback = (hash: HashResult | undefined) => void;
 
 /**
  * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
@@ -349,10 +349,10 @@ type Answer = (hash: HashResult | undefined) => void;
  */
 export class CompactionHashes {
   private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
-  private readonly kept = new Map<number, HashResult>();
+  private readonly cached = new Map<number, HashResult>();
   /** Compactions that have not been hashed yet, oldest first. */
   private readonly due: Compaction[] = [];
-  private readonly waiting: { readonly revision: number; readonly answer: Answer }[] = [];
+  private readonly waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
 
   constructor(state: Pick<StateRunner, "hashCompaction" | "reader">) {
     this.state = state;
@@ -380,19 +380,19 @@ export class CompactionHashes {
   }
 
   /** Calls back with the hash for the compaction at `revision` once it is computed, or with undefined if there is none. */
-  get(revision: number, answer: Answer): void {
-    if (this.due.some((compaction) => compaction.revision === revision)) this.waiting.push({ revision, answer });
-    else answer(this.kept.get(revision));
+  get(revision: number, reply: HashCallback): void {
+    if (this.due.some((compaction) => compaction.revision === revision)) this.waiting.push({ revision, reply });
+    else reply(this.cached.get(revision));
   }
 
   private keep({ revision }: Compaction, hash: HashResult | undefined): void {
-    if (hash !== undefined) this.kept.set(revision, hash);
-    const [oldest] = this.kept.keys();
-    if (oldest !== undefined && this.kept.size > keptMax) this.kept.delete(oldest);
-    const answered = this.waiting.filter((one) => one.revision === revision);
+    if (hash !== undefined) this.cached.set(revision, hash);
+    const [oldest] = this.cached.keys();
+    if (oldest !== undefined && this.cached.size > cachedHashesMax) this.cached.delete(oldest);
+    const matching = this.waiting.filter((one) => one.revision === revision);
     const others = this.waiting.filter((one) => one.revision !== revision);
     this.waiting.splice(0, this.waiting.length, ...others);
-    for (const { answer } of answered) answer(hash);
+    for (const { reply } of matching) reply(hash);
   }
 }
 

@@ -26,11 +26,11 @@ export interface LeadershipTransferOptions {
 /** Maximum wait for a transfer, in election timeouts. The core aborts after one, and learning of the new leader takes extra time. */
 const waitElections = 2;
 /** Poll interval for detecting that the target has exited, as happens when a whole cluster is stopped at once. */
-const lookAgainMs = 20;
+const targetPollMs = 20;
 
 interface WaitLimits {
   readonly endMs: number;
-  readonly lookMs?: number;
+  readonly pollMs?: number;
 }
 
 /** Transfers leadership to the voter that an operator chose (MoveLeader), or to the best voter before this member stops. */
@@ -52,7 +52,7 @@ export class LeadershipTransfer {
     const member = state.members().find(({ id }) => id === target);
     if (member === undefined || member.learner) throw new WireError(status.BadLeaderTransferee);
     if (core.leader === target) return;
-    if (this.isSpared(target)) throw new WireError(status.BadLeaderTransferee);
+    if (this.lacksDiskSpace(target)) throw new WireError(status.BadLeaderTransferee);
     this.options.step({ kind: "transfer", to: target });
     const endMs = clock.monotonicMs() + waitElections * electionMs;
     await orAborted(
@@ -66,7 +66,7 @@ export class LeadershipTransfer {
    * If this member is the leader, transfers leadership to the best voter, or to the next best if that one disconnects. Takes at most one
    * election timeout.
    */
-  async giveAway(): Promise<void> {
+  async transferToBestVoter(): Promise<void> {
     const { core, peers, clock, electionMs } = this.options;
     const endMs = clock.monotonicMs() + electionMs;
     while (core.role === "leader" && clock.monotonicMs() < endMs) {
@@ -74,7 +74,7 @@ export class LeadershipTransfer {
       if (target === undefined) return;
       this.options.step({ kind: "transfer", to: target });
       const isGone = (): boolean => peers.connectedSinceMs(target) === undefined;
-      await this.until(() => core.role !== "leader" || isGone(), { endMs, lookMs: lookAgainMs });
+      await this.until(() => core.role !== "leader" || isGone(), { endMs, pollMs: targetPollMs });
     }
   }
 
@@ -89,23 +89,23 @@ export class LeadershipTransfer {
   private bestTarget(): MemberId | undefined {
     const { core, memberId, peers } = this.options;
     const candidates = core.membership.voters
-      .filter((id) => id !== memberId && core.peer(id)?.state === "replicate" && !this.isSpared(id))
+      .filter((id) => id !== memberId && core.peer(id)?.state === "replicate" && !this.lacksDiskSpace(id))
       .map((id) => ({ id, sinceMs: peers.connectedSinceMs(id) }))
       .filter((candidate): candidate is { id: bigint; sinceMs: number } => candidate.sinceMs !== undefined);
     return candidates.toSorted((a, b) => a.sinceMs - b.sinceMs).at(0)?.id;
   }
 
   /** Whether the voter is low on disk space while a quorum is not. As the leader, it would transfer leadership again immediately. */
-  private isSpared(id: MemberId): boolean {
+  private lacksDiskSpace(id: MemberId): boolean {
     const { core } = this.options;
     return core.peer(id)?.diskLow === true && core.quorumSpace === "enough";
   }
 
-  /** Resolves when the condition holds or at `endMs`. Checks on every role change and every `lookMs`. */
-  private async until(condition: () => boolean, { endMs, lookMs = Infinity }: WaitLimits): Promise<void> {
+  /** Resolves when the condition holds or at `endMs`. Checks on every role change and every `pollMs`. */
+  private async until(condition: () => boolean, { endMs, pollMs = Infinity }: WaitLimits): Promise<void> {
     const { clock } = this.options;
     while (!condition() && clock.monotonicMs() < endMs) {
-      await this.change(Math.min(endMs - clock.monotonicMs(), lookMs));
+      await this.change(Math.min(endMs - clock.monotonicMs(), pollMs));
     }
   }
 
@@ -120,7 +120,7 @@ export class LeadershipTransfer {
   }
 }
 
-export interface HeartbeatPaceOptions {
+export interface HeartbeatMonitorOptions {
   readonly core: Pick<RaftCore, "role" | "membership">;
   readonly heartbeatMs: number;
   readonly logger: Logger;
@@ -131,12 +131,12 @@ export interface HeartbeatPaceOptions {
 const intervalsMax = 2;
 
 /** Logs etcd's warning when the leader sends heartbeats late, which can cause an election. */
-export class HeartbeatPace {
-  private readonly options: HeartbeatPaceOptions;
+export class HeartbeatMonitor {
+  private readonly options: HeartbeatMonitorOptions;
   /** The time of the last heartbeats. Undefined unless this member is a leader with peers. */
   private sentMs: number | undefined;
 
-  constructor(options: HeartbeatPaceOptions) {
+  constructor(options: HeartbeatMonitorOptions) {
     this.options = options;
   }
 
@@ -214,9 +214,9 @@ export class PeerDown {
     if (core.leader !== undefined || clock.monotonicMs() >= this.untilMs) return;
     // A new term means that an election is in progress, either ours or one that we voted in. Skip this attempt: campaigning now would void
     // those votes, or depose a new leader whose first message has not arrived yet.
-    const underWay = core.term !== this.lastTerm;
+    const electionInProgress = core.term !== this.lastTerm;
     this.lastTerm = core.term;
-    if (!underWay) step({ kind: "campaign" });
+    if (!electionInProgress) step({ kind: "campaign" });
     this.tryAfter(nextAfterMs + random.below(nextJitterMs + 1));
   }
 }
@@ -230,7 +230,7 @@ export interface SlowLeaderOptions {
 }
 
 /** Election timeouts without progress after which work counts as stalled. */
-const hangingElections = 2;
+const stalledElections = 2;
 
 /**
  * Transfers leadership when the leader's disk or store thread stalls. Heartbeats would continue, so no follower would campaign, while
@@ -242,7 +242,7 @@ export class SlowLeader {
   /** Ticks without apply progress while committed entries were waiting. */
   private applyTicks = 0;
   /** Ticks until the next attempt, so that writes can proceed if no follower can take over. */
-  private restTicks = 0;
+  private cooldownTicks = 0;
 
   constructor(options: SlowLeaderOptions) {
     this.options = options;
@@ -251,7 +251,7 @@ export class SlowLeader {
   /** Called on every Raft tick with the age of the oldest in-flight write in ticks, or 0 if there is none. */
   tick(writeTicks: number): void {
     this.countApplying();
-    this.restTicks = Math.max(0, this.restTicks - 1);
+    this.cooldownTicks = Math.max(0, this.cooldownTicks - 1);
     if (this.isLong(writeTicks)) this.handOver("a disk write is stalled", writeTicks);
     else if (this.isLong(this.applyTicks)) this.handOver("applying committed entries is stalled", this.applyTicks);
   }
@@ -265,19 +265,19 @@ export class SlowLeader {
   }
 
   private isLong(ticks: number): boolean {
-    return ticks >= this.hangingTicks;
+    return ticks >= this.stalledTicks;
   }
 
-  private get hangingTicks(): number {
+  private get stalledTicks(): number {
     const { heartbeatMs, electionMs } = this.options.limits;
-    return Math.ceil((hangingElections * electionMs) / heartbeatMs);
+    return Math.ceil((stalledElections * electionMs) / heartbeatMs);
   }
 
   private handOver(what: string, owedTicks: number): void {
     const { core, logger, transfer } = this.options;
     const { transferCandidate: to } = core;
-    if (this.restTicks > 0 || core.role !== "leader" || core.transferring || to === undefined) return;
-    this.restTicks = this.hangingTicks;
+    if (this.cooldownTicks > 0 || core.role !== "leader" || core.transferring || to === undefined) return;
+    this.cooldownTicks = this.stalledTicks;
     logger.warn(`${what}; transferring leadership`, { to, owedTicks });
     transfer(to);
   }

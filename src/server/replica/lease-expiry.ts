@@ -9,9 +9,9 @@ import type { Lease, LeaseChange } from "../state/types.js";
 /** Maximum leases expired per scan, and maximum revocations in flight, as in etcd. */
 const expiredPerScanMax = 500;
 const revocationsInFlightMax = 16;
-/** As in etcd, a new leader with at least `spreadLeasesMin` leases spreads their expiry to at most `endsPerSecondMax` per second. */
+/** As in etcd, a new leader with at least `spreadLeasesMin` leases spreads their expiry to at most `expiriesPerSecondMax` per second. */
 const spreadLeasesMin = 1000;
-const endsPerSecondMax = 750;
+const expiriesPerSecondMax = 750;
 
 interface Deadline {
   readonly id: bigint;
@@ -23,16 +23,16 @@ interface Waiter {
   readonly reject: (error: WireError) => void;
 }
 
-interface Running {
+interface TrackedLease {
   readonly ttlSeconds: number;
   deadlineMs: number;
   /** The time of this lease's heap entry. Never later than `deadlineMs`. */
   queuedMs: number;
   /** Number of checkpoints proposed, including a stored one, and how many of them a later entry has cleared. */
   checkpoints: number;
-  takenBack: number;
+  clearedCheckpoints: number;
   /** Number of renewals that arrived in time and are waiting for confirmation of leadership. */
-  arrived: number;
+  pendingRenewals: number;
   /** Renewals that are waiting for the expired lease to be revoked. */
   readonly waiters: Waiter[];
 }
@@ -48,7 +48,7 @@ export interface LeaseExpiryOptions {
 
 export class LeaseExpiry {
   private readonly options: LeaseExpiryOptions;
-  private readonly running = new Map<bigint, Running>();
+  private readonly running = new Map<bigint, TrackedLease>();
   private heap = new TinyQueue<Deadline>([], (a, b) => a.atMs - b.atMs);
   /** Leases that have expired but are not revoked yet. They cannot be renewed. */
   private readonly expired = new Set<bigint>();
@@ -109,12 +109,12 @@ export class LeaseExpiry {
    * Registers a renewal that is waiting for confirmation of leadership. The lease does not expire until the returned function is called, so
    * that a slow server does not cost the client its lease. Does nothing if the lease has already expired.
    */
-  arrive(id: bigint): () => void {
+  beginRenewal(id: bigint): () => void {
     const lease = this.running.get(id);
     if (lease === undefined || this.isExpired(lease)) return () => undefined;
-    lease.arrived += 1;
+    lease.pendingRenewals += 1;
     return () => {
-      lease.arrived -= 1;
+      lease.pendingRenewals -= 1;
     };
   }
 
@@ -165,15 +165,15 @@ export class LeaseExpiry {
   /**
    * Returns the lease's checkpoint count if a checkpoint is in effect. A renewal must clear it, or the next leader would shorten the lease.
    */
-  standingCheckpoints(id: bigint): number | undefined {
+  activeCheckpoints(id: bigint): number | undefined {
     const lease = this.running.get(id);
-    return lease === undefined || lease.takenBack >= lease.checkpoints ? undefined : lease.checkpoints;
+    return lease === undefined || lease.clearedCheckpoints >= lease.checkpoints ? undefined : lease.checkpoints;
   }
 
   /** Records that an entry clearing the lease's first `checkpoints` checkpoints was applied. */
-  tookBack(id: bigint, checkpoints: number): void {
+  checkpointsCleared(id: bigint, checkpoints: number): void {
     const lease = this.running.get(id);
-    if (lease !== undefined) lease.takenBack = Math.max(lease.takenBack, checkpoints);
+    if (lease !== undefined) lease.clearedCheckpoints = Math.max(lease.clearedCheckpoints, checkpoints);
   }
 
   /** Finds up to `expiredPerScanMax` expired leases and revokes them. Called twice a second. */
@@ -216,17 +216,25 @@ export class LeaseExpiry {
     }, settled);
   }
 
-  private isExpired(lease: Running): boolean {
-    return lease.arrived === 0 && lease.deadlineMs <= this.options.nowMs();
+  private isExpired(lease: TrackedLease): boolean {
+    return lease.pendingRenewals === 0 && lease.deadlineMs <= this.options.nowMs();
   }
 
   private start({ id, ttlSeconds }: Pick<Lease, "id" | "ttlSeconds">, deadlineMs: number, checkpoints: number): void {
-    const lease = { ttlSeconds, deadlineMs, queuedMs: deadlineMs, checkpoints, takenBack: 0, arrived: 0, waiters: [] };
+    const lease = {
+      ttlSeconds,
+      deadlineMs,
+      queuedMs: deadlineMs,
+      checkpoints,
+      clearedCheckpoints: 0,
+      pendingRenewals: 0,
+      waiters: [],
+    };
     this.running.set(id, lease);
     this.queue(id, lease, deadlineMs);
   }
 
-  private queue(id: bigint, lease: Running, atMs: number): void {
+  private queue(id: bigint, lease: TrackedLease, atMs: number): void {
     lease.queuedMs = atMs;
     this.heap.push({ id, atMs });
   }
@@ -243,12 +251,12 @@ function leftSeconds({ ttlSeconds, remainingSeconds }: Lease): number {
   return remainingSeconds > 0 ? remainingSeconds : ttlSeconds;
 }
 
-/** Postpones deadlines, never advancing one, so that at most `endsPerSecondMax` leases expire in any second. */
+/** Postpones deadlines, never advancing one, so that at most `expiriesPerSecondMax` leases expire in any second. */
 function spread<T extends { readonly atMs: number }>(deadlines: readonly T[]): readonly T[] {
   if (deadlines.length < spreadLeasesMin) return deadlines;
   const ordered: T[] = [];
   for (const deadline of deadlines.toSorted((a, b) => a.atMs - b.atMs)) {
-    const secondBefore = ordered[ordered.length - endsPerSecondMax];
+    const secondBefore = ordered[ordered.length - expiriesPerSecondMax];
     const atMs = Math.max(deadline.atMs, secondBefore === undefined ? 0 : secondBefore.atMs + 1000);
     ordered.push({ ...deadline, atMs });
   }

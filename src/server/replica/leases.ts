@@ -9,8 +9,8 @@ import type { Logger } from "../runtime/logger.js";
 import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
 import { LeaseExpiry } from "./lease-expiry.js";
 import type { ReplicaObserver } from "./options.js";
+import type { LeaderCalls } from "./peer-requests.js";
 import type { AppliedWait } from "./proposals.js";
-import type { LeaderCalls } from "./questions.js";
 import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 
 export interface ReplicaLeasesOptions {
@@ -49,7 +49,7 @@ export class ReplicaLeases implements LeaseClock {
   private idCounter = 0n;
   private lastTickMs: number;
   private lastCheckpointMs = 0;
-  private doubt: "none" | "stalled" | "asking" = "none";
+  private leadershipCheck: "none" | "stalled" | "asking" = "none";
 
   constructor(options: ReplicaLeasesOptions) {
     this.options = options;
@@ -72,27 +72,27 @@ export class ReplicaLeases implements LeaseClock {
   renew(id: bigint, options: WaitOptions): Promise<number> {
     return this.options.calls.ask(
       {
-        here: () => this.renewHere(id),
-        question: { kind: { $case: "leaseRenew", value: { id } } },
-        read: (answer) => (answer.$case === "leaseRenew" ? Number(answer.value.ttlSeconds) : undefined),
+        here: () => this.renewAsLeader(id),
+        request: { kind: { $case: "leaseRenew", value: { id } } },
+        read: (response) => (response.$case === "leaseRenew" ? Number(response.value.ttlSeconds) : undefined),
       },
       options,
     );
   }
 
   renewAtOnce(id: bigint): number | undefined {
-    if (!this.isHeapCurrent || this.expiry.standingCheckpoints(id) !== undefined) return undefined;
+    if (!this.isHeapCurrent || this.expiry.activeCheckpoints(id) !== undefined) return undefined;
     return this.expiry.renewRunning(id);
   }
 
   async timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined> {
     const time = await this.options.calls.ask(
       {
-        here: () => this.timeToLiveHere(id),
-        question: { kind: { $case: "leaseTime", value: { id } } },
-        read: (answer) => {
-          if (answer.$case !== "leaseTime") return undefined;
-          const { remainingSeconds, grantedSeconds } = answer.value;
+        here: () => this.timeToLiveAsLeader(id),
+        request: { kind: { $case: "leaseTime", value: { id } } },
+        read: (response) => {
+          if (response.$case !== "leaseTime") return undefined;
+          const { remainingSeconds, grantedSeconds } = response.value;
           return { remainingSeconds: Number(remainingSeconds), grantedSeconds: Number(grantedSeconds) };
         },
       },
@@ -104,23 +104,23 @@ export class ReplicaLeases implements LeaseClock {
   /**
    * Renews a lease on the leader. Resolves to its TTL in seconds, or 0 if it does not exist. Rejects with NotPrimaryLessor on a non-leader.
    */
-  async renewHere(id: bigint): Promise<number> {
-    const release = this.expiry.arrive(id);
+  async renewAsLeader(id: bigint): Promise<number> {
+    const release = this.expiry.beginRenewal(id);
     try {
       if (this.isHeapCurrent) {
-        const renewed = await this.renewTimed(id);
+        const renewed = await this.clearCheckpointAndRenew(id);
         if (renewed !== undefined) return renewed;
       }
       // The grant may be committed but not applied yet. Look the lease up again once all acknowledged writes are applied.
       await this.confirmPrimary();
-      return (await this.renewTimed(id)) ?? 0;
+      return (await this.clearCheckpointAndRenew(id)) ?? 0;
     } finally {
       release();
     }
   }
 
   /** Returns a lease's remaining time on the leader, or -1 if it does not exist. Rejects with NotPrimaryLessor on a non-leader. */
-  async timeToLiveHere(id: bigint): Promise<LeaseTime> {
+  async timeToLiveAsLeader(id: bigint): Promise<LeaseTime> {
     await this.confirmPrimary();
     const remainingSeconds = this.expiry.remainingSeconds(id);
     const lease = this.options.state.lease(id);
@@ -146,7 +146,7 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   promote(): void {
-    this.doubt = "none";
+    this.leadershipCheck = "none";
     this.lastCheckpointMs = this.active.nowMs();
     this.expiry.promote(this.options.state.leases());
   }
@@ -160,27 +160,27 @@ export class ReplicaLeases implements LeaseClock {
   tick(): void {
     this.active.tick();
     const nowMs = this.options.clock.monotonicMs();
-    if (nowMs - this.lastTickMs > stallHeartbeats * this.options.heartbeatMs && this.doubt === "none")
-      this.doubt = "stalled";
+    if (nowMs - this.lastTickMs > stallHeartbeats * this.options.heartbeatMs && this.leadershipCheck === "none")
+      this.leadershipCheck = "stalled";
     this.lastTickMs = nowMs;
   }
 
   /** Called twice a second. After a stall another member may have become the leader, so leadership is confirmed before any revocation. */
   scan(): void {
     if (!this.expiry.primary) return;
-    switch (this.doubt) {
+    switch (this.leadershipCheck) {
       case "none":
         this.expiry.scan();
         this.checkpoint();
         return;
       case "stalled":
-        this.doubt = "asking";
+        this.leadershipCheck = "asking";
         this.options.linearizableRead().then(
           () => {
-            this.doubt = "none";
+            this.leadershipCheck = "none";
           },
           () => {
-            this.doubt = "stalled";
+            this.leadershipCheck = "stalled";
           },
         );
         return;
@@ -212,11 +212,11 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /** Clears any checkpoint before renewing. Otherwise the next leader would restore the shorter, checkpointed time. */
-  private async renewTimed(id: bigint): Promise<number | undefined> {
-    for (let standing = this.expiry.standingCheckpoints(id); standing !== undefined; ) {
-      await this.options.proposeAsLeader(this.checkpointOf([{ id, remainingSeconds: 0n }]));
-      this.expiry.tookBack(id, standing);
-      standing = this.expiry.standingCheckpoints(id);
+  private async clearCheckpointAndRenew(id: bigint): Promise<number | undefined> {
+    for (let checkpoints = this.expiry.activeCheckpoints(id); checkpoints !== undefined; ) {
+      await this.options.proposeAsLeader(this.checkpointCommand([{ id, remainingSeconds: 0n }]));
+      this.expiry.checkpointsCleared(id, checkpoints);
+      checkpoints = this.expiry.activeCheckpoints(id);
     }
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
     return this.expiry.renew(id);
@@ -229,14 +229,14 @@ export class ReplicaLeases implements LeaseClock {
       .checkpoint(checkpointAboveSeconds)
       .map(({ id, remainingSeconds }) => ({ id, remainingSeconds: BigInt(remainingSeconds) }));
     for (let from = 0; from < leases.length; from += checkpointLeasesMax) {
-      const part = this.checkpointOf(leases.slice(from, from + checkpointLeasesMax));
+      const part = this.checkpointCommand(leases.slice(from, from + checkpointLeasesMax));
       this.options.proposeAsLeader(part).catch((error: unknown) => {
         this.options.logger.warn("failed to checkpoint leases", { error });
       });
     }
   }
 
-  private checkpointOf(leases: { id: bigint; remainingSeconds: bigint }[]): CommandBody {
+  private checkpointCommand(leases: { id: bigint; remainingSeconds: bigint }[]): CommandBody {
     return { $case: "leaseCheckpoint", value: { leases, onlyInTerm: BigInt(this.options.core.term) } };
   }
 

@@ -1,16 +1,16 @@
 /**
- * Low disk space handling outside the core (see raft/space.ts). A leader that is low on space transfers leadership, a paused member fails
+ * Low disk space handling outside the core (see raft/disk-space.ts). A leader that is low on space transfers leadership, a paused member fails
  * the requests that it cannot complete, and both log the effect on clients.
  */
 import { status } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import type { RaftEvent } from "../raft/types.js";
+import type { LinearizableReads } from "./linearizable-reads.js";
 import type { ReplicaOptions } from "./options.js";
 import type { AppliedWait } from "./proposals.js";
-import type { LinearReads } from "./reads.js";
 
 export interface LowDiskOptions extends Pick<ReplicaOptions, "core" | "logger" | "limits" | "onPaused"> {
-  readonly reads: Pick<LinearReads, "failAll">;
+  readonly reads: Pick<LinearizableReads, "failAll">;
   readonly appliedWait: Pick<AppliedWait, "failAll">;
   readonly step: (event: RaftEvent) => void;
 }
@@ -26,7 +26,7 @@ export class LowDisk {
   private readonly options: LowDiskOptions;
   private paused = false;
   private refusing = false;
-  private restTicks = 0;
+  private cooldownTicks = 0;
 
   constructor(options: LowDiskOptions) {
     this.options = options;
@@ -50,21 +50,21 @@ export class LowDisk {
     // If the applied index advanced, no snapshot is needed: a new leader may still have had the entries.
     if (this.options.core.appliedIndex !== this.refused?.appliedIndex) this.refused = undefined;
     this.handOver();
-    this.followPause();
-    this.followRefusal();
+    this.updatePaused();
+    this.updateRefusing();
   }
 
   private handOver(): void {
     const { core, limits, logger, step } = this.options;
-    this.restTicks = Math.max(0, this.restTicks - 1);
+    this.cooldownTicks = Math.max(0, this.cooldownTicks - 1);
     const to = core.successorWithSpace;
-    if (to === undefined || core.transferring || this.restTicks > 0) return;
-    this.restTicks = Math.ceil((attemptElections * limits.electionMs) / limits.heartbeatMs);
+    if (to === undefined || core.transferring || this.cooldownTicks > 0) return;
+    this.cooldownTicks = Math.ceil((attemptElections * limits.electionMs) / limits.heartbeatMs);
     logger.warn("transferring leadership because the disk is nearly full", { to });
     step({ kind: "transfer", to });
   }
 
-  private followPause(): void {
+  private updatePaused(): void {
     const { logger, reads, appliedWait, onPaused } = this.options;
     if (this.isPaused === this.paused) return;
     this.paused = this.isPaused;
@@ -81,7 +81,7 @@ export class LowDisk {
     appliedWait.failAll(status.Timeout);
   }
 
-  private followRefusal(): void {
+  private updateRefusing(): void {
     const { core, logger } = this.options;
     const refusing = core.quorumSpace === "short";
     if (refusing === this.refusing) return;

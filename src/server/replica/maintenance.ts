@@ -10,12 +10,12 @@ import type { Logger } from "../runtime/logger.js";
 import { ExportFailed } from "../sqlite/failure.js";
 import { nextStateFile } from "../sqlite/files.js";
 import type { Compaction, HashResult } from "../state/types.js";
-import type { HashOutcome, LogRunner, StateFacts, StateRunner } from "../workers/types.js";
+import type { HashOutcome, LogRunner, StateRunner, StateSummary } from "../workers/types.js";
 import { workBytes } from "./ballast.js";
 import { CompactionHashes } from "./corruption.js";
 import type { ReplicaLimits, ReplicaObserver, ReplicaOptions } from "./options.js";
+import type { FileLock, Reports } from "./snapshot-files.js";
 import type { SnapshotSource } from "./snapshot-source.js";
-import type { FileLock, Reports } from "./snapshots.js";
 import type { ReplicaMaintenance, SnapshotFiles, SnapshotStream, WaitOptions } from "./types.js";
 import { deadline, orAborted } from "./waiting.js";
 
@@ -48,7 +48,7 @@ export class Maintenance implements ReplicaMaintenance {
   /** Number of hashes in flight. Each holds a read transaction open. */
   longReads = 0;
   /** Whether another step is needed because a compaction was applied after the last step began. */
-  private again = false;
+  private needsAnotherStep = false;
   private readonly hashes: CompactionHashes;
   /** The revision up to which rows may be deleted. */
   private compactRevision: number;
@@ -76,7 +76,7 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   private compact(): void {
-    this.again = true;
+    this.needsAnotherStep = true;
     if (this.compacting || this.options.reports.closed) return;
     this.compacting = true;
     this.compactStep();
@@ -150,21 +150,21 @@ export class Maintenance implements ReplicaMaintenance {
     this.options.reports.close();
   }
 
-  /** Runs `work` and counts it as a long read. On success, passes its duration to `tell`. */
-  private async measured<T>(work: () => Promise<T>, tell: (durationMs: number) => void): Promise<T> {
+  /** Runs `work` and counts it as a long read. On success, passes its duration to `report`. */
+  private async measured<T>(work: () => Promise<T>, report: (durationMs: number) => void): Promise<T> {
     const { clock } = this.options;
     const startedMs = clock.monotonicMs();
     this.longReads += 1;
     try {
       const result = await work();
-      tell(clock.monotonicMs() - startedMs);
+      report(clock.monotonicMs() - startedMs);
       return result;
     } finally {
       this.longReads -= 1;
     }
   }
 
-  private tellCompacted(): void {
+  private reportCompacted(): void {
     if (this.compactingSinceMs === undefined) return;
     this.options.observer?.compacted(this.options.clock.monotonicMs() - this.compactingSinceMs);
     this.compactingSinceMs = undefined;
@@ -183,7 +183,7 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   private deleteStep(): void {
-    this.again = false;
+    this.needsAnotherStep = false;
     const { compactRevision } = this;
     const startedMs = this.options.clock.monotonicMs();
     const { compactionRowsMax, compactionSleepMs } = this.options.limits;
@@ -192,14 +192,14 @@ export class Maintenance implements ReplicaMaintenance {
       this.stepRows = Math.max(stepRowsMin, Math.round(rowsMax * Math.min(2, stepMs / durationMs)));
       if (this.options.reports.closed) return;
       if (more) this.compactingSinceMs ??= startedMs;
-      if (more || this.again) {
+      if (more || this.needsAnotherStep) {
         // Scale the pause to the step size, so that the total pause is the same as with the configured step size.
         const sleepMs = (compactionSleepMs * rowsMax) / compactionRowsMax;
         this.options.clock.after(sleepMs, () => this.compactStep());
         return;
       }
       this.compacting = false;
-      this.tellCompacted();
+      this.reportCompacted();
       for (const done of this.awaitingCompaction) done();
       this.awaitingCompaction.clear();
     });
@@ -263,7 +263,7 @@ export class Defragmentation {
     const before = state.reader.size().allocatedBytes;
     this.neededAfter = core.appliedIndex;
     try {
-      await this.assertRoom();
+      await this.assertSpace();
       const pausedMs = await this.rewrite(nextStateFile(state.file));
       const tookMs = clock.monotonicMs() - startedMs;
       observer?.defragmented(tookMs);
@@ -280,7 +280,7 @@ export class Defragmentation {
   }
 
   /** A copy that fills the disk would stop the member, which could no longer write its log. */
-  private async assertRoom(): Promise<void> {
+  private async assertSpace(): Promise<void> {
     const { state, diskSpace } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
@@ -308,7 +308,7 @@ export class Defragmentation {
       throw error;
     }
     try {
-      await this.takePlace(file);
+      await this.switchToCopy(file);
     } finally {
       resume();
     }
@@ -319,8 +319,8 @@ export class Defragmentation {
   private async copy(file: string): Promise<number> {
     const { state, dataDir, reports } = this.options;
     const path = join(dataDir, file);
-    const copied = await reports.wait<StateFacts | ExportFailed>((done) => state.exportTo(path, done));
-    if (copied instanceof ExportFailed) throw noRoom(copied);
+    const copied = await reports.wait<StateSummary | ExportFailed>((done) => state.exportTo(path, done));
+    if (copied instanceof ExportFailed) throw toWireError(copied);
     return copied.appliedIndex;
   }
 
@@ -331,10 +331,10 @@ export class Defragmentation {
   ): Promise<{ readonly resume: () => void; readonly pausedMs: number }> {
     const { core, clock, pauseApply, reports } = this.options;
     for (let last = from; ; ) {
-      last = await this.comeNear(file, last);
+      last = await this.narrowGap(file, last);
       // Sync now, so that little is left to sync during the pause.
       await this.sync();
-      last = await this.comeNear(file, last);
+      last = await this.narrowGap(file, last);
       const pausedMs = clock.monotonicMs();
       const resume = await pauseApply();
       try {
@@ -354,7 +354,7 @@ export class Defragmentation {
   }
 
   /** Applies the missing entries to the copy repeatedly, as long as the gap is large and shrinking. */
-  private async comeNear(file: string, from: number): Promise<number> {
+  private async narrowGap(file: string, from: number): Promise<number> {
     const { core } = this.options;
     let last = from;
     for (let missing = Infinity; core.appliedIndex - last > missingEntriesNear; ) {
@@ -376,17 +376,17 @@ export class Defragmentation {
     const failure = await reports.wait<ExportFailed | undefined>((done) =>
       state.applyToCopy({ file, entries, pace }, done),
     );
-    if (failure !== undefined) throw noRoom(failure);
+    if (failure !== undefined) throw toWireError(failure);
     return last + entries.length;
   }
 
   private async sync(): Promise<void> {
     const { state, reports } = this.options;
     const failure = await reports.wait<ExportFailed | undefined>((done) => state.syncCopy(done));
-    if (failure !== undefined) throw noRoom(failure);
+    if (failure !== undefined) throw toWireError(failure);
   }
 
-  private async takePlace(file: string): Promise<void> {
+  private async switchToCopy(file: string): Promise<void> {
     const { state, log, reports } = this.options;
     await reports.wait<void>((done) => log.switchStateFile(file, () => done()));
     await reports.wait<void>((done) => state.open(file, () => done()));
@@ -407,6 +407,6 @@ const tooMuchWritten = {
     "too many writes during defragmentation: the log no longer has the entries it needs; retry under a lower write load",
 } as const;
 
-function noRoom({ message }: ExportFailed): WireError {
+function toWireError({ message }: ExportFailed): WireError {
   return new WireError({ code: Code.UNAVAILABLE, message });
 }

@@ -91,15 +91,15 @@ function add(request: Extract<ChangeRequest, { kind: "add" }>, facts: ClusterFac
 
 function remove(id: bigint, facts: ClusterFacts): PreparedChange {
   checkHealth({ kind: "remove", id }, facts);
-  memberWith(facts, id);
+  requireMember(facts, id);
   // The last voter can never be removed, even without strict checks.
-  if (votersOf(facts).every((voter) => voter.id === id)) fail(status.MemberNotEnoughStarted);
+  if (getVoters(facts).every((voter) => voter.id === id)) fail(status.MemberNotEnoughStarted);
   return { change: { op: "remove", member: id }, body: { $case: "memberRemove", value: { id } } };
 }
 
 function update(request: Extract<ChangeRequest, { kind: "update" }>, facts: ClusterFacts): PreparedChange {
   const { id, peerUrls } = request;
-  memberWith(facts, id);
+  requireMember(facts, id);
   refuseUsedUrls(
     facts.members.filter((member) => member.id !== id),
     peerUrls,
@@ -111,25 +111,25 @@ function update(request: Extract<ChangeRequest, { kind: "update" }>, facts: Clus
 function promote(id: bigint, facts: ClusterFacts): PreparedChange {
   const { progress } = facts;
   if (progress === undefined) throw new WireError(status.NotLeader);
-  const member = memberWith(facts, id);
-  const { match, silentMs } = progressOf(id, facts.self, progress);
+  const member = requireMember(facts, id);
+  const { match, silentMs } = getProgress(id, facts.self, progress);
   if (match < progress.lastIndex * promotionMatch) fail(status.LearnerNotReady);
   if (!member.learner) fail(status.MemberNotLearner);
   if (progress.lastIndex - match > promotionLagEntriesMax) fail(status.LearnerNotReady);
   if (silentMs > promotionSilentMsMax) fail(status.LearnerNotReady);
-  const voters = votersOf(facts);
+  const voters = getVoters(facts);
   // The learner counts as started, since it has caught up.
   if (facts.rules.strict && startedCount(voters) + 1 < majority(voters.length + 1)) fail(status.MemberNotEnoughStarted);
   return { change: { op: "promote", member: id }, body: { $case: "memberPromote", value: { id } } };
 }
 
-function progressOf(id: bigint, self: bigint, { lastIndex, of }: LeaderProgress): PeerProgress {
+function getProgress(id: bigint, self: bigint, { lastIndex, of }: LeaderProgress): PeerProgress {
   if (id === self) return { match: lastIndex, silentMs: 0 };
   return of(id) ?? { match: 0, silentMs: Infinity };
 }
 
 function checkAdd({ learner }: Extract<ChangeRequest, { kind: "add" }>, facts: ClusterFacts): void {
-  const voters = votersOf(facts);
+  const voters = getVoters(facts);
   const started = startedCount(voters);
   const quorum = majority(voters.length + 1);
   // A single-member cluster may always add a second voter, which cannot have started yet.
@@ -140,7 +140,7 @@ function checkAdd({ learner }: Extract<ChangeRequest, { kind: "add" }>, facts: C
 
 function checkRemove(id: bigint, facts: ClusterFacts): void {
   if (facts.members.some((member) => member.id === id && member.learner)) return;
-  const voters = votersOf(facts);
+  const voters = getVoters(facts);
   const left = voters.filter((voter) => voter.id !== id);
   if (startedCount(left) < majority(left.length)) fail(status.MemberNotEnoughStarted);
   // An unreachable member is not part of the active quorum, so removing it is safe.
@@ -153,7 +153,7 @@ function fail(wireStatus: WireStatus): never {
   throw new WireError(wireStatus);
 }
 
-function votersOf({ members }: ClusterFacts): readonly Member[] {
+function getVoters({ members }: ClusterFacts): readonly Member[] {
   return members.filter(({ learner }) => !learner);
 }
 
@@ -167,7 +167,7 @@ function activeCount(members: readonly Member[], { self, activeForMs }: ClusterF
   return members.filter(({ id }) => id === self || (activeForMs(id) ?? 0) >= healthyMs).length;
 }
 
-function memberWith({ members }: ClusterFacts, id: bigint): Member {
+function requireMember({ members }: ClusterFacts, id: bigint): Member {
   const member = members.find((candidate) => candidate.id === id);
   if (member === undefined) throw new WireError(status.MemberNotFound);
   return member;

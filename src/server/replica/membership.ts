@@ -21,8 +21,8 @@ import {
   prepareChange,
 } from "./membership-checks.js";
 import type { ReconfigurationRules, ReplicaObserver } from "./options.js";
+import { failureToError } from "./peer-requests.js";
 import type { AppliedWait } from "./proposals.js";
-import { failureOf } from "./questions.js";
 import type { MembershipControl, PeerAddress, Peers, WaitOptions } from "./types.js";
 import { abortError, orAborted, pause } from "./waiting.js";
 
@@ -118,10 +118,11 @@ export class MembershipChanges implements MembershipControl {
     for (;;) {
       await this.earlierChangesApplied(signal);
       const prepared = prepareChange(request, this.facts());
-      const applied = appliedOf(await this.propose(prepared, signal));
+      const applied = unwrapOutcome(await this.propose(prepared, signal));
       if (applied !== undefined) {
         const outcome = decided(applied, prepared);
-        if (request.kind === "remove" && request.id === this.options.memberId) await this.othersKnow(signal);
+        if (request.kind === "remove" && request.id === this.options.memberId)
+          await this.waitForRemovalPersisted(signal);
         return outcome;
       }
       // Wait for an earlier change or a leadership transfer to finish.
@@ -146,16 +147,16 @@ export class MembershipChanges implements MembershipControl {
 
   private async change(request: ChangeRequest, { signal }: WaitOptions): Promise<DecidedChange> {
     const { core, memberId, clock, heartbeatMs, applied } = this.options;
-    const askedMs = clock.monotonicMs();
+    const startedMs = clock.monotonicMs();
     for (;;) {
       this.assertOpen(signal);
       if (this.options.isPaused()) throw new WireError(status.NoLeader);
       const { leader } = core;
-      if (leader === undefined) this.waitOrRefuse(request, askedMs);
+      if (leader === undefined) this.waitOrRefuse(request, startedMs);
       else {
         const outcome = await (leader === memberId
-          ? this.decideHere(request, signal)
-          : this.ask(leader, request, signal));
+          ? this.decideAsLeader(request, signal)
+          : this.forwardToLeader(leader, request, signal));
         if (outcome !== undefined) {
           // A removed member may never apply its own removal.
           const applies = request.kind !== "remove" || request.id !== memberId;
@@ -171,15 +172,15 @@ export class MembershipChanges implements MembershipControl {
    * Called while there is no leader. As in etcd, a promotion waits up to the request timeout, and other changes wait until the caller
    * cancels.
    */
-  private waitOrRefuse(request: ChangeRequest, askedMs: number): void {
+  private waitOrRefuse(request: ChangeRequest, startedMs: number): void {
     const { clock, requestTimeoutMs } = this.options;
     checkHealth(request, this.facts());
-    const waitedMs = clock.monotonicMs() - askedMs;
+    const waitedMs = clock.monotonicMs() - startedMs;
     if (request.kind === "promote" && waitedMs >= requestTimeoutMs) throw new WireError(status.NoLeader);
   }
 
   /** Returns undefined if this member is no longer the leader. */
-  private async decideHere(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange | undefined> {
+  private async decideAsLeader(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange | undefined> {
     try {
       return await this.decide(request, signal);
     } catch (error) {
@@ -189,29 +190,33 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /** Forwards the change to the leader. Returns undefined if that member is not the leader, in which case a retry is safe. */
-  private async ask(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange | undefined> {
-    const answer = await this.answerOf(leader, request, signal);
-    if (answer === "applied") return { index: this.options.core.appliedIndex, added: undefined };
-    const { kind } = answer;
+  private async forwardToLeader(
+    leader: bigint,
+    request: ChangeRequest,
+    signal: AbortSignal,
+  ): Promise<DecidedChange | undefined> {
+    const response = await this.callLeader(leader, request, signal);
+    if (response === "applied") return { index: this.options.core.appliedIndex, added: undefined };
+    const { kind } = response;
     if (kind?.$case === "failure") {
-      const failure = failureOf(kind.value);
+      const failure = failureToError(kind.value);
       if (isNotLeader(failure)) return undefined;
       throw failure;
     }
     if (kind?.$case !== "memberChange") throw new WireError(status.Timeout);
-    return answered(kind.value);
+    return fromPeerResponse(kind.value);
   }
 
   /**
    * A leader that is being removed may close the link before its response arrives. This member has applied the removal by then, so the
    * result is "applied".
    */
-  private async answerOf(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<Answer | "applied"> {
+  private async callLeader(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<Answer | "applied"> {
     const { peers, state, requestTimeoutMs } = this.options;
     const isGone = (): boolean => !this.closed && request.kind === "remove" && state.isRemoved(request.id);
     const wasGone = isGone();
     try {
-      return await orAborted(peers.ask(leader, questionOf(request), { timeoutMs: requestTimeoutMs }), signal);
+      return await orAborted(peers.ask(leader, toPeerRequest(request), { timeoutMs: requestTimeoutMs }), signal);
     } catch (error) {
       if (signal.aborted || !(error instanceof WireError)) throw error;
       if (!wasGone && isGone()) return "applied";
@@ -224,7 +229,7 @@ export class MembershipChanges implements MembershipControl {
    * Waits until a majority of the remaining voters has persisted this leader's removal, because the client may destroy this machine as soon
    * as it gets the response. Also returns if this member loses its quorum or the request timeout passes. The change is applied in any case.
    */
-  private async othersKnow(signal: AbortSignal): Promise<void> {
+  private async waitForRemovalPersisted(signal: AbortSignal): Promise<void> {
     const { core, clock, requestTimeoutMs } = this.options;
     const endMs = clock.monotonicMs() + requestTimeoutMs;
     while (!this.closed && core.role === "leader" && clock.monotonicMs() < endMs) {
@@ -273,12 +278,12 @@ export class MembershipChanges implements MembershipControl {
         const sinceMs = peers.activeSinceMs(id);
         return sinceMs === undefined ? undefined : nowMs - sinceMs;
       },
-      progress: core.role === "leader" ? { lastIndex: core.lastIndex, of: (id) => this.progressOf(id) } : undefined,
+      progress: core.role === "leader" ? { lastIndex: core.lastIndex, of: (id) => this.getProgress(id) } : undefined,
       nowSeconds: Math.floor(clock.wallMs() / 1000),
     };
   }
 
-  private progressOf(id: bigint): PeerProgress | undefined {
+  private getProgress(id: bigint): PeerProgress | undefined {
     const peer = this.options.core.peer(id);
     // A learner that is low on disk space is not ready for promotion, even if it has caught up.
     if (peer?.diskLow === true) return undefined;
@@ -292,7 +297,7 @@ export class MembershipChanges implements MembershipControl {
 }
 
 /** Returns the applied entry, or undefined if the change should be retried. Throws if it failed permanently. */
-function appliedOf(outcome: ChangeOutcome): Applied | undefined {
+function unwrapOutcome(outcome: ChangeOutcome): Applied | undefined {
   if (outcome.kind === "applied") return outcome.applied;
   if (outcome.kind === "stopped") throw new WireError(status.Stopped);
   switch (outcome.reason) {
@@ -318,11 +323,14 @@ function decided({ index, result }: Applied, { change }: PreparedChange): Decide
   return { index, added: members.find(({ id }) => id === change.member) };
 }
 
-function answered({ index, added }: Extract<Answer["kind"], { $case: "memberChange" }>["value"]): DecidedChange {
+function fromPeerResponse({
+  index,
+  added,
+}: Extract<Answer["kind"], { $case: "memberChange" }>["value"]): DecidedChange {
   return { index: Number(index), added };
 }
 
-function questionOf(request: ChangeRequest): Question {
+function toPeerRequest(request: ChangeRequest): Question {
   switch (request.kind) {
     case "add": {
       const { peerUrls, learner } = request;
@@ -380,7 +388,7 @@ export class PeerLinks {
     const untilMs = clock.monotonicMs() + removedLinksMs;
     const gone = before.filter(({ id }) => state.isRemoved(id)).map((address) => ({ ...address, untilMs }));
     this.removed = [...this.removed, ...gone].filter((peer) => !this.isReplaced(peer));
-    this.tell();
+    this.updateTransport();
   }
 
   /** Called on every tick. Closes links to removed members whose grace period is over or whose address was reused. */
@@ -388,7 +396,7 @@ export class PeerLinks {
     const left = this.removed.filter((peer) => peer.untilMs > nowMs && !this.isReplaced(peer));
     if (left.length === this.removed.length) return;
     this.removed = left;
-    this.tell();
+    this.updateTransport();
   }
 
   /** Whether member `id` was removed and its links are closed. */
@@ -401,7 +409,7 @@ export class PeerLinks {
     return taken && this.options.peers.connectedSinceMs(id) === undefined;
   }
 
-  private tell(): void {
+  private updateTransport(): void {
     const addresses = [...this.others, ...this.removed].map(({ id, peerUrls }) => ({ id, peerUrls }));
     this.options.peers.setMembers(addresses);
   }
@@ -437,14 +445,14 @@ export class RemovalNotice {
   tick(): void {
     if (this.stage === "certain" || this.stage === "notified" || !this.options.core.removed) return;
     this.stage = "certain";
-    this.tellAfter(graceMs);
+    this.notifyAfter(graceMs);
   }
 
   /** Called when a peer reports that this member was removed. The removal entry may never reach this member. */
-  heard(): void {
+  reportedByPeer(): void {
     if (this.stage !== "member") return;
     this.stage = "unconfirmed";
-    this.tellAfter(unconfirmedMs);
+    this.notifyAfter(unconfirmedMs);
   }
 
   stop(): void {
@@ -452,7 +460,7 @@ export class RemovalNotice {
     this.stage = "notified";
   }
 
-  private tellAfter(delayMs: number): void {
+  private notifyAfter(delayMs: number): void {
     this.cancel?.();
     this.cancel = this.options.clock.after(delayMs, () => {
       this.stage = "notified";

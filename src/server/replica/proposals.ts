@@ -15,7 +15,7 @@
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { Applied } from "../state/types.js";
 import type { Outcome, WaitOptions } from "./types.js";
-import { abortionOf } from "./waiting.js";
+import { errorIfAborted } from "./waiting.js";
 
 interface WaitingCall extends Submission {
   readonly sequence: number;
@@ -112,7 +112,7 @@ export class Proposals {
       // Copy field by field: a spread would cost as much as all the other work here for a put.
       const call = { data, startedMs, options, where, sequence, deadlineMs, attempt: sequence, term, resolve, reject };
       this.waiting.set(sequence, call);
-      if (leaderKnown) this.giveOrQueue(call);
+      if (leaderKnown) this.proposeOrQueue(call);
       else this.hold(call);
     });
   }
@@ -128,7 +128,7 @@ export class Proposals {
 
   /** Buffers a call for a retry after an attempt that was definitely not appended. Returns false if there is no such call. */
   notAppended(requestId: number): boolean {
-    const call = this.callOf(requestId);
+    const call = this.findCall(requestId);
     if (call === undefined) return false;
     // This attempt is stale: a later one is in flight.
     if (call.attempt !== requestId) return true;
@@ -140,25 +140,25 @@ export class Proposals {
   /** Called when the first entry of a term is applied. Commands from earlier terms that are still pending can never commit. */
   termBegan(term: number): void {
     for (const call of this.waiting.values()) {
-      const lost = call.term !== undefined && call.term < term && this.wasGiven(call);
+      const lost = call.term !== undefined && call.term < term && this.wasProposed(call);
       if (lost) this.notAppended(call.attempt);
     }
   }
 
   /** Called after a snapshot install. The snapshot may include any command that was already proposed. */
   stateReplaced(): void {
-    for (const call of this.waiting.values()) if (this.wasGiven(call)) call.term = undefined;
+    for (const call of this.waiting.values()) if (this.wasProposed(call)) call.term = undefined;
   }
 
   /** Fails the call whose attempt the core rejected because of backpressure or disk space. Returns false if there is no such call. */
   refused(requestId: number, wireStatus: WireStatus): boolean {
-    const call = this.callOf(requestId);
+    const call = this.findCall(requestId);
     if (call?.attempt === requestId) this.fail(call.sequence, wireStatus);
     return call !== undefined;
   }
 
   /** Proposes every held call under a new request id. Called once a leader is known. */
-  giveHeld(): void {
+  proposeHeld(): void {
     const sequences = [...this.held];
     this.held.clear();
     for (const sequence of sequences) {
@@ -169,16 +169,16 @@ export class Proposals {
       call.attempt = this.nextSequence();
       this.retries.set(call.attempt, sequence);
       // A held call is older than the queued calls.
-      this.giveOrQueue(call, "overtake");
+      this.proposeOrQueue(call, "overtake");
     }
-    this.giveQueued();
+    this.proposeQueued();
   }
 
   /**
    * Proposes queued calls in order until the window is full. Their timeout restarts, up to twice its length in total. Otherwise a call that
    * left the queue just before its deadline would time out and then be applied.
    */
-  giveQueued(): void {
+  proposeQueued(): void {
     const { timeoutMs } = this.options;
     for (const call of this.queued) {
       if (this.inflightBytes >= this.options.windowBytes) return;
@@ -201,8 +201,8 @@ export class Proposals {
   expire(facts: TimeoutFacts): void {
     this.lastTickMs = facts.nowMs;
     for (const call of this.waiting.values()) {
-      const abortion = abortionOf(call.options);
-      if (abortion !== undefined) this.failWith(call.sequence, abortion);
+      const abortFailure = errorIfAborted(call.options);
+      if (abortFailure !== undefined) this.failWith(call.sequence, abortFailure);
       else if (call.deadlineMs <= facts.nowMs) this.fail(call.sequence, this.timeoutStatus(call, facts));
     }
     // Commands that were lost in transit or are included in a snapshot are never applied here, and must not block the queue.
@@ -212,7 +212,7 @@ export class Proposals {
     if (this.inflight.size === 0) this.stalledSinceMs = undefined;
   }
 
-  private giveOrQueue(call: WaitingCall, order: "in order" | "overtake" = "in order"): void {
+  private proposeOrQueue(call: WaitingCall, order: "in order" | "overtake" = "in order"): void {
     const isBehind = order === "in order" && this.queued.size > 0;
     const mustWait = usesWindow(call) && (isBehind || this.inflightBytes >= this.options.windowBytes);
     if (!mustWait) this.give(call);
@@ -234,7 +234,7 @@ export class Proposals {
     this.stalledSinceMs = undefined;
   }
 
-  private wasGiven(call: WaitingCall): boolean {
+  private wasProposed(call: WaitingCall): boolean {
     return !this.held.has(call.sequence) && !this.queued.has(call);
   }
 
@@ -253,7 +253,7 @@ export class Proposals {
   }
 
   private hold(call: WaitingCall): void {
-    if (!this.wasGiven(call)) return;
+    if (!this.wasProposed(call)) return;
     this.leaveWindow(call);
     if (this.reserve(call)) this.held.add(call.sequence);
   }
@@ -266,7 +266,7 @@ export class Proposals {
     return fits;
   }
 
-  private callOf(requestId: number): WaitingCall | undefined {
+  private findCall(requestId: number): WaitingCall | undefined {
     return this.waiting.get(this.retries.get(requestId) ?? requestId);
   }
 

@@ -6,15 +6,22 @@ import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { majority } from "../raft/membership.js";
 import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raft/types.js";
-import { type Caller, theServer } from "../state/auth-types.js";
+import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
+import {
+  type Components,
+  collectCounts,
+  createComponents,
+  getRaftStatus,
+  type RaftStatus,
+  type ReplicaCounts,
+} from "./components.js";
 import type { ReplicaLeases } from "./leases.js";
 import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership.js";
 import type { ReplicaOptions } from "./options.js";
-import { countsOf, createParts, type Parts, type RaftStatus, type ReplicaCounts, raftStatusOf } from "./parts.js";
-import { Turn } from "./turn.js";
+import { RaftDriver } from "./raft-driver.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
 const leaseScanIntervalMs = 500;
@@ -27,8 +34,8 @@ export class LocalReplica implements Replica {
   /** Receives incoming peer traffic. Attach it to the transport. */
   readonly listener: PeerListener;
   private readonly options: ReplicaOptions;
-  private readonly turn: Turn;
-  private readonly parts: Parts;
+  private readonly driver: RaftDriver;
+  private readonly components: Components;
   private leaderElectedMs: number | undefined;
   /** Undefined while a leader is known; -Infinity before the first one. */
   private leaderLostMs: number | undefined = -Infinity;
@@ -40,29 +47,29 @@ export class LocalReplica implements Replica {
   constructor(options: ReplicaOptions) {
     const { state } = options;
     this.options = options;
-    this.turn = this.createTurn();
-    this.parts = createParts(options, {
-      step: (event) => this.turn.step(event),
+    this.driver = this.createDriver();
+    this.components = createComponents(options, {
+      step: (event) => this.driver.step(event),
       linearizableRead: () => this.linearizableRead(),
       proposeAsLeader: (body) => this.proposeAsLeader(body),
       proposeChange: (change, body) => this.proposeChange(change, body),
-      pauseApplying: () => this.turn.pauseApplying(),
+      pauseApplying: () => this.driver.pauseApplying(),
     });
     this.state = state.reader;
-    this.leases = this.parts.leases;
-    this.maintenance = this.parts.maintenance;
-    this.members = this.parts.members;
+    this.leases = this.components.leases;
+    this.maintenance = this.components.maintenance;
+    this.members = this.components.members;
     this.listener = this.createListener();
   }
 
   /** Starts ticking. A sole voter campaigns immediately instead of waiting for an election timeout. */
   start(): void {
     const { core, identity } = this.options;
-    this.parts.links.update();
+    this.components.links.update();
     this.scheduleTick();
-    this.parts.scrubber.start();
+    this.components.scrubber.start();
     const { voters } = core.membership;
-    if (voters.length === 1 && voters[0] === identity.memberId) this.turn.step({ kind: "campaign" });
+    if (voters.length === 1 && voters[0] === identity.memberId) this.driver.step({ kind: "campaign" });
   }
 
   /**
@@ -70,12 +77,12 @@ export class LocalReplica implements Replica {
    * need to wait for the election timeout.
    */
   campaign(): void {
-    if (!this.closed && this.options.core.leader === undefined) this.turn.step({ kind: "campaign" });
+    if (!this.closed && this.options.core.leader === undefined) this.driver.step({ kind: "campaign" });
   }
 
   /** Transfers leadership to another voter, if this member is the leader and there is one. Used during graceful shutdown. */
   async handOver(): Promise<void> {
-    if (!this.closed) await this.parts.transfer.giveAway();
+    if (!this.closed) await this.components.transfer.transferToBestVoter();
   }
 
   /** Stops the replica. With `transfer`, first tries to transfer leadership for up to one election timeout. */
@@ -83,7 +90,7 @@ export class LocalReplica implements Replica {
     if (how.transfer === true) await this.handOver();
     this.stop();
     this.maintenance.close();
-    await Promise.all([this.parts.source.close(), this.parts.receiver.close()]);
+    await Promise.all([this.components.source.close(), this.components.receiver.close()]);
   }
 
   status(): ReplicaStatus {
@@ -97,8 +104,8 @@ export class LocalReplica implements Replica {
       learner: core.membership.learners.includes(identity.memberId),
       committedIndex: core.commitIndex,
       appliedIndex: core.appliedIndex,
-      diskShortage: this.parts.lowDisk.shortage,
-      paused: this.parts.lowDisk.isPaused,
+      diskShortage: this.components.lowDisk.shortage,
+      paused: this.components.lowDisk.isPaused,
     };
   }
 
@@ -110,8 +117,8 @@ export class LocalReplica implements Replica {
     low: { readonly shortage: DiskShortage; readonly reserveBytes: number } | undefined,
     allowanceBytes?: number,
   ): void {
-    this.parts.lowDisk.measured = low?.shortage;
-    this.turn.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes, allowanceBytes });
+    this.components.lowDisk.measured = low?.shortage;
+    this.driver.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes, allowanceBytes });
   }
 
   /** Whether this member is the leader and rejects writes because no quorum has disk space. */
@@ -121,18 +128,18 @@ export class LocalReplica implements Replica {
 
   /** Whether the transport should refuse member `id`, because it was removed and has had a few seconds to learn of that. */
   isRemoved(id: bigint): boolean {
-    return this.parts.links.isCutOff(id);
+    return this.components.links.isCutOff(id);
   }
 
   /** Whether a leader is known and this member is not paused. */
   hasLeader(): boolean {
-    return this.options.core.leader !== undefined && !this.parts.lowDisk.isPaused;
+    return this.options.core.leader !== undefined && !this.components.lowDisk.isPaused;
   }
 
   /** Whether this member lost its leader less than an election timeout ago, and will follow the next one. */
   isElecting(): boolean {
     const { core, clock, limits } = this.options;
-    if (core.leader !== undefined || this.parts.lowDisk.isPaused) return false;
+    if (core.leader !== undefined || this.components.lowDisk.isPaused) return false;
     // The core reports the loss with its next effects.
     return this.leaderLostMs === undefined || clock.monotonicMs() - this.leaderLostMs < limits.electionMs;
   }
@@ -142,16 +149,16 @@ export class LocalReplica implements Replica {
    * if the member stops.
    */
   checkInitially(): Promise<void> {
-    return this.parts.divergence.checkInitially();
+    return this.components.divergence.checkInitially();
   }
 
   raftStatus(): RaftStatus {
-    return raftStatusOf(this.options.core, this.options.identity.memberId);
+    return getRaftStatus(this.options.core, this.options.identity.memberId);
   }
 
   /** Returns the counters and gauges for metrics. */
   counts(): ReplicaCounts {
-    return countsOf(this.parts, this.leaderChanges);
+    return collectCounts(this.components, this.leaderChanges);
   }
 
   /** Truncates the state's WAL if it is larger than `bytesMax`. */
@@ -176,15 +183,15 @@ export class LocalReplica implements Replica {
     options?: WaitOptions,
   ): Promise<Outcome<K>> {
     if (this.options.core.role !== "leader") throw new WireError(status.NotLeader);
-    const own = { ...options, caller: theServer };
+    const own = { ...options, caller: serverCaller };
     return (await this.submit(body, "here", own)) as unknown as Outcome<K>;
   }
 
   linearizableRead(options?: WaitOptions): Promise<void> {
     if (this.closed) return Promise.reject(new WireError(status.Stopped));
-    if (this.parts.lowDisk.isPaused) return Promise.reject(new WireError(status.NoLeader));
-    this.turn.schedule();
-    return this.parts.reads.wait(this.options.clock.monotonicMs(), options);
+    if (this.components.lowDisk.isPaused) return Promise.reject(new WireError(status.NoLeader));
+    this.driver.schedule();
+    return this.components.reads.wait(this.options.clock.monotonicMs(), options);
   }
 
   /** Steps the core synchronously, so that a leader-only command cannot be proposed after leadership is lost. */
@@ -195,12 +202,12 @@ export class LocalReplica implements Replica {
   ): Promise<Outcome> {
     if (this.closed) throw new WireError(status.Stopped);
     // The other members would apply the command, but this member would never see its result.
-    if (this.parts.lowDisk.isPaused) throw new WireError(status.NoLeader);
-    const { proposals } = this.parts;
+    if (this.components.lowDisk.isPaused) throw new WireError(status.NoLeader);
+    const { proposals } = this.components;
     const sequence = proposals.nextSequence();
     const data = this.encode(sequence, body, options.caller);
     if (data.byteLength > this.options.limits.requestBytesMax) throw new WireError(status.RequestTooLarge);
-    if (body.$case === "clusterVersionSet") this.parts.timeMarks.versionProposed(sequence);
+    if (body.$case === "clusterVersionSet") this.components.timeMarks.versionProposed(sequence);
     const submission = { data, where, options, startedMs: this.options.clock.monotonicMs() };
     return proposals.submit(sequence, submission, this.hasLeader());
   }
@@ -211,53 +218,53 @@ export class LocalReplica implements Replica {
   }
 
   private proposeChange(change: MembershipChange, body: CommandBody): number {
-    const requestId = this.parts.proposals.nextSequence();
-    this.turn.step({ kind: "proposeChange", requestId, change, data: this.encode(requestId, body) });
+    const requestId = this.components.proposals.nextSequence();
+    this.driver.step({ kind: "proposeChange", requestId, change, data: this.encode(requestId, body) });
     return requestId;
   }
 
-  private createTurn(): Turn {
+  private createDriver(): RaftDriver {
     const { options } = this;
-    return new Turn({
+    return new RaftDriver({
       ...options,
       send: (messages) => options.peers.send(messages),
-      onTurn: () => this.parts.reads.startRound(options.clock.monotonicMs()),
+      onIteration: () => this.components.reads.startRound(options.clock.monotonicMs()),
       onApplied: (batch, changed) => this.applied(batch, changed),
       onRole: (change) => this.roleChanged(change),
       onRead: ({ requestId, index }) => {
-        this.parts.reads.confirmed(requestId, index);
-        this.parts.reads.applied(options.core.appliedIndex);
+        this.components.reads.confirmed(requestId, index);
+        this.components.reads.applied(options.core.appliedIndex);
       },
       onRejected: (rejected) => this.rejected(rejected),
-      onNeedSnapshot: (peers) => this.parts.sender.send(peers),
+      onNeedSnapshot: (peers) => this.components.sender.send(peers),
       onInstalled: (snapshot) => this.installed(snapshot),
       onFatal: (error) => this.fatal(error),
     });
   }
 
   private createListener(): PeerListener {
-    const { parts, turn } = this;
+    const { components, driver } = this;
     return {
       messages: (messages) => {
         for (const message of messages) {
-          if (message.kind === "proposeForward") parts.timeMarks.beforeCommand(message.data);
-          turn.step({ kind: "message", message });
+          if (message.kind === "proposeForward") components.timeMarks.beforeCommand(message.data);
+          driver.step({ kind: "message", message });
         }
       },
-      unreachable: (peer) => turn.step({ kind: "peerUnreachable", peer }),
+      unreachable: (peer) => driver.step({ kind: "peerUnreachable", peer }),
       unsent: (proposals) => {
-        for (const { requestId } of proposals) parts.proposals.notAppended(requestId);
+        for (const { requestId } of proposals) components.proposals.notAppended(requestId);
       },
-      refused: (id) => parts.peerDown.refused(id),
-      removed: () => parts.removal.heard(),
-      receiveSnapshot: (head) => parts.receiver.receive(head),
-      answer: (from, question) => parts.questions.answer(from, question),
+      refused: (id) => components.peerDown.refused(id),
+      removed: () => components.removal.reportedByPeer(),
+      receiveSnapshot: (head) => components.receiver.receive(head),
+      handleRequest: (from, request) => components.peerRequests.reply(from, request),
     };
   }
 
   private applied(batch: readonly Applied[], changed: boolean): void {
     const { core, onApplied } = this.options;
-    const { leases, reads, appliedWait, links, logCompactor } = this.parts;
+    const { leases, reads, appliedWait, links, logCompactor } = this.components;
     onApplied(batch);
     if (changed) links.update();
     appliedWait.advance(core.appliedIndex);
@@ -268,20 +275,20 @@ export class LocalReplica implements Replica {
       if (entry.compaction !== undefined) this.maintenance.compactionStarted(entry.compaction);
     }
     reads.applied(core.appliedIndex);
-    if (core.leader !== undefined && !core.transferring) this.parts.proposals.giveQueued();
+    if (core.leader !== undefined && !core.transferring) this.components.proposals.proposeQueued();
     logCompactor.applied();
   }
 
   /** Called when a leader's no-op entry is applied. */
   private termBegan(term: number): void {
     const { core } = this.options;
-    const { leases, proposals, timeMarks } = this.parts;
+    const { leases, proposals, timeMarks } = this.components;
     if (term === core.term && core.role === "leader") {
       leases.promote();
       timeMarks.termBegan();
     }
     proposals.termBegan(term);
-    if (core.leader !== undefined && !core.transferring) proposals.giveHeld();
+    if (core.leader !== undefined && !core.transferring) proposals.proposeHeld();
   }
 
   /** Settles the call that is waiting for this entry, if this member proposed it in the current boot. */
@@ -289,14 +296,14 @@ export class LocalReplica implements Replica {
     const { identity, bootCount } = this.options;
     const { request } = entry;
     if (request?.origin !== identity.memberId || request.boot !== bootCount) return;
-    const { proposals, members, timeMarks } = this.parts;
+    const { proposals, members, timeMarks } = this.components;
     timeMarks.applied(request.sequence);
     if (!proposals.settle(request.sequence, entry)) members.settle(request.sequence, entry);
   }
 
   /** Called after a snapshot install. A snapshot has no results, so calls whose entries it includes wait until their deadline. */
   private installed(snapshot: SnapshotMeta): void {
-    const { receiver, links, appliedWait, reads, proposals } = this.parts;
+    const { receiver, links, appliedWait, reads, proposals } = this.components;
     proposals.stateReplaced();
     this.options.onRestored();
     links.update();
@@ -308,7 +315,7 @@ export class LocalReplica implements Replica {
 
   private roleChanged(change: RoleChange): void {
     const { clock, logger, identity } = this.options;
-    const { leases, transfer, proposals, reads } = this.parts;
+    const { leases, transfer, proposals, reads } = this.components;
     const nowMs = clock.monotonicMs();
     if (change.role !== "leader") leases.demote();
     transfer.roleChanged();
@@ -317,12 +324,12 @@ export class LocalReplica implements Replica {
     if (change.leader === undefined) return;
     this.leaderElectedMs = nowMs;
     this.leaderChanges += 1;
-    proposals.giveHeld();
+    proposals.proposeHeld();
     reads.leaderKnown(nowMs);
   }
 
   private rejected({ requestId, reason }: Effects["rejected"][number]): void {
-    const { proposals, members, reads, timeMarks } = this.parts;
+    const { proposals, members, reads, timeMarks } = this.components;
     timeMarks.refused(requestId);
     if (members.rejected(requestId, reason)) return;
     switch (reason) {
@@ -359,16 +366,16 @@ export class LocalReplica implements Replica {
   private tick(): void {
     if (this.closed) return;
     const { clock, core } = this.options;
-    const { leases, reads, proposals, autoCompactor, divergence, sender, removal, links, slowLeader } = this.parts;
+    const { leases, reads, proposals, autoCompactor, divergence, sender, removal, links, slowLeader } = this.components;
     const nowMs = clock.monotonicMs();
-    this.parts.heartbeatPace.tick(nowMs);
+    this.components.heartbeatPace.tick(nowMs);
     leases.tick();
-    this.turn.step({ kind: "tick" });
-    slowLeader.tick(this.turn.tickWrites());
-    this.parts.lowDisk.tick();
+    this.driver.step({ kind: "tick" });
+    slowLeader.tick(this.driver.tickWrites());
+    this.components.lowDisk.tick();
     reads.tick(nowMs);
     this.expire(nowMs);
-    if (core.leader !== undefined && !core.transferring) proposals.giveHeld();
+    if (core.leader !== undefined && !core.transferring) proposals.proposeHeld();
     if (nowMs - this.lastScanMs >= leaseScanIntervalMs) {
       this.lastScanMs = nowMs;
       leases.scan();
@@ -382,7 +389,7 @@ export class LocalReplica implements Replica {
   }
 
   private expire(nowMs: number): void {
-    this.parts.proposals.expire({
+    this.components.proposals.expire({
       nowMs,
       electionTimeoutMs: this.options.limits.electionMs,
       leaderElectedMs: this.leaderElectedMs,
@@ -408,14 +415,14 @@ export class LocalReplica implements Replica {
 
   /** Fails every waiting call with "server stopped". Nothing is stepped or applied afterwards. */
   private stop(): void {
-    const { proposals, reads, leases, calls, members, appliedWait, peerDown, removal, divergence } = this.parts;
+    const { proposals, reads, leases, calls, members, appliedWait, peerDown, removal, divergence } = this.components;
     this.closed = true;
-    this.turn.stop();
+    this.driver.stop();
     this.cancelTick?.();
     peerDown.stop();
     removal.stop();
     divergence.close();
-    this.parts.scrubber.stop();
+    this.components.scrubber.stop();
     calls.close();
     members.close();
     failAll([proposals, reads, appliedWait], status.Stopped);

@@ -9,11 +9,11 @@ import type { RaftEvent, SnapshotMeta } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import { nextStateFile } from "../sqlite/files.js";
-import type { Reception } from "../state/inspect.js";
+import type { StateFileCheck } from "../state/inspect.js";
 import type { StateRunner } from "../workers/types.js";
 import { workBytes } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
-import type { FileLock } from "./snapshots.js";
+import type { FileLock } from "./snapshot-files.js";
 import type { FileWriter, SnapshotFiles, SnapshotHead, SnapshotSink } from "./types.js";
 
 const mebibyte = 1024 * 1024;
@@ -64,7 +64,7 @@ export class SnapshotReceiver {
     const incoming = new IncomingSnapshot({
       ...this.options,
       head,
-      place: this.place(head),
+      fileLock: this.fileLock(head),
       stopped: this.stopped,
       install: (snapshot) => this.install(head, snapshot),
     });
@@ -94,7 +94,7 @@ export class SnapshotReceiver {
   }
 
   /** Acquires the lock on the next state file. An older snapshot that is still being received is aborted in favor of this one. */
-  private place(head: SnapshotHead): Promise<() => void> {
+  private fileLock(head: SnapshotHead): Promise<() => void> {
     const { lock } = this.options;
     const free = lock.tryTake();
     if (free !== undefined) return Promise.resolve(free);
@@ -120,7 +120,7 @@ export class SnapshotReceiver {
 interface IncomingOptions extends SnapshotReceiverOptions {
   readonly head: SnapshotHead;
   /** Resolves to the release function once this snapshot holds the lock on the next state file. */
-  readonly place: Promise<() => void>;
+  readonly fileLock: Promise<() => void>;
   /** Resolves when the member stops. */
   readonly stopped: Promise<void>;
   readonly install: (snapshot: SnapshotMeta) => Promise<boolean>;
@@ -151,7 +151,7 @@ class IncomingSnapshot implements SnapshotSink {
     this.ended = new Promise((resolve) => {
       this.resolveEnded = resolve;
     });
-    this.opened = options.place.then(() => this.open());
+    this.opened = options.fileLock.then(() => this.open());
     // The next `write` or `finish` reports the failure.
     this.opened.catch(() => undefined);
   }
@@ -219,15 +219,15 @@ class IncomingSnapshot implements SnapshotSink {
 
   private async complete({ name, writer }: IncomingFile): Promise<void> {
     const { clock, observer } = this.options;
-    let kept = false;
+    let isInstalled = false;
     try {
       const syncingMs = clock.monotonicMs();
       await writer.finish();
       const nowMs = clock.monotonicMs();
       observer?.snapshotStored({ totalMs: nowMs - this.startedMs, syncMs: nowMs - syncingMs });
-      kept = await this.options.install(this.verified(name, await this.received(name)));
+      isInstalled = await this.options.install(this.verified(name, await this.received(name)));
     } finally {
-      if (!kept) this.options.files.remove(name);
+      if (!isInstalled) this.options.files.remove(name);
     }
   }
 
@@ -244,14 +244,14 @@ class IncomingSnapshot implements SnapshotSink {
   }
 
   private async end(): Promise<void> {
-    const release = await this.options.place;
+    const release = await this.options.fileLock;
     release();
     this.resolveEnded();
   }
 
-  private async received(name: string): Promise<Reception> {
+  private async received(name: string): Promise<StateFileCheck> {
     const { state, dataDir, stopped } = this.options;
-    const reception = new Promise<Reception>((resolve) => state.receive(join(dataDir, name), resolve));
+    const reception = new Promise<StateFileCheck>((resolve) => state.receive(join(dataDir, name), resolve));
     const stop = stopped.then(() => {
       throw new SnapshotRefused("this member is stopping");
     });
@@ -259,7 +259,7 @@ class IncomingSnapshot implements SnapshotSink {
   }
 
   /** Checks that the file matches the announced snapshot and returns its metadata. Throws SnapshotRefused. */
-  private verified(name: string, reception: Reception): SnapshotMeta {
+  private verified(name: string, reception: StateFileCheck): SnapshotMeta {
     const { head, options } = this;
     if (reception.kind === "refused") throw new SnapshotRefused(reception.why);
     const { facts } = reception;

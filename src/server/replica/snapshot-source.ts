@@ -10,12 +10,12 @@ import type { RaftCore } from "../raft/core.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import { ExportFailed } from "../sqlite/failure.js";
-import type { StateFacts, StateImage, StateRunner } from "../workers/types.js";
+import type { StateImage, StateRunner, StateSummary } from "../workers/types.js";
 import { type DiskSpace, freeBytesMin } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
-import type { Reports } from "./snapshots.js";
+import type { Reports } from "./snapshot-files.js";
 import type { SnapshotFiles, SnapshotStream, WaitOptions } from "./types.js";
-import { abortionOf, pause } from "./waiting.js";
+import { errorIfAborted, pause } from "./waiting.js";
 
 export interface SnapshotSourceOptions {
   readonly core: Pick<RaftCore, "appliedIndex">;
@@ -81,7 +81,7 @@ export class SnapshotSource {
     const { core, clock, reports } = this.options;
     const index = core.appliedIndex;
     for (let waitedMs = 0; waitedMs < queuedMsMax; waitedMs += checkMs) {
-      const refusal = reports.closed ? new WireError(status.Stopped) : abortionOf(wait);
+      const refusal = reports.closed ? new WireError(status.Stopped) : errorIfAborted(wait);
       if (refusal !== undefined) throw refusal;
       const recent = [...this.images].find(({ image }) => image.index >= index);
       if (recent !== undefined) return this.join(recent);
@@ -127,7 +127,7 @@ export class SnapshotSource {
     await this.assertSpaceForCopy();
     this.copyNumber += 1;
     const name = `snapshot-${this.copyNumber}.db.tmp`;
-    const facts = await reports.wait<StateFacts | ExportFailed>((done) => state.exportTo(join(dataDir, name), done));
+    const facts = await reports.wait<StateSummary | ExportFailed>((done) => state.exportTo(join(dataDir, name), done));
     if (facts instanceof ExportFailed) throw new SnapshotCancelled(`cannot take a snapshot: ${facts.message}`);
     const file = await files.open(name).catch((error: unknown) => {
       files.remove(name);

@@ -8,7 +8,7 @@
 import type { RaftEvent } from "../raft/types.js";
 import { encodeTimeMark } from "../state/command.js";
 import { packSpan, type TimeSpan } from "../state/milliseconds.js";
-import { knowMarks } from "../state/times.js";
+import { supportsTimeMarks } from "../state/timestamp-recorder.js";
 import { ClockCheck } from "./clock-check.js";
 import type { ReplicaOptions } from "./options.js";
 
@@ -46,9 +46,9 @@ export class TimeMarks {
   private begin(): void {
     const { core, state } = this.options;
     this.version = undefined;
-    this.term = core.role === "leader" && knowMarks(state.reader.clusterVersion()) ? core.term : undefined;
+    this.term = core.role === "leader" && supportsTimeMarks(state.reader.clusterVersion()) ? core.term : undefined;
     this.span = undefined;
-    this.clockCheck.startFrom(state.reader.sureSeconds());
+    this.clockCheck.startFrom(state.reader.reliableSeconds());
     // Writes since the last mark get their timestamp from the next mark, so write it without waiting for a command.
     this.beforeCommand();
   }

@@ -174,7 +174,7 @@ export interface Peers {
    * Sends a unary RPC without retries. Rejects with WireError Unavailable if there is no link to the peer, the request may have been lost,
    * or `timeoutMs` passes.
    */
-  ask(to: MemberId, question: Question, options: { readonly timeoutMs: number }): Promise<Answer>;
+  ask(to: MemberId, request: Question, options: { readonly timeoutMs: number }): Promise<Answer>;
   /** Returns the monotonic time since which traffic has flowed in both directions, or undefined if the peer is disconnected. */
   connectedSinceMs(id: MemberId): number | undefined;
   /**
@@ -222,7 +222,7 @@ export interface PeerListener {
    * Handles a unary RPC. Never rejects: failures are returned as responses. `from` is undefined for a non-member, which may only request
    * the cluster view.
    */
-  answer(from: MemberId | undefined, question: Question): Promise<Answer>;
+  handleRequest(from: MemberId | undefined, request: Question): Promise<Answer>;
 }
 
 /** Receives the bytes of one snapshot, in order. */

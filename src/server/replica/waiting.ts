@@ -16,7 +16,7 @@ export function abortError(signal: AbortSignal): WireError {
 }
 
 /** Returns the error for a cancelled call, or undefined if the call was not cancelled. */
-export function abortionOf(options: Partial<WaitOptions>): WireError | undefined {
+export function errorIfAborted(options: Partial<WaitOptions>): WireError | undefined {
   const isAborted = options.isAborted ?? options.signal?.aborted;
   return isAborted === true && options.signal !== undefined ? abortError(options.signal) : undefined;
 }
@@ -65,7 +65,7 @@ export class CallOptions implements ProposeOptions {
 }
 
 /** Yields to the event loop. */
-export function nextTurn(clock: Clock): Promise<void> {
+export function yieldToEventLoop(clock: Clock): Promise<void> {
   return new Promise((resolve) => clock.after(0, resolve));
 }
 

@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { openFilesMax } from "./process.js";
 
 /** The decision about a new connection. "visits" allows only a short-lived connection, such as a health check. */
-export type Entry = "stays" | "visits" | "refused";
+export type AcceptDecision = "stays" | "visits" | "refused";
 
 export interface FileReserveOptions {
   /** The open file limit. If undefined, no connection is refused. */
@@ -14,13 +14,13 @@ export interface FileReserveOptions {
   /** Called for each connection that is refused or limited to a short visit. */
   readonly onExcess: () => void;
   /** Called when the limit is first reached, and again only after a minute without excess connections. */
-  readonly onFull: (limits: { readonly openFilesMax: number; readonly kept: number }) => void;
+  readonly onFull: (limits: { readonly openFilesMax: number; readonly reserved: number }) => void;
   readonly nowMs?: () => number;
 }
 
 /** Size of the reserve: 150 descriptors as in etcd, but at most a third of the limit, so that some clients can always connect. */
-const keptMax = 150;
-const keptShare = 1 / 3;
+const reservedMax = 150;
+const reservedShare = 1 / 3;
 /** Share of the reserve that short-lived connections may use. They are counted, because the member's own usage varies. */
 const visitsShare = 1 / 5;
 /** Shares of the reserve that must remain free after accepting a short-lived connection and a peer connection, respectively. */
@@ -33,35 +33,35 @@ const quietMs = 60_000;
 export class FileReserve {
   private readonly options: FileReserveOptions;
   private readonly filesMax: number;
-  private readonly kept: number;
+  private readonly reserved: number;
   private lastExcessMs = -Infinity;
   private visits = 0;
 
   constructor(options: FileReserveOptions) {
     this.options = options;
     this.filesMax = options.openFilesMax ?? Infinity;
-    this.kept = Math.floor(Math.min(keptMax, this.filesMax * keptShare));
+    this.reserved = Math.floor(Math.min(reservedMax, this.filesMax * reservedShare));
   }
 
   /** Decides whether to accept a new client connection. */
-  client(socket: Socket): Entry {
-    const entry = this.entry(socket, { stays: this.kept, visits: this.kept * afterVisitsShare });
+  client(socket: Socket): AcceptDecision {
+    const entry = this.entry(socket, { stays: this.reserved, visits: this.reserved * afterVisitsShare });
     if (entry !== "visits") return entry;
-    if (this.visits >= this.kept * visitsShare) return "refused";
+    if (this.visits >= this.reserved * visitsShare) return "refused";
     this.visits++;
     socket.once("close", () => this.visits--);
     return entry;
   }
 
   /** Decides whether to accept a new peer connection. Peers may use more of the reserve than clients. */
-  peer(socket: Socket): Entry {
-    const left = this.kept * afterPeersShare;
+  peer(socket: Socket): AcceptDecision {
+    const left = this.reserved * afterPeersShare;
     return this.entry(socket, { stays: left, visits: left });
   }
 
   /** `left` is the number of descriptors that must remain free for each outcome. */
-  private entry(socket: Socket, left: Readonly<Record<"stays" | "visits", number>>): Entry {
-    const number = fileNumber(socket);
+  private entry(socket: Socket, left: Readonly<Record<"stays" | "visits", number>>): AcceptDecision {
+    const number = fileDescriptor(socket);
     if (number < this.filesMax - left.stays) return "stays";
     this.excess();
     return number < this.filesMax - left.visits ? "visits" : "refused";
@@ -70,7 +70,7 @@ export class FileReserve {
   private excess(): void {
     const { onExcess, onFull, nowMs = () => performance.now() } = this.options;
     const now = nowMs();
-    if (now - this.lastExcessMs > quietMs) onFull({ openFilesMax: this.filesMax, kept: this.kept });
+    if (now - this.lastExcessMs > quietMs) onFull({ openFilesMax: this.filesMax, reserved: this.reserved });
     this.lastExcessMs = now;
     onExcess();
   }
@@ -86,7 +86,7 @@ export function fileReserve(options: Omit<FileReserveOptions, "openFilesMax">): 
  * them. Returns 0 if Node does not expose the descriptor. Node exposes it on every system that has file descriptors, and the tests of the
  * connection limit fail if that changes.
  */
-function fileNumber(socket: Socket): number {
+function fileDescriptor(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, "_handle");
   const number = typeof handle === "object" && handle !== null ? (handle as { fd?: unknown }).fd : undefined;
   return typeof number === "number" ? number : 0;

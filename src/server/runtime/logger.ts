@@ -16,7 +16,7 @@ export interface Logger {
   /** Logs a failure. */
   error(message: string, fields?: LogFields): void;
   /** Returns a logger that uses this name as the `caller` field. */
-  in(room: string): Logger;
+  in(component: string): Logger;
 }
 
 const levels: readonly LogLevel[] = ["debug", "info", "warn", "error", "panic", "fatal"];
@@ -47,7 +47,7 @@ export function createLogger(options: LoggerOptions, caller = "server"): Logger 
     info: (message, fields) => emit("info", message, fields),
     warn: (message, fields) => emit("warn", message, fields),
     error: (message, fields) => emit("error", message, fields),
-    in: (room) => createLogger(options, room),
+    in: (component) => createLogger(options, component),
   };
 }
 

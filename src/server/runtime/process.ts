@@ -4,7 +4,7 @@ import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import type { Logger } from "./logger.js";
 
-const newsOf = {
+const notifyArguments = {
   ready: ["READY=1", "STATUS=serving clients"],
   stopping: ["STOPPING=1", "STATUS=finishing calls in flight"],
 } as const;
@@ -14,13 +14,13 @@ const newsOf = {
  * runs `systemd-notify`, which requires `NotifyAccess=all`. The log line mentions that setting, because systemd does not report an ignored
  * notification. Never rejects; failures are logged.
  */
-export function tellServiceManager(
-  news: keyof typeof newsOf,
+export function notifySystemd(
+  news: keyof typeof notifyArguments,
   { env, logger }: { readonly env: Readonly<Record<string, string | undefined>>; readonly logger: Logger },
 ): Promise<void> {
   if (env["NOTIFY_SOCKET"] === undefined) return Promise.resolve();
   return new Promise((resolve) => {
-    const program = spawn("systemd-notify", newsOf[news], { env, stdio: "ignore" });
+    const program = spawn("systemd-notify", notifyArguments[news], { env, stdio: "ignore" });
     const settle = (problem?: string): void => {
       if (problem !== undefined) logger.warn("failed to notify systemd", { news, problem });
       else logger.info("notified systemd; the unit must have NotifyAccess=all", { news });
@@ -82,7 +82,7 @@ export interface StandardOutput {
  * it. Any other write error, such as a full disk with `2>log`, only loses the output. Such errors are caught here, since an unhandled error
  * event would crash the process.
  */
-export function readerGone(outputs: readonly StandardOutput[]): AbortSignal {
+export function brokenPipeSignal(outputs: readonly StandardOutput[]): AbortSignal {
   const gone = new AbortController();
   for (const output of outputs) {
     output.on?.("error", ({ code }) => {

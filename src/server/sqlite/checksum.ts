@@ -38,7 +38,7 @@ export interface EntryRow {
 }
 
 /** Whether a row is intact. Corruption can also change a value's type, or produce an out-of-range index or term. */
-export function isSoundEntry({ idx, term, kind, crc, data }: EntryRow): boolean {
+export function isIntactEntry({ idx, term, kind, crc, data }: EntryRow): boolean {
   const readable = isBelow(idx, positionMax) && isBelow(term, positionMax) && isBelow(kind, 256);
   return readable && data instanceof Uint8Array && crc === entryChecksum(idx, term, kind, data);
 }
@@ -84,10 +84,10 @@ export type Field = string | number | bigint | Uint8Array | null;
 
 /** Checksum of a row of a small table, over its fields in a fixed order. */
 export function rowChecksum(fields: readonly Field[]): number {
-  return crc32(fields.map(textOf).join("\0"));
+  return crc32(fields.map(fieldToString).join("\0"));
 }
 
-function textOf(field: Field): string {
+function fieldToString(field: Field): string {
   if (!(field instanceof Uint8Array)) return String(field);
   return Buffer.from(field.buffer, field.byteOffset, field.length).toString("latin1");
 }
@@ -112,7 +112,7 @@ export class RowCheck {
    * StorageFailure `corrupt`.
    */
   assertPages(): void {
-    if (!this.#database.quickCheckOf(this.#table)) this.#fail(`the pages of table ${this.#table} are inconsistent`);
+    if (!this.#database.quickCheckTable(this.#table)) this.#fail(`the pages of table ${this.#table} are inconsistent`);
   }
 
   /** `crc` is null in rows written by an older litecd. Throws StorageFailure `corrupt`. */

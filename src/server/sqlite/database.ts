@@ -8,8 +8,8 @@ import { invariant } from "../../base/invariant.js";
 import { compareVersions } from "../../base/versions.js";
 import { type Access, openSqlite } from "./driver.js";
 import { asFailure, isDiskFull, StorageFailure, StorageRefused } from "./failure.js";
-import { companionOf, createFile, holdFreeSpace } from "./files.js";
-import { bringUpToDate, goBack, type Schema } from "./migrations.js";
+import { companionPath, createFile, reserveFreeSpace } from "./files.js";
+import { migrateDown, migrateUp, type Schema } from "./migrations.js";
 
 export type Statement<Parameters extends unknown[] = unknown[], Row = unknown> = BetterSqlite3.Statement<
   Parameters,
@@ -49,7 +49,7 @@ export interface DatabaseOptions {
 }
 
 /** Options for a read-only connection. */
-export const neverWriting = {
+export const readOnlyOptions = {
   access: "readOnly",
   synchronous: "NORMAL",
   lockingMode: "normal",
@@ -104,8 +104,8 @@ export class Database {
 
   #prepared(sql: string, integers: "number" | "bigint"): Statement {
     const key = integers === "number" ? sql : `raw ${sql}`;
-    const known = this.#statements.get(key);
-    if (known !== undefined) return known;
+    const cached = this.#statements.get(key);
+    if (cached !== undefined) return cached;
     const statement = this.#prepare(sql);
     if (integers === "bigint") statement.safeIntegers(true).raw(true);
     this.#statements.set(key, statement);
@@ -140,12 +140,12 @@ export class Database {
       try {
         return work(version);
       } finally {
-        this.letGo();
+        this.releaseSnapshot();
       }
     });
   }
 
-  /** Begins a read transaction that lasts until {@link Database.letGo}. Returns the same version as `readSnapshot`. */
+  /** Begins a read transaction that lasts until {@link Database.releaseSnapshot}. Returns the same version as `readSnapshot`. */
   holdSnapshot(): number {
     return this.read(() => {
       this.#beginRead.run();
@@ -153,7 +153,7 @@ export class Database {
     });
   }
 
-  letGo(): void {
+  releaseSnapshot(): void {
     // An I/O error may already have ended the transaction. Do not mask it with a second error.
     if (this.#connection.open && this.#connection.inTransaction) this.read(() => this.#commit.run());
   }
@@ -202,7 +202,7 @@ export class Database {
   }
 
   /** Runs {@link Database.syncWal} on Node's thread pool. Calls `done` on completion, with a StorageFailure if the sync failed. */
-  syncWalAside(done: (failure?: unknown) => void): void {
+  syncWalAsync(done: (failure?: unknown) => void): void {
     this.#assertUsable();
     if (this.#synchronous === "OFF") return done();
     const descriptor = this.#openWal();
@@ -214,7 +214,7 @@ export class Database {
   }
 
   #openWal(): number {
-    this.#walDescriptor ??= openSync(companionOf(this.path, "-wal"), "r+");
+    this.#walDescriptor ??= openSync(companionPath(this.path, "-wal"), "r+");
     return this.#walDescriptor;
   }
 
@@ -241,8 +241,8 @@ export class Database {
   }
 
   /** Downgrades the schema to the one that minor version `release` (x.y) reads. Afterwards the database can only be closed. */
-  leaveTo(release: string): void {
-    this.read(() => goBack(this.#connection, this.#schema, release));
+  downgradeTo(release: string): void {
+    this.read(() => migrateDown(this.#connection, this.#schema, release));
   }
 
   /**
@@ -259,7 +259,7 @@ export class Database {
   }
 
   /** Like `quickCheck`, for a single table. */
-  quickCheckOf(table: string): boolean {
+  quickCheckTable(table: string): boolean {
     return this.read(() => this.#connection.pragma(`quick_check(${table})`, { simple: true }) === "ok");
   }
 
@@ -304,10 +304,10 @@ export class Database {
 
   /** Truncates the WAL, unless a reader uses it for longer than `waitMs`. Blocks writers while it waits. */
   truncateWal(waitMs: number): void {
-    const usualMs = this.pragma("busy_timeout");
+    const previousMs = this.pragma("busy_timeout");
     this.read(() => assertPragma(this.#connection, "busy_timeout", waitMs, waitMs));
     this.checkpoint("TRUNCATE");
-    this.read(() => assertPragma(this.#connection, "busy_timeout", usualMs, usualMs));
+    this.read(() => assertPragma(this.#connection, "busy_timeout", previousMs, previousMs));
   }
 
   /** Changes {@link DatabaseOptions.walAutocheckpointPages}. */
@@ -332,7 +332,7 @@ export class Database {
     if (this.#walDescriptor !== undefined && this.#walSyncs === 0) closeSync(this.#walDescriptor);
     try {
       // SQLite's checkpoint on close cannot be disabled. If it is going to fail, keep it from using the space needed for the next start.
-      using _ = this.#closesLast && !this.#hasSpaceToGrow() ? holdFreeSpace(this.path) : undefined;
+      using _ = this.#closesLast && !this.#hasSpaceToGrow() ? reserveFreeSpace(this.path) : undefined;
       this.#connection.close();
     } catch (error) {
       throw asFailure(error, this.path);
@@ -359,7 +359,7 @@ function openConnection(options: DatabaseOptions): BetterSqlite3.Database {
     if (options.access === "readOnly") setReaderPragmas(connection, options);
     else setPragmas(connection, options);
     assertSqliteVersion(connection);
-    bringUpToDate(connection, options);
+    migrateUp(connection, options);
     return connection;
   } catch (error) {
     connection?.close();

@@ -64,9 +64,9 @@ export function lockShared(path: string): (() => void) | undefined {
     connection.pragma("user_version");
   } catch (error) {
     // Expected in WAL mode: SQLite takes the shared lock, then fails to upgrade it on the read-only descriptor before opening the WAL.
-    if (codeOf(error) !== "SQLITE_IOERR_LOCK") {
+    if (errorCode(error) !== "SQLITE_IOERR_LOCK") {
       connection?.close();
-      if (String(codeOf(error)).startsWith("SQLITE_BUSY")) return undefined;
+      if (String(errorCode(error)).startsWith("SQLITE_BUSY")) return undefined;
       throw asFailure(error, path);
     }
   }
@@ -109,8 +109,8 @@ export function assertLoadable(driverVersion: string, napiVersion: number, loade
 
 function missingDriver(cause: unknown): StorageRefused {
   const text = cause instanceof Error ? cause.message : String(cause);
-  if (codeOf(cause) === embeddedFailure) return new StorageRefused("missingDriver", text, { cause });
-  if (codeOf(cause) === "ERR_DLOPEN_FAILED") {
+  if (errorCode(cause) === embeddedFailure) return new StorageRefused("missingDriver", text, { cause });
+  if (errorCode(cause) === "ERR_DLOPEN_FAILED") {
     // Strip Node's generic advice from the end of the message, since ours is specific to this package.
     const reason = text.replace(/ Please try[^]*$/, "").replaceAll("\n", " ");
     return new StorageRefused("missingDriver", `${rebuildAdvice} (${reason})`, { cause });
@@ -119,13 +119,13 @@ function missingDriver(cause: unknown): StorageRefused {
   return new StorageRefused("missingDriver", `${advice} (${text.split("\n")[0]})`, { cause });
 }
 
-function codeOf(error: unknown): unknown {
+function errorCode(error: unknown): unknown {
   return error instanceof Error && "code" in error ? error.code : undefined;
 }
 
 function isLoadError(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
-  const code = codeOf(error);
+  const code = errorCode(error);
   if (code === embeddedFailure) return true;
   return code === "ERR_DLOPEN_FAILED" || code === "MODULE_NOT_FOUND" || error.message.startsWith(notBuilt);
 }

@@ -57,7 +57,7 @@ export function asFailure(error: unknown, where: string): unknown {
   const code = errorCode(error);
   if (code === undefined) return error;
   const text = error instanceof Error ? error.message : String(error);
-  const reason = reasonOf(code);
+  const reason = classifyErrorCode(code);
   return new StorageFailure(reason, `${where}: ${text} (${code})${advice[reason] ?? ""}`, { cause: error });
 }
 
@@ -78,7 +78,7 @@ function errorCode(error: unknown): string | undefined {
   return code.startsWith("SQLITE_") || /^E[A-Z0-9]+$/.test(code) ? code : undefined;
 }
 
-function reasonOf(code: string): FailureReason {
+function classifyErrorCode(code: string): FailureReason {
   // SQLITE_IOERR_SHMSIZE means that the WAL index could not grow.
   if (["SQLITE_FULL", "SQLITE_IOERR_SHMSIZE", "ENOSPC", "EDQUOT"].includes(code)) return "full";
   // SQLite type-checks the whole row on update, so SQLITE_CONSTRAINT_DATATYPE means that corruption changed a value's type.

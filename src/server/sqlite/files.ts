@@ -18,7 +18,7 @@ import { makeDirectories } from "../../base/directories.js";
 import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import { asFailure, isDiskFull, StorageRefused } from "./failure.js";
-import { inWords, isSystemError } from "./system-errors.js";
+import { describeSystemError, isSystemError } from "./system-errors.js";
 
 const directoryMode = 0o700;
 const fileMode = 0o600;
@@ -30,25 +30,29 @@ export const firstStateFile = "state-1.db";
 
 /** State file numbers only increase. Going back would undo a switch that happened in the meantime. */
 export function assertStateFileFollows(next: string, stateFile: string): void {
-  invariant(numberOf(next) > numberOf(stateFile), "the new state file is not newer than the current one", {
-    next,
-    stateFile,
-  });
+  invariant(
+    stateFileNumber(next) > stateFileNumber(stateFile),
+    "the new state file is not newer than the current one",
+    {
+      next,
+      stateFile,
+    },
+  );
 }
 
 /** Name for the state file that comes after `stateFile` (defrag, restore, snapshot install). */
 export function nextStateFile(stateFile: string): string {
-  return `state-${numberOf(stateFile) + 1}.db`;
+  return `state-${stateFileNumber(stateFile) + 1}.db`;
 }
 
-function numberOf(stateFile: string): number {
+function stateFileNumber(stateFile: string): number {
   const number = stateFilePattern.exec(stateFile)?.[1];
   invariant(number !== undefined, "a state file has an unexpected name", { stateFile });
   return Number(number);
 }
 
 /** Returns the path of a SQLite companion file such as `-wal`, which need not exist. For a symlink, SQLite puts it next to the target. */
-export function companionOf(path: string, suffix: string): Buffer {
+export function companionPath(path: string, suffix: string): Buffer {
   // Resolve only symlinks, because Bun's realpath fails where there is no /proc.
   const file = isLink(path) ? realpathSync.native(path, "buffer") : Buffer.from(path);
   return Buffer.concat([file, Buffer.from(suffix)]);
@@ -75,7 +79,7 @@ export function createScratchDirectory(): string {
     const pid = /^litecd-copy-(\d{1,9})-\w{6}$/.exec(name)?.[1];
     const path = join(parent, name);
     const isOwn = pid !== undefined && lstatSync(path, { throwIfNoEntry: false })?.uid === uid;
-    if (isOwn && hasEnded(Number(pid))) rmSync(path, { recursive: true, force: true });
+    if (isOwn && hasExited(Number(pid))) rmSync(path, { recursive: true, force: true });
   }
   return created;
 }
@@ -90,7 +94,7 @@ function listIfPermitted(dir: string): readonly string[] {
   }
 }
 
-function hasEnded(pid: number): boolean {
+function hasExited(pid: number): boolean {
   try {
     return !process.kill(pid, 0);
   } catch (error) {
@@ -99,10 +103,10 @@ function hasEnded(pid: number): boolean {
   }
 }
 
-const heldBytesMax = 64 * 1024 * 1024;
+const reservedBytesMax = 64 * 1024 * 1024;
 
 /** Reserves up to 64 MiB of free space on the disk of `path`, using an unlinked file so that nothing can be left behind. */
-export function holdFreeSpace(path: string): Disposable {
+export function reserveFreeSpace(path: string): Disposable {
   const name = `${path}-space`;
   let descriptor: number | undefined;
   try {
@@ -110,7 +114,7 @@ export function holdFreeSpace(path: string): Disposable {
     rmSync(name);
     // Use random data, because some file systems do not store zeros.
     const noise = randomBytes(1024 * 1024);
-    for (let held = 0; held < heldBytesMax; held += noise.length) writeFileSync(descriptor, noise);
+    for (let held = 0; held < reservedBytesMax; held += noise.length) writeFileSync(descriptor, noise);
   } catch (error) {
     // Running out of space is the expected way for the loop to end.
     if (!isDiskFull(asFailure(error, name))) throw error;
@@ -124,7 +128,9 @@ export function createDirectory(path: string): void {
     for (const created of makeDirectories(path, directoryMode)) syncDirectory(dirname(created));
   } catch (error) {
     if (!isSystemError(error)) throw error;
-    throw new StorageRefused("unusable", `cannot create directory ${path}: ${inWords(error)}`, { cause: error });
+    throw new StorageRefused("unusable", `cannot create directory ${path}: ${describeSystemError(error)}`, {
+      cause: error,
+    });
   }
 }
 
@@ -136,14 +142,14 @@ export function permissionProblem(path: string): string | undefined {
   const found = statSync(path, { throwIfNoEntry: false });
   const mode = (found?.mode ?? directoryMode) & 0o777;
   if (found === undefined || mode === directoryMode) return undefined;
-  const [is, wanted] = [`d${lettersOf(mode)}`, `-${lettersOf(directoryMode)}`];
+  const [is, wanted] = [`d${formatMode(mode)}`, `-${formatMode(directoryMode)}`];
   return (
     `directory ${JSON.stringify(path)} exist, but the permission is "${is}". The recommended permission is "${wanted}" ` +
     "to prevent possible unprivileged access to the data"
   );
 }
 
-function lettersOf(mode: number): string {
+function formatMode(mode: number): string {
   return Array.from("rwxrwxrwx", (letter, at) => ((mode >> (8 - at)) & 1 ? letter : "-")).join("");
 }
 
@@ -186,8 +192,8 @@ export function removeDatabase(path: string): void {
 
 /** Deletes all state files other than `stateFile`. They are leftovers of an unfinished defrag, restore or snapshot install. */
 export function removeStrayStateFiles(dir: string, stateFile: string): readonly string[] {
-  const kept = new Set([stateFile, `${stateFile}-wal`, `${stateFile}-shm`, `${stateFile}-journal`]);
-  const strays = readdirSync(dir).filter((name) => stateFileOrCompanion.test(name) && !kept.has(name));
+  const current = new Set([stateFile, `${stateFile}-wal`, `${stateFile}-shm`, `${stateFile}-journal`]);
+  const strays = readdirSync(dir).filter((name) => stateFileOrCompanion.test(name) && !current.has(name));
   for (const name of strays) rmSync(join(dir, name), { force: true });
   return strays;
 }

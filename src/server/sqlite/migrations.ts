@@ -5,19 +5,19 @@ import type { Access } from "./driver.js";
 import { StorageRefused } from "./failure.js";
 
 /** The connection, inside a migration's transaction. */
-export type Migrating = Pick<BetterSqlite3.Database, "exec" | "prepare">;
+export type MigrationConnection = Pick<BetterSqlite3.Database, "exec" | "prepare">;
 
 /** Migrates a file from one version to the next. The first entry of {@link Schema.steps} produces version 2, and so on. */
 export interface SchemaStep {
-  readonly forward: (database: Migrating) => void;
+  readonly forward: (database: MigrationConnection) => void;
   /** Undefined if no release depends on the previous schema version, so that no file ever has to be downgraded to it. */
-  readonly wayBack?: WayBack | undefined;
+  readonly downMigration?: DownMigration | undefined;
 }
 
-export interface WayBack {
+export interface DownMigration {
   /** The latest member version (`memberVersion`, x.y) that cannot read the schema that this step produces. */
   readonly lastWithout: string;
-  readonly back: (database: Migrating) => void;
+  readonly back: (database: MigrationConnection) => void;
 }
 
 /** The schema of one kind of file. Its version is stored in the file's `user_version`. */
@@ -31,7 +31,7 @@ export interface Schema {
 export const applicationId = 0x6c697465;
 
 /** Returns the latest schema version, which is the one that this litecd uses. */
-export function versionOf({ steps }: Schema): number {
+export function latestSchemaVersion({ steps }: Schema): number {
   return steps.length + 1;
 }
 
@@ -49,8 +49,8 @@ export interface SchemaTarget {
  * `unsupportedVersion` for a newer file, `foreign` for another application's, and `olderVersion` if a read-only connection finds an older
  * file.
  */
-export function bringUpToDate(connection: BetterSqlite3.Database, { path, schema, access, older }: SchemaTarget): void {
-  const [found, known] = [storedVersion(connection), versionOf(schema)];
+export function migrateUp(connection: BetterSqlite3.Database, { path, schema, access, older }: SchemaTarget): void {
+  const [found, known] = [storedVersion(connection), latestSchemaVersion(schema)];
   if (found === 0 && access !== "readOnly" && isEmpty(connection)) {
     connection.exec(`BEGIN IMMEDIATE; ${schema.create}; ${signature(known)}; COMMIT`);
     return;
@@ -59,7 +59,7 @@ export function bringUpToDate(connection: BetterSqlite3.Database, { path, schema
     throw new StorageRefused("foreign", `${path} is not a litecd database`);
   }
   if (found === known) return;
-  if (found > known) throw new StorageRefused("unsupportedVersion", tooNew(path, found, known));
+  if (found > known) throw new StorageRefused("unsupportedVersion", tooNewMessage(path, found, known));
   if (access === "readOnly") {
     if (older === "read") return;
     throw new StorageRefused(
@@ -73,26 +73,26 @@ export function bringUpToDate(connection: BetterSqlite3.Database, { path, schema
 }
 
 /** Returns the schema version that minor version `release` (x.y) reads, or the closest version that down migrations can reach. */
-export function versionFor(schema: Schema, release: string): number {
-  const kept = schema.steps.findLastIndex(({ wayBack }) => {
-    return wayBack === undefined || compareVersions(wayBack.lastWithout, release) < 0;
+export function schemaVersionFor(schema: Schema, release: string): number {
+  const lastRetainedStep = schema.steps.findLastIndex(({ downMigration }) => {
+    return downMigration === undefined || compareVersions(downMigration.lastWithout, release) < 0;
   });
-  return kept + 2;
+  return lastRetainedStep + 2;
 }
 
 /**
  * Downgrades an up-to-date file to the schema that a minor version reads, in one transaction. A running member supports only the latest
  * schema, so this is done at shutdown and on exported copies.
  */
-export function goBack(connection: BetterSqlite3.Database, schema: Schema, release: string): void {
-  const version = versionFor(schema, release);
-  if (version === versionOf(schema)) return;
+export function migrateDown(connection: BetterSqlite3.Database, schema: Schema, release: string): void {
+  const version = schemaVersionFor(schema, release);
+  if (version === latestSchemaVersion(schema)) return;
   migrate(connection, version, () => {
-    for (const { wayBack } of schema.steps.slice(version - 1).toReversed()) wayBack?.back(connection);
+    for (const { downMigration } of schema.steps.slice(version - 1).toReversed()) downMigration?.back(connection);
   });
 }
 
-function tooNew(path: string, found: number, known: number): string {
+function tooNewMessage(path: string, found: number, known: number): string {
   return (
     `${path} has schema version ${found}, but this litecd supports only versions up to ${known}: ` +
     "upgrade litecd, or prepare a downgrade with the newer version (litectl downgrade enable)"

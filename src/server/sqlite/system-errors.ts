@@ -15,12 +15,12 @@ export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
 }
 
 /** Describes a system error, including the affected path and what is wrong with it. */
-export function inWords({ code = "", errno = 0, path }: NodeJS.ErrnoException): string {
+export function describeSystemError({ code = "", errno = 0, path }: NodeJS.ErrnoException): string {
   const reason = getSystemErrorMap().get(errno)?.[1] ?? code;
-  return path === undefined ? reason : `${reason}: ${causeOf(code, path)}`;
+  return path === undefined ? reason : `${reason}: ${describeCause(code, path)}`;
 }
 
-function causeOf(code: string, path: string): string {
+function describeCause(code: string, path: string): string {
   switch (code) {
     case "EACCES":
       return ownerProblem(path);
@@ -38,18 +38,18 @@ function causeOf(code: string, path: string): string {
 function ownerProblem(path: string): string {
   const user = process.getuid?.();
   // The deepest path that this process can stat is the one whose permissions block access.
-  const [nearest, { uid, mode }] = visible(path);
+  const [nearest, { uid, mode }] = nearestAccessible(path);
   if (user !== undefined && uid !== user)
     return `${nearest} is owned by user ${uid}, but this process runs as user ${user}`;
   return `${nearest} has mode ${(mode & 0o777).toString(8)}`;
 }
 
-function visible(path: string): readonly [path: string, found: Stats] {
+function nearestAccessible(path: string): readonly [path: string, found: Stats] {
   try {
     return [path, statSync(path)];
   } catch (error) {
     // The path is missing or inside a directory without search permission. Its nearest accessible ancestor explains the error.
     if (!isSystemError(error) || dirname(path) === path) throw error;
-    return visible(dirname(path));
+    return nearestAccessible(dirname(path));
   }
 }

@@ -27,7 +27,7 @@ export class Alarms {
   }
 
   list(): readonly Alarm[] {
-    return alarmsOf(this.#active);
+    return toAlarms(this.#active);
   }
 
   /** Applies an alarm request and returns the affected alarms. Throws WireError for an unknown action. */
@@ -73,7 +73,7 @@ export class Alarms {
 }
 
 /** Converts stored alarms to named ones, omitting unknown types. */
-export function alarmsOf(stored: readonly StoredAlarm[]): readonly Alarm[] {
+export function toAlarms(stored: readonly StoredAlarm[]): readonly Alarm[] {
   return stored.flatMap(toAlarm);
 }
 
@@ -115,7 +115,7 @@ export function needsSpace(body: CommandBody): boolean {
     case "leaseGrant":
       return true;
     case "txn":
-      return holdsPut(body.value);
+      return containsPut(body.value);
     case "deleteRange":
     case "compact":
     case "leaseRevoke":
@@ -135,8 +135,8 @@ export function needsSpace(body: CommandBody): boolean {
 }
 
 /** Whether either branch contains a put, including in nested transactions. */
-function holdsPut({ success, failure }: TxnRequest): boolean {
+function containsPut({ success, failure }: TxnRequest): boolean {
   const puts = ({ request }: RequestOp): boolean =>
-    request?.$case === "requestPut" || (request?.$case === "requestTxn" && holdsPut(request.value));
+    request?.$case === "requestPut" || (request?.$case === "requestTxn" && containsPut(request.value));
   return success.some(puts) || failure.some(puts);
 }

@@ -24,165 +24,165 @@ import type { KeyRange } from "./permissions.js";
 import type { StateStore } from "./store.js";
 
 /** The state that auth commands modify. */
-export interface AuthParts {
+export interface AuthContext {
   readonly store: StateStore;
   readonly hash: StateHash;
   readonly auth: Auth;
 }
 
 /** Applies an auth command and returns its effect, or undefined for a no-op. A WireError is always thrown before anything changes. */
-export function applyAuth(parts: AuthParts, { op }: AuthCommand): AuthChange | undefined {
+export function applyAuth(context: AuthContext, { op }: AuthCommand): AuthChange | undefined {
   // Skipping a command from a newer version would make the members diverge.
   invariant(op !== undefined, "a log entry contains an auth command that this version does not support");
   switch (op.$case) {
     case "enable":
-      return enable(parts);
+      return enable(context);
     case "disable":
-      return disable(parts);
+      return disable(context);
     case "userAdd":
-      return userAdd(parts, op.value);
+      return userAdd(context, op.value);
     case "userDelete":
-      return userDelete(parts, op.value.name);
+      return userDelete(context, op.value.name);
     case "userChangePassword":
-      return userChangePassword(parts, op.value);
+      return userChangePassword(context, op.value);
     case "userGrantRole":
-      return userGrantRole(parts, op.value);
+      return userGrantRole(context, op.value);
     case "userRevokeRole":
-      return userRevokeRole(parts, op.value);
+      return userRevokeRole(context, op.value);
     case "roleAdd":
-      return roleAdd(parts, op.value.name);
+      return roleAdd(context, op.value.name);
     case "roleDelete":
-      return roleDelete(parts, op.value.role);
+      return roleDelete(context, op.value.role);
     case "roleGrantPermission":
-      return roleGrantPermission(parts, op.value);
+      return roleGrantPermission(context, op.value);
     case "roleRevokePermission":
-      return roleRevokePermission(parts, op.value);
+      return roleRevokePermission(context, op.value);
     case "tokenAssign":
-      return tokenAssign(parts, op.value);
+      return tokenAssign(context, op.value);
   }
 }
 
 /** The only change that does not increment the auth revision. */
-function enable({ store, hash, auth }: AuthParts): AuthChange | undefined {
+function enable({ store, hash, auth }: AuthContext): AuthChange | undefined {
   if (auth.enabled) return undefined;
-  const root = found(auth.user(rootName), status.RootUserNotExist);
-  demand(isRoot(root), status.RootRoleNotExist);
+  const root = required(auth.user(rootName), status.RootUserNotExist);
+  ensure(isRoot(root), status.RootRoleNotExist);
   store.tables.meta.putNumber("auth_enabled", 1);
   hash.note("authEnabled");
   reload(store, auth);
   return { kind: "changed" };
 }
 
-function disable(parts: AuthParts): AuthChange | undefined {
-  if (!parts.auth.enabled) return undefined;
-  parts.store.tables.meta.putNumber("auth_enabled", 0);
-  parts.hash.note("authDisabled");
-  revise(parts);
+function disable(context: AuthContext): AuthChange | undefined {
+  if (!context.auth.enabled) return undefined;
+  context.store.tables.meta.putNumber("auth_enabled", 0);
+  context.hash.note("authDisabled");
+  bumpAuthRevision(context);
   return { kind: "allTokensVoid" };
 }
 
-function userAdd(parts: AuthParts, { name, passwordHash, noPassword }: UserAdd): AuthChange {
-  demand(name !== "", status.UserEmpty);
-  demand(parts.auth.user(name) === undefined, status.UserAlreadyExist);
-  return putUser(parts, { name, passwordHash, noPassword, roles: [] });
+function userAdd(context: AuthContext, { name, passwordHash, noPassword }: UserAdd): AuthChange {
+  ensure(name !== "", status.UserEmpty);
+  ensure(context.auth.user(name) === undefined, status.UserAlreadyExist);
+  return putUser(context, { name, passwordHash, noPassword, roles: [] });
 }
 
-function userDelete(parts: AuthParts, name: string): AuthChange {
-  demand(!parts.auth.enabled || name !== rootName, status.InvalidAuthMgmt);
-  found(parts.auth.user(name), status.UserNotFound);
-  parts.store.tables.users.remove(name);
-  parts.hash.note("userDeleted", name);
-  revise(parts);
+function userDelete(context: AuthContext, name: string): AuthChange {
+  ensure(!context.auth.enabled || name !== rootName, status.InvalidAuthMgmt);
+  required(context.auth.user(name), status.UserNotFound);
+  context.store.tables.users.remove(name);
+  context.hash.note("userDeleted", name);
+  bumpAuthRevision(context);
   return { kind: "userTokensVoid", user: name };
 }
 
 /** A user created without a password does not get one. */
-function userChangePassword(parts: AuthParts, { name, passwordHash }: UserChangePassword): AuthChange {
-  const user = found(parts.auth.user(name), status.UserNotFound);
-  putUser(parts, user.noPassword ? user : { ...user, passwordHash });
+function userChangePassword(context: AuthContext, { name, passwordHash }: UserChangePassword): AuthChange {
+  const user = required(context.auth.user(name), status.UserNotFound);
+  putUser(context, user.noPassword ? user : { ...user, passwordHash });
   return { kind: "userTokensVoid", user: name };
 }
 
 /** The root role can be granted without having been added. */
-function userGrantRole(parts: AuthParts, { user: name, role }: AuthUserGrantRoleRequest): AuthChange | undefined {
-  const user = found(parts.auth.user(name), status.UserNotFound);
-  if (role !== rootName) found(parts.auth.role(role), status.RoleNotFound);
+function userGrantRole(context: AuthContext, { user: name, role }: AuthUserGrantRoleRequest): AuthChange | undefined {
+  const user = required(context.auth.user(name), status.UserNotFound);
+  if (role !== rootName) required(context.auth.role(role), status.RoleNotFound);
   if (user.roles.includes(role)) return undefined;
-  return putUser(parts, { ...user, roles: inOrder([...user.roles, role]) });
+  return putUser(context, { ...user, roles: sortBytewise([...user.roles, role]) });
 }
 
-function userRevokeRole(parts: AuthParts, { name, role }: AuthUserRevokeRoleRequest): AuthChange {
-  demand(!parts.auth.enabled || name !== rootName || role !== rootName, status.InvalidAuthMgmt);
-  const user = found(parts.auth.user(name), status.UserNotFound);
-  demand(user.roles.includes(role), status.RoleNotGranted);
-  return putUser(parts, without(user, role));
+function userRevokeRole(context: AuthContext, { name, role }: AuthUserRevokeRoleRequest): AuthChange {
+  ensure(!context.auth.enabled || name !== rootName || role !== rootName, status.InvalidAuthMgmt);
+  const user = required(context.auth.user(name), status.UserNotFound);
+  ensure(user.roles.includes(role), status.RoleNotGranted);
+  return putUser(context, withoutRole(user, role));
 }
 
-function roleAdd(parts: AuthParts, name: string): AuthChange {
-  demand(name !== "", status.RoleEmpty);
-  demand(parts.auth.role(name) === undefined, status.RoleAlreadyExist);
-  parts.store.tables.roles.insert(name);
-  parts.hash.note("roleAdded", name);
-  revise(parts);
+function roleAdd(context: AuthContext, name: string): AuthChange {
+  ensure(name !== "", status.RoleEmpty);
+  ensure(context.auth.role(name) === undefined, status.RoleAlreadyExist);
+  context.store.tables.roles.insert(name);
+  context.hash.note("roleAdded", name);
+  bumpAuthRevision(context);
   return { kind: "changed" };
 }
 
 /** Also revokes the role from all users. */
-function roleDelete(parts: AuthParts, name: string): AuthChange {
-  const { auth, store, hash } = parts;
-  demand(!auth.enabled || name !== rootName, status.InvalidAuthMgmt);
-  found(auth.role(name), status.RoleNotFound);
-  store.tables.permissions.removeOf(name);
+function roleDelete(context: AuthContext, name: string): AuthChange {
+  const { auth, store, hash } = context;
+  ensure(!auth.enabled || name !== rootName, status.InvalidAuthMgmt);
+  required(auth.role(name), status.RoleNotFound);
+  store.tables.permissions.removeByRole(name);
   store.tables.roles.remove(name);
-  for (const user of auth.users()) if (user.roles.includes(name)) store.tables.users.put(without(user, name));
+  for (const user of auth.users()) if (user.roles.includes(name)) store.tables.users.put(withoutRole(user, name));
   hash.note("roleDeleted", name);
-  revise(parts);
+  bumpAuthRevision(context);
   return { kind: "changed" };
 }
 
 /** Granting the same key and range end again replaces the permission type. */
-function roleGrantPermission(parts: AuthParts, { name, perm }: AuthRoleGrantPermissionRequest): AuthChange {
+function roleGrantPermission(context: AuthContext, { name, perm }: AuthRoleGrantPermissionRequest): AuthChange {
   if (perm === undefined) throw new WireError(status.PermissionNotGiven);
-  demand(isGrantable(perm) && permissionTypes[perm.permType] !== undefined, status.InvalidAuthMgmt);
-  found(parts.auth.role(name), status.RoleNotFound);
+  ensure(isGrantable(perm) && permissionTypes[perm.permType] !== undefined, status.InvalidAuthMgmt);
+  required(context.auth.role(name), status.RoleNotFound);
   const { key, rangeEnd, permType: type } = perm;
-  parts.store.tables.permissions.put({ role: name, key, rangeEnd, type });
-  parts.hash.note("permissionGranted", name, hex(key), hex(rangeEnd), type);
-  revise(parts);
+  context.store.tables.permissions.put({ role: name, key, rangeEnd, type });
+  context.hash.note("permissionGranted", name, hex(key), hex(rangeEnd), type);
+  bumpAuthRevision(context);
   return { kind: "changed" };
 }
 
 function roleRevokePermission(
-  parts: AuthParts,
+  context: AuthContext,
   { role: name, key, rangeEnd }: AuthRoleRevokePermissionRequest,
 ): AuthChange {
-  const { permissions } = found(parts.auth.role(name), status.RoleNotFound);
+  const { permissions } = required(context.auth.role(name), status.RoleNotFound);
   const granted = permissions.some(
     (one) => Buffer.compare(one.key, key) === 0 && Buffer.compare(one.rangeEnd, rangeEnd) === 0,
   );
-  demand(granted, status.PermissionNotGranted);
-  parts.store.tables.permissions.remove({ role: name, key, rangeEnd });
-  parts.hash.note("permissionRevoked", name, hex(key), hex(rangeEnd));
-  revise(parts);
+  ensure(granted, status.PermissionNotGranted);
+  context.store.tables.permissions.remove({ role: name, key, rangeEnd });
+  context.hash.note("permissionRevoked", name, hex(key), hex(rangeEnd));
+  bumpAuthRevision(context);
   return { kind: "changed" };
 }
 
 /** The password was verified at `authRevision`. After any later auth change it may be invalid, so the command fails. */
-function tokenAssign({ auth }: AuthParts, { user, secretDigest, authRevision }: TokenAssign): AuthChange {
-  demand(auth.enabled, status.AuthNotEnabled);
-  demand(BigInt(auth.revision) === authRevision, status.AuthOldRevision);
-  found(auth.user(user), status.AuthFailed);
+function tokenAssign({ auth }: AuthContext, { user, secretDigest, authRevision }: TokenAssign): AuthChange {
+  ensure(auth.enabled, status.AuthNotEnabled);
+  ensure(BigInt(auth.revision) === authRevision, status.AuthOldRevision);
+  required(auth.user(user), status.AuthFailed);
   return { kind: "tokenAssigned", user, secretDigest: secretDigest.slice() };
 }
 
-function putUser(parts: AuthParts, user: User): AuthChange {
-  parts.store.tables.users.put(user);
-  parts.hash.note("user", user.name, user.passwordHash, user.noPassword, user.roles);
-  revise(parts);
+function putUser(context: AuthContext, user: User): AuthChange {
+  context.store.tables.users.put(user);
+  context.hash.note("user", user.name, user.passwordHash, user.noPassword, user.roles);
+  bumpAuthRevision(context);
   return { kind: "changed" };
 }
 
-function revise({ store, auth }: AuthParts): void {
+function bumpAuthRevision({ store, auth }: AuthContext): void {
   store.tables.meta.putNumber("auth_revision", auth.revision + 1);
   reload(store, auth);
 }
@@ -199,11 +199,11 @@ function isGrantable({ key, rangeEnd }: KeyRange): boolean {
   return rangeEnd.length === 0 || openEnd || Buffer.compare(key, rangeEnd) < 0;
 }
 
-function without(user: User, role: string): User {
+function withoutRole(user: User, role: string): User {
   return { ...user, roles: user.roles.filter((name) => name !== role) };
 }
 
-function inOrder(names: readonly string[]): readonly string[] {
+function sortBytewise(names: readonly string[]): readonly string[] {
   return names.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
 }
 
@@ -211,11 +211,11 @@ function hex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("hex");
 }
 
-function found<T>(value: T | undefined, otherwise: WireStatus): T {
+function required<T>(value: T | undefined, otherwise: WireStatus): T {
   if (value === undefined) throw new WireError(otherwise);
   return value;
 }
 
-function demand(condition: boolean, otherwise: WireStatus): void {
+function ensure(condition: boolean, otherwise: WireStatus): void {
   if (!condition) throw new WireError(otherwise);
 }

@@ -11,15 +11,15 @@ export type Caller =
   /** `authRevision` is the auth store's revision when the credentials were verified or issued. */
   | { readonly kind: "user"; readonly name: string; readonly authRevision: number };
 
-export const nobody: Caller = { kind: "nobody" };
-export const theServer: Caller = { kind: "server" };
+export const anonymousCaller: Caller = { kind: "nobody" };
+export const serverCaller: Caller = { kind: "server" };
 
-export type Right = "read" | "write";
+export type AccessType = "read" | "write";
 
 export type User = StoredUser;
 
 export interface Permission extends KeyRange {
-  readonly rights: readonly Right[];
+  readonly accessTypes: readonly AccessType[];
 }
 
 /** Permissions are sorted by key and range end. */
@@ -31,9 +31,9 @@ export interface Role {
 /** One caller's key permissions. */
 export interface Access {
   /** Throws WireError PermissionDenied unless all keys of the range are covered. */
-  assert(right: Right, range: KeyRange): void;
+  assert(accessType: AccessType, range: KeyRange): void;
   /** The first key at or after `from` for which the caller lacks the permission; undefined if there is none. */
-  firstDenied(right: Right, from: Uint8Array): Uint8Array | undefined;
+  firstDenied(accessType: AccessType, from: Uint8Array): Uint8Array | undefined;
 }
 
 /** An entry's effect on the auth store, for components that cache auth state or tokens. Absent if the entry had no effect. */
@@ -58,7 +58,7 @@ export interface AuthView {
   roles(): readonly Role[];
   role(name: string): Role | undefined;
   /** Whether permission checks apply: authentication is enabled and the caller is not the server itself. */
-  guards(caller: Caller): boolean;
+  isEnforcedFor(caller: Caller): boolean;
   /** Returns the caller's key permissions. Throws WireError UserEmpty, AuthOldRevision or PermissionDenied. */
   access(caller: Caller): Access;
   /** Throws WireError UserEmpty or PermissionDenied unless the caller is an existing user. Ignores the caller's auth revision. */

@@ -2,7 +2,7 @@
 import { status, WireError } from "../../../proto/status.js";
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
-import type { Access, AuthView, Caller, Permission, Right, Role, User } from "./auth-types.js";
+import type { Access, AccessType, AuthView, Caller, Permission, Role, User } from "./auth-types.js";
 import { type KeyRange, KeySet } from "./permissions.js";
 import type { AuthSource } from "./reader.js";
 import type { StateSource } from "./store.js";
@@ -13,10 +13,10 @@ export const rootName = "root";
 /** Auth revision before the first change. */
 const firstRevision = 1;
 
-export const permissionTypes: readonly (readonly Right[])[] = [["read"], ["write"], ["read", "write"]];
+export const permissionTypes: readonly (readonly AccessType[])[] = [["read"], ["write"], ["read", "write"]];
 
 /** Key permissions of the root role. */
-const everything: Access = { assert: () => undefined, firstDenied: () => undefined };
+const fullAccess: Access = { assert: () => undefined, firstDenied: () => undefined };
 
 /** An in-memory copy of the auth tables, as of the last {@link load}. */
 export class Auth implements AuthView {
@@ -52,9 +52,9 @@ export class Auth implements AuthView {
     this.#revision = meta.number("auth_revision") ?? firstRevision;
     this.#version = meta.number("auth_version") ?? 0;
     this.#users = new Map(users.all().map((user) => [user.name, user]));
-    const ofRole = new Map(roles.all().map((name): [string, StoredPermission[]] => [name, []]));
-    for (const permission of permissions.all()) ofRole.get(permission.role)?.push(permission);
-    this.#roles = new Map([...ofRole].map(([name, stored]) => [name, roleOf(name, stored)]));
+    const byRole = new Map(roles.all().map((name): [string, StoredPermission[]] => [name, []]));
+    for (const permission of permissions.all()) byRole.get(permission.role)?.push(permission);
+    this.#roles = new Map([...byRole].map(([name, stored]) => [name, toRole(name, stored)]));
     this.#accesses.clear();
   }
 
@@ -74,31 +74,31 @@ export class Auth implements AuthView {
     return this.#roles.get(name);
   }
 
-  guards(caller: Caller): boolean {
+  isEnforcedFor(caller: Caller): boolean {
     return this.#enabled && caller.kind !== "server";
   }
 
   access(caller: Caller): Access {
-    if (!this.#enabled || caller.kind === "server") return everything;
+    if (!this.#enabled || caller.kind === "server") return fullAccess;
     if (caller.kind === "nobody") throw new WireError(status.UserEmpty);
     if (caller.authRevision < this.#revision) throw new WireError(status.AuthOldRevision);
     const user = this.#users.get(caller.name);
     if (user === undefined) throw new WireError(status.PermissionDenied);
     const known = this.#accesses.get(user.name);
     if (known !== undefined) return known;
-    const access = isRoot(user) ? everything : new GrantedAccess(user.roles.flatMap((name) => this.#permissions(name)));
+    const access = isRoot(user) ? fullAccess : new GrantedAccess(user.roles.flatMap((name) => this.#permissions(name)));
     this.#accesses.set(user.name, access);
     return access;
   }
 
   assertUser(caller: Caller): void {
-    if (!this.guards(caller)) return;
+    if (!this.isEnforcedFor(caller)) return;
     if (caller.kind !== "user") throw new WireError(status.UserEmpty);
     if (!this.#users.has(caller.name)) throw new WireError(status.PermissionDenied);
   }
 
   isAdmin(caller: Caller): boolean {
-    if (!this.guards(caller)) return true;
+    if (!this.isEnforcedFor(caller)) return true;
     const user = caller.kind === "user" ? this.#users.get(caller.name) : undefined;
     return user !== undefined && isRoot(user);
   }
@@ -121,26 +121,31 @@ export function isRoot({ roles }: User): boolean {
   return roles.includes(rootName);
 }
 
-function roleOf(name: string, stored: readonly StoredPermission[]): Role {
-  const permissions = stored.map(({ key, rangeEnd, type }) => ({ key, rangeEnd, rights: permissionTypes[type] ?? [] }));
+function toRole(name: string, stored: readonly StoredPermission[]): Role {
+  const permissions = stored.map(({ key, rangeEnd, type }) => ({
+    key,
+    rangeEnd,
+    accessTypes: permissionTypes[type] ?? [],
+  }));
   return { name, permissions };
 }
 
 /** The union of the permissions of all of a user's roles. */
 class GrantedAccess implements Access {
-  readonly #sets: Readonly<Record<Right, KeySet>>;
+  readonly #sets: Readonly<Record<AccessType, KeySet>>;
 
   constructor(permissions: readonly Permission[]) {
-    const having = (right: Right): KeySet => new KeySet(permissions.filter(({ rights }) => rights.includes(right)));
-    this.#sets = { read: having("read"), write: having("write") };
+    const keysWith = (accessType: AccessType): KeySet =>
+      new KeySet(permissions.filter(({ accessTypes }) => accessTypes.includes(accessType)));
+    this.#sets = { read: keysWith("read"), write: keysWith("write") };
   }
 
-  assert(right: Right, range: KeyRange): void {
-    if (!this.#sets[right].covers(range)) throw new WireError(status.PermissionDenied);
+  assert(accessType: AccessType, range: KeyRange): void {
+    if (!this.#sets[accessType].covers(range)) throw new WireError(status.PermissionDenied);
   }
 
-  firstDenied(right: Right, from: Uint8Array): Uint8Array | undefined {
-    return this.#sets[right].firstOutside(from);
+  firstDenied(accessType: AccessType, from: Uint8Array): Uint8Array | undefined {
+    return this.#sets[accessType].firstOutside(from);
   }
 }
 
@@ -278,7 +283,7 @@ export class PermissionTable {
   }
 
   /** Removes all permissions of a role. */
-  removeOf(role: string): void {
+  removeByRole(role: string): void {
     this.#removeRole.run(role);
   }
 }
@@ -297,13 +302,13 @@ export const authSql = {
 } as const;
 
 /** The auth store as seen by a thread that only reads it. Reloaded lazily, and only after it has changed. */
-export class FollowedAuth implements AuthSource {
+export class CachedAuth implements AuthSource {
   readonly #source: StateSource;
   readonly #auth: Auth;
   /** Whether `auth_version` has been checked for the most recently seen commit. */
-  #looked = false;
+  #versionChecked = false;
   /** Whether this thread was notified of a change and has not checked for it yet. */
-  #told = true;
+  #changeNotified = true;
 
   constructor(source: StateSource) {
     this.#source = source;
@@ -311,24 +316,24 @@ export class FollowedAuth implements AuthSource {
   }
 
   /** Call when a read sees a different commit than the previous read. */
-  outdated(): void {
-    this.#looked = false;
+  commitChanged(): void {
+    this.#versionChecked = false;
   }
 
   /** Call when the auth store has changed or may have changed. */
-  told(): void {
-    this.#told = true;
+  changeNotified(): void {
+    this.#changeNotified = true;
   }
 
   known(): AuthView {
-    if (this.#told) this.#source.read(() => this.current());
+    if (this.#changeNotified) this.#source.read(() => this.current());
     return this.#auth;
   }
 
   current(): AuthView {
-    this.#told = false;
-    if (this.#looked) return this.#auth;
-    this.#looked = true;
+    this.#changeNotified = false;
+    if (this.#versionChecked) return this.#auth;
+    this.#versionChecked = true;
     const version = this.#source.tables.meta.number("auth_version") ?? 0;
     if (version !== this.#auth.version) this.#auth.load();
     return this.#auth;

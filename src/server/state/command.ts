@@ -3,7 +3,7 @@ import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../../proto/encoded.js";
 import { Command } from "../../../proto/gen/internal/command.js";
 import { invariant } from "../../base/invariant.js";
-import { type Caller, nobody, theServer } from "./auth-types.js";
+import { anonymousCaller, type Caller, serverCaller } from "./auth-types.js";
 import type { CommandBody, RequestId } from "./types.js";
 
 /** A decoded log entry. Bytes inside `body` are views into the entry's data. */
@@ -15,9 +15,9 @@ export interface DecodedCommand {
   readonly span?: number;
 }
 
-export function encodeCommand(request: RequestId, body: CommandBody, caller: Caller = nobody): Uint8Array {
+export function encodeCommand(request: RequestId, body: CommandBody, caller: Caller = anonymousCaller): Uint8Array {
   const { origin, boot, sequence } = request;
-  const command = { origin, boot, sequence: BigInt(sequence), caller: wireCaller(caller), body };
+  const command = { origin, boot, sequence: BigInt(sequence), caller: toWireCaller(caller), body };
   return encoded((writer) => Command.encode(command, writer));
 }
 
@@ -31,7 +31,7 @@ export function encodeTimeMark(
   return encoded((writer) => Command.encode({ ...request, sequence: BigInt(request.sequence), caller, body }, writer));
 }
 
-function wireCaller(caller: Caller): Command["caller"] {
+function toWireCaller(caller: Caller): Command["caller"] {
   switch (caller.kind) {
     case "nobody":
       return undefined;
@@ -42,32 +42,37 @@ function wireCaller(caller: Caller): Command["caller"] {
   }
 }
 
-function callerOf(caller: Command["caller"]): Caller {
-  if (caller === undefined) return nobody;
-  if (caller.server) return theServer;
-  return { kind: "user", name: caller.user, authRevision: safe(caller.authRevision) };
+function fromWireCaller(caller: Command["caller"]): Caller {
+  if (caller === undefined) return anonymousCaller;
+  if (caller.server) return serverCaller;
+  return { kind: "user", name: caller.user, authRevision: toSafeInteger(caller.authRevision) };
 }
 
 /** A protobuf reader that rejects unknown fields. The generated code calls `skip` for each of them. */
 class StrictReader extends BinaryReader {
   override skip(): never {
-    invariant(false, unknown, { at: this.pos });
+    invariant(false, unknownCommandMessage, { at: this.pos });
   }
 }
 
-const unknown = "a log entry contains an unknown command or field, written by a newer litecd; upgrade this member";
+const unknownCommandMessage =
+  "a log entry contains an unknown command or field, written by a newer litecd; upgrade this member";
 
 /** An unknown command or an unknown field at any depth halts the member, because skipping it would make the members diverge. */
 export function decodeCommand(data: Uint8Array): DecodedCommand {
   const { origin, boot, sequence, caller, body } = Command.decode(new StrictReader(data));
-  invariant(body !== undefined, unknown, { boot, sequence });
-  const command = { request: { origin, boot, sequence: safe(sequence) }, caller: callerOf(caller), body };
-  const span = body.$case === "timeMark" && caller?.server === true ? safe(caller.authRevision) : 0;
+  invariant(body !== undefined, unknownCommandMessage, { boot, sequence });
+  const command = {
+    request: { origin, boot, sequence: toSafeInteger(sequence) },
+    caller: fromWireCaller(caller),
+    body,
+  };
+  const span = body.$case === "timeMark" && caller?.server === true ? toSafeInteger(caller.authRevision) : 0;
   return span === 0 ? command : { ...command, span };
 }
 
 /** Converts a protobuf integer to a `number`. No member writes values above 2^53. */
-function safe(value: bigint): number {
+function toSafeInteger(value: bigint): number {
   const number = Number(value);
   invariant(Number.isSafeInteger(number), "a log entry contains an out-of-range number", { value });
   return number;

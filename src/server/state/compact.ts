@@ -49,7 +49,7 @@ export function compactStep(store: StateStore, compactRevision: number, rowsMax:
         const touched = moments.touched(first, last);
         const previous = revisions.dropPrevious(first, last);
         const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
-        for (const moment of touched) moments.removeEmpty(moment, compactRevision);
+        for (const timestamp of touched) moments.removeEmpty(timestamp, compactRevision);
         spans.removeBefore(revisionOf(last), rowsMax);
         compactCursor.put(last + 1n);
         return { deleted: previous + tombstones, more: true };
@@ -58,7 +58,7 @@ export function compactStep(store: StateStore, compactRevision: number, rowsMax:
 
 /** Deletes the tombstones before `end`. Tombstones at the compact revision are retained for watchers that start there. */
 function dropTombstones({ tables: { revisions, keys } }: StateStore, first: bigint, end: bigint): number {
-  for (const { id, kv } of revisions.tombstones(first, end)) keys.forget(decodePair(kv).key, id);
+  for (const { id, kv } of revisions.tombstones(first, end)) keys.removeDeleted(decodePair(kv).key, id);
   return revisions.dropTombstones(first, end);
 }
 

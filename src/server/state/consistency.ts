@@ -8,9 +8,9 @@
  */
 import { crc32, type KeyRow } from "../sqlite/checksum.js";
 import type { Database } from "../sqlite/database.js";
-import { follows, wholeSince } from "./history.js";
+import { contiguousHistoryStart, follows } from "./history.js";
 import { decodePair } from "./key-value.js";
-import { type KeyRef, keyColumns, ofBothTables, type StoredKeyRow } from "./keys.js";
+import { type KeyRef, keyColumns, type StoredKeyRow, unionOfKeyTables } from "./keys.js";
 import { type RevisionRow, revisionColumns, revisionId, revisionOf, type StoredRevision } from "./revisions.js";
 import { openTables, type StateTables } from "./store.js";
 
@@ -49,7 +49,7 @@ export interface HistoryBounds {
   /** Revisions up to this one were converted from etcd; 0 if there are none. */
   readonly convertedRevision: number;
   /** The history has no gaps from this change on. */
-  readonly wholeFrom: bigint;
+  readonly contiguousFrom: bigint;
   /** The first change after the compact revision. */
   readonly uncompactedFrom: bigint;
   /** Compaction has deleted the predecessors of all changes before this one. */
@@ -64,7 +64,7 @@ export function readBounds(tables: StateTables): HistoryBounds {
     revision: meta.number("revision") ?? 1,
     compactRevision,
     convertedRevision: meta.number("gaps_until") ?? 0,
-    wholeFrom: wholeSince({ tables }, compactRevision),
+    contiguousFrom: contiguousHistoryStart({ tables }, compactRevision),
     uncompactedFrom,
     sweptUntil: compactCursor.get() ?? uncompactedFrom,
   };
@@ -75,13 +75,13 @@ export function readBounds(tables: StateTables): HistoryBounds {
  * file it is nearly always older or newer than they are.
  */
 export function checkCounters({ meta, marks, moments, revisions }: StateTables, bounds: HistoryBounds): void {
-  const { revision, compactRevision, wholeFrom, uncompactedFrom, sweptUntil } = bounds;
+  const { revision, compactRevision, contiguousFrom, uncompactedFrom, sweptUntil } = bounds;
   assertConsistent(compactRevision <= revision, () => beyond("the compact revision is", compactRevision, revision));
   assertConsistent(sweptUntil <= uncompactedFrom, () => "compaction has gone past the compact revision");
   const last = revisions.lastId() ?? 0n;
   assertConsistent(revisionOf(last) <= revision, () => beyond("it has a change of", revisionOf(last), revision));
   const newest = revisionId(revision, 0);
-  assertConsistent(newest < wholeFrom || last >= newest, () => `its newest revision ${revision} has no change`);
+  assertConsistent(newest < contiguousFrom || last >= newest, () => `its newest revision ${revision} has no change`);
   const timed = moments.newest()?.first ?? 0;
   assertConsistent(timed <= revision, () => beyond("it has a timestamp of", timed, revision));
   const applied = meta.number("applied_index") ?? 0;
@@ -117,11 +117,11 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
 function checkChanges(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
   const { revisions } = tables;
   const rows = database.rawStatement<[], RevisionRow>(`SELECT ${revisionColumns} FROM rev r ORDER BY r.id`);
-  let former = bounds.wholeFrom - 1n;
+  let former = bounds.contiguousFrom - 1n;
   for (const row of rows.iterate()) {
     const change = revisions.checked(row);
     const [id, previous] = row;
-    if (id >= bounds.wholeFrom) {
+    if (id >= bounds.contiguousFrom) {
       assertConsistent(follows(id, former), () => `its history has a gap before revision ${revisionOf(id)}`);
       former = id;
     }
@@ -144,11 +144,11 @@ interface Link {
 
 /** Whether the predecessor must still exist despite compaction. A first version's predecessor is a tombstone, which is deleted earlier. */
 export function mustKeepPrevious(bounds: HistoryBounds, { id, previous, version }: Link): boolean {
-  return previous >= bounds.uncompactedFrom || (id >= bounds.wholeFrom && version !== 1n);
+  return previous >= bounds.uncompactedFrom || (id >= bounds.contiguousFrom && version !== 1n);
 }
 
 function checkKeys(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
-  const merged = `${ofBothTables((table) => `SELECT ${keyColumns} FROM ${table} c`)} ORDER BY key`;
+  const merged = `${unionOfKeyTables((table) => `SELECT ${keyColumns} FROM ${table} c`)} ORDER BY key`;
   let former: Uint8Array | undefined;
   for (const stored of database.rawStatement<[], StoredKeyRow>(merged).iterate()) {
     const row = tables.keys.checked(stored);
@@ -190,7 +190,7 @@ function danglingKey(id: bigint): string {
 
 /** Runs only for a file that has already failed the check, so it can afford to look up every key. */
 function describeImbalance(database: Database): string {
-  const dangling = ofBothTables(
+  const dangling = unionOfKeyTables(
     (table) => `SELECT id FROM ${table} c WHERE NOT EXISTS (SELECT 1 FROM rev WHERE id = c.id)`,
   );
   const [id] = database.rawStatement<[], [bigint]>(`${dangling} LIMIT 1`).get() ?? [];

@@ -80,11 +80,11 @@ export function hashAll(store: StateSource, point: ReadPoint): number {
     [users.all(), roles.all(), permissions.all()],
   ];
   const text = JSON.stringify(rest, (_key, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
-  return crc32c(Buffer.from(text), hashMoments(store, point, hashKv(store, point, 0).hash));
+  return crc32c(Buffer.from(text), hashTimestamps(store, point, hashKv(store, point, 0).hash));
 }
 
 /** Hashes the revision timestamps, excluding those that compaction deletes. */
-function hashMoments({ tables: { moments } }: StateSource, { compactRevision }: ReadPoint, former: number): number {
+function hashTimestamps({ tables: { moments } }: StateSource, { compactRevision }: ReadPoint, former: number): number {
   let hash = former;
   let from = moments.of(compactRevision)?.first ?? 0;
   for (;;) {

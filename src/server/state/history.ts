@@ -13,7 +13,9 @@ export function previousReader(store: StateSource, compactRevision: () => number
     const revision = revisionOf(id);
     const former = store.read(() => {
       if (revision - 1 < compactRevision()) return undefined;
-      return store.tables.revisions.before(id, revisionId(revision, 0), () => wholeSince(store, compactRevision()));
+      return store.tables.revisions.before(id, revisionId(revision, 0), () =>
+        contiguousHistoryStart(store, compactRevision()),
+      );
     });
     return former === undefined || former.deleted ? undefined : decodePair(former.kv);
   };
@@ -49,32 +51,32 @@ export function changesSince(
   let count = 0;
   const { revisions } = store.tables;
   const first = revisionId(Math.max(request.from, 0), page.position);
-  const whole = wholeSince(store, compactRevision);
-  let former = first >= whole ? first - 1n : undefined;
-  let isCut = false;
+  const contiguousFrom = contiguousHistoryStart(store, compactRevision);
+  let former = first >= contiguousFrom ? first - 1n : undefined;
+  let isTruncated = false;
   for (const row of revisions.between(first, revisionId(revision + 1, 0))) {
     if (former !== undefined && !follows(row.id, former)) revisions.missing(former + 1n);
-    if (row.id >= whole) former = row.id;
+    if (row.id >= contiguousFrom) former = row.id;
     const revisionOfRow = revisionOf(row.id);
     let newest = found.at(-1);
     if (newest !== undefined) {
       const isComplete =
         newest.revision !== revisionOfRow && (found.length >= request.revisionsMax || bytes >= request.bytesMax);
-      isCut = isComplete || count >= page.changesMax || bytes >= page.bytesMax;
-      if (isCut && !isComplete) newest.next = { revision: revisionOfRow, position: positionOf(row.id) };
-      if (isCut) break;
+      isTruncated = isComplete || count >= page.changesMax || bytes >= page.bytesMax;
+      if (isTruncated && !isComplete) newest.next = { revision: revisionOfRow, position: positionOf(row.id) };
+      if (isTruncated) break;
     }
     if (newest?.revision !== revisionOfRow) {
       newest = { revision: revisionOfRow, changes: [] };
       found.push(newest);
     }
-    newest.changes.push(changeOf(row, previous));
+    newest.changes.push(toChange(row, previous));
     bytes += row.kv.length;
     count += 1;
   }
   // The latest revision must have a change too.
   const end = revisionId(revision, 0);
-  if (!isCut && end >= whole && end >= first && (former ?? 0n) < end) revisions.missing(end);
+  if (!isTruncated && end >= contiguousFrom && end >= first && (former ?? 0n) < end) revisions.missing(end);
   return found;
 }
 
@@ -82,7 +84,10 @@ export function changesSince(
  * Returns the change id from which the history must have no gaps. Compacted history is only partly retained, and imported history may have
  * gaps.
  */
-export function wholeSince({ tables: { meta } }: Pick<StateSource, "tables">, compactRevision: number): bigint {
+export function contiguousHistoryStart(
+  { tables: { meta } }: Pick<StateSource, "tables">,
+  compactRevision: number,
+): bigint {
   return revisionId(Math.max(compactRevision, meta.number("gaps_until") ?? revisionBeforeWrites) + 1, 0);
 }
 
@@ -91,6 +96,6 @@ export function follows(id: bigint, former: bigint): boolean {
   return id === former + 1n || id === revisionId(revisionOf(former) + 1, 0);
 }
 
-function changeOf({ id, deleted, kv }: StoredRevision, previous: PreviousReader): Change {
+function toChange({ id, deleted, kv }: StoredRevision, previous: PreviousReader): Change {
   return new StoredChange(deleted ? "delete" : "put", decodePair(kv), id, previous);
 }

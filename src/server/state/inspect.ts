@@ -2,16 +2,16 @@
 import { existsSync, statSync } from "node:fs";
 import { InvariantError } from "../../base/invariant.js";
 import type { Membership } from "../raft/types.js";
-import { withoutTrace } from "../sqlite/at-rest.js";
-import { Database, neverWriting } from "../sqlite/database.js";
+import { Database, readOnlyOptions } from "../sqlite/database.js";
 import { StorageFailure, StorageRefused } from "../sqlite/failure.js";
-import { bringFileUpToDate } from "../sqlite/older-files.js";
+import { upgradeFile } from "../sqlite/migrate-file.js";
+import { withCompanionCleanup } from "../sqlite/read-offline.js";
 import { checkConsistency, Inconsistent } from "./consistency.js";
 import { stateSchema } from "./schema.js";
-import { MemberTable, MetaTable, membershipOf } from "./small-tables.js";
+import { MemberTable, MetaTable, toMembership } from "./small-tables.js";
 
 /** Summary of a state file. */
-export interface StateFileFacts {
+export interface StateFileSummary {
   readonly clusterId: bigint;
   readonly appliedIndex: number;
   readonly appliedTerm: number;
@@ -21,18 +21,18 @@ export interface StateFileFacts {
 }
 
 /** Result of checking a state file: its summary, or why it cannot be used. */
-export type Reception =
-  | { readonly kind: "sound"; readonly facts: StateFileFacts }
+export type StateFileCheck =
+  | { readonly kind: "sound"; readonly facts: StateFileSummary }
   | { readonly kind: "refused"; readonly why: string };
 
 /**
  * Checks an entire file without changing it: its pages, every row's checksum, and the consistency of its tables. Throws StorageRefused
  * (`olderVersion`, `unsupportedVersion`), or StorageFailure if the file cannot be read.
  */
-export function checkStateFile(path: string): Reception {
+export function checkStateFile(path: string): StateFileCheck {
   const why = findDamage(path);
   if (why !== undefined) return { kind: "refused", why };
-  const facts = withFile(path, factsOf);
+  const facts = withFile(path, readSummary);
   return facts === undefined ? damaged : { kind: "sound", facts };
 }
 
@@ -50,13 +50,13 @@ export function findDamage(path: string): string | undefined {
 }
 
 /** Returns the summary of a file that passes {@link checkStateFile}, otherwise undefined. */
-export function inspectStateFile(path: string): StateFileFacts | undefined {
+export function inspectStateFile(path: string): StateFileSummary | undefined {
   const checked = checkStateFile(path);
   return checked.kind === "sound" ? checked.facts : undefined;
 }
 
 /** Checks a file that this process owns, after migrating it if an older litecd wrote it. */
-export function receiveStateFile(path: string): Reception {
+export function receiveStateFile(path: string): StateFileCheck {
   try {
     return checkStateFile(path);
   } catch (error) {
@@ -70,7 +70,7 @@ export function receiveStateFile(path: string): Reception {
 /** Upgrades a file to the current schema. Returns false if it is damaged or not a state file. Throws StorageRefused or StorageFailure. */
 export function migrateStateFile(path: string): boolean {
   try {
-    bringFileUpToDate(path, stateSchema);
+    upgradeFile(path, stateSchema);
     return true;
   } catch (error) {
     if (isUnusable(error)) return false;
@@ -79,15 +79,15 @@ export function migrateStateFile(path: string): boolean {
 }
 
 const unusable = "it is damaged or not a state file";
-const damaged: Reception = { kind: "refused", why: unusable };
+const damaged: StateFileCheck = { kind: "refused", why: unusable };
 
 /** Returns the summary without checking the file, for a fresh copy of a valid state. Undefined if the file holds no state. */
-export function readStateFacts(path: string): StateFileFacts | undefined {
-  return withFile(path, factsOf, "read");
+export function readStateSummary(path: string): StateFileSummary | undefined {
+  return withFile(path, readSummary, "read");
 }
 
 function withFile<T>(path: string, work: (database: Database) => T, older: "refused" | "read" = "refused"): T {
-  return withoutTrace(path, () => {
+  return withCompanionCleanup(path, () => {
     const database = openFile(path, older);
     try {
       return work(database);
@@ -100,7 +100,7 @@ function withFile<T>(path: string, work: (database: Database) => T, older: "refu
 function openFile(path: string, older: "refused" | "read"): Database {
   return new Database({
     path,
-    ...neverWriting,
+    ...readOnlyOptions,
     cacheSizeKib: 16 * 1024,
     busyTimeoutMs: 0,
     schema: stateSchema,
@@ -109,7 +109,7 @@ function openFile(path: string, older: "refused" | "read"): Database {
 }
 
 /** Reads only two tables, which are the same in every schema version that a file can be downgraded to. */
-function factsOf(database: Database): StateFileFacts | undefined {
+function readSummary(database: Database): StateFileSummary | undefined {
   const [meta, members] = [new MetaTable(database), new MemberTable(database)];
   return database.read(() => {
     const clusterId = meta.clusterId();
@@ -119,7 +119,7 @@ function factsOf(database: Database): StateFileFacts | undefined {
       appliedIndex: meta.number("applied_index") ?? 0,
       appliedTerm: meta.number("applied_term") ?? 0,
       revision: meta.number("revision") ?? 1,
-      membership: membershipOf(members.all()),
+      membership: toMembership(members.all()),
       sizeBytes: statSync(database.path).size,
     };
   });

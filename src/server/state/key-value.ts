@@ -63,10 +63,10 @@ export function decodePair(bytes: Uint8Array): KeyValue {
     if (next > bytes.length) return KeyValue.decode(bytes);
     if (tag === 0x0a) pair.key = bytes.subarray(start, next);
     else if (tag === 0x2a) pair.value = bytes.subarray(start, next);
-    else if (tag === 0x10) pair.createRevision = integer(bytes, at + 1, number);
-    else if (tag === 0x18) pair.modRevision = integer(bytes, at + 1, number);
-    else if (tag === 0x20) pair.version = integer(bytes, at + 1, number);
-    else if (tag === 0x30) pair.lease = integer(bytes, at + 1, number);
+    else if (tag === 0x10) pair.createRevision = toInt64(bytes, at + 1, number);
+    else if (tag === 0x18) pair.modRevision = toInt64(bytes, at + 1, number);
+    else if (tag === 0x20) pair.version = toInt64(bytes, at + 1, number);
+    else if (tag === 0x30) pair.lease = toInt64(bytes, at + 1, number);
     else return KeyValue.decode(bytes);
     at = next;
   }
@@ -78,7 +78,7 @@ let varintEnd = 0;
 
 const varintBytesMax = 10;
 
-/** Inexact above the safe integer range; see {@link integer}. */
+/** Inexact above the safe integer range; see {@link toInt64}. */
 function readVarint(bytes: Uint8Array, start: number): number {
   let at = start + 1;
   let byte = bytes[start] ?? 0;
@@ -92,7 +92,7 @@ function readVarint(bytes: Uint8Array, start: number): number {
 }
 
 /** Returns the exact signed 64-bit value of the varint at `start`, which was just read as `value`. */
-function integer(bytes: Uint8Array, start: number, value: number): bigint {
+function toInt64(bytes: Uint8Array, start: number, value: number): bigint {
   if (value <= Number.MAX_SAFE_INTEGER) return BigInt(value);
   let exact = 0n;
   for (let at = varintEnd - 1; at >= start; at--) exact = (exact << 7n) | BigInt((bytes[at] ?? 0) & 0x7f);
@@ -106,7 +106,7 @@ export function keyFieldBytes(kv: Uint8Array): number {
 }
 
 /** Returns the key of an encoded pair as a view of its bytes. */
-export function keyOf(kv: Uint8Array): Uint8Array {
+export function decodeKey(kv: Uint8Array): Uint8Array {
   const length = readVarint(kv, 1);
   return kv.subarray(varintEnd, varintEnd + length);
 }

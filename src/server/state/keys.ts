@@ -1,6 +1,6 @@
 /**
  * The key index: the latest change of each key, without its value. It consists of two tables with disjoint keys: the main table `cur`, and
- * the staging table `young` for recently created keys.
+ * the staging table `staged` for recently created keys.
  *
  * New keys are rarely adjacent. In a large table each insert dirties a different page, which costs more than the rest of the put. So new
  * keys go to the small staging table first, and are later moved in key order, several per page. Small stores do not use the staging table.
@@ -15,22 +15,22 @@ export interface KeyRef {
   readonly id: bigint;
 }
 
-/** A key's row without the key itself, as selected by {@link placeColumns}. */
-export type StoredPlace = [id: bigint, crt: bigint, ver: bigint, lease: bigint, dead: bigint, crc: bigint | null];
-export const placeColumns = "c.id, c.crt, c.ver, c.lease, c.dead, c.crc";
+/** A key's row without the key itself, as selected by {@link keyStateColumns}. */
+export type StoredKeyState = [id: bigint, crt: bigint, ver: bigint, lease: bigint, dead: bigint, crc: bigint | null];
+export const keyStateColumns = "c.id, c.crt, c.ver, c.lease, c.dead, c.crc";
 
-/** A full row of `cur` or `young`. */
-export type StoredKeyRow = [key: Buffer, ...StoredPlace];
-export const keyColumns = `c.key, ${placeColumns}`;
+/** A full row of `cur` or `staged`. */
+export type StoredKeyRow = [key: Buffer, ...StoredKeyState];
+export const keyColumns = `c.key, ${keyStateColumns}`;
 
 /** A row of the lease index of either table. */
 type AttachedRow = [lease: bigint, key: Buffer];
 
 /** Returns the SQL of a SELECT over one of the two tables. */
-export type SelectOfKeys = (table: "cur" | "young") => string;
+export type KeyTableSelect = (table: "cur" | "young") => string;
 
 /** Combines the SELECT over both tables with UNION ALL. Its parameters must be bound twice. */
-export function ofBothTables(select: SelectOfKeys): string {
+export function unionOfKeyTables(select: KeyTableSelect): string {
   return `${select("cur")} UNION ALL ${select("young")}`;
 }
 
@@ -40,20 +40,20 @@ const zero = { createRevision: 0n, version: 0n, lease: 0n };
 const gapsMax = 10_000;
 
 /** Cache of key ranges known to be empty, each between two adjacent verified rows. Similar new keys often arrive consecutively. */
-class Gaps {
+class GapCache {
   /** Exclusive bounds of the gaps, sorted. */
   private readonly starts: string[] = [];
   private readonly ends: string[] = [];
 
   has(key: string): boolean {
-    const at = this.placeOf(key);
+    const at = this.gapBefore(key);
     return at >= 0 && key < (this.ends[at] ?? "");
   }
 
   /** `from` is empty for the gap before the first key, and `to` is undefined for the gap after the last key. */
   add(from: string, to: string | undefined): void {
     if (this.starts.length >= gapsMax) this.clear();
-    const at = this.placeOf(from) + 1;
+    const at = this.gapBefore(from) + 1;
     const isKnown = this.starts[at] === from;
     this.starts.splice(at, isKnown ? 1 : 0, from);
     this.ends.splice(at, isKnown ? 1 : 0, to ?? beyondAllKeys);
@@ -61,7 +61,7 @@ class Gaps {
 
   /** Records an inserted key. If it falls in a gap, only the part after the key stays cached. */
   fill(key: string): void {
-    const at = this.placeOf(key);
+    const at = this.gapBefore(key);
     if (at >= 0 && key < (this.ends[at] ?? "")) this.starts[at] = key;
   }
 
@@ -71,7 +71,7 @@ class Gaps {
   }
 
   /** Returns the index of the last gap that starts before `key`, or -1. */
-  private placeOf(key: string): number {
+  private gapBefore(key: string): number {
     let [low, high] = [0, this.starts.length];
     while (low < high) {
       const middle = (low + high) >>> 1;
@@ -86,7 +86,7 @@ class Gaps {
 const beyondAllKeys = "\u0100";
 
 /** Limits of the staging table. */
-export interface YoungKeys {
+export interface StagingLimits {
   /** File size, in pages, at which new keys start going to the staging table. */
   readonly fromPages: number;
   /** Maximum number of staged keys at the end of a transaction. */
@@ -99,78 +99,78 @@ export interface YoungKeys {
  * Staging starts at 64 MiB; below that, most pages are cached. More staged keys would not fit in the cache together with their destination
  * pages. Moving one batch takes about a millisecond.
  */
-const youngKeys: YoungKeys = { fromPages: 16_384, keysMax: 30_000, movedKeys: 256 };
+const stagingLimits: StagingLimits = { fromPages: 16_384, keysMax: 30_000, movedKeys: 256 };
 
 /** Number of inserts between size checks of a small file. */
-const insertsBetweenLooks = 1000;
+const insertsPerSizeCheck = 1000;
 
 const beforeAllKeys = new Uint8Array(0);
 
 export class KeyTable {
   readonly #database: Database;
-  readonly #youngKeys: YoungKeys;
+  readonly #stagingLimits: StagingLimits;
   readonly #check: RowCheck;
   #isWriting = false;
   /** Used only by the writing connection. It stays valid because no other connection writes. */
-  readonly #gaps = new Gaps();
+  readonly #gaps = new GapCache();
   /** Result of the last lookup, valid until the next change. A transaction typically compares a key and then writes it. */
   #last: { readonly text: string; readonly row: KeyRow | undefined } | undefined;
   /** Whether the file is large enough for new keys to be staged. */
   #isLarge = false;
   /** Inserts remaining until the next size check. */
-  #insertsUntilLook = 0;
+  #insertsUntilSizeCheck = 0;
   /** Number of staged keys. Valid only if the file is large. */
-  #young = 0;
+  #staged = 0;
   /** The last key moved to the main table. */
   #moved: Uint8Array = beforeAllKeys;
   readonly #curRows: KeyRows;
-  readonly #youngRows: KeyRows;
-  readonly #get: Statement<[Uint8Array, Uint8Array], StoredPlace>;
-  readonly #beside: Statement<Uint8Array[], StoredKeyRow>;
+  readonly #stagingRows: KeyRows;
+  readonly #get: Statement<[Uint8Array, Uint8Array], StoredKeyState>;
+  readonly #neighbours: Statement<Uint8Array[], StoredKeyRow>;
   readonly #after: Statement<[Uint8Array, Uint8Array, number], StoredKeyRow>;
   readonly #ofLease: Statement<[bigint, bigint], AttachedRow>;
-  readonly #besideLease: Statement<bigint[], AttachedRow>;
+  readonly #leaseNeighbours: Statement<bigint[], AttachedRow>;
   readonly #aroundInLease: Statement<(bigint | Uint8Array)[], AttachedRow>;
   readonly #measureLease: Statement<[bigint, bigint, number], [keys: bigint, bytes: bigint]>;
   readonly #isAttached: Statement<[bigint, Uint8Array, bigint, Uint8Array], [bigint]>;
-  readonly #countYoung: Statement<[], [bigint]>;
-  readonly #nextYoung: Statement<[Uint8Array, number], StoredKeyRow>;
+  readonly #countStaged: Statement<[], [bigint]>;
+  readonly #nextStaged: Statement<[Uint8Array, number], StoredKeyRow>;
   readonly #move: Statement<[Uint8Array, Uint8Array]>;
   readonly #dropMoved: Statement<[Uint8Array, Uint8Array]>;
 
-  constructor(database: Database, young: YoungKeys = youngKeys) {
+  constructor(database: Database, staged: StagingLimits = stagingLimits) {
     this.#database = database;
-    this.#youngKeys = young;
+    this.#stagingLimits = staged;
     this.#check = new RowCheck(database, "cur");
     this.#get = database.rawStatement(keySql.get);
-    this.#beside = database.rawStatement(keySql.beside);
+    this.#neighbours = database.rawStatement(keySql.neighbours);
     this.#after = database.rawStatement(keySql.after);
     this.#ofLease = database.rawStatement(keySql.ofLease);
-    this.#besideLease = database.rawStatement(keySql.besideLease);
+    this.#leaseNeighbours = database.rawStatement(keySql.leaseNeighbours);
     this.#aroundInLease = database.rawStatement(keySql.aroundInLease);
     this.#measureLease = database.rawStatement(keySql.measureLease);
     this.#isAttached = database.rawStatement(keySql.isAttached);
     this.#curRows = new KeyRows(database, "cur");
-    this.#youngRows = new KeyRows(database, "young");
-    this.#countYoung = database.rawStatement("SELECT count(*) FROM young");
-    this.#nextYoung = database.rawStatement(keySql.nextYoung);
+    this.#stagingRows = new KeyRows(database, "young");
+    this.#countStaged = database.rawStatement("SELECT count(*) FROM young");
+    this.#nextStaged = database.rawStatement(keySql.nextStaged);
     this.#move = database.statement(keySql.move);
     this.#dropMoved = database.statement(keySql.dropMoved);
   }
 
   get(key: Uint8Array): KeyRow | undefined {
-    if (!this.#isWriting) return this.#look(key);
+    if (!this.#isWriting) return this.#lookup(key);
     const text = keyText(key);
     if (this.#gaps.has(text)) return undefined;
     if (this.#last?.text === text) return this.#last.row;
-    const row = this.#look(key);
+    const row = this.#lookup(key);
     this.#last = { text, row };
     return row;
   }
 
-  #look(key: Uint8Array): KeyRow | undefined {
-    const place = this.#get.get(key, key);
-    if (place !== undefined) return this.checkedPlace(key, place);
+  #lookup(key: Uint8Array): KeyRow | undefined {
+    const state = this.#get.get(key, key);
+    if (state !== undefined) return this.checkedState(key, state);
     this.assertAbsent(key);
     return undefined;
   }
@@ -180,10 +180,10 @@ export class KeyTable {
    * of the neighbouring rows in both tables. Throws StorageFailure `corrupt`.
    */
   assertAbsent(key: Uint8Array): void {
-    const beside = this.#beside.all(key, key, key, key).map((row) => keyText(this.checked(row).key));
+    const neighbours = this.#neighbours.all(key, key, key, key).map((row) => keyText(this.checked(row).key));
     if (!this.#isWriting) return;
     const text = keyText(key);
-    const [before, after] = [beside.filter((one) => one < text), beside.filter((one) => one > text)];
+    const [before, after] = [neighbours.filter((one) => one < text), neighbours.filter((one) => one > text)];
     this.#gaps.add(before.toSorted().at(-1) ?? "", after.toSorted()[0]);
   }
 
@@ -191,7 +191,7 @@ export class KeyTable {
   write<T>(work: () => T): T {
     this.#isWriting = true;
     const result = work();
-    while (this.#isLarge && this.#young > this.#youngKeys.keysMax) this.#moveSome();
+    while (this.#isLarge && this.#staged > this.#stagingLimits.keysMax) this.#moveStagedBatch();
     this.#isWriting = false;
     return result;
   }
@@ -202,27 +202,27 @@ export class KeyTable {
   }
 
   /** Returns the row if its checksum is valid. Otherwise throws StorageFailure `corrupt`. */
-  checked([key, ...place]: StoredKeyRow): KeyRow & KeyRef {
-    return { ...this.checkedPlace(key, place), key };
+  checked([key, ...state]: StoredKeyRow): KeyRow & KeyRef {
+    return { ...this.checkedState(key, state), key };
   }
 
   /** Like `checked`, for a row that was selected without its key. */
-  checkedPlace(key: Uint8Array, [id, createRevision, version, lease, dead, crc]: StoredPlace): KeyRow {
+  checkedState(key: Uint8Array, [id, createRevision, version, lease, dead, crc]: StoredKeyState): KeyRow {
     const row = { id, createRevision, version, lease, dead: dead !== 0n };
     const readable = [id, createRevision, version, lease, dead].every((value) => typeof value === "bigint");
     // Rows written by an older litecd have no checksum until they next change.
-    const sound = readable && (crc === null || Number(crc) === keyChecksum(key, row));
-    if (!sound) this.#check.fail("has a wrong checksum");
+    const isIntact = readable && (crc === null || Number(crc) === keyChecksum(key, row));
+    if (!isIntact) this.#check.fail("has a wrong checksum");
     return row;
   }
 
   insert(key: Uint8Array, row: Omit<KeyRow, "dead">): void {
     this.#last = undefined;
     const { id, createRevision, version, lease } = row;
-    const isYoung = this.#keepsApart();
-    const table = isYoung ? this.#youngRows : this.#curRows;
+    const isStaged = this.#shouldStage();
+    const table = isStaged ? this.#stagingRows : this.#curRows;
     table.insert.run(key, id, createRevision, version, lease, keyChecksum(key, { ...row, dead: false }));
-    if (isYoung) this.#young += 1;
+    if (isStaged) this.#staged += 1;
     this.#gaps.fill(keyText(key));
   }
 
@@ -231,31 +231,31 @@ export class KeyTable {
     const { id, createRevision, version, lease } = row;
     const crc = keyChecksum(key, { ...row, dead: false });
     const { changes } = this.#curRows.update.run(id, createRevision, version, lease, crc, key);
-    if (changes === 0) this.#youngRows.update.run(id, createRevision, version, lease, crc, key);
+    if (changes === 0) this.#stagingRows.update.run(id, createRevision, version, lease, crc, key);
   }
 
   /** Marks a key as deleted by the change `id`. */
-  bury(key: Uint8Array, id: bigint): void {
+  markDeleted(key: Uint8Array, id: bigint): void {
     this.#last = undefined;
     const crc = keyChecksum(key, { ...zero, id, dead: true });
-    if (this.#curRows.bury.run(id, crc, key).changes === 0) this.#youngRows.bury.run(id, crc, key);
+    if (this.#curRows.markDeleted.run(id, crc, key).changes === 0) this.#stagingRows.markDeleted.run(id, crc, key);
   }
 
   /** Removes the row of a deleted key if `id` is still its latest change. */
-  forget(key: Uint8Array, id: bigint): void {
+  removeDeleted(key: Uint8Array, id: bigint): void {
     this.#last = undefined;
-    const isYoung = this.#curRows.forget.run(key, id).changes === 0;
-    if (isYoung) this.#young -= this.#youngRows.forget.run(key, id).changes;
+    const isStaged = this.#curRows.removeDeleted.run(key, id).changes === 0;
+    if (isStaged) this.#staged -= this.#stagingRows.removeDeleted.run(key, id).changes;
     // Removing a key merges two gaps, and cached gaps must not be nested.
     this.#gaps.clear();
   }
 
   /** Whether a new key should go to the staging table. */
-  #keepsApart(): boolean {
-    if (this.#isLarge || this.#insertsUntilLook-- > 0) return this.#isLarge;
-    this.#insertsUntilLook = insertsBetweenLooks;
-    this.#isLarge = this.#database.pragma("page_count") >= this.#youngKeys.fromPages;
-    if (this.#isLarge) this.#young = Number(this.#countYoung.get()?.[0] ?? 0n);
+  #shouldStage(): boolean {
+    if (this.#isLarge || this.#insertsUntilSizeCheck-- > 0) return this.#isLarge;
+    this.#insertsUntilSizeCheck = insertsPerSizeCheck;
+    this.#isLarge = this.#database.pragma("page_count") >= this.#stagingLimits.fromPages;
+    if (this.#isLarge) this.#staged = Number(this.#countStaged.get()?.[0] ?? 0n);
     return this.#isLarge;
   }
 
@@ -263,12 +263,12 @@ export class KeyTable {
    * Moves the next batch of staged keys to the main table. Verifies their checksums first, since a damaged key would be inserted at the
    * wrong position.
    */
-  #moveSome(): void {
-    const rows = this.#nextYoung.all(this.#moved, this.#youngKeys.movedKeys).map((row) => this.checked(row));
+  #moveStagedBatch(): void {
+    const rows = this.#nextStaged.all(this.#moved, this.#stagingLimits.movedKeys).map((row) => this.checked(row));
     const last = rows.at(-1)?.key;
     if (last !== undefined) {
       this.#move.run(this.#moved, last);
-      this.#young -= this.#dropMoved.run(this.#moved, last).changes;
+      this.#staged -= this.#dropMoved.run(this.#moved, last).changes;
     }
     this.#moved = last ?? beforeAllKeys;
   }
@@ -276,7 +276,7 @@ export class KeyTable {
   /** Keys attached to a lease, in byte order. */
   ofLease(lease: bigint): readonly KeyRef[] {
     // A damaged index row of this lease would be adjacent to the lease's intact rows; see `assertAbsent`.
-    for (const row of this.#besideLease.all(lease, lease, lease, lease)) this.#attached(row);
+    for (const row of this.#leaseNeighbours.all(lease, lease, lease, lease)) this.#attached(row);
     return this.#ofLease.all(lease, lease).map((row) => this.#attached(row));
   }
 
@@ -317,18 +317,18 @@ export class KeyTable {
 class KeyRows {
   readonly insert: Statement<[Uint8Array, bigint, bigint, bigint, bigint, number]>;
   readonly update: Statement<[bigint, bigint, bigint, bigint, number, Uint8Array]>;
-  readonly bury: Statement<[bigint, number, Uint8Array]>;
-  readonly forget: Statement<[Uint8Array, bigint]>;
+  readonly markDeleted: Statement<[bigint, number, Uint8Array]>;
+  readonly removeDeleted: Statement<[Uint8Array, bigint]>;
 
   constructor(database: Database, table: "cur" | "young") {
     this.insert = database.statement(`INSERT INTO ${table}(${columns}) VALUES (?, ?, ?, ?, ?, 0, ?)`);
     this.update = database.statement(
       `UPDATE ${table} SET id = ?, crt = ?, ver = ?, lease = ?, dead = 0, crc = ? WHERE key = ?`,
     );
-    this.bury = database.statement(
+    this.markDeleted = database.statement(
       `UPDATE ${table} SET id = ?, crt = 0, ver = 0, lease = 0, dead = 1, crc = ? WHERE key = ?`,
     );
-    this.forget = database.statement(`DELETE FROM ${table} WHERE key = ? AND id = ? AND dead = 1`);
+    this.removeDeleted = database.statement(`DELETE FROM ${table} WHERE key = ? AND id = ? AND dead = 1`);
   }
 }
 
@@ -336,32 +336,32 @@ const columns = "key, id, crt, ver, lease, dead, crc";
 
 /** Tests pin the query plans of these statements. */
 export const keySql = {
-  get: ofBothTables((table) => `SELECT ${placeColumns} FROM ${table} c WHERE c.key = ?`),
-  beside: ofBothTables(
+  get: unionOfKeyTables((table) => `SELECT ${keyStateColumns} FROM ${table} c WHERE c.key = ?`),
+  neighbours: unionOfKeyTables(
     (table) => `SELECT * FROM (SELECT ${keyColumns} FROM ${table} c WHERE c.key < ? ORDER BY c.key DESC LIMIT 1)
       UNION ALL SELECT * FROM (SELECT ${keyColumns} FROM ${table} c WHERE c.key > ? ORDER BY c.key LIMIT 1)`,
   ),
-  after: `${ofBothTables((table) => `SELECT ${keyColumns} FROM ${table} c WHERE c.key > ?`)} ORDER BY key LIMIT +?`,
+  after: `${unionOfKeyTables((table) => `SELECT ${keyColumns} FROM ${table} c WHERE c.key > ?`)} ORDER BY key LIMIT +?`,
   // Without the second condition SQLite does not see that the partial index covers the query, and scans the table.
-  ofLease: `${ofBothTables((table) => `SELECT lease, key FROM ${table} WHERE lease = ? AND lease <> 0`)} ORDER BY key`,
-  besideLease: ofBothTables(
+  ofLease: `${unionOfKeyTables((table) => `SELECT lease, key FROM ${table} WHERE lease = ? AND lease <> 0`)} ORDER BY key`,
+  leaseNeighbours: unionOfKeyTables(
     (
       table,
     ) => `SELECT * FROM (SELECT lease, key FROM ${table} WHERE lease < ? AND lease <> 0 ORDER BY lease DESC, key DESC LIMIT 1)
       UNION ALL SELECT * FROM (SELECT lease, key FROM ${table} WHERE lease > ? AND lease <> 0 ORDER BY lease, key LIMIT 1)`,
   ),
-  aroundInLease: ofBothTables((table) => {
+  aroundInLease: unionOfKeyTables((table) => {
     const select = `SELECT lease, key FROM ${table} WHERE lease <> 0 AND (lease, key)`;
     return `SELECT * FROM (${select} < (+?, +?) ORDER BY lease DESC, key DESC LIMIT 1)
       UNION ALL SELECT * FROM (${select} >= (+?, +?) ORDER BY lease, key LIMIT 1)`;
   }),
-  measureLease: `SELECT count(*), coalesce(sum(bytes), 0) FROM (${ofBothTables(
+  measureLease: `SELECT count(*), coalesce(sum(bytes), 0) FROM (${unionOfKeyTables(
     (table) => `SELECT octet_length(key) AS bytes FROM ${table} WHERE lease = ? AND lease <> 0`,
   )} LIMIT +?)`,
-  isAttached: ofBothTables(
+  isAttached: unionOfKeyTables(
     (table) => `SELECT 1 FROM ${table} INDEXED BY ${table}_lease WHERE lease = ? AND lease <> 0 AND key = ?`,
   ),
-  nextYoung: `SELECT ${keyColumns} FROM young c WHERE c.key > ? ORDER BY c.key LIMIT +?`,
+  nextStaged: `SELECT ${keyColumns} FROM young c WHERE c.key > ? ORDER BY c.key LIMIT +?`,
   move: `INSERT INTO cur(${columns}) SELECT ${columns} FROM young WHERE key > ? AND key <= ? ORDER BY key`,
   dropMoved: "DELETE FROM young WHERE key > ? AND key <= ?",
 } as const;

@@ -6,7 +6,7 @@ import {
   RangeRequest_SortTarget,
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
-import { intervalOf, type ReadPoint } from "./range.js";
+import { type ReadPoint, toKeyInterval } from "./range.js";
 import { revisionId } from "./revisions.js";
 import type { Interval } from "./scan.js";
 import type { StateSource } from "./store.js";
@@ -44,7 +44,7 @@ export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead
     case "piece":
       return isFarBack(store, point, read.request);
     case "txn":
-      return isLong(store, point, { ranges: rangesOf(read.request), compares: read.request.compare });
+      return isLong(store, point, { ranges: rangeRequests(read.request), compares: read.request.compare });
     case "leaseKeys": {
       const { keys, bytes } = store.tables.keys.measureLease(read.id, pairsMax + 1);
       return keys > pairsMax || bytes > bytesMax;
@@ -63,7 +63,7 @@ function isFarBack({ tables }: StateSource, point: ReadPoint, { revision, rangeE
 }
 
 /** Returns the range requests of both branches. */
-function rangesOf({ success, failure }: TxnRequest): RangeRequest[] {
+function rangeRequests({ success, failure }: TxnRequest): RangeRequest[] {
   return [...success, ...failure].flatMap(({ request }) => (request?.$case === "requestRange" ? [request.value] : []));
 }
 
@@ -97,11 +97,11 @@ function rangeLookup(request: RangeRequest, point: ReadPoint): Lookup {
   const loadsMax = isLimited ? Number(limit) : Number.POSITIVE_INFINITY;
   const bound = isPast ? revisionId(Number(revision) + 1, 0) : undefined;
   const revisionsBack = isPast ? point.revision - Number(revision) : 0;
-  return { interval: intervalOf(request), loadsMax: countOnly ? 0 : loadsMax, bound, revisionsBack };
+  return { interval: toKeyInterval(request), loadsMax: countOnly ? 0 : loadsMax, bound, revisionsBack };
 }
 
 function compareLookup(compare: Compare): Lookup {
-  const interval = intervalOf(compare);
+  const interval = toKeyInterval(compare);
   const loadsPairs = interval.kind !== "one" || compare.target === Compare_CompareTarget.VALUE;
   return { interval, loadsMax: loadsPairs ? Number.POSITIVE_INFINITY : 0, bound: undefined, revisionsBack: 0 };
 }

@@ -45,7 +45,7 @@ import type { StateHash } from "./hash.js";
 import { changeMembers, downgrade, publishMember, setClusterVersion } from "./members.js";
 import { authorize } from "./permissions.js";
 import type { StateStore } from "./store.js";
-import { authorOf, type Times } from "./times.js";
+import { commandAuthor, type Times } from "./timestamp-recorder.js";
 import { txn } from "./txn.js";
 import type {
   Applied,
@@ -64,11 +64,11 @@ import {
   assertLease,
   deleteRange,
   deletionsMax,
-  keepsPart,
   type Operations,
   type PreviousReader,
   put,
   RevisionWriter,
+  reusesExisting,
 } from "./write.js";
 
 /** The components that the state machine operates on. */
@@ -136,9 +136,9 @@ export class CommandMachine implements Machine {
     counters.appliedTerm = term;
     switch (entry.kind) {
       case "noop":
-        return told(this.#idle(entry), undefined, probe);
+        return reportApplied(this.#applyNoop(entry), undefined, probe);
       case "change":
-        return told(this.#change(entry), undefined, probe);
+        return reportApplied(this.#change(entry), undefined, probe);
       case "command":
         return this.#command(entry, probe);
     }
@@ -150,11 +150,11 @@ export class CommandMachine implements Machine {
     const writer = new RevisionWriter(this.#parts, counters.revision);
     const { result, leases, auth, compaction } = this.#perform(command, { index, term }, writer);
     const changes = writer.changes;
-    if (changes !== undefined) times.wrote(store, changes.revision, authorOf(command.caller, command.body));
+    if (changes !== undefined) times.wrote(store, changes.revision, commandAuthor(command.caller, command.body));
     counters.revision = writer.revision;
     const applied = { index, term, request: command.request, result, changes, leases };
     const more = { ...(auth === undefined ? {} : { auth }), ...(compaction === undefined ? {} : { compaction }) };
-    return told({ ...applied, ...more }, command.body, probe);
+    return reportApplied({ ...applied, ...more }, command.body, probe);
   }
 
   /** Applies a membership change. Alarms and permissions cannot reject it, because the Raft core has used it since it was committed. */
@@ -169,7 +169,7 @@ export class CommandMachine implements Machine {
   }
 
   /** Applies a new leader's no-op entry. */
-  #idle({ index, term }: Entry): Applied {
+  #applyNoop({ index, term }: Entry): Applied {
     const { store, counters, times } = this.#parts;
     times.termBegan(store, counters.revision);
     const result: CommandResult = { kind: "ok", revision: counters.revision, response: nothing.response };
@@ -200,7 +200,7 @@ export class CommandMachine implements Machine {
     switch (body.$case) {
       case "put":
         assertLease(store, body.value);
-        if (keepsPart(body.value)) assertExists(store, body.value.key);
+        if (reusesExisting(body.value)) assertExists(store, body.value.key);
         return { response: { kind: "put", previous: put(operations, body.value) }, leases: noLeases };
       case "deleteRange":
         assertChangesFit(deletionsMax(store, body.value));
@@ -224,7 +224,7 @@ export class CommandMachine implements Machine {
       case "memberPublish":
       case "clusterVersionSet":
       case "downgrade":
-        this.#note(body);
+        this.#applyClusterMetadata(body);
         return nothing;
       case "timeMark":
         this.#parts.times.mark(store, this.#parts.counters, Number(body.value.seconds), span);
@@ -240,7 +240,9 @@ export class CommandMachine implements Machine {
   }
 
   /** Applies commands that update cluster metadata. */
-  #note(body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" }>): void {
+  #applyClusterMetadata(
+    body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" }>,
+  ): void {
     const { store, counters, times } = this.#parts;
     switch (body.$case) {
       case "memberPublish":
@@ -270,7 +272,7 @@ export class CommandMachine implements Machine {
 }
 
 /** Notifies the probe that an entry was applied. */
-function told(applied: Applied, body: CommandBody | undefined, probe: StateProbe | undefined): Applied {
+function reportApplied(applied: Applied, body: CommandBody | undefined, probe: StateProbe | undefined): Applied {
   probe?.applied(body?.$case === "auth" ? body.value.op?.$case : body?.$case, applied.result);
   return applied;
 }
@@ -319,10 +321,10 @@ export function checkpointLeases(
   term: number,
 ): readonly LeaseChange[] {
   if (onlyInTerm !== 0n && onlyInTerm !== BigInt(term)) return [];
-  return leases.flatMap(({ id, remainingSeconds: asked }): LeaseChange[] => {
+  return leases.flatMap(({ id, remainingSeconds: requested }): LeaseChange[] => {
     const lease = store.tables.leases.get(id);
     if (lease === undefined) return [];
-    const remainingSeconds = Math.min(Math.max(Number(asked), 0), lease.ttlSeconds);
+    const remainingSeconds = Math.min(Math.max(Number(requested), 0), lease.ttlSeconds);
     store.tables.leases.checkpoint({ ...lease, remainingSeconds });
     hash.note("checkpointed", id, remainingSeconds);
     return [{ kind: "checkpointed", id, remainingSeconds }];

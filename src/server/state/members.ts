@@ -28,14 +28,14 @@ export function publishMember(parts: ClusterParts, { id, name, clientUrls }: Mem
 export function changeMembers(parts: ClusterParts, change: MembershipChange, body: CommandBody): void {
   const { member: id } = change;
   const known = find(parts, id);
-  const facts = { op: change.op, command: body.$case, id };
-  invariant(isFor(change, body), "a membership change does not match its command", facts);
+  const details = { op: change.op, command: body.$case, id };
+  invariant(matchesCommand(change, body), "a membership change does not match its command", details);
   invariant(
     (known === undefined) === (body.$case === "memberAdd"),
     "a membership change adds an existing member or refers to an unknown one",
-    facts,
+    details,
   );
-  invariant(!parts.store.tables.removed.has(id), "a membership change refers to a removed member", facts);
+  invariant(!parts.store.tables.removed.has(id), "a membership change refers to a removed member", details);
   if (body.$case === "memberAdd") {
     const { peerUrls, learner } = body.value;
     put(parts, { id, name: "", peerUrls, clientUrls: [], learner });
@@ -44,13 +44,13 @@ export function changeMembers(parts: ClusterParts, change: MembershipChange, bod
   if (body.$case === "memberUpdate") put(parts, { ...known, peerUrls: body.value.peerUrls });
   if (body.$case === "memberRemove") remove(parts, id);
   if (body.$case === "memberPromote") {
-    invariant(known.learner, "a promoted member is already a voter", facts);
+    invariant(known.learner, "a promoted member is already a voter", details);
     put(parts, { ...known, learner: false });
   }
 }
 
 /** Whether the command and the Raft configuration change describe the same operation. */
-function isFor({ op, member }: MembershipChange, body: CommandBody): boolean {
+function matchesCommand({ op, member }: MembershipChange, body: CommandBody): boolean {
   switch (op) {
     case "addVoter":
     case "addLearner":

@@ -11,7 +11,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
-import type { Access, AuthView, Caller, Right } from "./auth-types.js";
+import type { Access, AccessType, AuthView, Caller } from "./auth-types.js";
 import { noBytes } from "./key-value.js";
 import type { StateSource } from "./store.js";
 import type { CommandBody } from "./types.js";
@@ -24,7 +24,7 @@ export interface AuthorizeParts {
 
 /** Throws WireError UserEmpty, AuthOldRevision, UserNotFound or PermissionDenied if the caller may not run the command. */
 export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body: CommandBody): void {
-  if (!auth.guards(caller)) return;
+  if (!auth.isEnforcedFor(caller)) return;
   switch (body.$case) {
     case "put":
       return new Checker(store, auth.access(caller)).put(body.value);
@@ -35,7 +35,7 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
     case "leaseGrant":
       return auth.assertUser(caller);
     case "leaseRevoke":
-      return authorizeLeases({ store, auth }, { caller, right: "write" }, [body.value]);
+      return authorizeLeases({ store, auth }, { caller, accessType: "write" }, [body.value]);
     case "alarm":
       return body.value.action === Action.GET ? auth.assertUser(caller) : auth.assertAdmin(caller);
     case "auth":
@@ -61,13 +61,13 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
 
 /** Like `authorize`, for a read-only transaction, which bypasses the log. */
 export function authorizeReads({ store, auth }: AuthorizeParts, caller: Caller, request: TxnRequest): void {
-  if (auth.guards(caller)) new Checker(store, auth.access(caller)).txn(request);
+  if (auth.isEnforcedFor(caller)) new Checker(store, auth.access(caller)).txn(request);
 }
 
 /** A caller and the type of access that it needs. */
-export interface Demand {
+export interface AccessRequest {
   readonly caller: Caller;
-  readonly right: Right;
+  readonly accessType: AccessType;
 }
 
 /**
@@ -76,23 +76,23 @@ export interface Demand {
  */
 export function authorizeLeases(
   { store, auth }: AuthorizeParts,
-  { caller, right }: Demand,
+  { caller, accessType }: AccessRequest,
   leases: readonly { readonly id: bigint }[],
 ): void {
   if (auth.isAdmin(caller)) return;
   const attached = leases.filter(({ id }) => store.tables.keys.firstOfLease(id, noBytes) !== undefined);
   if (attached.length === 0) return auth.assertUser(caller);
   const access = auth.access(caller);
-  for (const { id } of attached) assertLeaseKeys(store, access, right, id);
+  for (const { id } of attached) assertLeaseKeys(store, access, accessType, id);
 }
 
 /** Skips over permitted ranges, so it needs at most one index seek per gap between them, regardless of the number of keys. */
-function assertLeaseKeys(store: StateSource, access: Access, right: Right, id: bigint): void {
-  for (let from = access.firstDenied(right, noBytes); from !== undefined; ) {
+function assertLeaseKeys(store: StateSource, access: Access, accessType: AccessType, id: bigint): void {
+  for (let from = access.firstDenied(accessType, noBytes); from !== undefined; ) {
     const key = store.tables.keys.firstOfLease(id, from);
     if (key === undefined) return;
-    access.assert(right, { key, rangeEnd: noBytes });
-    from = access.firstDenied(right, key);
+    access.assert(accessType, { key, rangeEnd: noBytes });
+    from = access.firstDenied(accessType, key);
   }
 }
 
@@ -150,7 +150,7 @@ export interface KeyRange {
  * and transactions on an empty range are denied instead, because all versions must apply a log entry with the same result.
  */
 export function rangeToAuthorize(range: KeyRange): KeyRange {
-  return isEmpty(spanOf(range)) ? { key: range.key, rangeEnd: noBytes } : range;
+  return isEmpty(toSpan(range)) ? { key: range.key, rangeEnd: noBytes } : range;
 }
 
 /** The half-open interval [from, to). Unbounded if `to` is undefined. */
@@ -165,12 +165,12 @@ export class KeySet {
 
   /** Builds the union of the ranges, ignoring empty ones. */
   constructor(ranges: readonly KeyRange[]) {
-    this.#spans = merged(ranges.map(spanOf).filter((span) => !isEmpty(span)));
+    this.#spans = merged(ranges.map(toSpan).filter((span) => !isEmpty(span)));
   }
 
   /** Whether every key of the range is in the set. False for an empty range. */
   covers(range: KeyRange): boolean {
-    const span = spanOf(range);
+    const span = toSpan(range);
     if (isEmpty(span)) return false;
     const holder = this.#lastFrom(span.from);
     return holder !== undefined && compareEnds(span.to, holder.to) <= 0;
@@ -199,7 +199,7 @@ export class KeySet {
 /** Appending this byte to a key gives the next possible key. */
 const zero = Buffer.alloc(1);
 
-function spanOf({ key, rangeEnd }: KeyRange): Span {
+function toSpan({ key, rangeEnd }: KeyRange): Span {
   if (rangeEnd.length === 0) return { from: key, to: Buffer.concat([key, zero]) };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { from: key, to: undefined };
   return { from: key, to: rangeEnd };

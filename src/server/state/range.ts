@@ -3,12 +3,12 @@ import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { StorageFailure } from "../sqlite/failure.js";
-import { decodePair, keyOf, noBytes } from "./key-value.js";
+import { decodeKey, decodePair, noBytes } from "./key-value.js";
 import type { KeyRange } from "./permissions.js";
 import { revisionId, type StoredRevision } from "./revisions.js";
 import type { Filter, Interval, KeyOnly, Scan, ScanOrder } from "./scan.js";
 import type { StateSource } from "./store.js";
-import type { RangePiece, RangeResult } from "./types.js";
+import type { RangeChunk, RangeResult } from "./types.js";
 
 /** The revisions that a read can see: the latest, and the oldest that is not compacted (-1 if the store was never compacted). */
 export interface ReadPoint {
@@ -24,7 +24,7 @@ const int64Max = 2n ** 63n - 1n;
 export function range(store: StateSource, point: ReadPoint, request: RangeRequest): RangeResult {
   assertReadable(request.revision, point);
   if (isNewest(request, point) && isPlainGet(request)) return getOne(store, point, request);
-  const source = sourceOf(store, point, request);
+  const source = selectSource(store, point, request);
   if (request.countOnly) return { kvs: [], count: source.count(), more: false, revision: point.revision };
   const { kvs, more, filtered } = take(source, request);
   // The result has every key only if it was neither truncated nor filtered.
@@ -36,27 +36,27 @@ export function range(store: StateSource, point: ReadPoint, request: RangeReques
  * Reads one chunk of a large range, so that the event loop can run between chunks. Reading a million keys at once would block it for
  * seconds and could trigger a leader election. Does not count the remaining keys, and returns the pairs still encoded.
  */
-export function rangePiece(store: StateSource, point: ReadPoint, request: RangeRequest): RangePiece {
+export function rangeChunk(store: StateSource, point: ReadPoint, request: RangeRequest): RangeChunk {
   assertReadable(request.revision, point);
-  const limit = limitOf(request);
-  return { ...sourceOf(store, point, request).piece(limit), revision: point.revision };
+  const limit = effectiveLimit(request);
+  return { ...selectSource(store, point, request).chunk(limit), revision: point.revision };
 }
 
 /** Byte limit of a chunk. Its key limit is derived from the previous chunk, which does not predict the size of the next values. */
-const pieceBytesMax = 4 * 2 ** 20;
+const chunkBytesMax = 4 * 2 ** 20;
 
-function pieceScan(interval: Interval, limit: number): Scan {
+function chunkScan(interval: Interval, limit: number): Scan {
   const rowsMax = limit === limitMax ? -1 : limit + 1;
-  return { interval, order: "keyAscending", filter: undefined, rowsMax, bytesMax: pieceBytesMax };
+  return { interval, order: "keyAscending", filter: undefined, rowsMax, bytesMax: chunkBytesMax };
 }
 
-type Piece = Omit<RangePiece, "revision">;
+type Chunk = Omit<RangeChunk, "revision">;
 
-/** Trims the result of a {@link pieceScan}, which has one extra pair if more follow. */
-function cutPiece(found: readonly Uint8Array[], limit: number): Piece {
+/** Trims the result of a {@link chunkScan}, which has one extra pair if more follow. */
+function trimChunk(found: readonly Uint8Array[], limit: number): Chunk {
   const length = Math.min(found.length, limit);
   let taken = 0;
-  for (let bytes = 0; taken < length && bytes < pieceBytesMax; taken += 1) bytes += found[taken]?.length ?? 0;
+  for (let bytes = 0; taken < length && bytes < chunkBytesMax; taken += 1) bytes += found[taken]?.length ?? 0;
   const more = taken < found.length;
   return { pairs: more ? found.slice(0, taken) : found, more };
 }
@@ -65,7 +65,7 @@ function isNewest({ revision }: RangeRequest, point: ReadPoint): boolean {
   return revision <= 0n || revision === BigInt(point.revision);
 }
 
-function sourceOf(store: StateSource, point: ReadPoint, request: RangeRequest): Source {
+function selectSource(store: StateSource, point: ReadPoint, request: RangeRequest): Source {
   return isNewest(request, point) ? latestSource(store, request) : pastSource(store, request);
 }
 
@@ -77,7 +77,7 @@ interface Taken {
 
 /** Returns the pairs up to the request's limit, and whether there are more. */
 function take(source: Source, request: RangeRequest): Taken {
-  const limit = limitOf(request);
+  const limit = effectiveLimit(request);
   const { kvs, filtered } = select(source, request, limit);
   const more = kvs.length > limit;
   return { kvs: more ? kvs.slice(0, limit) : kvs, more, filtered };
@@ -92,7 +92,7 @@ export function assertReadable(requested: bigint, { revision, compactRevision }:
 
 function isPlainGet(request: RangeRequest): boolean {
   const { rangeEnd, keysOnly, countOnly } = request;
-  return rangeEnd.length === 0 && !keysOnly && !countOnly && filterOf(request) === undefined;
+  return rangeEnd.length === 0 && !keysOnly && !countOnly && toFilter(request) === undefined;
 }
 
 function getOne(store: StateSource, { revision }: ReadPoint, { key }: RangeRequest): RangeResult {
@@ -108,14 +108,14 @@ function getOne(store: StateSource, { revision }: ReadPoint, { key }: RangeReque
 function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): void {
   let former: Uint8Array | undefined;
   for (const { kv } of pairs) {
-    const key = keyOf(kv);
-    if (former === undefined ? !contains(interval, key) : Buffer.compare(former, key) >= 0) disordered();
+    const key = decodeKey(kv);
+    if (former === undefined ? !contains(interval, key) : Buffer.compare(former, key) >= 0) throwOutOfOrder();
     former = key;
   }
-  if (former !== undefined && !contains(interval, former)) disordered();
+  if (former !== undefined && !contains(interval, former)) throwOutOfOrder();
 }
 
-function disordered(): never {
+function throwOutOfOrder(): never {
   throw new StorageFailure("corrupt", "a key in the state file points to a change of another key; replace this member");
 }
 
@@ -128,13 +128,13 @@ interface Source {
   /** Whether `fetch` applies the revision filters. */
   readonly filters: boolean;
   /** Returns at most `limit` encoded pairs in key order. */
-  piece(limit: number): Piece;
+  chunk(limit: number): Chunk;
   count(): number;
 }
 
 function latestSource({ tables: { scanner } }: StateSource, request: RangeRequest): Source {
-  const interval = intervalOf(request);
-  const filter = filterOf(request);
+  const interval = toKeyInterval(request);
+  const filter = toFilter(request);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
   const latest = (scan: Scan): readonly StoredRevision[] => {
     const found = scanner.latest(scan);
@@ -148,10 +148,10 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
       const scan = { interval, order, filter, rowsMax };
       return values ? latest(scan).map(decode) : scanner.latestKeys(scan).map(fromKeyOnly);
     },
-    piece: (limit) => {
-      const scan = pieceScan(interval, limit);
-      if (!values) return cutPiece(scanner.latestKeys(scan).map(fromKeyOnly).map(encode), limit);
-      if (interval.kind !== "one") return cutPiece(latest(scan).map(wireForm), limit);
+    chunk: (limit) => {
+      const scan = chunkScan(interval, limit);
+      if (!values) return trimChunk(scanner.latestKeys(scan).map(fromKeyOnly).map(encode), limit);
+      if (interval.kind !== "one") return trimChunk(latest(scan).map(wireForm), limit);
       const found = scanner.latestOne(interval.key);
       return { pairs: found === undefined ? [] : [found.kv], more: false };
     },
@@ -160,7 +160,7 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
 }
 
 function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest): Source {
-  const interval: Interval = intervalOf(request);
+  const interval: Interval = toKeyInterval(request);
   const bound = revisionId(Number(request.revision) + 1, 0);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
   return {
@@ -170,8 +170,8 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest)
       const kvs = scanner.past({ interval, order, filter: undefined, rowsMax }, bound).map(decode);
       return values ? kvs : kvs.map(withoutValue);
     },
-    piece: (limit) => {
-      const { pairs, more } = cutPiece(scanner.past(pieceScan(interval, limit), bound).map(wireForm), limit);
+    chunk: (limit) => {
+      const { pairs, more } = trimChunk(scanner.past(chunkScan(interval, limit), bound).map(wireForm), limit);
       return { pairs: values ? pairs : pairs.map(decodePair).map(withoutValue).map(encode), more };
     },
     count: () => scanner.countPast(interval, bound),
@@ -179,8 +179,8 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest)
 }
 
 function select(source: Source, request: RangeRequest, limit: number): { kvs: readonly KeyValue[]; filtered: boolean } {
-  const filter = filterOf(request);
-  const plan = planOf(request, source, limit);
+  const filter = toFilter(request);
+  const plan = planQuery(request, source, limit);
   let kvs = source.fetch(plan.order, plan.rowsMax);
   if (plan.filter !== undefined) kvs = applyFilter(kvs, plan.filter);
   if (plan.compare !== undefined) kvs = kvs.toSorted(plan.compare);
@@ -197,9 +197,9 @@ interface Plan {
   readonly compare: ((a: KeyValue, b: KeyValue) => number) | undefined;
 }
 
-function planOf(request: RangeRequest, source: Source, limit: number): Plan {
+function planQuery(request: RangeRequest, source: Source, limit: number): Plan {
   const { sortOrder, sortTarget } = request;
-  const filter = source.filters ? undefined : filterOf(request);
+  const filter = source.filters ? undefined : toFilter(request);
   const cut = limit === limitMax ? -1 : limit + 1;
   const descending = sortOrder === RangeRequest_SortOrder.DESCEND;
   if (sortTarget === RangeRequest_SortTarget.KEY) {
@@ -207,7 +207,7 @@ function planOf(request: RangeRequest, source: Source, limit: number): Plan {
     return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, compare: undefined };
   }
   // With sort order NONE and a sort target, etcd applies the limit before sorting. Clients can observe this, so we do the same.
-  const cutBeforeSort = sortOrder === RangeRequest_SortOrder.NONE && filterOf(request) === undefined;
+  const cutBeforeSort = sortOrder === RangeRequest_SortOrder.NONE && toFilter(request) === undefined;
   const column = sortColumn(sortTarget);
   if (source.sorts && column !== undefined && !cutBeforeSort) {
     return { order: `${column}${descending ? "Descending" : "Ascending"}`, rowsMax: cut, filter, compare: undefined };
@@ -248,7 +248,7 @@ function comparator(target: RangeRequest_SortTarget, sign: 1 | -1): (a: KeyValue
 }
 
 /** Returns undefined if no filter is set. 0 disables a bound, and a negative maximum excludes everything. */
-function filterOf(request: RangeRequest): Filter | undefined {
+function toFilter(request: RangeRequest): Filter | undefined {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   if ((minModRevision | maxModRevision | minCreateRevision | maxCreateRevision) === 0n) return undefined;
   return {
@@ -266,7 +266,7 @@ function applyFilter(kvs: readonly KeyValue[], { modMin, modMax, createMin, crea
   );
 }
 
-function limitOf({ limit }: RangeRequest): number {
+function effectiveLimit({ limit }: RangeRequest): number {
   return limit <= 0n || limit > BigInt(limitMax) ? limitMax : Number(limit);
 }
 
@@ -292,7 +292,7 @@ function fromKeyOnly({ key, createRevision, modRevision, version, lease }: KeyOn
 }
 
 /** An empty `rangeEnd` selects one key, a single 0 byte selects all keys from `key` on, and anything else is an exclusive end. */
-export function intervalOf({ key, rangeEnd }: KeyRange): Interval {
+export function toKeyInterval({ key, rangeEnd }: KeyRange): Interval {
   if (rangeEnd.length === 0) return { kind: "one", key };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { kind: "from", from: key };
   return { kind: "between", from: key, to: rangeEnd };

@@ -6,21 +6,21 @@ import { join } from "node:path";
 import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
 import type { Membership } from "../raft/types.js";
-import { Database, neverWriting } from "../sqlite/database.js";
+import { Database, readOnlyOptions } from "../sqlite/database.js";
 import type { StorageFailure } from "../sqlite/failure.js";
-import { alarmsOf } from "./alarms.js";
-import { FollowedAuth } from "./auth.js";
-import { type AuthView, type Caller, theServer } from "./auth-types.js";
+import { toAlarms } from "./alarms.js";
+import { CachedAuth } from "./auth.js";
+import { type AuthView, type Caller, serverCaller } from "./auth-types.js";
 import { Counters, type CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { changesSince, previousReader } from "./history.js";
 import { isLongRead } from "./long-reads.js";
-import { authorizeLeases, authorizeReads, type Demand, type KeyRange, rangeToAuthorize } from "./permissions.js";
-import { intervalOf, range, rangePiece } from "./range.js";
+import { type AccessRequest, authorizeLeases, authorizeReads, type KeyRange, rangeToAuthorize } from "./permissions.js";
+import { range, rangeChunk, toKeyInterval } from "./range.js";
 import { stateSchema } from "./schema.js";
-import { membershipOf } from "./small-tables.js";
-import { openTables, type StateSource, type StateTables, sizeOf } from "./store.js";
-import { momentOf, type RevisionThen, revisionAt } from "./time-queries.js";
+import { toMembership } from "./small-tables.js";
+import { databaseSize, openTables, type StateSource, type StateTables } from "./store.js";
+import { lookUpTimestamp, type RevisionAtTime, revisionAt } from "./time-queries.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
 import type {
   Alarm,
@@ -29,17 +29,17 @@ import type {
   HashResult,
   Lease,
   Member,
-  MomentAnswer,
-  MomentRequest,
-  RangeAside,
-  RangePiece,
+  RangeChunk,
+  RangeOnWorker,
   RangeResult,
+  ReadOnWorker,
   RevisionChanges,
   StateMark,
   StateReader,
   StateSize,
+  TimestampRequest,
+  TimestampResult,
   TxnOutcome,
-  WholeAside,
   WholeRead,
 } from "./types.js";
 import type { PreviousReader } from "./write.js";
@@ -51,8 +51,8 @@ export interface ReaderParts {
   readonly alarms: { list(): readonly Alarm[] };
   readonly auth: AuthSource;
   readonly previous: PreviousReader;
-  readonly rangeAside?: RangeAside | undefined;
-  readonly wholeAside?: WholeAside | undefined;
+  readonly rangeOnWorker?: RangeOnWorker | undefined;
+  readonly readOnWorker?: ReadOnWorker | undefined;
 }
 
 /** Provides the auth store to the reader. */
@@ -64,17 +64,17 @@ export interface AuthSource {
 }
 
 export class LocalReader implements StateReader {
-  readonly rangeAside: RangeAside | undefined;
-  readonly wholeAside: WholeAside | undefined;
+  readonly rangeOnWorker: RangeOnWorker | undefined;
+  readonly readOnWorker: ReadOnWorker | undefined;
   readonly #store: StateSource;
   readonly #counters: CounterValues;
   readonly #alarms: ReaderParts["alarms"];
   readonly #auth: AuthSource;
   readonly #previous: PreviousReader;
 
-  constructor({ store, counters, alarms, auth, previous, rangeAside, wholeAside }: ReaderParts) {
-    this.rangeAside = rangeAside;
-    this.wholeAside = wholeAside;
+  constructor({ store, counters, alarms, auth, previous, rangeOnWorker, readOnWorker }: ReaderParts) {
+    this.rangeOnWorker = rangeOnWorker;
+    this.readOnWorker = readOnWorker;
     this.#store = store;
     this.#counters = counters;
     this.#alarms = alarms;
@@ -98,22 +98,22 @@ export class LocalReader implements StateReader {
     return this.#counters.appliedTerm;
   }
 
-  range(request: RangeRequest, caller: Caller = theServer): RangeResult {
+  range(request: RangeRequest, caller: Caller = serverCaller): RangeResult {
     return this.#store.read(() => {
-      if (caller !== theServer) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
+      if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
       return range(this.#store, this.#counters, request);
     });
   }
 
-  rangePiece(request: RangeRequest, caller: Caller = theServer): RangePiece {
+  rangeChunk(request: RangeRequest, caller: Caller = serverCaller): RangeChunk {
     return this.#store.read(() => {
-      if (caller !== theServer) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
-      return rangePiece(this.#store, this.#counters, request);
+      if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
+      return rangeChunk(this.#store, this.#counters, request);
     });
   }
 
   hasMoreKeys(request: RangeRequest, than: number): boolean {
-    const interval = intervalOf(request);
+    const interval = toKeyInterval(request);
     return (
       interval.kind !== "one" && this.#store.read(() => this.#store.tables.scanner.countUpTo(interval, than + 1)) > than
     );
@@ -125,7 +125,7 @@ export class LocalReader implements StateReader {
 
   readTxn(
     request: TxnRequest,
-    caller: Caller = theServer,
+    caller: Caller = serverCaller,
   ): { readonly response: TxnOutcome; readonly revision: number } {
     invariant(isReadOnly(request), "a transaction that writes must go through the Raft log");
     const response = this.#store.read(() => {
@@ -145,10 +145,10 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => changesSince(this.#store, this.#counters, this.#previous, request));
   }
 
-  leases(caller: Caller = theServer): readonly Lease[] {
+  leases(caller: Caller = serverCaller): readonly Lease[] {
     return this.#store.read(() => {
       const leases = this.#store.tables.leases.all();
-      authorizeLeases({ store: this.#store, auth: this.#auth.current() }, { caller, right: "read" }, leases);
+      authorizeLeases({ store: this.#store, auth: this.#auth.current() }, { caller, accessType: "read" }, leases);
       return leases;
     });
   }
@@ -157,23 +157,28 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => this.#store.tables.leases.get(id));
   }
 
-  leaseKeys(id: bigint, demand: Demand = { caller: theServer, right: "read" }): readonly Uint8Array[] {
+  leaseKeys(
+    id: bigint,
+    accessRequest: AccessRequest = { caller: serverCaller, accessType: "read" },
+  ): readonly Uint8Array[] {
     return this.#store.read(() => {
-      this.assertLeaseAllowed(demand, id);
+      this.assertLeaseAllowed(accessRequest, id);
       return this.#store.tables.keys.ofLease(id).map(({ key }) => key);
     });
   }
 
-  assertLeaseAllowed(demand: Demand, id: bigint): void {
-    this.#store.read(() => authorizeLeases({ store: this.#store, auth: this.#auth.current() }, demand, [{ id }]));
+  assertLeaseAllowed(accessRequest: AccessRequest, id: bigint): void {
+    this.#store.read(() =>
+      authorizeLeases({ store: this.#store, auth: this.#auth.current() }, accessRequest, [{ id }]),
+    );
   }
 
   auth(): AuthView {
     return this.#auth.known();
   }
 
-  assertAllowed({ caller, right }: Demand, keyRange: KeyRange): void {
-    this.#store.read(() => this.#auth.current().access(caller).assert(right, rangeToAuthorize(keyRange)));
+  assertAllowed({ caller, accessType }: AccessRequest, keyRange: KeyRange): void {
+    this.#store.read(() => this.#auth.current().access(caller).assert(accessType, rangeToAuthorize(keyRange)));
   }
 
   members(): readonly Member[] {
@@ -181,7 +186,7 @@ export class LocalReader implements StateReader {
   }
 
   membership(): Membership {
-    return membershipOf(this.members());
+    return toMembership(this.members());
   }
 
   isRemoved(id: bigint): boolean {
@@ -204,18 +209,18 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => this.#store.tables.meta.text("downgrade_target"));
   }
 
-  sureSeconds(): number {
+  reliableSeconds(): number {
     return this.#store.read(() => this.#store.tables.meta.number("time_sure") ?? 0);
   }
 
-  revisionAt(seconds: number, milliseconds?: number): RevisionThen {
+  revisionAt(seconds: number, milliseconds?: number): RevisionAtTime {
     return this.#store.read(() => revisionAt(this.#store, this.#counters, { seconds, milliseconds }));
   }
 
-  moment(request: MomentRequest, caller: Caller = theServer): MomentAnswer {
+  moment(request: TimestampRequest, caller: Caller = serverCaller): TimestampResult {
     return this.#store.read(() => {
-      if (caller !== theServer) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
-      return momentOf(this.#store, this.#counters, request);
+      if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
+      return lookUpTimestamp(this.#store, this.#counters, request);
     });
   }
 
@@ -251,9 +256,9 @@ export interface StateReaderOptions {
    * most of the cost of a small read. If set, the caller must call {@link StateReaderHandle.outdated} after each commit that a client may
    * have observed.
    */
-  readonly afterTurn?: ((work: () => void) => void) | undefined;
-  readonly rangeAside?: RangeAside | undefined;
-  readonly wholeAside?: WholeAside | undefined;
+  readonly afterIteration?: ((work: () => void) => void) | undefined;
+  readonly rangeOnWorker?: RangeOnWorker | undefined;
+  readonly readOnWorker?: ReadOnWorker | undefined;
 }
 
 /** A reader that owns a separate connection. Each call sees one consistent commit. */
@@ -280,34 +285,42 @@ export function openStateReader({
   dir,
   file,
   onFailure,
-  afterTurn,
-  rangeAside,
-  wholeAside,
+  afterIteration,
+  rangeOnWorker,
+  readOnWorker,
 }: StateReaderOptions): StateReaderHandle {
   const counters = new Counters();
-  let knownAlarms: readonly Alarm[] | undefined;
+  let cachedAlarms: readonly Alarm[] | undefined;
   const onChange = (source: StateSource): void => {
     counters.load(source);
-    knownAlarms = undefined;
-    auth.outdated();
+    cachedAlarms = undefined;
+    auth.commitChanged();
   };
-  const store = new ReadStore({ dir, file, onChange, onFailure, afterTurn });
-  const auth = new FollowedAuth(store);
+  const store = new ReadStore({ dir, file, onChange, onFailure, afterIteration });
+  const auth = new CachedAuth(store);
   // Check the cache inside the read, because starting the read may invalidate it.
-  const list = (): readonly Alarm[] => store.read(() => (knownAlarms ??= alarmsOf(store.tables.alarms.all())));
+  const list = (): readonly Alarm[] => store.read(() => (cachedAlarms ??= toAlarms(store.tables.alarms.all())));
   const previous = previousReader(store, () => counters.compactRevision);
-  const fresh = new FreshCounters(counters, () => store.read(() => undefined));
+  const fresh = new LazyCounters(counters, () => store.read(() => undefined));
   const switchFile = (next: string): void => {
     store.switchTo(next);
     fresh.refresh();
-    auth.told();
+    auth.changeNotified();
   };
   fresh.refresh();
-  const reader = new LocalReader({ store, counters: fresh, alarms: { list }, auth, previous, rangeAside, wholeAside });
+  const reader = new LocalReader({
+    store,
+    counters: fresh,
+    alarms: { list },
+    auth,
+    previous,
+    rangeOnWorker,
+    readOnWorker,
+  });
   const outdated: StateReaderHandle["outdated"] = (what) => {
-    store.letGo();
+    store.releaseSnapshot();
     fresh.outdated();
-    if (what === "auth") auth.told();
+    if (what === "auth") auth.changeNotified();
   };
   return { reader, previous, outdated, switchFile, close: () => store.close() };
 }
@@ -315,14 +328,14 @@ export function openStateReader({
 /**
  * Counters that are reloaded lazily. A member applies entries far more often than the counters are read, and each reload takes file locks.
  */
-class FreshCounters implements CounterValues {
+class LazyCounters implements CounterValues {
   readonly #counters: CounterValues;
-  readonly #look: () => void;
+  readonly #reload: () => void;
   #outdated = false;
 
-  constructor(counters: CounterValues, look: () => void) {
+  constructor(counters: CounterValues, reload: () => void) {
     this.#counters = counters;
-    this.#look = look;
+    this.#reload = reload;
   }
 
   get revision(): number {
@@ -344,7 +357,7 @@ class FreshCounters implements CounterValues {
 
   refresh(): void {
     this.#outdated = false;
-    this.#look();
+    this.#reload();
   }
 
   get #current(): CounterValues {
@@ -363,7 +376,7 @@ export interface ReadStoreOptions {
    * Schedules a callback for the end of the current event-loop iteration. If set, all reads in an iteration share one read transaction.
    * Otherwise each read has its own.
    */
-  readonly afterTurn?: ((work: () => void) => void) | undefined;
+  readonly afterIteration?: ((work: () => void) => void) | undefined;
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
@@ -412,7 +425,7 @@ export class ReadStore implements StateSource {
       return result;
     } finally {
       this.#reading = false;
-      if (!isDone || this.#options.afterTurn === undefined) this.letGo();
+      if (!isDone || this.#options.afterIteration === undefined) this.releaseSnapshot();
     }
   }
 
@@ -426,7 +439,7 @@ export class ReadStore implements StateSource {
       this.#options.onChange(this);
       this.#version = version;
     }
-    this.#options.afterTurn?.(() => this.letGo());
+    this.#options.afterIteration?.(() => this.releaseSnapshot());
   }
 
   #map(isMapped: boolean): void {
@@ -436,21 +449,21 @@ export class ReadStore implements StateSource {
   }
 
   /** Ends the read transaction, so that the next read sees the latest commit. */
-  letGo(): void {
+  releaseSnapshot(): void {
     if (!this.#holds) return;
     this.#holds = false;
-    this.#database.letGo();
+    this.#database.releaseSnapshot();
   }
 
   size(): StateSize {
-    return this.read(() => sizeOf(this.#database));
+    return this.read(() => databaseSize(this.#database));
   }
 
   /** Switches to another file in the directory. */
   switchTo(file: string): void {
     const database = openDatabase(this.#options, file);
     const tables = openTables(database);
-    this.letGo();
+    this.releaseSnapshot();
     const old = this.#database;
     this.#database = database;
     this.#tables = tables;
@@ -461,7 +474,7 @@ export class ReadStore implements StateSource {
   }
 
   close(): void {
-    this.letGo();
+    this.releaseSnapshot();
     this.#database.close();
   }
 }
@@ -475,7 +488,7 @@ const cacheSizeKib = 8 * 1024;
 function openDatabase({ dir, onFailure }: ReadStoreOptions, file: string): Database {
   return new Database({
     path: join(dir, file),
-    ...neverWriting,
+    ...readOnlyOptions,
     cacheSizeKib,
     busyTimeoutMs: 5000,
     schema: stateSchema,

@@ -118,7 +118,7 @@ export interface LoadedAuth {
 }
 
 /** Whether a change can be stored. litecd uses fewer bits than etcd for revisions and positions. */
-export function hasRoomFor(revision: number, position: number): boolean {
+export function fitsInRowId(revision: number, position: number): boolean {
   return revision <= revisionMax && position < revisionChangesMax;
 }
 
@@ -165,7 +165,7 @@ export class StateLoader {
   #insert({ kind, position, pair }: LoadedChange): void {
     const { keys, revisions } = this.#store.tables;
     const { key, modRevision, createRevision, version, lease } = pair;
-    invariant(hasRoomFor(modRevision, position), "an imported change has an out-of-range revision or position", {
+    invariant(fitsInRowId(modRevision, position), "an imported change has an out-of-range revision or position", {
       modRevision,
       position,
     });
@@ -179,6 +179,6 @@ export class StateLoader {
     if (current === undefined) keys.insert(key, row);
     else if (!deleted) keys.update(key, row);
     // After compaction, a tombstone may be the only remaining change of its key.
-    if (deleted) keys.bury(key, id);
+    if (deleted) keys.markDeleted(key, id);
   }
 }

@@ -52,7 +52,7 @@ export interface NewRevision {
 /** Placeholder for a large pair, which is read only when an iteration reaches it. */
 const unread = new Uint8Array(0);
 
-function placeholderOf(id: bigint): StoredRevision {
+function placeholder(id: bigint): StoredRevision {
   return { id, deleted: false, kv: unread };
 }
 
@@ -130,16 +130,16 @@ export class RevisionTable {
    * after `whole()`, its direct predecessor must exist; throws StorageFailure `corrupt` if it is missing.
    */
   before(id: bigint, bound: bigint, whole: () => bigint): StoredRevision | undefined {
-    const direct = this.#previousOf(id);
+    const direct = this.#previousId(id);
     let previous = direct;
-    while (previous !== null && previous >= bound) previous = this.#previousOf(previous);
+    while (previous !== null && previous >= bound) previous = this.#previousId(previous);
     if (previous === null) return undefined;
     const row = this.#get.get(previous);
     if (row !== undefined) return this.checked(row);
     return previous === direct && id >= whole() ? this.missing(previous) : undefined;
   }
 
-  #previousOf(id: bigint): bigint | null {
+  #previousId(id: bigint): bigint | null {
     const row = this.#get.get(id) ?? this.missing(id);
     this.checked(row);
     return row[1];
@@ -149,7 +149,7 @@ export class RevisionTable {
   *between(from: bigint, to: bigint): Generator<StoredRevision> {
     // Start with a small batch, since the caller may stop early and rows may be large.
     for (let rowsMax = 64, start = from; ; rowsMax = Math.min(rowsMax * 2, packedRunMax)) {
-      const rows = unpacked(this, this.#packed.get(start, to, rowsMax), { readLong: placeholderOf });
+      const rows = unpacked(this, this.#packed.get(start, to, rowsMax), { readLong: placeholder });
       for (const row of rows) yield row.kv === unread ? this.get(row.id) : row;
       const last = rows.at(-1);
       if (last === undefined || rows.length < rowsMax) return;
@@ -192,17 +192,17 @@ export class RevisionTable {
     const deleted = del !== 0n;
     // Corruption can change a value's type.
     const readable = kv instanceof Uint8Array && (prev === null || typeof prev === "bigint");
-    if (!readable) this.#unsound(id);
-    this.assertSound({ id, previous: prev ?? 0n, deleted, kv }, Number(crc));
+    if (!readable) this.#throwWrongChecksum(id);
+    this.assertChecksum({ id, previous: prev ?? 0n, deleted, kv }, Number(crc));
     return { id, deleted, kv };
   }
 
   /** Throws StorageFailure `corrupt` if `crc` does not match the change. `previous` is 0 if there is no predecessor. */
-  assertSound({ id, previous, deleted, kv }: StoredRevision & { readonly previous: bigint }, crc: number): void {
-    if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv))) this.#unsound(id);
+  assertChecksum({ id, previous, deleted, kv }: StoredRevision & { readonly previous: bigint }, crc: number): void {
+    if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv))) this.#throwWrongChecksum(id);
   }
 
-  #unsound(id: bigint): never {
+  #throwWrongChecksum(id: bigint): never {
     throw new StorageFailure("corrupt", `${this.#path}: change ${id} has a wrong checksum; replace this member`);
   }
 }
@@ -243,7 +243,7 @@ export function packed(select: string): string {
 /** Size of a record: length, id, previous id, checksum and tombstone flag. The id is 0 for a missing change. */
 const recordBytes = 29;
 
-export interface Unpacking {
+export interface UnpackOptions {
   /** Once the pairs have this many bytes, only one more change is returned. */
   readonly bytesMax?: number | undefined;
   /** Loads a change whose pair is too large to be packed. By default it is read from the table. */
@@ -254,7 +254,7 @@ export interface Unpacking {
 export function unpacked(
   revisions: RevisionTable,
   [pairs, records]: PackedRow = [null, null],
-  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id) }: Unpacking = {},
+  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id) }: UnpackOptions = {},
 ): readonly StoredRevision[] {
   if (records === null) return [];
   const view = new DataView(records.buffer, records.byteOffset, records.length);
@@ -273,7 +273,7 @@ export function unpacked(
     const kv = pairs.subarray(start, start + length);
     start += length;
     const change = { id, previous: view.getBigInt64(at + 12), deleted: view.getUint8(at + 28) !== 0, kv };
-    revisions.assertSound(change, view.getUint32(at + 20) * 2 ** 32 + view.getUint32(at + 24));
+    revisions.assertChecksum(change, view.getUint32(at + 20) * 2 ** 32 + view.getUint32(at + 24));
     found.push({ id, deleted: change.deleted, kv });
   }
   return found;

@@ -23,15 +23,15 @@ export function forceNewCluster(
   const { initial } = log;
   const self = initial.identity.memberId;
   if (state.isRemoved(self)) throw refusal("was removed from its cluster");
-  const kept = entriesToKeep(initial, state.appliedIndex());
-  const membership = kept.reduce(membershipAfter, initial.membership);
+  const retained = entriesToKeep(initial, state.appliedIndex());
+  const membership = retained.reduce(membershipAfter, initial.membership);
   const isLearner = membership.learners.includes(self);
   if (!isLearner && !membership.voters.includes(self)) throw refusal("has not received the state of its cluster yet");
   const others = [...membership.voters, ...membership.learners].filter((id) => id !== self);
   // Promote first, because a configuration must have a voter.
   const changes: MembershipChange[] = isLearner ? [{ op: "promote", member: self }] : [];
   changes.push(...others.map((member): MembershipChange => ({ op: "remove", member })));
-  log.append(batchOf(initial, kept, changes));
+  log.append(forcedBatch(initial, retained, changes));
   return others;
 }
 
@@ -73,7 +73,7 @@ export function membershipAfter(before: Membership, { kind, data }: Entry): Memb
 const forcedRequest = { origin: 0n, boot: 0, sequence: 0 } as const;
 
 /** Returns the members that {@link forceNewCluster} removed in these entries. */
-export function forgottenIn(entries: readonly Entry[]): readonly MemberId[] {
+export function forciblyRemovedMembers(entries: readonly Entry[]): readonly MemberId[] {
   return changeCommands(entries).flatMap(({ request, body }) => {
     return request.origin === forcedRequest.origin && body.$case === "memberRemove" ? [body.value.id] : [];
   });
@@ -94,15 +94,19 @@ function changeCommands(entries: readonly Entry[]): readonly ReturnType<typeof d
  * The other members may have used the same term and indexes for different entries. Raft cannot distinguish the two logs, so this member
  * must never exchange messages with them again (member/force-new-cluster.ts).
  */
-function batchOf(initial: InitialState, kept: readonly Entry[], changes: readonly MembershipChange[]): LogBatch {
+function forcedBatch(
+  initial: InitialState,
+  retained: readonly Entry[],
+  changes: readonly MembershipChange[],
+): LogBatch {
   const { identity, hardState, firstIndex } = initial;
-  const last = kept.at(-1)?.index ?? firstIndex - 1;
+  const last = retained.at(-1)?.index ?? firstIndex - 1;
   const term = hardState.term + 1;
   const entries = changes.map((change, at): Entry => {
-    const command = encodeCommand(forcedRequest, commandOf(change));
+    const command = encodeCommand(forcedRequest, toCommand(change));
     return { index: last + 1 + at, term, kind: "change", data: encodeChange(change, command) };
   });
-  const dropped = kept.length < initial.entries.length;
+  const dropped = retained.length < initial.entries.length;
   return {
     hardState: { term, vote: identity.memberId, commit: last + entries.length },
     truncateFrom: dropped ? last + 1 : undefined,
@@ -112,7 +116,7 @@ function batchOf(initial: InitialState, kept: readonly Entry[], changes: readonl
   };
 }
 
-function commandOf({ op, member: id }: MembershipChange): CommandBody {
+function toCommand({ op, member: id }: MembershipChange): CommandBody {
   invariant(op === "remove" || op === "promote", "forcing a new cluster only removes or promotes members", { op });
   return op === "remove" ? { $case: "memberRemove", value: { id } } : { $case: "memberPromote", value: { id } };
 }
@@ -122,7 +126,7 @@ function commandOf({ op, member: id }: MembershipChange): CommandBody {
  * commands that only another version supports. `applied` is the state's durable applied index; later entries are never removed. `log` must
  * be freshly opened and unused.
  */
-export function forgetNewerCommands(log: LogStore, applied: number): void {
+export function dropNewerCommands(log: LogStore, applied: number): void {
   const { entries, membership } = log.initial;
   const last = entries.findLastIndex((entry) => entry.index <= applied && changesVersion(entry));
   const to = entries[last]?.index;

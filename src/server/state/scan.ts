@@ -3,12 +3,12 @@ import type { Database, Statement } from "../sqlite/database.js";
 import {
   type KeyRef,
   type KeyTable,
+  type KeyTableSelect,
   keyColumns,
-  ofBothTables,
-  placeColumns,
-  type SelectOfKeys,
+  keyStateColumns,
   type StoredKeyRow,
-  type StoredPlace,
+  type StoredKeyState,
+  unionOfKeyTables,
 } from "./keys.js";
 import {
   type MissingRow,
@@ -68,7 +68,7 @@ export class Scanner {
   readonly #database: Database;
   readonly #revisions: RevisionTable;
   readonly #keys: KeyTable;
-  readonly #latestOne: Statement<[Uint8Array, Uint8Array], [...StoredPlace, ...(RevisionRow | MissingRow)]>;
+  readonly #latestOne: Statement<[Uint8Array, Uint8Array], [...StoredKeyState, ...(RevisionRow | MissingRow)]>;
 
   constructor(database: Database, revisions: RevisionTable, keys: KeyTable) {
     this.#database = database;
@@ -85,7 +85,7 @@ export class Scanner {
       return undefined;
     }
     const [keyId, crt, ver, lease, isDead, keyCrc, id, prev, del, crc, kv] = row;
-    const { dead } = this.#keys.checkedPlace(key, [keyId, crt, ver, lease, isDead, keyCrc]);
+    const { dead } = this.#keys.checkedState(key, [keyId, crt, ver, lease, isDead, keyCrc]);
     if (id === null) this.#revisions.missing(keyId);
     return dead ? undefined : this.#revisions.checked([id, prev, del, crc, kv]);
   }
@@ -93,18 +93,18 @@ export class Scanner {
   /** Returns the latest change of each live key. */
   latest(scan: Scan): readonly StoredRevision[] {
     if (needsSort(scan.order)) return this.#sorted(scan);
-    return this.#rows(scanSql.latest, scan, parametersOf(scan));
+    return this.#rows(scanSql.latest, scan, scanParameters(scan));
   }
 
   /** Sorts the ids first and then fetches each change, because SQLite guarantees no order for a join over a sorted subquery. */
   #sorted(scan: Scan): readonly StoredRevision[] {
-    const ids = this.#database.rawStatement<Parameters, [bigint]>(scanSql.latestIds(scan)).all(...parametersOf(scan));
+    const ids = this.#database.rawStatement<Parameters, [bigint]>(scanSql.latestIds(scan)).all(...scanParameters(scan));
     return ids.map(([id]) => this.#revisions.get(id));
   }
 
   latestKeys(scan: Scan): readonly KeyOnly[] {
     const statement = this.#database.rawStatement<Parameters, StoredKeyRow>(scanSql.latestKeys(scan));
-    return statement.all(...parametersOf(scan)).map((row) => {
+    return statement.all(...scanParameters(scan)).map((row) => {
       const { key, id, createRevision, version, lease } = this.#keys.checked(row);
       return { key, createRevision, modRevision: BigInt(revisionOf(id)), version, lease };
     });
@@ -201,20 +201,20 @@ const changeColumns = "id, prev, del, crc, kv";
  * takes longer than a get. Writing `+?` hides the value from the planner.
  */
 export const scanSql = {
-  latestOne: ofBothTables(
+  latestOne: unionOfKeyTables(
     (table) =>
-      `SELECT ${placeColumns}, ${revisionColumns} FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE c.key = +?`,
+      `SELECT ${keyStateColumns}, ${revisionColumns} FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE c.key = +?`,
   ),
   latest: (scan: Scan, columns: string = revisionColumns): string =>
     inKeyOrder(
       scan.order,
-      (table) => `SELECT ${columns}, c.key FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE ${living(scan)}`,
+      (table) => `SELECT ${columns}, c.key FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE ${liveCondition(scan)}`,
     ),
-  latestIds: (scan: Scan): string => `SELECT id FROM (${livingKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
-  latestKeys: (scan: Scan): string => `SELECT * FROM (${livingKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
-  latestRefs: (interval: Interval): string => `${livingKeys({ interval, filter: undefined })} ORDER BY key`,
+  latestIds: (scan: Scan): string => `SELECT id FROM (${liveKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
+  latestKeys: (scan: Scan): string => `SELECT * FROM (${liveKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
+  latestRefs: (interval: Interval): string => `${liveKeys({ interval, filter: undefined })} ORDER BY key`,
   countLatest: (interval: Interval): string =>
-    sumOfBoth((table) => `SELECT count(*) FROM ${table} c WHERE ${living({ interval, filter: undefined })}`),
+    sumOfBoth((table) => `SELECT count(*) FROM ${table} c WHERE ${liveCondition({ interval, filter: undefined })}`),
   countUpTo: (interval: Interval): string =>
     sumOfBoth((table) => `SELECT count(*) FROM (SELECT 1 FROM ${table} c WHERE ${intervalSql(interval)} LIMIT +?)`),
   bytesLatest: (interval: Interval): string =>
@@ -223,35 +223,35 @@ export const scanSql = {
         `SELECT ${pairBytesSql} FROM ${table} c CROSS JOIN rev r ON r.id = c.id WHERE ${intervalSql(interval)}`,
     ),
   bytesPast: (interval: Interval): string =>
-    sumOfBoth((table) => `SELECT ${pairBytesSql} FROM ${pastOf(table)} AND ${intervalSql(interval)}`),
+    sumOfBoth((table) => `SELECT ${pairBytesSql} FROM ${pastKeysSql(table)} AND ${intervalSql(interval)}`),
   past: ({ interval, order }: Scan, columns: string = revisionColumns): string =>
-    inKeyOrder(order, (table) => `SELECT ${columns}, c.key FROM ${pastOf(table)} AND ${intervalSql(interval)}`),
+    inKeyOrder(order, (table) => `SELECT ${columns}, c.key FROM ${pastKeysSql(table)} AND ${intervalSql(interval)}`),
   countPast: (interval: Interval): string =>
-    sumOfBoth((table) => `SELECT count(*) FROM ${pastOf(table)} AND ${intervalSql(interval)}`),
-  pastChanges: `SELECT ${changeColumns} FROM (${ofBothTables(
-    (table) => `SELECT ${revisionColumns} FROM ${pastOf(table)} AND r.id < @olderThan`,
+    sumOfBoth((table) => `SELECT count(*) FROM ${pastKeysSql(table)} AND ${intervalSql(interval)}`),
+  pastChanges: `SELECT ${changeColumns} FROM (${unionOfKeyTables(
+    (table) => `SELECT ${revisionColumns} FROM ${pastKeysSql(table)} AND r.id < @olderThan`,
   )}) ORDER BY id`,
 } as const;
 
 /** Selects the changes of both tables in key order. The ORDER BY is in the subquery, because outside it SQLite would sort all rows. */
-function inKeyOrder(order: ScanOrder, select: SelectOfKeys): string {
-  return `SELECT ${changeColumns} FROM (${ofBothTables(select)} ORDER BY ${orderSql[order]} LIMIT +?)`;
+function inKeyOrder(order: ScanOrder, select: KeyTableSelect): string {
+  return `SELECT ${changeColumns} FROM (${unionOfKeyTables(select)} ORDER BY ${orderSql[order]} LIMIT +?)`;
 }
 
-function sumOfBoth(count: SelectOfKeys): string {
+function sumOfBoth(count: KeyTableSelect): string {
   return `SELECT (${count("cur")}) + (${count("young")})`;
 }
 
-function livingKeys(scan: Pick<Scan, "interval" | "filter">): string {
-  return ofBothTables((table) => `SELECT ${keyColumns} FROM ${table} c WHERE ${living(scan)}`);
+function liveKeys(scan: Pick<Scan, "interval" | "filter">): string {
+  return unionOfKeyTables((table) => `SELECT ${keyColumns} FROM ${table} c WHERE ${liveCondition(scan)}`);
 }
 
-function living({ interval, filter }: Pick<Scan, "interval" | "filter">): string {
+function liveCondition({ interval, filter }: Pick<Scan, "interval" | "filter">): string {
   return `${intervalSql(interval)} AND c.dead IS NOT 1${filter === undefined ? "" : filterSql}`;
 }
 
 /** SQL fragment for the keys that existed before the bound, joined with their latest change at that point. */
-function pastOf(table: string): string {
+function pastKeysSql(table: string): string {
   return `${table} c CROSS JOIN rev r ON r.id = ${idBeforeSql} WHERE r.del IS NOT 1`;
 }
 
@@ -282,7 +282,7 @@ function intervalParameters(interval: Interval): Uint8Array[] {
   }
 }
 
-function parametersOf({ interval, filter, rowsMax }: Scan): Parameters {
+function scanParameters({ interval, filter, rowsMax }: Scan): Parameters {
   const bounds = filter === undefined ? [] : [filter.modMin, filter.modMax, filter.createMin, filter.createMax];
   return [...twice([...intervalParameters(interval), ...bounds]), rowsMax];
 }

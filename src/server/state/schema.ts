@@ -111,7 +111,7 @@ const addChecksums: SchemaStep = {
 };
 
 /** Version 4 adds `young`, the staging table for new keys in a large store. */
-const addYoungKeys: SchemaStep = {
+const addStagingTable: SchemaStep = {
   forward: (database) =>
     database.exec(`
       CREATE TABLE young(
@@ -119,7 +119,7 @@ const addYoungKeys: SchemaStep = {
         lease INTEGER NOT NULL, dead INTEGER NOT NULL, crc INTEGER
       ) STRICT, WITHOUT ROWID;
       CREATE INDEX young_lease ON young(lease) WHERE lease <> 0`),
-  wayBack: {
+  downMigration: {
     lastWithout: "3.7",
     back: (database) =>
       database.exec(`
@@ -129,7 +129,7 @@ const addYoungKeys: SchemaStep = {
 };
 
 /** Version 5 adds `moment`, the timestamps and authors of revisions. */
-const addMoments: SchemaStep = {
+const addTimestamps: SchemaStep = {
   forward: (database) =>
     database.exec(`
       CREATE TABLE moment(
@@ -137,11 +137,11 @@ const addMoments: SchemaStep = {
         crc INTEGER
       ) STRICT;
       CREATE INDEX moment_time ON moment(time) WHERE doubt = 0`),
-  wayBack: {
+  downMigration: {
     lastWithout: "3.7",
     back: (database) =>
       database.exec("DROP TABLE moment; DELETE FROM meta WHERE k IN ('time', 'time_sure', 'time_waiting')"),
   },
 };
 
-export const stateSchema: Schema = { create: tables, steps: [addAuth, addChecksums, addYoungKeys, addMoments] };
+export const stateSchema: Schema = { create: tables, steps: [addAuth, addChecksums, addStagingTable, addTimestamps] };

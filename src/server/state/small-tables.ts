@@ -265,7 +265,7 @@ export const leaseSql = {
 } as const;
 
 /** Returns the Raft configuration that consists of these members. */
-export function membershipOf(members: readonly StoredMember[]): Membership {
+export function toMembership(members: readonly StoredMember[]): Membership {
   return {
     voters: members.filter(({ learner }) => !learner).map(({ id }) => id),
     learners: members.filter(({ learner }) => learner).map(({ id }) => id),

@@ -7,16 +7,16 @@ import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from ".
 import { createDirectory, nextStateFile, removeDatabase } from "../sqlite/files.js";
 import { Alarms } from "./alarms.js";
 import { Auth } from "./auth.js";
-import { checkSmallState, SelfCheck } from "./check.js";
 import { compactStep } from "./compact.js";
 import { Counters } from "./counters.js";
 import { StateHash } from "./hash.js";
 import { previousReader } from "./history.js";
-import type { YoungKeys } from "./keys.js";
+import type { StagingLimits } from "./keys.js";
 import { CommandMachine } from "./machine.js";
 import { LocalReader } from "./reader.js";
+import { checkSmallState, SelfCheck } from "./self-check.js";
 import { StateStore } from "./store.js";
-import { Times } from "./times.js";
+import { Times } from "./timestamp-recorder.js";
 import type {
   Applied,
   CheckpointPart,
@@ -34,14 +34,14 @@ export interface StateOptions {
   readonly file: string;
   readonly clusterId: bigint;
   /**
-   * Initial state of a new member. Set it only while the log still starts at its first entry (see {@link stateBootstrapOf}), so that a
+   * Initial state of a new member. Set it only while the log still starts at its first entry (see {@link stateBootstrapFromLog}), so that a
    * missing or empty file can be rebuilt from the log. Ignored if the file holds a state.
    */
   readonly bootstrap?: StateBootstrap | undefined;
   /** Number of applied entries between marks of the rolling hash. Defaults to 1024 and must be the same on all members. */
   readonly markIntervalEntries?: number | undefined;
   /** Limits of the staging table, for tests. The default is tuned to the cache sizes. */
-  readonly youngKeys?: YoungKeys | undefined;
+  readonly stagingLimits?: StagingLimits | undefined;
   /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
   /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
@@ -54,14 +54,14 @@ export type StateBootstrap =
   | { readonly kind: "join" };
 
 /** Returns the initial state for rebuilding the state file, or undefined if the log does not reach back to this member's first entry. */
-export function stateBootstrapOf({
+export function stateBootstrapFromLog({
   firstIndex,
   previousTerm,
-  founders = [],
+  initialMembers = [],
 }: InitialState): StateBootstrap | undefined {
   if (firstIndex === 1) return { kind: "join" };
-  const sinceFounding = firstIndex === 2 && previousTerm === 1 && founders.length > 0;
-  return sinceFounding ? { kind: "found", members: founders } : undefined;
+  const startsAtBootstrap = firstIndex === 2 && previousTerm === 1 && initialMembers.length > 0;
+  return startsAtBootstrap ? { kind: "found", members: initialMembers } : undefined;
 }
 
 /** Rows examined per step of physical compaction: about a millisecond of work. */
@@ -69,10 +69,10 @@ const compactRowsMax = 1000;
 
 /** Throws StorageRefused (`notInitialized`, `wrongCluster`, `unsupportedVersion`) and StorageFailure. */
 export function openState(options: StateOptions): State {
-  const { dir, file, bootstrap, youngKeys, unsafeNoFsync, onFailure } = options;
+  const { dir, file, bootstrap, stagingLimits, unsafeNoFsync, onFailure } = options;
   if (bootstrap !== undefined) createDirectory(dir);
   const mode = bootstrap === undefined ? "existing" : "create";
-  const store = new StateStore({ dir, file, mode, youngKeys, unsafeNoFsync, onFailure });
+  const store = new StateStore({ dir, file, mode, stagingLimits, unsafeNoFsync, onFailure });
   try {
     initialize(store, options);
     checkSmallState(store);
@@ -83,7 +83,10 @@ export function openState(options: StateOptions): State {
   }
 }
 
-export type CopyOptions = Pick<StateOptions, "dir" | "file" | "markIntervalEntries" | "youngKeys" | "unsafeNoFsync">;
+export type CopyOptions = Pick<
+  StateOptions,
+  "dir" | "file" | "markIntervalEntries" | "stagingLimits" | "unsafeNoFsync"
+>;
 
 /** Opens a copy written by {@link State.exportTo}. Its failures are only thrown, not reported to `onFailure`. */
 export function openCopy({ markIntervalEntries, ...options }: CopyOptions): StateCopy {
@@ -97,7 +100,7 @@ function initialize(store: StateStore, { clusterId, bootstrap }: StateOptions): 
   const path = join(store.dir, store.file);
   if (found === undefined) {
     if (bootstrap === undefined) throw new StorageRefused("notInitialized", `${path} is empty; replace this member`);
-    store.writeDurably(() => writeStart(store, clusterId, bootstrap));
+    store.writeDurably(() => writeInitialState(store, clusterId, bootstrap));
     return;
   }
   if (found === clusterId) return;
@@ -105,7 +108,11 @@ function initialize(store: StateStore, { clusterId, bootstrap }: StateOptions): 
   throw new StorageRefused("wrongCluster", `${path}: ${ids}`);
 }
 
-function writeStart({ tables: { meta, members } }: StateStore, clusterId: bigint, bootstrap: StateBootstrap): void {
+function writeInitialState(
+  { tables: { meta, members } }: StateStore,
+  clusterId: bigint,
+  bootstrap: StateBootstrap,
+): void {
   meta.putClusterId(clusterId);
   if (bootstrap.kind === "join") return;
   meta.putNumber("applied_index", 1);
@@ -181,8 +188,8 @@ class SqliteState implements State {
 
   openCopy(file: string): StateCopy {
     const { dir, options } = this.#store;
-    const { youngKeys, unsafeNoFsync } = options;
-    return openCopy({ dir, file, markIntervalEntries: this.#markIntervalEntries, youngKeys, unsafeNoFsync });
+    const { stagingLimits, unsafeNoFsync } = options;
+    return openCopy({ dir, file, markIntervalEntries: this.#markIntervalEntries, stagingLimits, unsafeNoFsync });
   }
 
   switchFile(file: string, commit: () => void): void {

@@ -1,15 +1,14 @@
 /** A connection to a state file: transactions, WAL checkpoints, read points and exports. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { Database, neverWriting } from "../sqlite/database.js";
+import { Database, readOnlyOptions } from "../sqlite/database.js";
 import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from "../sqlite/failure.js";
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../sqlite/files.js";
-import { versionFor, versionOf } from "../sqlite/migrations.js";
-import { leaveFileTo } from "../sqlite/older-files.js";
+import { downgradeFile } from "../sqlite/migrate-file.js";
+import { latestSchemaVersion, schemaVersionFor } from "../sqlite/migrations.js";
 import { PermissionTable, RoleTable, UserTable } from "./auth.js";
-import { KeyTable, type YoungKeys } from "./keys.js";
+import { KeyTable, type StagingLimits } from "./keys.js";
 import { SpanTable } from "./milliseconds.js";
-import { MomentTable } from "./moments.js";
 import { RevisionTable } from "./revisions.js";
 import { Scanner } from "./scan.js";
 import { smallTables, stateSchema } from "./schema.js";
@@ -22,6 +21,7 @@ import {
   MetaTable,
   RemovedTable,
 } from "./small-tables.js";
+import { TimestampTable } from "./timestamp-table.js";
 import type { CheckpointPart, HeldReadPoint, StateSize } from "./types.js";
 
 export interface StateStoreOptions {
@@ -34,7 +34,7 @@ export interface StateStoreOptions {
    */
   readonly mode: "create" | "existing" | "beside";
   /** Limits of the staging table, for tests. The default is tuned to the cache sizes. */
-  readonly youngKeys?: YoungKeys | undefined;
+  readonly stagingLimits?: StagingLimits | undefined;
   /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
   /** Called with every StorageFailure, including those from reads, before it is thrown. */
@@ -46,7 +46,7 @@ const checkpointFramesMin = 1000;
 /** WAL length at which the WAL should be reset soon. */
 const longWalFrames = 20_000;
 /** A commit checkpoints automatically once the WAL has this many pages, so that the WAL cannot grow without bound. */
-const checkpointFencePages = 32_000;
+const autoCheckpointPages = 32_000;
 
 /** Maximum wait for readers before the WAL is truncated. No entries are applied during the wait. */
 const truncateWaitMs = 50;
@@ -54,13 +54,13 @@ const truncateWaitMs = 50;
 /** Sized for the pages that are written repeatedly. The OS caches the rest of the file. */
 const writerCacheKib = 32 * 1024;
 /** Small, because checkpoints, copies and hashes visit each page once. */
-const besideCacheKib = 8 * 1024;
+const secondaryCacheKib = 8 * 1024;
 
 /** The tables of the currently open file. Do not hold on to them across a file switch. */
 export interface StateTables {
   readonly revisions: RevisionTable;
   readonly keys: KeyTable;
-  readonly moments: MomentTable;
+  readonly moments: TimestampTable;
   readonly spans: SpanTable;
   readonly scanner: Scanner;
   readonly meta: MetaTable;
@@ -105,10 +105,10 @@ export class StateStore implements StateSource {
     this.#file = file;
     this.#database = openDatabase(path, options);
     if (mode !== "beside" && this.#database.pendingWalFrames() > 0) this.#database.checkpoint("TRUNCATE");
-    this.#tables = openTables(this.#database, options.youngKeys);
+    this.#tables = openTables(this.#database, options.stagingLimits);
   }
 
-  get options(): Pick<StateStoreOptions, "youngKeys" | "unsafeNoFsync"> {
+  get options(): Pick<StateStoreOptions, "stagingLimits" | "unsafeNoFsync"> {
     return this.#options;
   }
 
@@ -128,7 +128,7 @@ export class StateStore implements StateSource {
   switchTo(file: string, commit: () => void): void {
     // Do not checkpoint the new file's WAL here, to keep the pause short.
     const database = openDatabase(join(this.dir, file), this.#options);
-    const tables = openTables(database, this.#options.youngKeys);
+    const tables = openTables(database, this.#options.stagingLimits);
     commit();
     const old = this.#database;
     this.#file = file;
@@ -160,7 +160,7 @@ export class StateStore implements StateSource {
 
   /** Returns the database size according to SQLite, excluding the WAL. */
   size(): StateSize {
-    return sizeOf(this.#database);
+    return databaseSize(this.#database);
   }
 
   /** Whether the file's structure is intact; see {@link Database.quickCheck}. */
@@ -170,7 +170,7 @@ export class StateStore implements StateSource {
 
   /** Whether the structure of all small tables is intact. */
   quickCheckSmallTables(): boolean {
-    return smallTables.every((table) => this.#database.quickCheckOf(table));
+    return smallTables.every((table) => this.#database.quickCheckTable(table));
   }
 
   /**
@@ -189,7 +189,7 @@ export class StateStore implements StateSource {
       return;
     }
     database.truncateWal(truncateWaitMs);
-    database.setAutocheckpoint(checkpointFencePages);
+    database.setAutocheckpoint(autoCheckpointPages);
   }
 
   /**
@@ -199,10 +199,11 @@ export class StateStore implements StateSource {
   holdReadPoint(): HeldReadPoint | undefined {
     const { meta } = this.#tables;
     const release = this.read(() => meta.text("cluster_version"));
-    if (release !== undefined && versionFor(stateSchema, release) !== versionOf(stateSchema)) return undefined;
+    if (release !== undefined && schemaVersionFor(stateSchema, release) !== latestSchemaVersion(stateSchema))
+      return undefined;
     const [database, readPoints] = [this.#database, this.#readPoints];
     const limits = { cacheSizeKib: 100, busyTimeoutMs: 5000 };
-    const reader = new Database({ path: database.path, ...neverWriting, ...limits, schema: stateSchema });
+    const reader = new Database({ path: database.path, ...readOnlyOptions, ...limits, schema: stateSchema });
     reader.holdSnapshot();
     readPoints.add(reader);
     // Otherwise each commit would sort the whole WAL for a checkpoint that the reader blocks.
@@ -234,7 +235,7 @@ export class StateStore implements StateSource {
     try {
       this.#database.vacuumInto(path);
       const release = this.read(() => this.#tables.meta.text("cluster_version"));
-      if (release !== undefined) leaveFileTo(release, path, stateSchema);
+      if (release !== undefined) downgradeFile(release, path, stateSchema);
       this.#database.writeCopy(() => syncFile(path));
       this.#database.writeCopy(() => syncDirectory(dirname(path)));
     } catch (error) {
@@ -257,7 +258,7 @@ export class StateStore implements StateSource {
 }
 
 /** Returns the database size according to SQLite, excluding the WAL. */
-export function sizeOf(database: Database): StateSize {
+export function databaseSize(database: Database): StateSize {
   const pageBytes = database.pragma("page_size");
   const pages = database.pragma("page_count");
   const freePages = database.pragma("freelist_count");
@@ -269,23 +270,23 @@ function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateSto
     path,
     synchronous: unsafeNoFsync === true ? "OFF" : "NORMAL",
     lockingMode: "normal",
-    walAutocheckpointPages: checkpointFencePages,
+    walAutocheckpointPages: autoCheckpointPages,
     closesLast: mode !== "beside",
     journalSizeLimitBytes: 256 * 1024 * 1024,
-    cacheSizeKib: mode === "beside" ? besideCacheKib : writerCacheKib,
+    cacheSizeKib: mode === "beside" ? secondaryCacheKib : writerCacheKib,
     busyTimeoutMs: 5000,
     schema: stateSchema,
     onFailure,
   });
 }
 
-export function openTables(database: Database, youngKeys?: YoungKeys): StateTables {
+export function openTables(database: Database, stagingLimits?: StagingLimits): StateTables {
   const revisions = new RevisionTable(database);
-  const keys = new KeyTable(database, youngKeys);
+  const keys = new KeyTable(database, stagingLimits);
   return {
     revisions,
     keys,
-    moments: new MomentTable(database),
+    moments: new TimestampTable(database),
     spans: new SpanTable(database),
     scanner: new Scanner(database, revisions, keys),
     meta: new MetaTable(database),

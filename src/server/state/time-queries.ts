@@ -1,23 +1,23 @@
 /** Looks up the revision at a time, and the timestamp and author of a revision. */
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { type HistoryGap, historyGaps } from "./history-gaps.js";
-import { keyOf } from "./key-value.js";
+import { decodeKey } from "./key-value.js";
 import { revisionRuns, type TimeSpan } from "./milliseconds.js";
-import type { Moment } from "./moments.js";
-import { contains, intervalOf, type ReadPoint, range } from "./range.js";
+import { contains, type ReadPoint, range, toKeyInterval } from "./range.js";
 import { revisionId } from "./revisions.js";
 import type { StateSource } from "./store.js";
-import type { MomentAnswer, MomentRequest } from "./types.js";
+import type { RevisionTimestamp } from "./timestamp-table.js";
+import type { TimestampRequest, TimestampResult } from "./types.js";
 
 /** A specific millisecond, or a whole second if `milliseconds` is absent. */
-export interface AskedTime {
+export interface QueryTime {
   /** Unix time. */
   readonly seconds: number;
   readonly milliseconds?: number | undefined;
 }
 
 /** The latest revision at a given time. */
-export interface RevisionThen {
+export interface RevisionAtTime {
   /** 0 if unknown or compacted. */
   readonly revision: number;
   /** The latest revision that was certainly written before the time. Later ones, up to `revision`, may have been written after it. */
@@ -34,14 +34,14 @@ export interface RevisionThen {
 export function revisionAt(
   store: StateSource,
   { revision, compactRevision }: ReadPoint,
-  time: AskedTime,
-): RevisionThen {
+  time: QueryTime,
+): RevisionAtTime {
   const { moments, meta } = store.tables;
   // The oldest readable state is the one at the compact revision, so that revision's timestamp is the earliest time.
   const oldest = moments.of(compactRevision);
-  const first = oldest === undefined || oldest.isDoubtful ? moments.sureFrom(compactRevision) : oldest;
+  const first = oldest === undefined || oldest.isDoubtful ? moments.firstReliableFrom(compactRevision) : oldest;
   const earliestSeconds = first?.seconds ?? 0;
-  const firstSpan = first && spanOf(store, Math.max(first.first, compactRevision));
+  const firstSpan = first && revisionSpan(store, Math.max(first.first, compactRevision));
   const found = first === undefined ? notFound : search(store, { revision, compactRevision, earliestSeconds }, time);
   const firstMs = time.seconds * 1000 + (time.milliseconds ?? 0);
   const lastMs = time.seconds * 1000 + (time.milliseconds ?? 999);
@@ -49,14 +49,14 @@ export function revisionAt(
   return { ...found, earliestSeconds, earliestMilliseconds: withinSecond(earliestSeconds, firstSpan).fromMs, gap };
 }
 
-type Found = Pick<RevisionThen, "revision" | "orderedRevision" | "isDoubtful">;
+type Found = Pick<RevisionAtTime, "revision" | "orderedRevision" | "isDoubtful">;
 
 const notFound: Found = { revision: 0, orderedRevision: 0, isDoubtful: false };
 
 function search(
   store: StateSource,
   point: ReadPoint & { readonly earliestSeconds: number },
-  { seconds, milliseconds }: AskedTime,
+  { seconds, milliseconds }: QueryTime,
 ): Found {
   const { moments } = store.tables;
   const then = moments.until(seconds);
@@ -84,7 +84,7 @@ function withinSecond(seconds: number, span: TimeSpan | undefined): { readonly f
   return { fromMs, toMs: fromMs + span.spanMs - 1 };
 }
 
-function spanOf(store: StateSource, revision: number): TimeSpan | undefined {
+function revisionSpan(store: StateSource, revision: number): TimeSpan | undefined {
   return revisionRuns(store, { first: revision, last: revision })[0]?.span;
 }
 
@@ -92,31 +92,33 @@ function spanOf(store: StateSource, revision: number): TimeSpan | undefined {
 const changesMax = 1000;
 
 /** Returns the timestamp and author of a revision, if it changed a key in the range. */
-export function momentOf(store: StateSource, point: ReadPoint, request: MomentRequest): MomentAnswer {
+export function lookUpTimestamp(store: StateSource, point: ReadPoint, request: TimestampRequest): TimestampResult {
   const { revision, position } = request;
   const { revisions, moments } = store.tables;
   if (revision < 1 || revision > point.revision) return { kind: "none" };
-  const interval = intervalOf(request);
+  const interval = toKeyInterval(request);
   const rows = revisions.run(revisionId(revision, position), revisionId(revision + 1, 0), changesMax);
   const isChanged = rows.some(({ kv }) => {
-    const key = keyOf(kv);
-    return contains(interval, key) && (revision >= point.compactRevision || isLeft(store, point, key, revision));
+    const key = decodeKey(kv);
+    return (
+      contains(interval, key) && (revision >= point.compactRevision || survivedCompaction(store, point, key, revision))
+    );
   });
   if (!isChanged)
     return rows.length < changesMax ? { kind: "none" } : { kind: "more", position: position + changesMax };
   const { seconds, isDoubtful, user, lease } = moments.of(revision) ?? unknown;
   // Ignore the spans of compacted revisions, because members delete them at different times.
-  const span = revision < point.compactRevision ? undefined : spanOf(store, revision);
+  const span = revision < point.compactRevision ? undefined : revisionSpan(store, revision);
   // If the leader did not trust its clock, the reading is stored only in the span.
   const shown = seconds === 0 && span !== undefined ? Math.floor(span.startMs / 1000) : seconds;
   const milliseconds = withinSecond(shown, span).fromMs;
   return { kind: "found", moment: { seconds: shown, milliseconds, isDoubtful, user, lease } };
 }
 
-const unknown: Moment = { seconds: 0, isDoubtful: true, user: "", lease: 0n };
+const unknown: RevisionTimestamp = { seconds: 0, isDoubtful: true, user: "", lease: 0n };
 
 /** Whether a compacted change was still the key's current version at the compact revision. */
-function isLeft(store: StateSource, point: ReadPoint, key: Uint8Array, revision: number): boolean {
+function survivedCompaction(store: StateSource, point: ReadPoint, key: Uint8Array, revision: number): boolean {
   const request = RangeRequest.fromPartial({ key, revision: BigInt(point.compactRevision) });
   return range(store, point, request).kvs[0]?.modRevision === BigInt(revision);
 }

@@ -12,7 +12,7 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair, noBytes } from "./key-value.js";
-import { assertReadable, contains, intervalOf, type ReadPoint, range } from "./range.js";
+import { assertReadable, contains, type ReadPoint, range, toKeyInterval } from "./range.js";
 import { revisionOf } from "./revisions.js";
 import type { Interval, KeyOnly } from "./scan.js";
 import type { StateSource } from "./store.js";
@@ -23,10 +23,10 @@ import {
   assertLease,
   deleteRange,
   deletionsMax,
-  keepsPart,
   type Operations,
   put,
   rangeWithin,
+  reusesExisting,
 } from "./write.js";
 
 /** The branch taken by a transaction and by its nested transactions, decided before any operation runs. */
@@ -63,7 +63,7 @@ export function isReadOnly({ success, failure }: TxnRequest): boolean {
 }
 
 function choosePath(store: StateSource, { compare, success, failure }: TxnRequest): Path {
-  const succeeded = compare.every((condition) => holds(store, condition));
+  const succeeded = compare.every((condition) => evaluateCompare(store, condition));
   const steps = (succeeded ? success : failure).map((operation): Step => {
     const { request } = operation;
     return request?.$case === "requestTxn"
@@ -89,7 +89,7 @@ function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void 
       // One change for the put, and one in case a later step deletes the key.
       changesMax += 2;
     } else if (request?.$case === "requestDeleteRange") {
-      deleted.push(intervalOf(request.value));
+      deleted.push(toKeyInterval(request.value));
       changesMax += deletionsMax(store, request.value);
     }
   }
@@ -110,17 +110,17 @@ function assertRanges(operations: readonly RequestOp[], point: ReadPoint): void 
 
 /** `deleted` lists the intervals that earlier steps delete. Their keys still exist during validation, but not when the put runs. */
 function assertPut(store: StateSource, request: PutRequest, deleted: readonly Interval[]): void {
-  if (keepsPart(request)) {
+  if (reusesExisting(request)) {
     if (deleted.some((interval) => contains(interval, request.key))) throw new WireError(status.KeyNotFound);
     assertExists(store, request.key);
   }
   assertLease(store, request);
 }
 
-function run({ succeeded, steps }: Path, answer: (operation: RequestOp) => ResponseOp): TxnOutcome {
+function run({ succeeded, steps }: Path, execute: (operation: RequestOp) => ResponseOp): TxnOutcome {
   const responses = steps.map((step): ResponseOp => {
-    if (step.kind === "operation") return answer(step.operation);
-    const inner = { ...run(step.path, answer), header: emptyHeader() };
+    if (step.kind === "operation") return execute(step.operation);
+    const inner = { ...run(step.path, execute), header: emptyHeader() };
     return { response: { $case: "responseTxn", value: inner } };
   });
   return { header: undefined, succeeded, responses };
@@ -161,8 +161,8 @@ function emptyHeader(): ResponseHeader {
 }
 
 /** Whether a compare holds for every key in its range in the current state. */
-export function holds(store: StateSource, compare: Compare): boolean {
-  const pairs = comparedOf(store, compare);
+export function evaluateCompare(store: StateSource, compare: Compare): boolean {
+  const pairs = loadCompared(store, compare);
   // An empty range is compared like a key that does not exist.
   if (pairs.length === 0) return compare.target !== Compare_CompareTarget.VALUE && matches(compare, undefined);
   return pairs.every((pair) => matches(compare, pair));
@@ -174,8 +174,8 @@ interface Compared extends Omit<KeyOnly, "key"> {
   readonly value: Uint8Array;
 }
 
-function comparedOf({ tables: { scanner, keys } }: StateSource, compare: Compare): readonly Compared[] {
-  const interval = intervalOf(compare);
+function loadCompared({ tables: { scanner, keys } }: StateSource, compare: Compare): readonly Compared[] {
+  const interval = toKeyInterval(compare);
   const all = { interval, order: "keyAscending", filter: undefined, rowsMax: -1 } as const;
   if (compare.target !== Compare_CompareTarget.VALUE) {
     if (interval.kind !== "one") return scanner.latestKeys(all).map((row) => ({ ...row, value: noBytes }));
@@ -189,7 +189,7 @@ function comparedOf({ tables: { scanner, keys } }: StateSource, compare: Compare
 }
 
 function matches(compare: Compare, pair: Compared | undefined): boolean {
-  const difference = differenceOf(compare, pair);
+  const difference = compareToOperand(compare, pair);
   switch (compare.result) {
     case Compare_CompareResult.EQUAL:
       return difference === 0;
@@ -203,7 +203,7 @@ function matches(compare: Compare, pair: Compared | undefined): boolean {
 }
 
 /** Returns the sign of the stored value minus the operand. An operand that does not match the target counts as zero or empty. */
-function differenceOf({ target, targetUnion }: Compare, pair: Compared | undefined): number {
+function compareToOperand({ target, targetUnion }: Compare, pair: Compared | undefined): number {
   switch (target) {
     case Compare_CompareTarget.VERSION:
       return sign(pair?.version, targetUnion?.$case === "version" ? targetUnion.value : 0n);

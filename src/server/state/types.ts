@@ -10,10 +10,10 @@ import type { Entry, Membership, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { AuthChange, AuthView, Caller } from "./auth-types.js";
-import type { Moment } from "./moments.js";
-import type { Demand, KeyRange } from "./permissions.js";
+import type { AccessRequest, KeyRange } from "./permissions.js";
 import type { StoredLease, StoredMark } from "./small-tables.js";
-import type { RevisionThen } from "./time-queries.js";
+import type { RevisionAtTime } from "./time-queries.js";
+import type { RevisionTimestamp } from "./timestamp-table.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 
@@ -142,7 +142,7 @@ export type Member = StoredMember;
 export type StateMark = StoredMark;
 
 /** A chunk of a range: its encoded pairs, and whether more follow. */
-export interface RangePiece {
+export interface RangeChunk {
   readonly pairs: readonly Uint8Array[];
   readonly more: boolean;
   /** See {@link RangeResult}. */
@@ -150,7 +150,7 @@ export interface RangePiece {
 }
 
 /** Asks the worker thread to continue a range read. */
-export interface PieceAside {
+export interface WorkerRangeRequest {
   /** Key limit and target size of a chunk. */
   readonly keys: number;
   readonly bytes: number;
@@ -160,9 +160,9 @@ export interface PieceAside {
 }
 
 /** The part of a range that the worker thread read in one time slice. */
-export interface RangeTurn {
-  /** Whether the result starts at the beginning of the range instead of after {@link PieceAside.lastKey}. */
-  readonly isAnew: boolean;
+export interface WorkerRangeResult {
+  /** Whether the result starts at the beginning of the range instead of after {@link WorkerRangeRequest.lastKey}. */
+  readonly restarted: boolean;
   /** See {@link RangeResult}. */
   readonly revision: number;
   /** Encoded as the `kvs` field of a response. */
@@ -176,7 +176,7 @@ export interface RangeTurn {
 /** A read that cannot be split into chunks. */
 export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
-  /** One chunk of a range, as in {@link StateReader.rangePiece}. */
+  /** One chunk of a range, as in {@link StateReader.rangeChunk}. */
   | { readonly kind: "piece"; readonly request: RangeRequest }
   | { readonly kind: "txn"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
@@ -201,9 +201,13 @@ export type ReadOutcome =
   | { readonly kind: "read"; readonly result: EncodedRead }
   | { readonly kind: "refused"; readonly status: WireStatus };
 
-export type RangeAside = (request: RangeRequest, piece: PieceAside, done: (turn: RangeTurn) => void) => boolean;
+export type RangeOnWorker = (
+  request: RangeRequest,
+  chunk: WorkerRangeRequest,
+  done: (result: WorkerRangeResult) => void,
+) => boolean;
 
-export type WholeAside = (read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void) => void;
+export type ReadOnWorker = (read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void) => void;
 
 export interface RangeResult {
   readonly kvs: readonly KeyValue[];
@@ -249,12 +253,12 @@ export interface StateReader {
    * Reads one chunk of a range in key order. Omits the count, which would cost as much as scanning the whole range, and ignores the
    * request's sort order and filters. A chunk of large pairs ends early, after a few megabytes.
    */
-  rangePiece(request: RangeRequest, caller?: Caller): RangePiece;
+  rangeChunk(request: RangeRequest, caller?: Caller): RangeChunk;
   /**
    * Reads a range at the latest revision on a worker thread for one time slice, and calls `done` with the result. Returns false if the
    * worker is busy. Absent if the reader has no worker. Does not check permissions.
    */
-  readonly rangeAside?: RangeAside | undefined;
+  readonly rangeOnWorker?: RangeOnWorker | undefined;
   /** Whether a range has more than `than` keys, counting keys of any retained revision. */
   hasMoreKeys(request: RangeRequest, than: number): boolean;
   /** Whether a read would block the event loop for more than about 10 ms. */
@@ -263,7 +267,7 @@ export interface StateReader {
    * Runs a read to completion on a worker thread, and checks the caller's permissions against the same commit. Calls `done` with undefined
    * if that thread is closed. Absent if the reader has no worker.
    */
-  readonly wholeAside?: WholeAside | undefined;
+  readonly readOnWorker?: ReadOnWorker | undefined;
   /** Runs a transaction that has only range operations. Throws if it is not read-only. */
   readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnOutcome; readonly revision: number };
   /**
@@ -275,13 +279,13 @@ export interface StateReader {
   leases(caller?: Caller): readonly Lease[];
   lease(id: bigint): Lease | undefined;
   /** The caller needs permission for every key of the lease. */
-  leaseKeys(id: bigint, demand?: Demand): readonly Uint8Array[];
+  leaseKeys(id: bigint, accessRequest?: AccessRequest): readonly Uint8Array[];
   /** Throws WireError unless the caller has permission for every key of the lease. Does not read all of the keys. */
-  assertLeaseAllowed(demand: Demand, id: bigint): void;
+  assertLeaseAllowed(accessRequest: AccessRequest, id: bigint): void;
   /** Returns a live view of the auth store, as of the last entry that this thread was notified of or later. */
   auth(): AuthView;
   /** Throws WireError unless the caller has permission for every key in the range. */
-  assertAllowed(demand: Demand, range: KeyRange): void;
+  assertAllowed(accessRequest: AccessRequest, range: KeyRange): void;
   members(): readonly Member[];
   /** Returns the Raft configuration that consists of the members. */
   membership(): Membership;
@@ -295,11 +299,11 @@ export interface StateReader {
   /** The member version that a downgrade targets, as x.y.0; undefined if no downgrade is in progress. */
   downgradeTarget(): string | undefined;
   /** The latest reliable timestamp, in Unix seconds; 0 if there is none. */
-  sureSeconds(): number;
+  reliableSeconds(): number;
   /** Returns the latest revision at the end of a Unix second, or of one of its milliseconds. */
-  revisionAt(seconds: number, milliseconds?: number): RevisionThen;
+  revisionAt(seconds: number, milliseconds?: number): RevisionAtTime;
   /** Returns the timestamp and author of a revision, if it changed a key in the range. */
-  moment(request: MomentRequest, caller?: Caller): MomentAnswer;
+  moment(request: TimestampRequest, caller?: Caller): TimestampResult;
   hashKv(revision: number): HashResult;
   /** Returns the HashKV at a compaction's revision as it was before that compaction; undefined if some of the input has been deleted. */
   hashCompaction(compaction: Compaction): HashResult | undefined;
@@ -310,14 +314,14 @@ export interface StateReader {
   size(): StateSize;
 }
 
-export interface MomentRequest extends KeyRange {
+export interface TimestampRequest extends KeyRange {
   readonly revision: number;
   /** Index of the change at which the search starts: 0, or the `position` from the previous result. */
   readonly position: number;
 }
 
-export type MomentAnswer =
-  | { readonly kind: "found"; readonly moment: Moment & { readonly milliseconds: number } }
+export type TimestampResult =
+  | { readonly kind: "found"; readonly moment: RevisionTimestamp & { readonly milliseconds: number } }
   | { readonly kind: "none" }
   /** The revision is large and the search is unfinished. Let other work run, then continue at `position`. */
   | { readonly kind: "more"; readonly position: number };
@@ -336,14 +340,14 @@ export interface CommitPages {
 }
 
 /** A commit of the state file: its last applied entry, and the location of its pages. */
-export interface ReadPointFacts extends CommitPages {
+export interface ReadPointInfo extends CommitPages {
   readonly index: number;
   readonly term: number;
 }
 
 /** A read transaction that pins the pages of a commit. The WAL grows until it is released. */
 export interface HeldReadPoint {
-  readonly facts: ReadPointFacts;
+  readonly facts: ReadPointInfo;
   release(): void;
 }
 

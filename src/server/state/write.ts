@@ -7,7 +7,7 @@ import type { KeyRow } from "../sqlite/checksum.js";
 import type { StateHash } from "./hash.js";
 import { decodePair, encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value.js";
 import type { KeyRef } from "./keys.js";
-import { intervalOf, range } from "./range.js";
+import { range, toKeyInterval } from "./range.js";
 import { revisionChangesMax, revisionId } from "./revisions.js";
 import type { StateSource, StateStore } from "./store.js";
 import type { AppliedChanges, Change, ChangeCounts, RangeResult } from "./types.js";
@@ -72,7 +72,7 @@ export class RevisionWriter {
   /** Deletes a live key whose latest change is `id`. */
   remove({ key, id }: KeyRef): void {
     const deletion = this.#insert(tombstonePair(key, this.#base + 1), id, "delete");
-    this.#store.tables.keys.bury(key, deletion);
+    this.#store.tables.keys.markDeleted(key, deletion);
   }
 
   #insert(pair: Pair, previous: bigint | undefined, kind: Change["kind"]): bigint {
@@ -138,7 +138,7 @@ export function assertLease(store: StateSource, { lease }: PutRequest): void {
 }
 
 /** Whether a put reuses the existing value or lease, in which case the key must exist. */
-export function keepsPart({ ignoreValue, ignoreLease }: PutRequest): boolean {
+export function reusesExisting({ ignoreValue, ignoreLease }: PutRequest): boolean {
   return ignoreValue || ignoreLease;
 }
 
@@ -166,7 +166,7 @@ export function deleteRange(
   request: DeleteRangeRequest,
 ): { deleted: number; previous: KeyValue[] } {
   const { scanner, keys } = store.tables;
-  const interval = intervalOf(request);
+  const interval = toKeyInterval(request);
   if (request.prevKv) {
     const found = scanner.latest({ interval, order: "keyAscending", filter: undefined, rowsMax: -1 });
     const previous = found.map(({ id, kv }) => {
@@ -189,7 +189,7 @@ export function deleteRange(
 
 /** Returns an upper bound on the number of changes that a deletion would make to the current state. */
 export function deletionsMax({ tables: { scanner } }: StateSource, request: DeleteRangeRequest): number {
-  const interval = intervalOf(request);
+  const interval = toKeyInterval(request);
   return interval.kind === "one" ? 1 : scanner.countLatest(interval);
 }
 

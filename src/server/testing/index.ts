@@ -36,7 +36,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   known.check(options);
   useRealTimers();
   const running = [options.endpoint ?? []].flat().filter((endpoint) => endpoint !== "");
-  return running.length > 0 ? joinRunning(options, running) : startLocal(options);
+  return running.length > 0 ? useExistingServer(options, running) : startLocal(options);
 }
 
 async function startLocal(options: TestServerOptions): Promise<TestServer> {
@@ -85,11 +85,11 @@ async function resetLocal({ members, faults }: LocalServer, server: TestServer):
 }
 
 /** Uses an existing etcd, which may be shared. All keys of the test get a unique prefix. */
-async function joinRunning(options: TestServerOptions, running: readonly string[]): Promise<TestServer> {
+async function useExistingServer(options: TestServerOptions, running: readonly string[]): Promise<TestServer> {
   const faults = options.faults === true ? await ProxyFaults.open(running.length) : undefined;
-  running.forEach((endpoint, at) => faults?.proxy(at).forwardTo(urlOf(endpoint)));
+  running.forEach((endpoint, at) => faults?.proxy(at).forwardTo(toUrl(endpoint)));
   const endpoints = running.map((endpoint, at) => {
-    const url = urlOf(endpoint);
+    const url = toUrl(endpoint);
     return faults?.proxy(at).endpoint.replace("http:", new URL(url).protocol) ?? url;
   });
   const namespace = `litecd-test/${crypto.randomUUID()}/`;
@@ -133,7 +133,7 @@ async function joinRunning(options: TestServerOptions, running: readonly string[
 const readyMsMax = 5_000;
 
 /** An endpoint without a scheme uses plain HTTP, as in the SDK. */
-function urlOf(endpoint: string): string {
+function toUrl(endpoint: string): string {
   return endpoint.includes("://") ? endpoint : `http://${endpoint}`;
 }
 

@@ -32,13 +32,13 @@ export async function startLocalServer(options: TestServerOptions): Promise<Loca
     try {
       return await startOnce(options);
     } catch (error) {
-      if (attempt === attemptsMax || !isTaken(error)) throw error;
+      if (attempt === attemptsMax || !isPortInUse(error)) throw error;
     }
   }
 }
 
-function isTaken(error: unknown): boolean {
-  return error instanceof Error && (/EADDRINUSE/.test(error.message) || isTaken(error.cause));
+function isPortInUse(error: unknown): boolean {
+  return error instanceof Error && (/EADDRINUSE/.test(error.message) || isPortInUse(error.cause));
 }
 
 async function startOnce(options: TestServerOptions): Promise<LocalServer> {
@@ -55,7 +55,7 @@ async function startOnce(options: TestServerOptions): Promise<LocalServer> {
   };
   try {
     const certificates = secured(options) ? await makeCertificates(directory) : undefined;
-    const configs = await configsOf(options, { directory, certificates, faults });
+    const configs = await buildConfigs(options, { directory, certificates, faults });
     const logger = options.logger ?? silentLogger;
     members.push(...configs.map((config, at) => new LocalMember({ config, logger, proxy: faults?.proxy(at) })));
     await Promise.all(members.map((member) => member.start()));
@@ -76,9 +76,9 @@ interface ServerSetup {
   readonly faults: ProxyFaults | undefined;
 }
 
-async function configsOf(options: TestServerOptions, setup: ServerSetup): Promise<ServerConfig[]> {
+async function buildConfigs(options: TestServerOptions, setup: ServerSetup): Promise<ServerConfig[]> {
   const { members: count = 1 } = options;
-  const peers = await peersOf(count);
+  const peers = await choosePeers(count);
   return peers.map((peer, at) => {
     const scheme = secured(options) ? "https" : "http";
     const proxied = setup.faults?.proxy(at).endpoint.replace("http:", `${scheme}:`);
@@ -94,20 +94,20 @@ async function configsOf(options: TestServerOptions, setup: ServerSetup): Promis
       advertiseClientUrls: [proxied ?? `${scheme}://127.0.0.1:0`],
       // Test passwords are not secret, so use the cheapest hash.
       bcryptCost: 4,
-      ...tlsOf(options, setup.certificates),
+      ...tlsSettings(options, setup.certificates),
       ...options.config,
     };
   });
 }
 
 /** Chooses the peer URLs in advance, since every member needs all of them at startup. */
-async function peersOf(count: number): Promise<InitialMember[]> {
+async function choosePeers(count: number): Promise<InitialMember[]> {
   if (count === 1) return defaultConfig().initialCluster.map((member) => member);
   const ports = await choosePorts(count);
   return ports.map((port, at) => ({ name: `m${at + 1}`, peerUrls: [`http://127.0.0.1:${port}`] }));
 }
 
-function tlsOf(
+function tlsSettings(
   { tls }: TestServerOptions,
   certificates: ServerCertificates | undefined,
 ): Partial<Pick<ServerConfig, "clientTls" | "clientCertAuth">> {
@@ -204,7 +204,7 @@ const loopback = [
   { type: "dns", value: "localhost" },
 ] as const;
 
-interface Authority {
+interface CertificateAuthority {
   readonly x509: ReturnType<typeof certificateLibrary>;
   readonly certificate: X509.X509Certificate;
   readonly keys: webcrypto.CryptoKeyPair;
@@ -214,9 +214,9 @@ const ownerOnly = { mode: 0o600 };
 
 /** Generates a CA, and server and client certificates that are valid for a day. Writes the server's files to the directory. */
 export async function makeCertificates(directory: string): Promise<ServerCertificates> {
-  const authority = await makeAuthority();
-  const [server, root] = await Promise.all([issue(authority, "litecd-test"), issue(authority, "root")]);
-  const ca = authority.certificate.toString("pem");
+  const issuer = await createCa();
+  const [server, root] = await Promise.all([issue(issuer, "litecd-test"), issue(issuer, "root")]);
+  const ca = issuer.certificate.toString("pem");
   const files = {
     caFile: join(directory, "ca.pem"),
     certFile: join(directory, "server.pem"),
@@ -231,7 +231,7 @@ export async function makeCertificates(directory: string): Promise<ServerCertifi
   return { client: { ca, ...root }, server: pair, caFile };
 }
 
-async function makeAuthority(): Promise<Authority> {
+async function createCa(): Promise<CertificateAuthority> {
   const x509 = certificateLibrary();
   const keys = await makeKeys();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
@@ -247,7 +247,10 @@ async function makeAuthority(): Promise<Authority> {
   return { x509, certificate, keys };
 }
 
-async function issue({ x509, certificate, keys }: Authority, name: string): Promise<{ cert: string; key: string }> {
+async function issue(
+  { x509, certificate, keys }: CertificateAuthority,
+  name: string,
+): Promise<{ cert: string; key: string }> {
   const own = await makeKeys();
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
   const issued = await x509.X509CertificateGenerator.create({
@@ -285,12 +288,12 @@ export async function wipe(client: EtcdClient): Promise<void> {
 async function wipeKeys(client: EtcdClient): Promise<void> {
   await client.maintenance.disarm(await client.maintenance.alarms());
   const leases = await client.leases.list();
-  await Promise.all(leases.map((id) => revokeIfThere(client, id)));
+  await Promise.all(leases.map((id) => revokeIfExists(client, id)));
   await client.delete({ all: true });
 }
 
 /** The lease may have expired since it was listed. */
-async function revokeIfThere(client: EtcdClient, id: bigint): Promise<void> {
+async function revokeIfExists(client: EtcdClient, id: bigint): Promise<void> {
   try {
     await client.leases.revoke(id);
   } catch (error) {

@@ -5,12 +5,12 @@
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import { remoteOf } from "../../base/sockets.js";
-import { chainProblem } from "../../certificates/handshake.js";
+import { formatRemoteAddress } from "../../base/sockets.js";
+import { verifyChain } from "../../certificates/verification.js";
 import type { Logger } from "../runtime/logger.js";
 import { AddressCheck, type NameService } from "./address-check.js";
-import { type NameRule, reasonOf } from "./files.js";
-import { chainOf, commonNameOf, ruleProblem } from "./names.js";
+import { errorReason, type NameRule } from "./files.js";
+import { checkNameRule, getCommonName, walkChain } from "./names.js";
 import type { Credentials, LoadedCredentials } from "./open.js";
 import type { RevocationList } from "./revocation.js";
 
@@ -42,7 +42,7 @@ export interface AcceptorOptions {
   readonly protocols: readonly string[];
   /** The endpoint's name in log messages: "client" or "peer". */
   readonly endpoint: string;
-  readonly complaints: RefusalLog;
+  readonly refusalLog: RefusalLog;
   readonly onSecured: (secured: Secured) => void;
   readonly handshakeTimeoutMs?: number;
 }
@@ -87,13 +87,13 @@ export class TlsAcceptor {
     // The TLS socket reports the error.
     plain.on("error", () => plain.destroy());
     socket.on("error", (error) => {
-      this.complain(handshake, failureOf(error));
+      this.logRefusal(handshake, describeHandshakeError(error));
       socket.destroy();
     });
-    socket.once("close", () => this.complain(handshake, undefined));
+    socket.once("close", () => this.logRefusal(handshake, undefined));
     socket.once("secure", () => {
       releaseControl(socket);
-      void this.examine(socket, handshake);
+      void this.verifyClient(socket, handshake);
     });
   }
 
@@ -101,7 +101,7 @@ export class TlsAcceptor {
     const timeout = setTimeout(() => this.refuse(handshake, "TLS handshake timed out"), this.timeoutMs);
     const handshake: Handshake = {
       plain,
-      remote: remoteOf(plain),
+      remote: formatRemoteAddress(plain),
       cancelTimeout: () => clearTimeout(timeout),
       loaded,
       over: false,
@@ -110,10 +110,10 @@ export class TlsAcceptor {
   }
 
   /** Verifies the client after the handshake, which has proven that it holds the certificate's private key. */
-  private async examine(socket: TLSSocket, handshake: Handshake): Promise<void> {
+  private async verifyClient(socket: TLSSocket, handshake: Handshake): Promise<void> {
     const { credentials, requireCertificate } = this.options.admission;
-    const chain = requireCertificate ? shownOn(socket, handshake.loaded) : [];
-    const problem = requireCertificate ? await this.problemOf(socket, chain, handshake) : undefined;
+    const chain = requireCertificate ? getPresentedChain(socket, handshake.loaded) : [];
+    const problem = requireCertificate ? await this.checkClient(socket, chain, handshake) : undefined;
     if (problem !== undefined) return this.refuse(handshake, problem);
     if (handshake.over || socket.destroyed) return;
     handshake.over = true;
@@ -123,11 +123,11 @@ export class TlsAcceptor {
     this.options.onSecured({
       socket,
       plain: handshake.plain,
-      commonName: certificate === undefined ? undefined : commonNameOf(certificate),
+      commonName: certificate === undefined ? undefined : getCommonName(certificate),
     });
   }
 
-  private async problemOf(
+  private async checkClient(
     socket: TLSSocket,
     chain: readonly X509Certificate[],
     { plain, loaded }: Handshake,
@@ -136,31 +136,32 @@ export class TlsAcceptor {
     const [certificate] = chain;
     if (certificate === undefined) return "no certificate was presented";
     try {
-      const verdict = verdictOn(socket) ?? (socket.isSessionReused() ? expiryOf(chain) : undefined);
-      const doubt = chainProblem(verdict, "client", { chain: chain.map(({ raw }) => raw), ca: loaded.ca });
-      if (doubt !== undefined) return `client certificate: ${verdicts[doubt.code] ?? doubt.code}`;
-      const problem = ruleProblem(certificate, rule) ?? revocation?.problem(chain);
+      const verifyError = getVerifyError(socket) ?? (socket.isSessionReused() ? checkExpiry(chain) : undefined);
+      const chainError = verifyChain(verifyError, "client", { chain: chain.map(({ raw }) => raw), ca: loaded.ca });
+      if (chainError !== undefined)
+        return `client certificate: ${verifyErrorTexts[chainError.code] ?? chainError.code}`;
+      const problem = checkNameRule(certificate, rule) ?? revocation?.problem(chain);
       // A Unix socket has no remote address; file permissions control access to it.
       if (problem !== undefined || plain.remoteAddress === undefined) return problem;
       return await this.addressCheck?.problem(certificate, plain.remoteAddress);
     } catch (error) {
-      return `failed to verify the certificate: ${reasonOf(error)}`;
+      return `failed to verify the certificate: ${errorReason(error)}`;
     }
   }
 
   private refuse(handshake: Handshake, reason: string): void {
-    this.complain(handshake, reason);
+    this.logRefusal(handshake, reason);
     handshake.plain.destroy();
   }
 
-  private complain(handshake: Handshake, error: string | undefined): void {
+  private logRefusal(handshake: Handshake, error: string | undefined): void {
     if (handshake.over) return;
     handshake.over = true;
     handshake.cancelTimeout();
-    const { complaints, endpoint } = this.options;
+    const { refusalLog, endpoint } = this.options;
     const message = `rejected connection on ${endpoint} endpoint`;
-    if (error === undefined) complaints.mention(message, handshake.remote, "the client closed the connection");
-    else complaints.say(message, handshake.remote, error);
+    if (error === undefined) refusalLog.debug(message, handshake.remote, "the client closed the connection");
+    else refusalLog.warn(message, handshake.remote, error);
   }
 }
 
@@ -168,32 +169,34 @@ export class TlsAcceptor {
  * Returns the certificate chain that the client presented in this handshake or, for a resumed session, in the original one. The chain is
  * empty if the original handshake was rejected.
  */
-function shownOn(socket: TLSSocket, { shown }: LoadedCredentials): readonly X509Certificate[] {
+function getPresentedChain(socket: TLSSocket, { presentedChains }: LoadedCredentials): readonly X509Certificate[] {
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return [];
-  return socket.isSessionReused() ? (shown.get(certificate.fingerprint256) ?? []) : [...chainOf(certificate)];
+  return socket.isSessionReused()
+    ? (presentedChains.get(certificate.fingerprint256) ?? [])
+    : [...walkChain(certificate)];
 }
 
 /** Returns OpenSSL's error code if a certificate has expired. OpenSSL does not recheck expiry for resumed sessions. */
-function expiryOf(chain: readonly X509Certificate[]): string | undefined {
+function checkExpiry(chain: readonly X509Certificate[]): string | undefined {
   return chain.some(({ validTo }) => Date.parse(validTo) < Date.now()) ? "CERT_HAS_EXPIRED" : undefined;
 }
 
 /** Returns the reason for a handshake failure, or undefined if the client simply disconnected. */
-function failureOf(error: Error): string | undefined {
+function describeHandshakeError(error: Error): string | undefined {
   const { code } = error as { code?: unknown };
-  return code === "ECONNRESET" ? undefined : `TLS handshake: ${reasonOf(error)}`;
+  return code === "ECONNRESET" ? undefined : `TLS handshake: ${errorReason(error)}`;
 }
 
-const unknownAuthority = "signed by unknown authority";
+const unknownCa = "signed by unknown authority";
 
 /** Descriptions of common OpenSSL verification errors. */
-const verdicts: Readonly<Record<string, string>> = {
-  UNABLE_TO_GET_ISSUER_CERT: unknownAuthority,
-  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: unknownAuthority,
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: unknownAuthority,
-  SELF_SIGNED_CERT_IN_CHAIN: unknownAuthority,
-  DEPTH_ZERO_SELF_SIGNED_CERT: unknownAuthority,
+const verifyErrorTexts: Readonly<Record<string, string>> = {
+  UNABLE_TO_GET_ISSUER_CERT: unknownCa,
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: unknownCa,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: unknownCa,
+  SELF_SIGNED_CERT_IN_CHAIN: unknownCa,
+  DEPTH_ZERO_SELF_SIGNED_CERT: unknownCa,
   CERT_SIGNATURE_FAILURE: "invalid signature",
   CERT_HAS_EXPIRED: "expired",
   CERT_NOT_YET_VALID: "not yet valid",
@@ -211,8 +214,8 @@ export class RefusalLog {
   private readonly logger: Logger;
   private readonly nowMs: () => number;
   private windowBeganMs = Number.NEGATIVE_INFINITY;
-  private readonly said = new Set<string>();
-  private unsaid = 0;
+  private readonly logged = new Set<string>();
+  private suppressed = 0;
 
   constructor(logger: Logger, nowMs: () => number = () => performance.now()) {
     this.logger = logger;
@@ -220,25 +223,25 @@ export class RefusalLog {
   }
 
   /** Logs a rate-limited warning. `remote` is `address:port`. */
-  say(message: string, remote: string, error: string): void {
+  warn(message: string, remote: string, error: string): void {
     const nowMs = this.nowMs();
     if (nowMs - this.windowBeganMs >= windowMs) {
       this.windowBeganMs = nowMs;
-      this.said.clear();
+      this.logged.clear();
     }
-    const complaint = `${remote.replace(/:\d+$/, "")} ${error}`;
-    if (this.said.has(complaint) || this.said.size >= linesPerWindowMax) {
-      this.unsaid += 1;
+    const key = `${remote.replace(/:\d+$/, "")} ${error}`;
+    if (this.logged.has(key) || this.logged.size >= linesPerWindowMax) {
+      this.suppressed += 1;
       return;
     }
-    this.said.add(complaint);
+    this.logged.add(key);
     const fields = { "remote-addr": remote, error };
-    this.logger.warn(message, this.unsaid === 0 ? fields : { ...fields, "lines-left-out-before": this.unsaid });
-    this.unsaid = 0;
+    this.logger.warn(message, this.suppressed === 0 ? fields : { ...fields, "lines-left-out-before": this.suppressed });
+    this.suppressed = 0;
   }
 
   /** Logs a harmless event, such as a port scan, at debug level. */
-  mention(message: string, remote: string, error: string): void {
+  debug(message: string, remote: string, error: string): void {
     this.logger.debug(message, { "remote-addr": remote, error });
   }
 }
@@ -247,7 +250,7 @@ export class RefusalLog {
  * Returns OpenSSL's verification error code for the client certificate, or undefined if it is valid. Uses an internal method that Node
  * calls only in its own TLS server. The acceptor's tests fail on a Node version that lacks the method.
  */
-export function verdictOn(secured: TLSSocket): string | undefined {
+export function getVerifyError(secured: TLSSocket): string | undefined {
   const ssl = Reflect.get(secured, "ssl") as { verifyError(): (Error & { readonly code: string }) | undefined };
   return ssl.verifyError()?.code;
 }

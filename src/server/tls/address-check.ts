@@ -3,7 +3,7 @@ import type { X509Certificate } from "node:crypto";
 import { lookup, reverse } from "node:dns/promises";
 import { plainAddress } from "../../base/sockets.js";
 import { type Clock, systemClock } from "../runtime/clock.js";
-import { alternativeNamesOf, isFor } from "./names.js";
+import { getAlternativeNames, isValidForHost } from "./names.js";
 
 /** The DNS lookups that the check needs. */
 export interface NameService {
@@ -54,9 +54,9 @@ export class AddressCheck {
    */
   async problem(certificate: X509Certificate, remote: string): Promise<string | undefined> {
     const address = plainAddress(remote);
-    const { dnsNames, addresses } = alternativeNamesOf(certificate);
+    const { dnsNames, addresses } = getAlternativeNames(certificate);
     if (dnsNames.length === 0 && addresses.length === 0) return undefined;
-    if (addresses.length > 0 && isFor(certificate, address)) return undefined;
+    if (addresses.length > 0 && isValidForHost(certificate, address)) return undefined;
     const last = this.lastMatch.get(address);
     const match = await this.firstMatch(
       lookupsFor(address, dnsNames).toSorted((a, b) => Number(b.subject === last) - Number(a.subject === last)),
@@ -112,7 +112,7 @@ export class AddressCheck {
 function lookupsFor(address: string, dnsNames: readonly string[]): readonly Lookup[] {
   if (dnsNames.length === 0) return [];
   const hosts = dnsNames.map((name) => name.toLowerCase());
-  const isNamed = (result: string): boolean => {
+  const matchesHost = (result: string): boolean => {
     const name = result.replace(/\.$/, "").toLowerCase();
     return hosts.some((host) => (host.startsWith("*.") ? name.endsWith(host.slice(1)) : name === host));
   };
@@ -120,6 +120,6 @@ function lookupsFor(address: string, dnsNames: readonly string[]): readonly Look
     ...hosts
       .filter((host) => !host.startsWith("*."))
       .map((host): Lookup => ({ kind: "addresses", subject: host, matches: (result) => result === address })),
-    { kind: "reverse", subject: address, matches: isNamed },
+    { kind: "reverse", subject: address, matches: matchesHost },
   ];
 }

@@ -4,9 +4,9 @@
  */
 import { isIP, type Socket } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
-import { decidedHere, serverProblem } from "../../certificates/handshake.js";
+import { manualVerification, verifyServer } from "../../certificates/verification.js";
 import type { NameRule } from "./files.js";
-import { chainOf, ruleProblem } from "./names.js";
+import { checkNameRule, walkChain } from "./names.js";
 import type { Credentials } from "./open.js";
 import type { RevocationList } from "./revocation.js";
 
@@ -34,7 +34,7 @@ export class TlsDialer {
     const { credentials, verify } = this.options;
     const { context, ca } = credentials().current();
     const secured = connect({
-      ...decidedHere,
+      ...manualVerification,
       socket,
       host,
       // An IP address must not be sent as SNI (RFC 6066), but it is still verified.
@@ -45,7 +45,7 @@ export class TlsDialer {
     if (verify === "nobody") return secured;
     // This is the first "secureConnect" listener, so verification runs before any data is read or sent.
     return secured.once("secureConnect", () => {
-      const problem = serverProblem(secured, { host, ca }) ?? this.problemOf(secured);
+      const problem = verifyServer(secured, { host, ca }) ?? this.checkPeer(secured);
       if (problem !== undefined) secured.destroy(problem);
     });
   }
@@ -54,11 +54,11 @@ export class TlsDialer {
    * Applies the name rule and revocation list to outgoing connections too. A certificate that merely covers a member's address does not
    * prove that its holder is a member.
    */
-  private problemOf(secured: TLSSocket): Error | undefined {
+  private checkPeer(secured: TLSSocket): Error | undefined {
     const { rule, revocation } = this.options;
     const certificate = secured.getPeerX509Certificate();
     if (certificate === undefined) return new Error("no certificate was presented");
-    const problem = ruleProblem(certificate, rule) ?? revocation?.problem(chainOf(certificate));
+    const problem = checkNameRule(certificate, rule) ?? revocation?.problem(walkChain(certificate));
     return problem === undefined ? undefined : new Error(problem);
   }
 }

@@ -118,12 +118,12 @@ export function readNamed({ flag, path }: NamedFile): Buffer {
   try {
     return readFileSync(path);
   } catch (error) {
-    throw new TlsRefused(`${flag}=${path} cannot be read: ${reasonOf(error)}`);
+    throw new TlsRefused(`${flag}=${path} cannot be read: ${errorReason(error)}`);
   }
 }
 
 /** Parses all certificates in a file. Throws {@link TlsRefused} if there are none or the file is only partly written. */
-export function certificatesIn({ flag, path }: NamedFile, bytes: Buffer): readonly X509Certificate[] {
+export function parseCertificates({ flag, path }: NamedFile, bytes: Buffer): readonly X509Certificate[] {
   const text = bytes.toString("latin1");
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   const begun = text.split("-----BEGIN ").length - 1;
@@ -134,21 +134,21 @@ export function certificatesIn({ flag, path }: NamedFile, bytes: Buffer): readon
   try {
     return blocks.map((block) => new X509Certificate(block));
   } catch (error) {
-    throw new TlsRefused(`${flag}=${path} contains an invalid certificate: ${reasonOf(error)}`);
+    throw new TlsRefused(`${flag}=${path} contains an invalid certificate: ${errorReason(error)}`);
   }
 }
 
 /** Checks that the key matches the certificate, and returns the certificate. Throws {@link TlsRefused}. */
 export function checkPair({ cert, key }: NamedKeyPair, bytes: { readonly cert: Buffer; readonly key: Buffer }) {
-  const [leaf] = certificatesIn(cert, bytes.cert);
-  const privateKey = keyIn(key, bytes.key);
+  const [leaf] = parseCertificates(cert, bytes.cert);
+  const privateKey = parsePrivateKey(key, bytes.key);
   if (leaf?.checkPrivateKey(privateKey) !== true) {
     throw new TlsRefused(`${key.flag}=${key.path} does not match the certificate in ${cert.flag}=${cert.path}`);
   }
   return leaf;
 }
 
-function keyIn({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
+function parsePrivateKey({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
   try {
     return createPrivateKey(bytes);
   } catch {
@@ -158,7 +158,7 @@ function keyIn({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
 }
 
 /** Returns a one-line error message without OpenSSL's source file names. */
-export function reasonOf(error: unknown): string {
+export function errorReason(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { reason } = error as { reason?: unknown };
   return typeof reason === "string" ? reason : (error.message.split("\n")[0] ?? "");

@@ -5,20 +5,20 @@ import type { TLSSocket } from "node:tls";
 import type { NameRule } from "./files.js";
 
 /** Returns the Common Name, or undefined if there is none. Like Go, uses the last one if there are several. */
-export function commonNameOf(certificate: X509Certificate): string | undefined {
+export function getCommonName(certificate: X509Certificate): string | undefined {
   const { CN } = certificate.toLegacyObject().subject as { readonly CN?: string | readonly string[] };
   const last = typeof CN === "string" ? CN : CN?.at(-1);
   return last === "" ? undefined : last;
 }
 
 /** Returns the Common Name of the client certificate, or undefined if there is none or the connection is plaintext. */
-export function certificateNameOf(socket: Socket): string | undefined {
+export function getClientCommonName(socket: Socket): string | undefined {
   const certificate = "getPeerX509Certificate" in socket ? (socket as TLSSocket).getPeerX509Certificate() : undefined;
-  return certificate === undefined ? undefined : commonNameOf(certificate);
+  return certificate === undefined ? undefined : getCommonName(certificate);
 }
 
 /** Yields a certificate and its known issuers, up to the root. */
-export function* chainOf(leaf: X509Certificate): Generator<X509Certificate> {
+export function* walkChain(leaf: X509Certificate): Generator<X509Certificate> {
   const seen = new Set<string>();
   for (let at: X509Certificate | undefined = leaf; at !== undefined; at = at.issuerCertificate) {
     if (seen.has(at.fingerprint256)) return;
@@ -28,7 +28,7 @@ export function* chainOf(leaf: X509Certificate): Generator<X509Certificate> {
 }
 
 /** Returns etcd's error message if the rule rejects the certificate, otherwise undefined. */
-export function ruleProblem(certificate: X509Certificate, rule: NameRule): string | undefined {
+export function checkNameRule(certificate: X509Certificate, rule: NameRule): string | undefined {
   return isAllowed(certificate, rule) ? undefined : "client certificate authentication failed";
 }
 
@@ -37,16 +37,16 @@ function isAllowed(certificate: X509Certificate, rule: NameRule): boolean {
     case "any":
       return true;
     case "commonNames": {
-      const name = commonNameOf(certificate);
+      const name = getCommonName(certificate);
       return name !== undefined && rule.names.includes(name);
     }
     case "hostnames":
-      return rule.names.some((name) => isFor(certificate, name));
+      return rule.names.some((name) => isValidForHost(certificate, name));
   }
 }
 
 /** Whether a certificate is valid for a host, based only on its subject alternative names. */
-export function isFor(certificate: X509Certificate, host: string): boolean {
+export function isValidForHost(certificate: X509Certificate, host: string): boolean {
   if (isIP(host) !== 0) return certificate.checkIP(host) !== undefined;
   return certificate.checkHost(host, { subject: "never", partialWildcards: false }) !== undefined;
 }
@@ -57,7 +57,7 @@ export interface AlternativeNames {
 }
 
 /** Returns the subject alternative names. Node quotes names that contain a comma, so one name cannot be read as two. */
-export function alternativeNamesOf({ subjectAltName = "" }: X509Certificate): AlternativeNames {
+export function getAlternativeNames({ subjectAltName = "" }: X509Certificate): AlternativeNames {
   const found = subjectAltName.matchAll(/(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,]*)/g);
   const names = Array.from(found, ([, kind = "", name = ""]) => ({ kind, name: unquoted(name) }));
   const of = (wanted: string): readonly string[] => names.filter(({ kind }) => kind === wanted).map(({ name }) => name);

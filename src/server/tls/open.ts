@@ -7,22 +7,22 @@
  */
 import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
-import { decodeText } from "../../base/text.js";
+import { decodeText } from "../../base/text-encoding.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Admission } from "./acceptor.js";
 import { systemNames } from "./address-check.js";
 import { TlsDialer } from "./dialer.js";
 import {
-  certificatesIn,
   checkPair,
+  errorReason,
   type KeyPairFiles,
   type NamedFile,
   type NamedKeyPair,
   namedCa,
   namedCrl,
   namedPair,
+  parseCertificates,
   readNamed,
-  reasonOf,
   type TlsConfig,
   type TlsIdentity,
   type TlsProtocol,
@@ -49,7 +49,7 @@ export interface OpenedTls {
 export async function openTls(config: TlsConfig, options: OpenTlsOptions): Promise<OpenedTls> {
   const { side, identity, callerIdentity, nameRule: rule, protocol } = config;
   const { logger } = options;
-  const files = identity === undefined ? undefined : await filesOf(identity, options);
+  const files = identity === undefined ? undefined : await resolveKeyPair(identity, options);
   const crl = namedCrl(config);
   const revocation = crl === undefined ? undefined : new RevocationList(crl, logger);
   const ca = namedCa(config);
@@ -78,7 +78,7 @@ export function defaultDialer(logger: Logger): TlsDialer {
   return new TlsDialer({ credentials, verify: "authority", rule: { kind: "any" }, revocation: undefined });
 }
 
-async function filesOf(identity: TlsIdentity, options: OpenTlsOptions): Promise<KeyPairFiles> {
+async function resolveKeyPair(identity: TlsIdentity, options: OpenTlsOptions): Promise<KeyPairFiles> {
   switch (identity.kind) {
     case "files":
       return identity;
@@ -103,11 +103,11 @@ export interface LoadedCredentials {
    * Certificate chains that clients have presented, keyed by leaf fingerprint. A resumed session includes only the leaf, so it is verified
    * against the stored chain. Sessions do not outlive the credentials.
    */
-  readonly shown: Map<string, readonly X509Certificate[]>;
+  readonly presentedChains: Map<string, readonly X509Certificate[]>;
 }
 
 /** Maximum number of client chains stored for session resumption. */
-const shownMax = 1_000;
+const presentedChainsMax = 1_000;
 
 interface Bytes {
   readonly cert: Buffer | undefined;
@@ -154,10 +154,11 @@ export class Credentials {
   }
 
   /** Stores a client's chain. At the limit, reloads the credentials to invalidate all sessions, so that none resumes without a chain. */
-  remember({ shown }: LoadedCredentials, chain: readonly X509Certificate[]): void {
+  remember({ presentedChains }: LoadedCredentials, chain: readonly X509Certificate[]): void {
     const [first] = chain;
-    if (first !== undefined) shown.set(first.fingerprint256, chain);
-    if (shown.size >= shownMax && shown === this.loaded.shown) this.loaded = this.load(this.bytes);
+    if (first !== undefined) presentedChains.set(first.fingerprint256, chain);
+    if (presentedChains.size >= presentedChainsMax && presentedChains === this.loaded.presentedChains)
+      this.loaded = this.load(this.bytes);
   }
 
   private read(): Bytes {
@@ -170,23 +171,23 @@ export class Credentials {
   }
 
   private load(bytes: Bytes): LoadedCredentials {
-    const [cert, key, ca] = [bytes.cert, bytes.key, bytes.ca].map(inUtf8);
+    const [cert, key, ca] = [bytes.cert, bytes.key, bytes.ca].map(toUtf8);
     const { pair, ca: caFile, protocol } = this.sources;
     if (pair !== undefined && cert !== undefined && key !== undefined) {
       const leaf = checkPair(pair, { cert, key });
-      this.warnOfTime(pair.cert, leaf.validFrom, leaf.validTo);
+      this.warnIfOutsideValidity(pair.cert, leaf.validFrom, leaf.validTo);
     }
-    if (caFile !== undefined && ca !== undefined) certificatesIn(caFile, ca);
-    const options = { ...secureOptions(protocol), ...given({ cert, key, ca }) };
+    if (caFile !== undefined && ca !== undefined) parseCertificates(caFile, ca);
+    const options = { ...secureOptions(protocol), ...definedOptions({ cert, key, ca }) };
     try {
-      return { context: createSecureContext(options), ca, shown: new Map() };
+      return { context: createSecureContext(options), ca, presentedChains: new Map() };
     } catch (error) {
-      throw new TlsRefused(`failed to set up TLS with ${this.paths().join(", ")}: ${reasonOf(error)}`);
+      throw new TlsRefused(`failed to set up TLS with ${this.paths().join(", ")}: ${errorReason(error)}`);
     }
   }
 
   /** Warns if the certificate is outside its validity period. As in etcd, it is still used, since not every client verifies it. */
-  private warnOfTime({ flag, path }: NamedFile, validFrom: string, validTo: string): void {
+  private warnIfOutsideValidity({ flag, path }: NamedFile, validFrom: string, validTo: string): void {
     const now = this.now();
     if (Date.parse(validFrom) <= now && now <= Date.parse(validTo)) return;
     this.logger.warn("certificate is expired or not yet valid", {
@@ -203,11 +204,11 @@ export class Credentials {
 }
 
 /** Converts to UTF-8 without a byte order mark. OpenSSL cannot read UTF-16 or find a PEM block after the mark. */
-function inUtf8(bytes: Buffer | undefined): Buffer | undefined {
+function toUtf8(bytes: Buffer | undefined): Buffer | undefined {
   return bytes === undefined ? undefined : Buffer.from(decodeText(bytes));
 }
 
-function given({ cert, key, ca }: Bytes): SecureContextOptions {
+function definedOptions({ cert, key, ca }: Bytes): SecureContextOptions {
   return {
     ...(cert === undefined ? {} : { cert }),
     ...(key === undefined ? {} : { key }),

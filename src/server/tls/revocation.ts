@@ -4,8 +4,15 @@
  * unreadable, the previous list stays in effect, whereas etcd rejects every connection.
  */
 import type { X509Certificate } from "node:crypto";
-import { decodeText } from "../../base/text.js";
-import { contentOf, DerError, type DerValue, integerOf, tags, valuesIn } from "../../certificates/certificate.js";
+import { decodeText } from "../../base/text-encoding.js";
+import {
+  DerError,
+  type DerValue,
+  parseDerChildren,
+  parseDerInteger,
+  parseDerValues,
+  tags,
+} from "../../certificates/der-parser.js";
 import type { Logger } from "../runtime/logger.js";
 import { type NamedFile, readNamed, TlsRefused } from "./files.js";
 
@@ -21,14 +28,14 @@ export class RevocationList {
     this.file = file;
     this.logger = logger;
     this.bytes = readNamed(file);
-    this.serials = serialsOf(file, this.bytes);
+    this.serials = parseSerials(file, this.bytes);
   }
 
   /** Returns an error message for the first revoked certificate in the chain, or undefined if there is none. */
   problem(chain: Iterable<X509Certificate>): string | undefined {
     this.refresh();
     for (const certificate of chain) {
-      const serial = serialOf(certificate);
+      const serial = getSerial(certificate);
       if (this.serials.has(serial)) return `certificate serial ${serial.toString(16)} revoked`;
     }
     return undefined;
@@ -38,7 +45,7 @@ export class RevocationList {
     try {
       const bytes = readNamed(this.file);
       if (bytes.equals(this.bytes)) return;
-      this.serials = serialsOf(this.file, bytes);
+      this.serials = parseSerials(this.file, bytes);
       this.bytes = bytes;
       this.lastRefusal = undefined;
       this.logger.info("reloaded certificate revocation list", {
@@ -57,13 +64,13 @@ export class RevocationList {
   }
 }
 
-function serialOf({ serialNumber }: X509Certificate): bigint {
+function getSerial({ serialNumber }: X509Certificate): bigint {
   return BigInt(`0x${serialNumber.replace(/^-/, "")}`);
 }
 
-function serialsOf({ flag, path }: NamedFile, bytes: Buffer): ReadonlySet<bigint> {
+function parseSerials({ flag, path }: NamedFile, bytes: Buffer): ReadonlySet<bigint> {
   try {
-    return new Set(listsIn(bytes).flatMap((list) => [...revokedSerials(list)]));
+    return new Set(extractLists(bytes).flatMap((list) => [...revokedSerials(list)]));
   } catch (error) {
     if (!(error instanceof DerError)) throw error;
     throw new TlsRefused(`${flag}=${path} is not a valid revocation list: ${error.message}`);
@@ -71,7 +78,7 @@ function serialsOf({ flag, path }: NamedFile, bytes: Buffer): ReadonlySet<bigint
 }
 
 /** Returns the CRLs in a file: one or more in PEM, or one in DER. Throws {@link DerError}. */
-function listsIn(bytes: Buffer): readonly Uint8Array[] {
+function extractLists(bytes: Buffer): readonly Uint8Array[] {
   const text = decodeText(bytes);
   if (!text.includes("-----BEGIN ")) return [bytes];
   const lists = text.matchAll(/-----BEGIN (?:X509 )?CRL-----([^-]*)-----END (?:X509 )?CRL-----/g);
@@ -84,18 +91,18 @@ function listsIn(bytes: Buffer): readonly Uint8Array[] {
 
 /** Returns the absolute values of the serial numbers in a CertificateList (RFC 5280, 5.1). Throws {@link DerError}. */
 export function revokedSerials(list: Uint8Array): ReadonlySet<bigint> {
-  const [whole, ...more] = valuesIn(list);
+  const [whole, ...more] = parseDerValues(list);
   if (more.length > 0) throw new DerError("unexpected data after the list");
-  const [signed, , signature] = contentOf(whole, tags.sequence);
+  const [signed, , signature] = parseDerChildren(whole, tags.sequence);
   if (signature === undefined) throw new DerError("missing signature");
-  const entries = contentOf(revokedOf(contentOf(signed, tags.sequence)), tags.sequence);
-  return new Set(entries.map((entry) => absolute(integerOf(contentOf(entry, tags.sequence)[0]))));
+  const entries = parseDerChildren(findRevokedCertificates(parseDerChildren(signed, tags.sequence)), tags.sequence);
+  return new Set(entries.map((entry) => absolute(parseDerInteger(parseDerChildren(entry, tags.sequence)[0]))));
 }
 
 const emptySequence: DerValue = { tag: tags.sequence, content: new Uint8Array() };
 
 /** Returns the revokedCertificates field. It follows version?, signature, issuer, thisUpdate and nextUpdate?, and is omitted if empty. */
-function revokedOf(fields: readonly DerValue[]): DerValue {
+function findRevokedCertificates(fields: readonly DerValue[]): DerValue {
   const begin = fields[0]?.tag === tags.integer ? 1 : 0;
   if (fields[begin]?.tag !== tags.sequence || fields[begin + 1]?.tag !== tags.sequence || !isTime(fields[begin + 2])) {
     throw new DerError("missing issuer or issue date");

@@ -7,7 +7,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
 import type { Logger } from "../runtime/logger.js";
-import { type KeyPairFiles, reasonOf, TlsRefused } from "./files.js";
+import { errorReason, type KeyPairFiles, TlsRefused } from "./files.js";
 
 export interface SelfSignedOptions {
   /** Directory for the files. Created if it does not exist. */
@@ -33,7 +33,7 @@ export async function selfSignedPair(options: SelfSignedOptions): Promise<KeyPai
     replaceFile(files.keyFile, key);
     replaceFile(files.certFile, cert);
   } catch (error) {
-    throw new TlsRefused(`failed to generate a certificate in ${directory}: ${reasonOf(error)}`);
+    throw new TlsRefused(`failed to generate a certificate in ${directory}: ${errorReason(error)}`);
   }
   logger.warn("automatically generated a certificate; clients must trust this file or skip verification", {
     file: files.certFile,
@@ -46,16 +46,16 @@ function isUsable({ certFile, keyFile }: KeyPairFiles): boolean {
   try {
     return Date.parse(new X509Certificate(readFileSync(certFile)).validTo) > Date.now();
   } catch (error) {
-    throw new TlsRefused(`${certFile} cannot be used: ${reasonOf(error)}; remove it to generate a new certificate`);
+    throw new TlsRefused(`${certFile} cannot be used: ${errorReason(error)}; remove it to generate a new certificate`);
   }
 }
 
 /** Atomically replaces a file, making it readable only by its owner. */
 function replaceFile(path: string, text: string): void {
-  const draft = `${path}.new`;
-  writeFileSync(draft, text, { mode: 0o600 });
-  chmodSync(draft, 0o600);
-  renameSync(draft, path);
+  const tempPath = `${path}.new`;
+  writeFileSync(tempPath, text, { mode: 0o600 });
+  chmodSync(tempPath, 0o600);
+  renameSync(tempPath, path);
 }
 
 /**
@@ -97,7 +97,9 @@ export function certificateLibrary(): typeof import("@peculiar/x509") {
     load("reflect-metadata"); // required but not loaded by the library
     return load("@peculiar/x509") as typeof import("@peculiar/x509");
   } catch (error) {
-    throw new Error(`install the packages @peculiar/x509 and reflect-metadata (${reasonOf(error)})`, { cause: error });
+    throw new Error(`install the packages @peculiar/x509 and reflect-metadata (${errorReason(error)})`, {
+      cause: error,
+    });
   }
 }
 

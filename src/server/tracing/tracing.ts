@@ -19,7 +19,7 @@ import { litecdVersion } from "../../base/versions.js";
 import type { ObservedRead } from "../api/dependencies.js";
 import type { Services } from "../api/types.js";
 import type { TracingConfig } from "../config/config.js";
-import { aroundCalls } from "../metrics/calls.js";
+import { wrapUnaryHandlers } from "../metrics/calls.js";
 import type { Replica } from "../replica/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
@@ -48,9 +48,9 @@ export class Tracing {
 
   /** Returns the services with tracing added. */
   services(services: Services): Services {
-    return aroundCalls(services, (path, handler) => (request, context) => {
-      const parent = this.tracer.parentIn(context.metadata.get("traceparent")?.[0]);
-      if (parent === "no" || (parent === undefined && !this.tracer.chosen())) return handler(request, context);
+    return wrapUnaryHandlers(services, (path, handler) => (request, context) => {
+      const parent = this.tracer.parseTraceparent(context.metadata.get("traceparent")?.[0]);
+      if (parent === "no" || (parent === undefined && !this.tracer.shouldSample())) return handler(request, context);
       const [, service = "", method = ""] = path.split("/");
       const span = this.tracer.start({
         name: path.slice(1),
@@ -59,12 +59,12 @@ export class Tracing {
         startedMs: this.tracer.nowMs(),
         attributes: { "rpc.system": "grpc", "rpc.service": service, "rpc.method": method },
       });
-      const answer = this.current.run(span, () => handler(request, context));
-      answer.then(
+      const result = this.current.run(span, () => handler(request, context));
+      result.then(
         () => span.end(),
         (error: unknown) => span.end(error instanceof Error ? error.message : String(error)),
       );
-      return answer;
+      return result;
     });
   }
 
@@ -121,7 +121,7 @@ const batchSpans = 512;
 /** Maximum queued spans. Further spans are dropped. */
 const waitingSpansMax = 4096;
 const intervalMs = 2000;
-const answerMsMax = 5000;
+const exportTimeoutMs = 5000;
 
 const { path } = methodsOf(TraceServiceDefinition).export;
 
@@ -181,7 +181,7 @@ class Exporter {
         (value: ExportTraceServiceRequest) => Buffer.from(ExportTraceServiceRequest.encode(value).finish()),
         (bytes: Buffer) => ExportTraceServiceResponse.decode(bytes),
         request,
-        { deadline: this.options.clock.wallMs() + answerMsMax },
+        { deadline: this.options.clock.wallMs() + exportTimeoutMs },
         (error) => (error === null ? resolve() : reject(error)),
       );
     });
@@ -240,17 +240,17 @@ class Tracer {
 
   /**
    * Parses a W3C `traceparent` header. Returns the parent span if the trace is sampled and "no" if it is not. Returns undefined if the
-   * header is missing or malformed, in which case {@link chosen} decides.
+   * header is missing or malformed, in which case {@link shouldSample} decides.
    */
-  parentIn(traceparent: string | undefined): Parent | "no" | undefined {
+  parseTraceparent(traceparent: string | undefined): Parent | "no" | undefined {
     const [, traceId = "", spanId = "", flags = ""] = pattern.exec(traceparent ?? "") ?? [];
     if (/^0*$/.test(traceId) || /^0*$/.test(spanId)) return undefined;
-    const isKept = (Number.parseInt(flags, 16) & 1) === 1;
-    return isKept ? { traceId: Buffer.from(traceId, "hex"), spanId: Buffer.from(spanId, "hex") } : "no";
+    const isSampled = (Number.parseInt(flags, 16) & 1) === 1;
+    return isSampled ? { traceId: Buffer.from(traceId, "hex"), spanId: Buffer.from(spanId, "hex") } : "no";
   }
 
   /** Whether to sample a trace that starts on this server. */
-  chosen(): boolean {
+  shouldSample(): boolean {
     return this.options.random.below(million) < this.options.samplingPerMillion;
   }
 

@@ -87,7 +87,7 @@ export class CatchUpReader {
       sortedKeys: undefined,
       last: undefined,
     };
-    this.keep(block);
+    this.addToCache(block);
     return block;
   }
 
@@ -104,7 +104,7 @@ export class CatchUpReader {
   }
 
   /** Caches a block, and evicts older ones so that the total size stays within the limit for one block. */
-  private keep(block: Block): void {
+  private addToCache(block: Block): void {
     let bytes = block.bytes;
     const others = this.blocks
       .slice(0, blocksMax - 1)
@@ -113,7 +113,7 @@ export class CatchUpReader {
   }
 
   /** Clears the cache. Called when no watcher is behind, or when the state was replaced. */
-  forget(): void {
+  clearCache(): void {
     this.blocks = [];
   }
 }
@@ -170,7 +170,7 @@ export interface Need {
 }
 
 /** Selects a watcher's events from a block. Watchers with the same need share the result. */
-export function* portionOf(block: Block, need: Need, budget: Budget): Work<Portion> {
+export function* selectPortion(block: Block, need: Need, budget: Budget): Work<Portion> {
   if (block.last === undefined || !isSame(block.last.need, need)) {
     block.last = { need, portion: yield* pick(block, need, budget) };
   }

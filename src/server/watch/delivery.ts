@@ -25,7 +25,7 @@ export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget:
     for (const watcher of group) {
       // The watcher starts later, or has already read this revision from the state.
       if (revision < watcher.next) continue;
-      const batch = (batches[variantOf(watcher.options)] ??= yield* buildEvents(changes, watcher.options, budget));
+      const batch = (batches[optionsKey(watcher.options)] ??= yield* buildEvents(changes, watcher.options, budget));
       if (batch.events.length === 0 || !group.has(watcher)) continue;
       watcher.sink.offer(watcher, revision, batch);
       offered += batch.events.length;
@@ -60,6 +60,6 @@ function* buildEvents(changes: readonly WatchedChange[], options: WatchOptions, 
 }
 
 /** Returns the same number for options that produce the same events. */
-function variantOf({ puts, deletes, previousKv }: WatchOptions): number {
+function optionsKey({ puts, deletes, previousKv }: WatchOptions): number {
   return (puts ? 1 : 0) + (deletes ? 2 : 0) + (previousKv ? 4 : 0);
 }

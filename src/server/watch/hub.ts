@@ -108,7 +108,7 @@ export class WatchHub {
 
   /** Call after a snapshot has replaced the state. Every watcher catches up from its own next revision. */
   restored(): void {
-    this.host.reader.forget();
+    this.host.reader.clearCache();
     this.dropBacklog();
   }
 
@@ -207,7 +207,7 @@ export class WatcherIndex implements WatcherGroups {
   forEachGroup(key: KeyText, visit: (group: WatcherGroup) => void): void {
     const ofKey = this.keys.get(key);
     if (ofKey !== undefined) visit(ofKey);
-    this.ranges.forEachHolding(key, visit);
+    this.ranges.forEachContaining(key, visit);
   }
 
   private group({ options: { interval } }: Watcher): Set<Watcher> | undefined {
@@ -229,7 +229,7 @@ interface Node<T> {
   /** Treap priority: a node is above all nodes with lower priority. Priorities come from a fixed-seed PRNG and keep the tree balanced. */
   readonly priority: number;
   /** The largest interval end in this subtree; undefined if any interval is unbounded. */
-  farthest: KeyText | undefined;
+  endMax: KeyText | undefined;
   left: Node<T> | undefined;
   right: Node<T> | undefined;
 }
@@ -240,7 +240,7 @@ interface Node<T> {
  */
 export class IntervalTree<T> {
   private root: Node<T> | undefined;
-  private draw = 0x9e3779b9;
+  private prngState = 0x9e3779b9;
 
   /** Returns the value of exactly this interval. */
   get(interval: Interval): T | undefined {
@@ -260,7 +260,7 @@ export class IntervalTree<T> {
       interval,
       value,
       priority: this.nextPriority(),
-      farthest: interval.end,
+      endMax: interval.end,
       left: undefined,
       right: undefined,
     };
@@ -272,7 +272,7 @@ export class IntervalTree<T> {
   }
 
   /** Visits the value of every interval that contains `key`, ordered by start. */
-  forEachHolding(key: KeyText, visit: (value: T) => void): void {
+  forEachContaining(key: KeyText, visit: (value: T) => void): void {
     walk(this.root, key, visit);
   }
 
@@ -289,10 +289,10 @@ export class IntervalTree<T> {
   }
 
   private nextPriority(): number {
-    this.draw ^= this.draw << 13;
-    this.draw ^= this.draw >>> 17;
-    this.draw ^= this.draw << 5;
-    return this.draw >>> 0;
+    this.prngState ^= this.prngState << 13;
+    this.prngState ^= this.prngState >>> 17;
+    this.prngState ^= this.prngState << 5;
+    return this.prngState >>> 0;
   }
 }
 
@@ -305,7 +305,7 @@ function compare(a: Interval, b: Interval): number {
 }
 
 function reaches<T>(node: Node<T>, key: KeyText): boolean {
-  return node.farthest === undefined || node.farthest > key;
+  return node.endMax === undefined || node.endMax > key;
 }
 
 function walk<T>(node: Node<T> | undefined, key: KeyText, visit: (value: T) => void): void {
@@ -317,12 +317,12 @@ function walk<T>(node: Node<T> | undefined, key: KeyText, visit: (value: T) => v
 }
 
 function updated<T>(node: Node<T>): Node<T> {
-  let farthest = node.interval.end;
+  let endMax = node.interval.end;
   for (const child of [node.left, node.right]) {
-    if (child === undefined || farthest === undefined) continue;
-    if (child.farthest === undefined || child.farthest > farthest) farthest = child.farthest;
+    if (child === undefined || endMax === undefined) continue;
+    if (child.endMax === undefined || child.endMax > endMax) endMax = child.endMax;
   }
-  node.farthest = farthest;
+  node.endMax = endMax;
   return node;
 }
 

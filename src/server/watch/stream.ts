@@ -5,13 +5,13 @@
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
-import { type CatchUpReader, portionOf, type WatchSource } from "./catch-up.js";
+import { type CatchUpReader, selectPortion, type WatchSource } from "./catch-up.js";
 import type { WatcherIndex } from "./hub.js";
 import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
 import type { Work, WorkQueue } from "./work-queue.js";
 
 /** The watch ID that addresses all watchers of a stream. No watcher may use it. */
-export const everyWatcher = -1n;
+export const allWatchersId = -1n;
 
 /** Why a watcher was not created. */
 export type Refusal = "emptyRange" | "duplicateId" | "compacted";
@@ -124,7 +124,7 @@ export class WatchStream implements EventSink {
     };
     this.watchers.set(watcher.id, watcher);
     this.host.tally.watchers += 1;
-    this.place(watcher);
+    this.updateSyncState(watcher);
     this.push({ kind: "created", watchId: watcher.id, revision });
   }
 
@@ -157,7 +157,7 @@ export class WatchStream implements EventSink {
     this.host.awaitingProgress.delete(this);
     if (this.watchers.size === 0 || this.behind) return;
     for (const watcher of this.watchers.values()) if (!reached(watcher, revision)) return;
-    this.push({ kind: "progress", watchId: everyWatcher, revision });
+    this.push({ kind: "progress", watchId: allWatchersId, revision });
   }
 
   /** Queues a periodic progress message for each watcher that requested them and has had no events since the last tick. */
@@ -248,11 +248,11 @@ export class WatchStream implements EventSink {
     for (const watcher of waiting) {
       if (block === undefined || watcher.next > block.through || this.full) break;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
-      const { batch, through } = yield* portionOf(block, need, work);
+      const { batch, through } = yield* selectPortion(block, need, work);
       if (!this.behindWatchers.has(watcher)) continue;
       watcher.next = through + 1;
       if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
-      this.place(watcher);
+      this.updateSyncState(watcher);
     }
   }
 
@@ -264,7 +264,7 @@ export class WatchStream implements EventSink {
   private refusal({ startRevision, interval, watchId }: WatchOptions): Refusal | undefined {
     if (startRevision < 0) return "compacted";
     if (isEmpty(interval)) return "emptyRange";
-    return watchId === everyWatcher || (watchId !== 0n && this.taken(watchId)) ? "duplicateId" : undefined;
+    return watchId === allWatchersId || (watchId !== 0n && this.taken(watchId)) ? "duplicateId" : undefined;
   }
 
   /** Returns the next watch ID, skipping IDs chosen by clients. Freed IDs are never reused. */
@@ -279,13 +279,13 @@ export class WatchStream implements EventSink {
   }
 
   /** Marks a watcher as synced if it needs no past revision, and as behind otherwise. */
-  private place(watcher: Watcher): void {
+  private updateSyncState(watcher: Watcher): void {
     if (watcher.next <= this.host.startedRevision()) {
       this.fallBehind(watcher, watcher.next);
       return;
     }
     if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
-    if (this.host.tally.slowWatchers === 0) this.host.reader.forget();
+    if (this.host.tally.slowWatchers === 0) this.host.reader.clearCache();
     watcher.synced = true;
     this.host.index.add(watcher);
   }

@@ -90,7 +90,7 @@ const wireForms = new WeakMap<Event, Uint8Array>();
 const wireFormsTogether = new WeakMap<readonly Event[], Uint8Array>();
 
 /** Encodes events as fields of a WatchResponse. The result is cached and shared by all watchers. */
-export function wireFormOf(events: readonly Event[]): Uint8Array {
+export function encodeEventsCached(events: readonly Event[]): Uint8Array {
   const [first] = events;
   if (events.length === 1 && first !== undefined) return wireForm(first);
   const known = wireFormsTogether.get(events) ?? encodeEvents(events);
@@ -103,7 +103,7 @@ const wireChunks = new WeakMap<readonly Event[], readonly Uint8Array[]>();
 /** Bytes of events to encode without yielding. */
 export const chunkBytesMax: number = 128 * 1024;
 
-/** Like {@link wireFormOf} for a long list of events, but works in chunks. */
+/** Like {@link encodeEventsCached} for a long list of events, but works in chunks. */
 export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<readonly Uint8Array[]> {
   const known = wireChunks.get(events);
   if (known !== undefined) return known;
@@ -114,7 +114,7 @@ export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<
     bytes += eventBytes(event);
     if (bytes < chunkBytesMax && at < events.length - 1) continue;
     const chunk = events.slice(start, at + 1);
-    chunks.push(wireFormOf(chunk));
+    chunks.push(encodeEventsCached(chunk));
     if (budget.spend(costs.encodeEvent * chunk.length + costs.byte * bytes)) yield;
     start = at + 1;
     bytes = 0;

@@ -13,12 +13,12 @@ export interface CheckpointOptions {
   /** False if fsync is disabled. */
   readonly syncs: boolean;
   /** Checkpoints the WAL while writes continue. */
-  readonly moveMost: (done: () => void) => void;
+  readonly checkpointMost: (done: () => void) => void;
   /**
    * Checkpoints the remaining frames while writes are paused, which is the only way for the WAL to be reset. With `rest` this happens only
    * if the WAL is long. With `truncate` it always happens, and the WAL file is truncated.
    */
-  readonly moveRest: (part: "rest" | "truncate", done: () => void) => void;
+  readonly checkpointRest: (part: "rest" | "truncate", done: () => void) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -63,14 +63,14 @@ class Changes {
   }
 }
 
-/** Holds the state file and its WAL open until {@link Checkpoints.letGo}. */
+/** Holds the state file and its WAL open until {@link Checkpoints.releaseFiles}. */
 export class Checkpoints {
   private readonly options: CheckpointOptions;
-  private readonly unmoved = new Changes();
+  private readonly uncheckpointed = new Changes();
   private readonly unsynced = new Changes();
   /** When the last checkpoint began. */
   private begunMs = Number.NEGATIVE_INFINITY;
-  private underWay = false;
+  private inProgress = false;
   private stopped = false;
   /** Callers of {@link Checkpoints.truncate} that are waiting. */
   private readonly truncations: (() => void)[] = [];
@@ -114,7 +114,7 @@ export class Checkpoints {
   /** Call after each transaction. */
   changed(change: Change): void {
     if (this.stopped) return;
-    this.unmoved.add(change);
+    this.uncheckpointed.add(change);
     this.unsynced.add(change);
     if (this.options.syncs && this.unsynced.reach(unsyncedEntries, unsyncedBytes) && this.wal.sync()) {
       this.unsynced.clear();
@@ -125,15 +125,15 @@ export class Checkpoints {
   /** Starts a checkpoint if one is due. */
   begin(): void {
     const truncations = this.truncations.length;
-    if (this.underWay || this.stopped || (truncations === 0 && !this.isDue())) return;
+    if (this.inProgress || this.stopped || (truncations === 0 && !this.isDue())) return;
     this.begunMs = performance.now();
-    this.underWay = true;
-    this.unmoved.clear();
-    this.moveMost(() =>
+    this.inProgress = true;
+    this.uncheckpointed.clear();
+    this.checkpointMost(() =>
       // A second pass leaves less for the final step, which blocks the store thread.
-      this.moveMost(() =>
-        this.options.moveRest(truncations > 0 ? "truncate" : "rest", () => {
-          this.underWay = false;
+      this.checkpointMost(() =>
+        this.options.checkpointRest(truncations > 0 ? "truncate" : "rest", () => {
+          this.inProgress = false;
           for (const done of this.truncations.splice(0, truncations)) done();
           if (this.truncations.length > 0) this.begin();
         }),
@@ -142,17 +142,17 @@ export class Checkpoints {
   }
 
   private isDue(): boolean {
-    if (!this.unmoved.reach(entriesMin, bytesMin)) return false;
-    return performance.now() - this.begunMs >= intervalMs || this.unmoved.bytes >= bytesMax;
+    if (!this.uncheckpointed.reach(entriesMin, bytesMin)) return false;
+    return performance.now() - this.begunMs >= intervalMs || this.uncheckpointed.bytes >= bytesMax;
   }
 
-  private moveMost(then: () => void): void {
-    const { syncs, moveMost } = this.options;
+  private checkpointMost(then: () => void): void {
+    const { syncs, checkpointMost } = this.options;
     const done = (): void => {
       if (!this.stopped) then();
     };
-    if (syncs) this.database.syncWhile(moveMost, done);
-    else moveMost(done);
+    if (syncs) this.database.syncWhile(checkpointMost, done);
+    else checkpointMost(done);
   }
 
   /** Stops starting new syncs and checkpoints. */
@@ -166,7 +166,7 @@ export class Checkpoints {
    * second per gigabyte. No connection in this process may still have them open, since closing a file drops all of the process's locks on
    * it.
    */
-  letGo(): void {
+  releaseFiles(): void {
     this.stop();
     this.giveBack();
   }

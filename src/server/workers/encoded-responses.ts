@@ -8,7 +8,7 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code, WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
 import { orderLeases } from "../state/long-reads.js";
-import { encodePairs } from "../state/range-pieces.js";
+import { encodePairs } from "../state/range-chunks.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 
 /** Cloning or encoding a pair costs about as much as copying this many bytes. Its fields other than key and value are smaller than this. */
@@ -30,7 +30,7 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       return { revision, head, list: encode(rpc.RangeResponse, { kvs: [...kvs] }), items: kvs.length };
     }
     case "piece": {
-      const { pairs, more, revision } = reader.rangePiece(read.request, caller);
+      const { pairs, more, revision } = reader.rangeChunk(read.request, caller);
       const list = new Uint8Array(encodePairs(pairs));
       return { revision, head: encode(rpc.RangeResponse, { more }), list, items: pairs.length };
     }
@@ -42,7 +42,7 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       return { revision, head, list: encode(rpc.TxnResponse, { responses }), items: responses.length };
     }
     case "leaseKeys": {
-      const keys = [...reader.leaseKeys(read.id, { caller, right: "read" })];
+      const keys = [...reader.leaseKeys(read.id, { caller, accessType: "read" })];
       assertFits(keys.reduce((sum, { length }) => sum + length, 0));
       const list = encode(rpc.LeaseTimeToLiveResponse, { keys });
       return { revision: reader.revision(), head: noFields, list, items: keys.length };
@@ -74,7 +74,7 @@ export function encodeLongResult(result: CommandResult): CommandResult {
 }
 
 /** Returns the encoded list of a result, if it has one. */
-export function encodedListOf(result: CommandResult | undefined): EncodedList | undefined {
+export function getEncodedList(result: CommandResult | undefined): EncodedList | undefined {
   return result?.kind === "ok" && "list" in result.response ? result.response.list : undefined;
 }
 

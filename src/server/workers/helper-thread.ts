@@ -4,22 +4,22 @@
  */
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/failure.js";
-import { SelfCheck } from "../state/check.js";
 import { Counters } from "../state/counters.js";
 import { hashAll, hashCompaction, hashKv } from "../state/hash.js";
-import { type Reception, receiveStateFile } from "../state/inspect.js";
+import { receiveStateFile, type StateFileCheck } from "../state/inspect.js";
 import type { ReadPoint } from "../state/range.js";
+import { SelfCheck } from "../state/self-check.js";
 import { type CopyOptions, openCopy } from "../state/state.js";
 import { type StateSource, StateStore } from "../state/store.js";
 import type { Compaction, HashResult } from "../state/types.js";
-import { CopyUpdater, factsOfCopy, hashOutcome, timedCheck } from "./inline.js";
+import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./inline.js";
 import { unpackEntries } from "./packing.js";
 import { opened, serve } from "./thread-link.js";
-import type { CopyStep, HashOutcome, StateFacts, TimedCheck } from "./types.js";
+import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./types.js";
 
 /** A plain value, because an error loses its class when sent between threads. */
 export type ExportOutcome =
-  | { readonly kind: "exported"; readonly facts: StateFacts }
+  | { readonly kind: "exported"; readonly facts: StateSummary }
   | { readonly kind: "failed"; readonly message: string };
 
 /** `entries` are packed. */
@@ -40,7 +40,7 @@ export interface HelperWork {
   readonly hashKv: { readonly request: number; readonly answer: HashOutcome };
   readonly hashCompaction: { readonly request: Compaction; readonly answer: HashResult | undefined };
   readonly hashAll: { readonly request: undefined; readonly answer: number };
-  readonly receive: { readonly request: string; readonly answer: Reception };
+  readonly receive: { readonly request: string; readonly answer: StateFileCheck };
 }
 
 let store: StateStore | undefined;
@@ -55,7 +55,7 @@ function exportTo(path: string): ExportOutcome {
     if (error instanceof ExportFailed) return { kind: "failed", message: error.message };
     throw error;
   }
-  return { kind: "exported", facts: factsOfCopy(path) };
+  return { kind: "exported", facts: summarizeCopy(path) };
 }
 
 /** Reads the state as of one commit, regardless of entries applied concurrently. */
@@ -75,7 +75,7 @@ serve<HelperWork>(
       store?.close();
       store = next;
       selfCheck = new SelfCheck(next);
-      copyUpdater.leave();
+      copyUpdater.closeCopy();
       return { answer: undefined };
     },
     checkpoint: () => {
@@ -93,7 +93,7 @@ serve<HelperWork>(
     },
     syncCopy: () => ({ answer: copyUpdater.sync()?.message }),
     leaveCopy: () => {
-      copyUpdater.leave();
+      copyUpdater.closeCopy();
       return { answer: undefined };
     },
     hashKv: (revision) => ({
@@ -106,7 +106,7 @@ serve<HelperWork>(
     receive: (path) => ({ answer: receiveStateFile(path) }),
   },
   () => {
-    copyUpdater.leave();
+    copyUpdater.closeCopy();
     store?.close();
   },
 );

@@ -11,7 +11,7 @@ import type { LogBatch, LogStore } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/failure.js";
-import { readStateFacts, receiveStateFile } from "../state/inspect.js";
+import { readStateSummary, receiveStateFile } from "../state/inspect.js";
 import type { Applied, CheckpointPart, HashResult, State, StateCopy, StateProbe } from "../state/types.js";
 import {
   type CompactionProgress,
@@ -19,8 +19,8 @@ import {
   type CopyStep,
   type HashOutcome,
   type LogRunner,
-  type StateFacts,
   type StateRunner,
+  type StateSummary,
   Stopwatch,
   type TimedCheck,
   type WorkObserver,
@@ -50,7 +50,7 @@ export function inlineLog(store: LogStore, options: InlineOptions): LogRunner {
       worker.perform(() => {
         const startedMs = nowMs();
         store.append(batch);
-        observer?.logAppended(nowMs() - startedMs, bytesOf(batch));
+        observer?.logAppended(nowMs() - startedMs, batchBytes(batch));
       }, done),
     switchStateFile: (file, done) => worker.perform(() => store.switchStateFile(file), done),
     check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => store.check(rowsMax)), done),
@@ -75,7 +75,7 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     compactStep: (step, done) => worker.perform(() => compactTimed(state, step, options), done),
     checkpoint: () => checkpoint("most"),
     truncateWal: () => checkpoint("truncate"),
-    walBytes: () => walBytesOf(join(dataDir, state.file)),
+    walBytes: () => walFileBytes(join(dataDir, state.file)),
     exportTo: (path, done) => worker.perform(() => exportTo(state, path), done),
     holdReadPoint: (done) => done(undefined),
     hashKv: (revision, done) => worker.perform(() => hashOutcome(() => state.reader.hashKv(revision)), done),
@@ -84,16 +84,16 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     receive: (path, done) => worker.perform(() => receiveStateFile(path), done),
     applyToCopy: (step, done) => worker.perform(() => copyUpdater.apply(step), done),
     syncCopy: (done) => worker.perform(() => copyUpdater.sync(), done),
-    leaveCopy: (done) => worker.perform(() => copyUpdater.leave(), done),
+    leaveCopy: (done) => worker.perform(() => copyUpdater.closeCopy(), done),
     open: (file, done) =>
       worker.perform(() => {
         // The pointer has already been updated.
         state.switchFile(file, ignore);
-        copyUpdater.leave();
+        copyUpdater.closeCopy();
       }, done),
     close: (done) =>
       worker.close(() => {
-        copyUpdater.leave();
+        copyUpdater.closeCopy();
         state.close();
       }, done),
   };
@@ -135,7 +135,7 @@ class SerialWorker {
   private readonly onFatal: (error: unknown) => void;
   private failed = false;
 
-  constructor({ order, defer = atOnce, onFatal }: InlineOptions) {
+  constructor({ order, defer = immediately, onFatal }: InlineOptions) {
     this.work = order;
     this.defer = defer;
     this.onFatal = onFatal;
@@ -175,11 +175,11 @@ class SerialWorker {
   }
 }
 
-function exportTo(state: Pick<State, "exportTo">, path: string): StateFacts | ExportFailed {
-  return failureOf(() => state.exportTo(path)) ?? factsOfCopy(path);
+function exportTo(state: Pick<State, "exportTo">, path: string): StateSummary | ExportFailed {
+  return catchExportFailure(() => state.exportTo(path)) ?? summarizeCopy(path);
 }
 
-function failureOf(write: () => void): ExportFailed | undefined {
+function catchExportFailure(write: () => void): ExportFailed | undefined {
   try {
     write();
   } catch (error) {
@@ -200,19 +200,19 @@ export function hashOutcome(hash: () => HashResult): HashOutcome {
 }
 
 /** Returns the summary of a fresh copy of a valid state file. */
-export function factsOfCopy(path: string): StateFacts {
-  const facts = readStateFacts(path);
+export function summarizeCopy(path: string): StateSummary {
+  const facts = readStateSummary(path);
   invariant(facts !== undefined, "a copy of the state file contains no state", { path });
   return facts;
 }
 
 /** Returns the size of a database's WAL file. */
-export function walBytesOf(path: string): number {
+export function walFileBytes(path: string): number {
   return statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
 }
 
 /** Returns the total size of the entries' data, which metrics report as bytes written. */
-export function bytesOf(batch: LogBatch): number {
+export function batchBytes(batch: LogBatch): number {
   return batch.entries.reduce((sum, { data }) => sum + data.byteLength, 0);
 }
 
@@ -227,17 +227,17 @@ export class CopyUpdater {
 
   /** Returns the failure if the disk is full, which makes the copy unusable. */
   apply({ file, entries, pace }: CopyStep): ExportFailed | undefined {
-    if (this.copy?.file !== file) this.leave();
+    if (this.copy?.file !== file) this.closeCopy();
     const copy = (this.copy ??= this.open(file));
-    return failureOf(() => copy.apply(entries, pace));
+    return catchExportFailure(() => copy.apply(entries, pace));
   }
 
   /** A copy with no applied entries is already durable from its export. */
   sync(): ExportFailed | undefined {
-    return failureOf(() => this.copy?.makeDurable());
+    return catchExportFailure(() => this.copy?.makeDurable());
   }
 
-  leave(): void {
+  closeCopy(): void {
     this.copy?.close();
     this.copy = undefined;
   }
@@ -271,4 +271,4 @@ export class SerialWork {
   }
 }
 
-export const atOnce: Defer = (work) => work();
+export const immediately: Defer = (work) => work();

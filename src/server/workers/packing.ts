@@ -8,7 +8,7 @@ import type { Entry, EntryKind } from "../raft/types.js";
 import { headerInTxn } from "../state/txn.js";
 import type { Applied, CommandResponse, CommandResult, RequestId } from "../state/types.js";
 import type { PreviousReader } from "../state/write.js";
-import { encodedListOf, encodeLongResult } from "./encoded-responses.js";
+import { encodeLongResult, getEncodedList } from "./encoded-responses.js";
 import { packedSize, readChanges, writeChanges } from "./packed-changes.js";
 import { SlotReader, SlotWriter } from "./slots.js";
 
@@ -49,7 +49,7 @@ export function unpackEntries(packed: ArrayBuffer): readonly Entry[] {
     entries.push({
       index: bytes.readDoubleLE(at),
       term: bytes.readDoubleLE(at + 8),
-      kind: kindOf(bytes[at + 16]),
+      kind: decodeKind(bytes[at + 16]),
       data: new Uint8Array(packed, dataStart, dataEnd - dataStart),
     });
     at = dataEnd;
@@ -63,7 +63,7 @@ export function unpackOwnEntries(packed: ArrayBuffer): Entry[] {
   return unpackEntries(packed).map((entry) => ({ ...entry, data: entry.data.slice() }));
 }
 
-function kindOf(code: number | undefined): EntryKind {
+function decodeKind(code: number | undefined): EntryKind {
   const kind = code === undefined ? undefined : kinds[code];
   invariant(kind !== undefined, "a packed entry has an unknown kind", { code });
   return kind;
@@ -117,8 +117,9 @@ export function packApplied(applied: readonly Applied[], own?: RequestOrigin): P
   const writer = new SlotWriter(slots, bytes);
   const extras: PackedExtra[] = [];
   for (const [at, entry] of applied.entries()) {
-    const result = own === undefined || isOf(entry, own) ? encodeLongResult(entry.result) : withoutPairs(entry.result);
-    const [code, count] = codeOf(result);
+    const result =
+      own === undefined || isFromOrigin(entry, own) ? encodeLongResult(entry.result) : withoutPairs(entry.result);
+    const [code, count] = encodeResult(result);
     writeEntry(writer, entry, code, count);
     writeChanges(writer, entry.changes);
     const { leases, membership, auth, compaction } = entry;
@@ -132,7 +133,7 @@ export function packApplied(applied: readonly Applied[], own?: RequestOrigin): P
 
 /** Returns the buffers to transfer with the message instead of copying. */
 export function transferList({ buffer, extras }: PackedApplied): ArrayBuffer[] {
-  return [buffer, ...extras.flatMap(({ result }) => encodedListOf(result)?.buffer ?? [])];
+  return [buffer, ...extras.flatMap(({ result }) => getEncodedList(result)?.buffer ?? [])];
 }
 
 /** Unpacks apply results. Previous values are read through `source`, which must belong to this thread. */
@@ -150,7 +151,7 @@ export function unpackApplied(
   });
 }
 
-function isOf({ request }: Applied, { origin, boot }: RequestOrigin): boolean {
+function isFromOrigin({ request }: Applied, { origin, boot }: RequestOrigin): boolean {
   return request !== undefined && request.origin === origin && request.boot === boot;
 }
 
@@ -178,8 +179,8 @@ function withoutPairs(result: CommandResult): CommandResult {
   }
 }
 
-function codeOf(result: CommandResult): readonly [code: number, count: number] {
-  if (result.kind === "failed" || encodedListOf(result) !== undefined) return [resultCodes.extra, 0];
+function encodeResult(result: CommandResult): readonly [code: number, count: number] {
+  if (result.kind === "failed" || getEncodedList(result) !== undefined) return [resultCodes.extra, 0];
   const { response } = result;
   switch (response.kind) {
     case "put":
@@ -213,7 +214,7 @@ function isBarePut({ response }: ResponseOp, revision: number): boolean {
   return prevKv === undefined && header?.revision === BigInt(revision);
 }
 
-function responseOf(code: number, count: number, revision: number): CommandResponse {
+function decodeResponse(code: number, count: number, revision: number): CommandResponse {
   switch (code) {
     case resultCodes.put:
       return { kind: "put", previous: undefined };
@@ -261,7 +262,7 @@ function readEntry(reader: SlotReader, extra: PackedExtra | undefined, previous:
   const code = reader.number();
   const count = reader.number();
   const revision = reader.number();
-  const result = extra?.result ?? { kind: "ok", revision, response: responseOf(code, count, revision) };
+  const result = extra?.result ?? { kind: "ok", revision, response: decodeResponse(code, count, revision) };
   const membership = extra?.membership;
   const auth = extra?.auth;
   const compaction = extra?.compaction;

@@ -89,12 +89,12 @@ export class Pipeline {
   private sync(): void {
     if (this.syncing || this.written.length === 0) return;
     this.syncing = true;
-    const told = this.written;
+    const callbacks = this.written;
     this.written = [];
-    this.log.syncAside((failure) => {
+    this.log.syncAsync((failure) => {
       this.syncing = false;
       this.failed ||= failure !== undefined;
-      for (const done of told) done(failure);
+      for (const done of callbacks) done(failure);
       if (this.failed) return;
       this.sync();
       this.schedule();

@@ -2,18 +2,25 @@
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
-import { encodePairs, firstPiece, isDone, nextPiece, type Progress, readOn } from "../state/range-pieces.js";
+import {
+  encodePairs,
+  firstChunkRequest,
+  isDone,
+  nextChunkRequest,
+  type RangeProgress,
+  readMoreChunks,
+} from "../state/range-chunks.js";
 import { openStateReader, type StateReaderHandle } from "../state/reader.js";
-import type { PieceAside, RangeTurn, ReadOutcome, WholeRead } from "../state/types.js";
+import type { ReadOutcome, WholeRead, WorkerRangeRequest, WorkerRangeResult } from "../state/types.js";
 import { encodeRead } from "./encoded-responses.js";
-import { opened, type Served, serve } from "./thread-link.js";
+import { type HandlerResult, opened, serve } from "./thread-link.js";
 
 export interface RangeWork {
   /** Opens the state file, or switches to its replacement. */
   readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly answer: undefined };
   readonly read: {
-    readonly request: { readonly request: RangeRequest; readonly aside: PieceAside };
-    readonly answer: RangeTurn;
+    readonly request: { readonly request: RangeRequest; readonly continuation: WorkerRangeRequest };
+    readonly answer: WorkerRangeResult;
   };
   readonly readWhole: {
     readonly request: { readonly read: WholeRead; readonly caller: Caller };
@@ -22,32 +29,35 @@ export interface RangeWork {
 }
 
 /** Limits of one time slice, since other reads are waiting and the response is held in memory. The main thread reads the rest in chunks. */
-const turnMs = 20;
-const turnBytes = 4 * 1024 * 1024;
+const sliceMs = 20;
+const sliceBytes = 4 * 1024 * 1024;
 
 let handle: StateReaderHandle | undefined;
 
 /** Reads everything at the latest commit, which is at least as new as any that the main thread had seen when it sent the request. */
-function read(state: StateReaderHandle, { request, aside }: RangeWork["read"]["request"]): RangeTurn {
-  const endMs = performance.now() + turnMs;
+function read(state: StateReaderHandle, { request, continuation }: RangeWork["read"]["request"]): WorkerRangeResult {
+  const endMs = performance.now() + sliceMs;
   state.outdated("no auth");
   const { reader } = state;
-  const { keys, bytes: pieceBytes, lastKey, revision: known } = aside;
-  const isAnew = reader.revision() !== known;
-  const piece = reader.rangePiece(
-    isAnew ? firstPiece(request, keys) : nextPiece(request, keys, { lastKey, taken: 0, revision: known }),
+  const { keys, bytes: chunkBytes, lastKey, revision: known } = continuation;
+  const restarted = reader.revision() !== known;
+  const chunk = reader.rangeChunk(
+    restarted
+      ? firstChunkRequest(request, keys)
+      : nextChunkRequest(request, keys, { lastKey, taken: 0, revision: known }),
   );
-  const { revision, pairs } = piece;
+  const { revision, pairs } = chunk;
   const rest = [encodePairs(pairs)];
-  const progress: Progress = { revision, rest, piece, keys, taken: pairs.length };
+  const progress: RangeProgress = { revision, rest, chunk, keys, taken: pairs.length };
   const bytes = (): number => rest.reduce((sum, { length }) => sum + length, 0);
-  const goesOn = (): boolean => performance.now() < endMs && bytes() < turnBytes;
-  if (!isDone(request, progress) && goesOn()) readOn(request, progress, { reader, pieceBytes, goesOn });
+  const shouldContinue = (): boolean => performance.now() < endMs && bytes() < sliceBytes;
+  if (!isDone(request, progress) && shouldContinue())
+    readMoreChunks(request, progress, { reader, chunkBytes, shouldContinue });
   // End the read transaction, because the WAL cannot be reset while it is open.
   state.outdated("no auth");
-  const { more, pairs: lastPairs } = progress.piece;
+  const { more, pairs: lastPairs } = progress.chunk;
   return {
-    isAnew,
+    restarted,
     revision,
     pairs: joined(rest, bytes()),
     taken: progress.taken,
@@ -56,7 +66,7 @@ function read(state: StateReaderHandle, { request, aside }: RangeWork["read"]["r
   };
 }
 
-function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["request"]): Served<ReadOutcome> {
+function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["request"]): HandlerResult<ReadOutcome> {
   state.outdated("no auth");
   try {
     const result = encodeRead(state.reader, whole.read, whole.caller);
@@ -85,12 +95,12 @@ serve<RangeWork>(
   {
     open: ({ dir, file }) => {
       // With a no-op scheduler, a read transaction stays open until `outdated` is called.
-      if (handle === undefined) handle = openStateReader({ dir, file, afterTurn: () => undefined });
+      if (handle === undefined) handle = openStateReader({ dir, file, afterIteration: () => undefined });
       else handle.switchFile(file);
       handle.outdated("no auth");
       return { answer: undefined };
     },
-    read: (request): Served<RangeTurn> => {
+    read: (request): HandlerResult<WorkerRangeResult> => {
       const answer = read(opened(handle), request);
       return { answer, transfer: [answer.pairs.buffer] };
     },

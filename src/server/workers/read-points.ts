@@ -33,7 +33,7 @@ export class ReadPoints {
   hold(done: (image: StateImage | undefined) => void): void {
     this.lastId += 1;
     const id = this.lastId;
-    this.store.ask("holdReadPoint", id, (facts) => {
+    this.store.call("holdReadPoint", id, (facts) => {
       if (facts === undefined || this.stopped) return done(undefined);
       // The store thread responds in order, so these belong to the file that contains the read point.
       const checkpoints = this.currentCheckpoints();
@@ -66,12 +66,12 @@ export class ReadPoints {
     // A cancelled transfer may still be reading.
     await pages.idle();
     if (this.stopped) return;
-    await new Promise<void>((resolve) => this.store.ask("releaseReadPoint", id, resolve));
+    await new Promise<void>((resolve) => this.store.call("releaseReadPoint", id, resolve));
     this.forget(point);
-    if (!this.holdsFileOf(checkpoints)) await new Promise<void>((resolve) => checkpoints.truncate(resolve));
+    if (!this.hasReadPointIn(checkpoints)) await new Promise<void>((resolve) => checkpoints.truncate(resolve));
   }
 
-  private holdsFileOf(checkpoints: Checkpoints): boolean {
+  private hasReadPointIn(checkpoints: Checkpoints): boolean {
     return [...this.held].some((point) => point.checkpoints === checkpoints);
   }
 

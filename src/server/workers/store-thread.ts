@@ -7,7 +7,7 @@ import type { HardState, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, PipelinedLogStore } from "../raft-log/types.js";
 import { openState, type StateOptions } from "../state/state.js";
-import type { CheckpointPart, HeldReadPoint, ReadPointFacts, State } from "../state/types.js";
+import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
 import { compactKnown, timedCheck } from "./inline.js";
 import {
   type PackedApplied,
@@ -18,7 +18,7 @@ import {
   unpackEntries,
 } from "./packing.js";
 import { Pipeline } from "./pipeline.js";
-import { opened, type Served, serve } from "./thread-link.js";
+import { type HandlerResult, opened, serve } from "./thread-link.js";
 import { type ApplyTimes, type CompactedStep, type CompactionStep, Stopwatch, type TimedCheck } from "./types.js";
 
 /** A log batch as sent between threads; `entries` are packed. */
@@ -57,7 +57,7 @@ export interface StoreWork {
   readonly makeDurable: { readonly request: undefined; readonly answer: number };
   readonly checkpoint: { readonly request: CheckpointPart; readonly answer: undefined };
   /** The request is a number that identifies the read point. */
-  readonly holdReadPoint: { readonly request: number; readonly answer: ReadPointFacts | undefined };
+  readonly holdReadPoint: { readonly request: number; readonly answer: ReadPointInfo | undefined };
   readonly releaseReadPoint: { readonly request: number; readonly answer: undefined };
   readonly compactStep: {
     readonly request: CompactionStep;
@@ -74,7 +74,7 @@ let caller: RequestOrigin | undefined;
 const readPoints = new Map<number, HeldReadPoint>();
 
 /** Queues work on the state, to run in order once the log is durable up to `index`. */
-function inTurn<Result>(work: () => Served<Result>, index = 0): Promise<Served<Result>> {
+function enqueueStateWork<Result>(work: () => HandlerResult<Result>, index = 0): Promise<HandlerResult<Result>> {
   return new Promise((resolve, reject) => {
     opened(pipeline).perform(index, () => {
       try {
@@ -117,7 +117,7 @@ serve<StoreWork>(
     },
     apply: (packed) => {
       const entries = unpackEntries(packed);
-      return inTurn(() => {
+      return enqueueStateWork(() => {
         const startedMs = nowMs();
         const stopwatch = new Stopwatch(entries.length, nowMs);
         const results = opened(state).apply(entries, stopwatch);
@@ -126,14 +126,14 @@ serve<StoreWork>(
         return { answer: { applied, durationMs, times: stopwatch.times }, transfer: transferList(applied) };
       }, entries.at(-1)?.index);
     },
-    makeDurable: () => inTurn(() => ({ answer: opened(state).makeDurable() })),
+    makeDurable: () => enqueueStateWork(() => ({ answer: opened(state).makeDurable() })),
     checkpoint: (part) =>
-      inTurn(() => {
+      enqueueStateWork(() => {
         opened(state).checkpoint(part);
         return { answer: undefined };
       }),
     holdReadPoint: (id) =>
-      inTurn(() => {
+      enqueueStateWork(() => {
         const held = opened(state).holdReadPoint();
         if (held !== undefined) readPoints.set(id, held);
         return { answer: held?.facts };
@@ -144,13 +144,13 @@ serve<StoreWork>(
       return { answer: undefined };
     },
     compactStep: (request) =>
-      inTurn(() => {
+      enqueueStateWork(() => {
         const stopwatch = new Stopwatch(0, nowMs);
         const more = compactKnown(opened(state), request, stopwatch);
         return { answer: { more, step: stopwatch.compacted } };
       }),
     switchFile: (file) =>
-      inTurn(() => {
+      enqueueStateWork(() => {
         // The pointer has already been updated.
         opened(state).switchFile(file, () => undefined);
         return { answer: undefined };

@@ -26,22 +26,22 @@ interface Failed {
 /** Threads that share a latch fail together. Only the first failure is reported, and no responses are delivered after it. */
 export class FailureLatch {
   private listener: ((error: unknown) => void) | undefined;
-  private untold: { readonly error: unknown } | undefined;
+  private unreported: { readonly error: unknown } | undefined;
   failed = false;
 
   fail(error: unknown): void {
     if (this.failed) return;
     this.failed = true;
-    if (this.listener === undefined) this.untold = { error };
+    if (this.listener === undefined) this.unreported = { error };
     else this.listener(error);
   }
 
   /** Sets the failure listener. Calls it immediately if a failure occurred while there was no listener. */
-  tell(listener: (error: unknown) => void): void {
+  onFailure(listener: (error: unknown) => void): void {
     this.listener = listener;
-    const { untold } = this;
-    this.untold = undefined;
-    if (untold !== undefined) listener(untold.error);
+    const { unreported } = this;
+    this.unreported = undefined;
+    if (unreported !== undefined) listener(unreported.error);
   }
 }
 
@@ -53,7 +53,7 @@ interface LinkOptions {
   readonly latch: FailureLatch;
 }
 
-type Answered = (answer: unknown) => void;
+type ResponseCallback = (answer: unknown) => void;
 
 /** Owns the thread, which keeps the process alive until {@link ThreadLink.close}. */
 export class ThreadLink<Work extends WorkTable<Work>> {
@@ -61,9 +61,9 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   private readonly latch: FailureLatch;
   private readonly entry: URL;
   private worker: Worker | undefined;
-  private readonly waiting: Answered[] = [];
+  private readonly waiting: ResponseCallback[] = [];
   private readonly whenEnded: (() => void)[] = [];
-  private whenAnswered: () => void = () => undefined;
+  private onDrained: () => void = () => undefined;
   private closing = false;
   /** Whether the thread was asked to close its resources. Exiting before that is a failure. */
   private released = false;
@@ -89,7 +89,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   }
 
   /** Sends a request to the thread. `transfer` lists the buffers in `request` to transfer instead of copying. */
-  ask<Kind extends keyof Work & string>(
+  call<Kind extends keyof Work & string>(
     kind: Kind,
     request: Work[Kind]["request"],
     done: (answer: Work[Kind]["answer"]) => void,
@@ -102,10 +102,10 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   }
 
   /**
-   * Shuts the thread down once it has responded to all requests. Calls `answered` after the last response, unless there was a failure, and
+   * Shuts the thread down once it has responded to all requests. Calls `onDrained` after the last response, unless there was a failure, and
    * `done` when the thread has closed its resources and exited.
    */
-  close(done: () => void, answered: () => void = () => undefined): void {
+  close(done: () => void, onDrained: () => void = () => undefined): void {
     if (this.ended || this.worker === undefined) {
       this.closing = true;
       done();
@@ -114,7 +114,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     this.whenEnded.push(done);
     if (this.closing) return;
     this.closing = true;
-    this.whenAnswered = answered;
+    this.onDrained = onDrained;
     this.finish();
   }
 
@@ -126,7 +126,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
 
   private release(): void {
     this.released = true;
-    this.guard(this.whenAnswered);
+    this.guard(this.onDrained);
     this.worker?.postMessage({ kind: "close", request: undefined } satisfies Request, []);
   }
 
@@ -179,7 +179,7 @@ export function packError(error: unknown): PackedError {
   const packed = { message, stack, reason: undefined, details: "{}" };
   if (error instanceof StorageFailure) return { ...packed, kind: "failure", reason: error.reason };
   if (error instanceof StorageRefused) return { ...packed, kind: "refused", reason: error.reason };
-  if (error instanceof InvariantError) return { ...packed, kind: "invariant", details: detailsOf(error) };
+  if (error instanceof InvariantError) return { ...packed, kind: "invariant", details: serializeDetails(error) };
   return { ...packed, kind: "other" };
 }
 
@@ -204,12 +204,12 @@ function withClass({ kind, message, reason, details }: PackedError): Error {
   }
 }
 
-function detailsOf({ details }: InvariantError): string {
+function serializeDetails({ details }: InvariantError): string {
   return JSON.stringify(details, (_key, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
 }
 
 /** A response, and the buffers in it to transfer. */
-export interface Served<Result> {
+export interface HandlerResult<Result> {
   readonly answer: Result;
   readonly transfer?: readonly ArrayBuffer[];
 }
@@ -217,7 +217,7 @@ export interface Served<Result> {
 type Handlers<Work extends WorkTable<Work>> = {
   readonly [Kind in keyof Work]: (
     request: Work[Kind]["request"],
-  ) => Served<Work[Kind]["answer"]> | Promise<Served<Work[Kind]["answer"]>>;
+  ) => HandlerResult<Work[Kind]["answer"]> | Promise<HandlerResult<Work[Kind]["answer"]>>;
 };
 
 /**
@@ -234,12 +234,12 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
     failed = true;
   };
   /** Requests whose responses have not been sent yet, in order. A finished response waits here for the earlier ones. */
-  const asked: { served?: Served<unknown> }[] = [];
-  const answer = (one: (typeof asked)[number], served: Served<unknown>): void => {
+  const pending: { served?: HandlerResult<unknown> }[] = [];
+  const answer = (one: (typeof pending)[number], served: HandlerResult<unknown>): void => {
     if (failed) return;
     one.served = served;
-    for (let first = asked[0]?.served; first !== undefined; first = asked[0]?.served) {
-      asked.shift();
+    for (let first = pending[0]?.served; first !== undefined; first = pending[0]?.served) {
+      pending.shift();
       post({ kind: "answer", answer: first.answer }, first.transfer);
     }
   };
@@ -254,7 +254,7 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
       }
       invariant(kind in handlers, "a thread received an unknown request kind", { kind });
       const one = {};
-      asked.push(one);
+      pending.push(one);
       const served = handlers[kind as keyof Work](request);
       if (served instanceof Promise) served.then((later) => answer(one, later)).catch(fail);
       else answer(one, served);

@@ -11,15 +11,15 @@ import type { LogStoreOptions } from "../raft-log/log-store.js";
 import type { InitialState } from "../raft-log/types.js";
 import { asFailure, ExportFailed, StorageFailure } from "../sqlite/failure.js";
 import { removeDatabase } from "../sqlite/files.js";
-import type { Reception } from "../state/inspect.js";
+import type { StateFileCheck } from "../state/inspect.js";
 import { openStateReader, type StateReaderHandle } from "../state/reader.js";
 import type { Applied, Compaction, HashResult, StateReader } from "../state/types.js";
 import { Checkpoints } from "./checkpoints.js";
 import type { ExportOutcome, HelperWork } from "./helper-thread.js";
-import { bytesOf, walBytesOf } from "./inline.js";
+import { batchBytes, walFileBytes } from "./inline.js";
 import { packEntries, unpackApplied, unpackOwnEntries } from "./packing.js";
 import type { RangeWork } from "./range-thread.js";
-import { RangesAside } from "./ranges-aside.js";
+import { RangeWorker } from "./range-worker.js";
 import { ReadPoints } from "./read-points.js";
 import type { StateThreadOptions, StoreWork } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
@@ -29,9 +29,9 @@ import type {
   CopyStep,
   HashOutcome,
   LogRunner,
-  StateFacts,
   StateImage,
   StateRunner,
+  StateSummary,
   TimedCheck,
   WorkObserver,
 } from "./types.js";
@@ -59,14 +59,14 @@ export interface Durable {
  */
 export function openThreads(threads: SpawnedThreads, options: ThreadsOptions): Promise<Durable> {
   return new Promise((resolve, reject) => {
-    threads.latch.tell((error) => threads.close(() => reject(error)));
+    threads.latch.onFailure((error) => threads.close(() => reject(error)));
     const { dir, bootstrap, unsafeNoFsync } = options.log;
-    threads.store.ask("openLog", { dir, bootstrap, unsafeNoFsync }, (packed) => {
+    threads.store.call("openLog", { dir, bootstrap, unsafeNoFsync }, (packed) => {
       const { entries: packedEntries, ...others } = packed;
       const entries = unpackOwnEntries(packedEntries);
       const initial = { ...others, entries };
       openState(threads, options, initial, (state) => {
-        threads.latch.tell(options.onFatal);
+        threads.latch.onFailure(options.onFatal);
         const log = threadedLog(threads.store, options.observer, () => entries.splice(0));
         resolve({ initial, log, state });
       });
@@ -85,17 +85,17 @@ function openState(
   const { dir, file } = stateOptions;
   const onFailure = (failure: unknown): void => latch.fail(failure);
   const caller = { origin: initial.identity.memberId, boot: initial.bootCount };
-  store.ask("openState", { options: stateOptions, caller }, () => {
-    const aside = new RangesAside({ thread: ranges, dir, file, onRead: () => reader.outdated("no auth") });
+  store.call("openState", { options: stateOptions, caller }, () => {
+    const rangeWorker = new RangeWorker({ thread: ranges, dir, file, onRead: () => reader.outdated("no auth") });
     const reader = openStateReader({
       dir,
       file,
       onFailure,
-      afterTurn: setImmediate,
-      rangeAside: (...range) => aside.read(...range),
-      wholeAside: (...range) => aside.readWhole(...range),
+      afterIteration: setImmediate,
+      rangeOnWorker: (...range) => rangeWorker.read(...range),
+      readOnWorker: (...range) => rangeWorker.readWhole(...range),
     });
-    done(new ThreadedState({ store, helper, aside, reader, opened: stateOptions, observer, onFailure }));
+    done(new ThreadedState({ store, helper, rangeWorker, reader, opened: stateOptions, observer, onFailure }));
   });
 }
 
@@ -134,14 +134,14 @@ function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undef
       first = false;
       const { hardState, truncateFrom, compact, install } = batch;
       const entries = packEntries(batch.entries);
-      const answered = ({ durationMs }: { readonly durationMs: number }): void => {
-        observer?.logAppended(durationMs, bytesOf(batch));
+      const onAppended = ({ durationMs }: { readonly durationMs: number }): void => {
+        observer?.logAppended(durationMs, batchBytes(batch));
         done();
       };
-      link.ask("append", { hardState, truncateFrom, compact, install, entries }, answered, [entries]);
+      link.call("append", { hardState, truncateFrom, compact, install, entries }, onAppended, [entries]);
     },
-    switchStateFile: (file, done) => link.ask("switchStateFile", file, () => done()),
-    check: (rowsMax, done) => link.ask("checkLog", rowsMax, done),
+    switchStateFile: (file, done) => link.call("switchStateFile", file, () => done()),
+    check: (rowsMax, done) => link.call("checkLog", rowsMax, done),
     // The thread closes the log and then the state when the state runner is closed.
     close: (done) => done(),
   };
@@ -150,7 +150,7 @@ function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undef
 interface ThreadedStateOptions {
   readonly store: ThreadLink<StoreWork>;
   readonly helper: ThreadLink<HelperWork>;
-  readonly aside: RangesAside;
+  readonly rangeWorker: RangeWorker;
   readonly reader: StateReaderHandle;
   /** The options with which the state was opened. Both threads and the reader have its file open. */
   readonly opened: StateThreadOptions;
@@ -191,7 +191,7 @@ class ThreadedState implements StateRunner {
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void {
     const packed = packEntries(entries);
     const bytes = packed.byteLength;
-    this.options.store.ask(
+    this.options.store.call(
       "apply",
       packed,
       ({ applied, durationMs, times }) => {
@@ -207,11 +207,11 @@ class ThreadedState implements StateRunner {
   }
 
   makeDurable(done: (appliedIndex: number) => void): void {
-    this.options.store.ask("makeDurable", undefined, done);
+    this.options.store.call("makeDurable", undefined, done);
   }
 
   compactStep(request: CompactionStep, done: (progress: CompactionProgress) => void): void {
-    this.options.store.ask("compactStep", request, ({ more, step }) => {
+    this.options.store.call("compactStep", request, ({ more, step }) => {
       this.options.observer?.compactedStep(step);
       this.checkpoints.changed({ pages: step.deletedRevisions * pagesPerDeletion });
       done({ more, durationMs: step.durationMs });
@@ -219,7 +219,7 @@ class ThreadedState implements StateRunner {
   }
 
   check(rowsMax: number, done: (step: TimedCheck) => void): void {
-    this.whenInPlace(() => this.options.helper.ask("check", rowsMax, done));
+    this.runOnHelper(() => this.options.helper.call("check", rowsMax, done));
   }
 
   checkpoint(): void {
@@ -231,21 +231,21 @@ class ThreadedState implements StateRunner {
   }
 
   walBytes(): number {
-    return walBytesOf(join(this.dir, this.file));
+    return walFileBytes(join(this.dir, this.file));
   }
 
-  exportTo(path: string, done: (result: StateFacts | ExportFailed) => void): void {
-    this.whenInPlace(() => this.export(path, done));
+  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void {
+    this.runOnHelper(() => this.export(path, done));
   }
 
   holdReadPoint(done: (image: StateImage | undefined) => void): void {
     this.readPoints.hold(done);
   }
 
-  private export(path: string, done: (result: StateFacts | ExportFailed) => void): void {
+  private export(path: string, done: (result: StateSummary | ExportFailed) => void): void {
     const writeBack = new WriteBack(path);
     this.writeBacks.add(writeBack);
-    this.options.helper.ask("exportTo", path, (outcome) => {
+    this.options.helper.call("exportTo", path, (outcome) => {
       this.writeBacks.delete(writeBack);
       const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
       this.reports.add(report);
@@ -255,69 +255,69 @@ class ThreadedState implements StateRunner {
   applyToCopy({ entries, ...step }: CopyStep, done: (failure: ExportFailed | undefined) => void): void {
     const packed = packEntries(entries);
     const request = { ...step, copy: this.options.opened, entries: packed };
-    this.options.helper.ask("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
+    this.options.helper.call("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
   }
 
   syncCopy(done: (failure: ExportFailed | undefined) => void): void {
-    this.options.helper.ask("syncCopy", undefined, (failure) => done(exportFailure(failure)));
+    this.options.helper.call("syncCopy", undefined, (failure) => done(exportFailure(failure)));
   }
 
   leaveCopy(done: () => void): void {
-    this.options.helper.ask("leaveCopy", undefined, done);
+    this.options.helper.call("leaveCopy", undefined, done);
   }
 
   hashKv(revision: number, done: (outcome: HashOutcome) => void): void {
-    this.whenInPlace(() => this.options.helper.ask("hashKv", revision, done));
+    this.runOnHelper(() => this.options.helper.call("hashKv", revision, done));
   }
 
   hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void {
-    this.whenInPlace(() => this.options.helper.ask("hashCompaction", compaction, done));
+    this.runOnHelper(() => this.options.helper.call("hashCompaction", compaction, done));
   }
 
   hashAll(done: (hash: number) => void): void {
-    this.whenInPlace(() => this.options.helper.ask("hashAll", undefined, done));
+    this.runOnHelper(() => this.options.helper.call("hashAll", undefined, done));
   }
 
-  receive(path: string, done: (reception: Reception) => void): void {
-    this.options.helper.ask("receive", path, done);
+  receive(path: string, done: (reception: StateFileCheck) => void): void {
+    this.options.helper.call("receive", path, done);
   }
 
   /** Reads continue throughout, using the old file until the new one is open. */
   open(file: string, done: () => void): void {
-    const { store, reader, aside } = this.options;
+    const { store, reader, rangeWorker } = this.options;
     this.switching = true;
     const { checkpoints } = this;
     checkpoints.stop();
-    store.ask("switchFile", file, () => {
+    store.call("switchFile", file, () => {
       this.switching = false;
       this.file = file;
       this.checkpoints = this.checkpointsOfFile();
       reader.switchFile(file);
-      aside.switchFile(file);
+      rangeWorker.switchFile(file);
       // The helper still has the deleted file open as a database, so closing our descriptors first would drop its locks.
-      if (this.helperFile !== undefined && !this.closing) this.openHelper(() => checkpoints.letGo());
-      else checkpoints.letGo();
+      if (this.helperFile !== undefined && !this.closing) this.openHelper(() => checkpoints.releaseFiles());
+      else checkpoints.releaseFiles();
       done();
-      for (const work of this.postponed.splice(0)) if (!this.closing) this.whenInPlace(work);
+      for (const work of this.postponed.splice(0)) if (!this.closing) this.runOnHelper(work);
     });
   }
 
   /** Closes the writing connection last, because only then is the entire WAL checkpointed. */
   close(done: () => void): void {
-    const { helper, aside } = this.options;
+    const { helper, rangeWorker } = this.options;
     this.closing = true;
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
     // The helper's responses would also stop these, but no response arrives after a failure.
     for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.options.onFailure);
-    aside.close(() => helper.close(() => void this.closeState(readsEnded, done)));
+    rangeWorker.close(() => helper.close(() => void this.closeState(readsEnded, done)));
   }
 
   private async closeState(readsEnded: Promise<void>, done: () => void): Promise<void> {
     await Promise.all([readsEnded, ...this.reports]);
     const closed = (): void => {
       this.readPoints.closeFiles();
-      this.checkpoints.letGo();
+      this.checkpoints.releaseFiles();
       done();
     };
     this.options.store.close(closed, () => this.options.reader.close());
@@ -328,26 +328,26 @@ class ThreadedState implements StateRunner {
     return new Checkpoints({
       path: join(this.dir, this.file),
       syncs: opened.unsafeNoFsync !== true,
-      moveMost: (done) => {
+      checkpointMost: (done) => {
         this.openHelper();
-        helper.ask("checkpoint", undefined, done);
+        helper.call("checkpoint", undefined, done);
       },
-      moveRest: (part, done) => store.ask("checkpoint", part, done),
+      checkpointRest: (part, done) => store.call("checkpoint", part, done),
       onFailure,
     });
   }
 
   /** Reports the result of an export once the copy is synced and closed. */
-  private async report(copy: WrittenCopy, done: (result: StateFacts | ExportFailed) => void): Promise<void> {
+  private async report(copy: WrittenCopy, done: (result: StateSummary | ExportFailed) => void): Promise<void> {
     try {
-      done(await resultOf(copy));
+      done(await finishExport(copy));
     } catch (error) {
       this.options.onFailure(error);
     }
   }
 
   /** Submits work to the helper. During a file switch the work is postponed, because the helper could fail to open the old file. */
-  private whenInPlace(work: () => void): void {
+  private runOnHelper(work: () => void): void {
     if (this.switching) {
       this.postponed.push(work);
       return;
@@ -360,7 +360,7 @@ class ThreadedState implements StateRunner {
   private openHelper(opened: () => void = () => undefined): void {
     if (this.helperFile === this.file) return opened();
     this.helperFile = this.file;
-    this.options.helper.ask("open", { dir: this.dir, file: this.file }, opened);
+    this.options.helper.call("open", { dir: this.dir, file: this.file }, opened);
   }
 }
 
@@ -376,7 +376,7 @@ interface WrittenCopy {
 }
 
 /** Throws StorageFailure if the contents of the disk are unknown. */
-async function resultOf({ path, writeBack, outcome }: WrittenCopy): Promise<StateFacts | ExportFailed> {
+async function finishExport({ path, writeBack, outcome }: WrittenCopy): Promise<StateSummary | ExportFailed> {
   try {
     await writeBack.stop();
   } catch (error) {

@@ -8,7 +8,7 @@ import type { Entry } from "../raft/types.js";
 import type { LogBatch } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { ExportFailed } from "../sqlite/failure.js";
-import type { Reception, StateFileFacts } from "../state/inspect.js";
+import type { StateFileCheck, StateFileSummary } from "../state/inspect.js";
 import type {
   Applied,
   CommandResult,
@@ -53,7 +53,7 @@ export interface StateRunner {
   /**
    * Writes a compact, consistent, durable copy. Calls `done` with its summary, or with the failure, in which case nothing is left behind.
    */
-  exportTo(path: string, done: (result: StateFacts | ExportFailed) => void): void;
+  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void;
   /**
    * Pins the latest commit, so that it can be read while later entries are applied. The result is undefined if a snapshot must use
    * `exportTo` instead, because the cluster version needs an older schema or this runner has no read points.
@@ -75,7 +75,7 @@ export interface StateRunner {
   /** Hashes the entire state. Comparable only between litecd members. */
   hashAll(done: (hash: number) => void): void;
   /** Checks a received state file, and upgrades it if an older litecd wrote it. */
-  receive(path: string, done: (reception: Reception) => void): void;
+  receive(path: string, done: (reception: StateFileCheck) => void): void;
   /** Switches to another state file in the data directory and deletes the old one. No entries may be applied in the meantime. */
   open(file: string, done: () => void): void;
   /** Calls `done` when all earlier work has finished and the files are closed. */
@@ -110,7 +110,7 @@ export interface TimedCheck extends CheckStep {
   readonly durationMs: number;
 }
 
-export type StateFacts = StateFileFacts;
+export type StateSummary = StateFileSummary;
 
 /** Entries to apply to a copy. */
 export interface CopyStep {
@@ -190,7 +190,8 @@ export class Stopwatch implements StateProbe {
   applied(operation: string | undefined, result: CommandResult): void {
     const nowMs = this.nowMs();
     this.durationsMs[this.at] = nowMs - this.lastMs;
-    this.codes[this.at] = operation === undefined ? noCommand : this.codeOf(operation) + (result.kind === "ok" ? 0 : 1);
+    this.codes[this.at] =
+      operation === undefined ? noCommand : this.operationCode(operation) + (result.kind === "ok" ? 0 : 1);
     this.lastMs = nowMs;
     this.at += 1;
   }
@@ -208,7 +209,7 @@ export class Stopwatch implements StateProbe {
     return { deletedRevisions: this.deletedRevisions, durationMs: this.nowMs() - this.startedMs };
   }
 
-  private codeOf(operation: string): number {
+  private operationCode(operation: string): number {
     const known = this.operations.indexOf(operation);
     return 2 * (known < 0 ? this.operations.push(operation) - 1 : known);
   }

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import { advice, type Circumstances } from "../../../src/cli/advice/known-failures.js";
+import { advice, type FailedCommand } from "../../../src/cli/advice/known-failures.js";
 import type { Group, Root } from "../../../src/cli/command-line/command-nodes.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
@@ -15,20 +15,20 @@ import { type Captured, litectl } from "../captured.js";
 
 let server: TestServer;
 let secure: TestServer;
-let strangers: readonly Server[];
+let foreignServers: readonly Server[];
 /** Values for the `{name}` placeholders in the command lines and expected output below. */
-const places = new Map<string, string>([["refused", "127.0.0.1:1"]]);
+const placeholders = new Map<string, string>([["refused", "127.0.0.1:1"]]);
 
 beforeAll(async () => {
   const directory = await mkdtemp(join(tmpdir(), "litectl-explain-"));
   [server, secure] = await Promise.all([startTestServer({ auth: true }), startTestServer({ tls: true })]);
-  strangers = [
+  foreignServers = [
     webServer((_, response) => response.writeHead(404).end("not here")),
     createServer((socket) => socket.on("error", () => {})),
   ];
-  const [web, silent] = await Promise.all(strangers.map(listening));
-  for (const [name, place] of Object.entries({ web, silent, directory, tls: secure.endpoint })) {
-    places.set(name, place ?? "");
+  const [web, silent] = await Promise.all(foreignServers.map(listen));
+  for (const [name, value] of Object.entries({ web, silent, directory, tls: secure.endpoint })) {
+    placeholders.set(name, value ?? "");
   }
   await writeFile(join(directory, "text"), "no snapshot");
   for (const line of [
@@ -45,31 +45,31 @@ beforeAll(async () => {
   }
 });
 afterAll(async () => {
-  for (const stranger of strangers) stranger.close();
+  for (const foreignServer of foreignServers) foreignServer.close();
   await Promise.all([server.close(), secure.close()]);
-  await rm(places.get("directory") ?? "", { recursive: true, force: true });
+  await rm(placeholders.get("directory") ?? "", { recursive: true, force: true });
 });
 
-function listening(stranger: Server): Promise<string> {
+function listen(foreignServer: Server): Promise<string> {
   return new Promise((resolve) => {
-    stranger.listen(0, "127.0.0.1", () => resolve(`127.0.0.1:${(stranger.address() as AddressInfo).port}`));
+    foreignServer.listen(0, "127.0.0.1", () => resolve(`127.0.0.1:${(foreignServer.address() as AddressInfo).port}`));
   });
 }
 
-function placed(text: string): string {
-  return text.replaceAll(/\{(\w+)\}/g, (whole, name: string) => places.get(name) ?? whole);
+function withPlaceholders(text: string): string {
+  return text.replaceAll(/\{(\w+)\}/g, (whole, name: string) => placeholders.get(name) ?? whole);
 }
 
 function asRoot(argv: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Captured> {
-  return litectl(argv.map(placed), { ETCDCTL_ENDPOINTS: server.endpoint, ETCDCTL_USER: "root:root", ...env });
+  return litectl(argv.map(withPlaceholders), { ETCDCTL_ENDPOINTS: server.endpoint, ETCDCTL_USER: "root:root", ...env });
 }
 
 const terminal = { isTTY: process.stderr.isTTY, TERM: process.env["TERM"] };
-function atTerminal(): void {
+function fakeTerminal(): void {
   process.stderr.isTTY = true;
   process.env["TERM"] = "xterm";
 }
-function backToNormal(): void {
+function restoreTerminal(): void {
   process.stderr.isTTY = terminal.isTTY;
   if (terminal.TERM === undefined) delete process.env["TERM"];
   else process.env["TERM"] = terminal.TERM;
@@ -123,7 +123,7 @@ const usage: readonly Row[] = [
   ],
 ];
 
-const refusals: readonly Row[] = [
+const serverErrors: readonly Row[] = [
   ["get mine --rev=1", status.Compacted.message, "  The oldest readable revision is 3.\n"],
   ["watch mine --rev=1", "Error: watch is canceled by the server", "  The oldest readable revision is 3.\n"],
   ["get mine --rev=99", status.FutureRev.message, "  The current revision is 4.\n"],
@@ -148,7 +148,7 @@ const refusals: readonly Row[] = [
 ];
 
 /** Like {@link Row}, preceded by the user who runs the command. */
-const strangersAndUsers: readonly (readonly [user: string, ...Row])[] = [
+const authErrors: readonly (readonly [user: string, ...Row])[] = [
   [
     "",
     "get mine",
@@ -172,7 +172,7 @@ const strangersAndUsers: readonly (readonly [user: string, ...Row])[] = [
 ];
 
 const deadlineError = "Error: context deadline exceeded\n";
-const unanswered: readonly (readonly [endpoint: string, added: string])[] = [
+const unresponsive: readonly (readonly [endpoint: string, added: string])[] = [
   ["{refused}", "{refused}: connection refused (nothing is listening at that address)\n"],
   ["nosuch.invalid:2379", "nosuch.invalid:2379: "],
   ["unix:///nowhere/socket", "unix:///nowhere/socket: no such socket\n"],
@@ -182,34 +182,34 @@ const unanswered: readonly (readonly [endpoint: string, added: string])[] = [
 ];
 
 describe("on a terminal", () => {
-  beforeEach(atTerminal);
-  afterEach(backToNormal);
+  beforeEach(fakeTerminal);
+  afterEach(restoreTerminal);
 
-  it.each([...usage, ...refusals])("prints etcdctl's error and a hint for '%s'", async (line, words, added) => {
+  it.each([...usage, ...serverErrors])("prints etcdctl's error and a hint for '%s'", async (line, errorText, hint) => {
     const { exitCode, stdout, stderr } = await asRoot(line.split(" "));
     expect(exitCode).not.toBe(0);
     expect(stdout).toBe("");
-    expect(stderr.indexOf(words)).toBeGreaterThanOrEqual(0);
-    expect(stderr.slice(stderr.indexOf(words))).toContain(placed(added));
+    expect(stderr.indexOf(errorText)).toBeGreaterThanOrEqual(0);
+    expect(stderr.slice(stderr.indexOf(errorText))).toContain(withPlaceholders(hint));
   });
 
-  it.each(strangersAndUsers)("explains the auth error of user '%s' for '%s'", async (user, line, words, added) => {
+  it.each(authErrors)("explains the auth error of user '%s' for '%s'", async (user, line, errorText, hint) => {
     const { stdout, stderr } = await asRoot(line.split(" "), { ETCDCTL_USER: user });
-    expect([stdout, stderr.includes(`Error: ${words}\n`)]).toEqual(["", true]);
-    expect(stderr).toContain(added);
+    expect([stdout, stderr.includes(`Error: ${errorText}\n`)]).toEqual(["", true]);
+    expect(stderr).toContain(hint);
   });
 
-  it.each(unanswered)("explains why %s does not respond, and names the flag to check", async (endpoint, added) => {
+  it.each(unresponsive)("explains why %s does not respond, and names the flag to check", async (endpoint, hint) => {
     const { exitCode, stdout, stderr } = await litectl([
       "get",
       "k",
       `--command-timeout=${waitedOutMs}ms`,
       "--endpoints",
-      placed(endpoint),
+      withPlaceholders(endpoint),
     ]);
     expect([exitCode, stdout]).toEqual([1, ""]);
     // A notice about the wait precedes the error.
-    expect(stderr.split(deadlineError)[1]).toContain(placed(added));
+    expect(stderr.split(deadlineError)[1]).toContain(withPlaceholders(hint));
     expect(stderr).toMatch(
       /\n {2}(?:Check the server addresses in --endpoints \(or ETCDCTL_ENDPOINTS\)|Add https:\/\/ to the endpoint)/,
     );
@@ -227,10 +227,10 @@ describe("on a terminal", () => {
     [["endpoint", "health"], "Error: unhealthy cluster\n"],
     [["endpoint", "status"], "Failed to get the status of endpoint 127.0.0.1:1 (context deadline exceeded)\n"],
     [["defrag"], "(context deadline exceeded)\n"],
-  ])("%j reports which of several endpoints is down", async (command, words) => {
+  ])("%j reports which of several endpoints is down", async (command, errorText) => {
     const argv = [...command, `--command-timeout=${waitedOutMs}ms`, "--endpoints", `${server.endpoint},{refused}`];
     const { stderr } = await asRoot(argv, { ETCDCTL_ENDPOINTS: "" });
-    expect(stderr).toContain(words);
+    expect(stderr).toContain(errorText);
     expect(stderr).toContain(
       "\n  127.0.0.1:1: connection refused (nothing is listening at that address)\n" +
         "  Check the server addresses in --endpoints",
@@ -258,7 +258,7 @@ describe("on a terminal", () => {
 });
 
 describe("hints for errors that need a failing cluster", () => {
-  const circumstances: Circumstances = { path: ["put"], args: ["k", "v"], flags: [], user: "", format: "simple" };
+  const circumstances: FailedCommand = { path: ["put"], args: ["k", "v"], flags: [], user: "", format: "simple" };
 
   it.each([
     [status.NoLeader.message, "To see which are down, run: litectl endpoint health --cluster"],
@@ -277,13 +277,13 @@ describe("hints for errors that need a failing cluster", () => {
     ["rpc error: code = Unimplemented desc = Received HTTP status code 404", "not an etcd server"],
     ["no leader endpoint given at [a b]", "Include the leader in --endpoints"],
     ["snapshot missing hash but --skip-hash-check=false", "Add --skip-hash-check"],
-  ])("%s", (text, added) => {
-    expect(advice(text, circumstances)).toContain(added);
+  ])("%s", (text, hint) => {
+    expect(advice(text, circumstances)).toContain(hint);
   });
 
   it("suggests removing the unstarted member if 'member add' is rejected", () => {
-    const added = advice(status.MemberNotEnoughStarted.message, { ...circumstances, path: ["member", "add"] });
-    expect(added).toContain("'litectl member remove ID'");
+    const hint = advice(status.MemberNotEnoughStarted.message, { ...circumstances, path: ["member", "add"] });
+    expect(hint).toContain("'litectl member remove ID'");
   });
 
   it("returns no hint for an unknown error", () => {
@@ -292,13 +292,13 @@ describe("hints for errors that need a failing cluster", () => {
 });
 
 describe("without a terminal", () => {
-  it.each([...usage, ...refusals].filter(([line]) => !line.includes("compaction")))(
+  it.each([...usage, ...serverErrors].filter(([line]) => !line.includes("compaction")))(
     "prints etcdctl's error and no hint for '%s'",
-    async (line, words, added) => {
+    async (line, errorText, hint) => {
       const { stdout, stderr } = await asRoot(line.split(" "));
       expect(stdout).toBe("");
-      expect(stderr).toContain(words);
-      expect(stderr).not.toContain(placed(added).trim());
+      expect(stderr).toContain(errorText);
+      expect(stderr).not.toContain(withPlaceholders(hint).trim());
     },
   );
 
@@ -326,8 +326,8 @@ describe("stdout", () => {
     async (_, path) => {
       const { exitCode, stdout, stderr } = await litectl([...path, "--no-such-flag"]);
       // These commands use exit code 1 as a result (differences, problems, no match), so errors exit with 2.
-      const answersByCode = ["diff", "doctor", "find"].includes(path[0] ?? "");
-      expect([exitCode, stdout]).toEqual([answersByCode ? 2 : 1, ""]);
+      const usesExitCodeAsResult = ["diff", "doctor", "find"].includes(path[0] ?? "");
+      expect([exitCode, stdout]).toEqual([usesExitCodeAsResult ? 2 : 1, ""]);
       expect(stderr).toMatch(/^Error: unknown flag: --no-such-flag\nUsage:\n/);
     },
   );
@@ -350,7 +350,7 @@ describe("stdout", () => {
     "move-leader 1",
     "snapshot save {directory}/new",
   ])("is empty if '%s' gets no response", async (line) => {
-    const argv = `${line} --endpoints={refused} --command-timeout=30ms`.split(" ").map(placed);
+    const argv = `${line} --endpoints={refused} --command-timeout=30ms`.split(" ").map(withPlaceholders);
     const { exitCode, stdout, stderr } = await litectl(argv);
     expect([exitCode === 0, stdout]).toEqual([false, ""]);
     expect(stderr).toContain("context deadline exceeded");

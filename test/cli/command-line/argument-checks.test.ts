@@ -10,25 +10,25 @@ import {
   singleMember,
   transfereeArgument,
 } from "../../../src/cli/command-line/argument-checks.js";
-import { parseCommandLine, valuesOf } from "../../../src/cli/command-line/parse.js";
-import { deleteFlags, deletion } from "../../../src/cli/commands/del.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse.js";
+import { deleteFlags, parseDeletion } from "../../../src/cli/commands/del.js";
 import { getFlags, getRequest } from "../../../src/cli/commands/get.js";
 import { putFlags, putRequest } from "../../../src/cli/commands/put.js";
 import { readable } from "../readable.js";
 
 function get(...words: string[]) {
   const { args, given } = parseCommandLine(words, getFlags);
-  return getRequest(args, valuesOf(getFlags, given));
+  return getRequest(args, flagValues(getFlags, given));
 }
 
 function put(words: readonly string[], stdin = "") {
   const { args, given } = parseCommandLine(words, putFlags);
-  return putRequest(args, valuesOf(putFlags, given), () => Promise.resolve(Buffer.from(stdin))).then(readable);
+  return putRequest(args, flagValues(putFlags, given), () => Promise.resolve(Buffer.from(stdin))).then(readable);
 }
 
 function del(...words: string[]) {
   const { args, given } = parseCommandLine(words, deleteFlags);
-  return deletion(args, valuesOf(deleteFlags, given));
+  return parseDeletion(args, flagValues(deleteFlags, given));
 }
 
 const failsWith = (message: string, exitCode: number) => expect.objectContaining({ message, exitCode });
@@ -88,7 +88,7 @@ describe("put", () => {
   });
 
   it("does not read stdin with --ignore-value", async () => {
-    const given = valuesOf(putFlags, new Map([["ignore-value", true]]));
+    const given = flagValues(putFlags, new Map([["ignore-value", true]]));
     const request = putRequest(["k"], given, () => Promise.reject(new Error(`stdin was read, ${given.lease}`)));
     await expect(request).resolves.toMatchObject({ ignoreValue: true });
   });

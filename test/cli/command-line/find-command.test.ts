@@ -39,7 +39,7 @@ describe("a command name", () => {
 });
 
 it("resolves an ambiguous prefix to the etcdctl command, and does not suggest litectl's own commands", () => {
-  const children: Record<string, CommandNode> = { txn: {}, tree: { givesWay: true }, top: { givesWay: true } };
+  const children: Record<string, CommandNode> = { txn: {}, tree: { isExtension: true }, top: { isExtension: true } };
   const found = (name: string) => resolveCommand<CommandNode>({ children }, [name]).path;
   expect(found("t")).toEqual(["txn"]);
   expect(found("tr")).toEqual(["tree"]);

@@ -3,9 +3,9 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { openConnection } from "../../../src/admin/connection/connection.js";
 import { globalFlags } from "../../../src/cli/command-line/flags.js";
-import { parseCommandLine, valuesOf } from "../../../src/cli/command-line/parse.js";
-import { openConnection } from "../../../src/explore/connection/connection.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { litectl as program } from "../../support/member.js";
 import { type Captured, litectl } from "../captured.js";
@@ -24,7 +24,7 @@ afterAll(async () => {
 });
 
 /** Writes a file and returns its path. */
-async function written(name: string, text = ""): Promise<string> {
+async function writeTempFile(name: string, text = ""): Promise<string> {
   const path = join(directory, name);
   await writeFile(path, text);
   return path;
@@ -35,7 +35,7 @@ const at = (argv: readonly string[], env = {}): Promise<Captured> =>
 
 const keepAliveOf = async (...argv: readonly string[]) => {
   const { given } = parseCommandLine(argv, globalFlags);
-  return (await openConnection(valuesOf(globalFlags, given), given)).options.keepAlive;
+  return (await openConnection(flagValues(globalFlags, given), given)).options.keepAlive;
 };
 
 /** Compares a/ on the test server with b/ at `destination`. */
@@ -115,10 +115,10 @@ describe("diff", () => {
     await using secured = await startTestServer({ tls: "mutual", auth: true });
     await at(["put", "a/1", "x"]);
     await secured.client().put("b/1", "x");
-    const trust = `--dest-cacert=${await written("ca", secured.tls?.ca)}`;
+    const trust = `--dest-cacert=${await writeTempFile("ca", secured.tls?.ca)}`;
     const identity = [
-      `--dest-cert=${await written("cert", secured.tls?.cert)}`,
-      `--dest-key=${await written("key", secured.tls?.key)}`,
+      `--dest-cert=${await writeTempFile("cert", secured.tls?.cert)}`,
+      `--dest-key=${await writeTempFile("key", secured.tls?.key)}`,
     ];
     const { username = "", password = "" } = secured.auth ?? {};
     const user = [`--dest-user=${username}`, `--dest-password=${password}`];

@@ -10,7 +10,7 @@ import {
   list,
   text,
 } from "../../../src/cli/command-line/flags.js";
-import { parseCommandLine, parseRecord, valuesOf } from "../../../src/cli/command-line/parse.js";
+import { flagValues, parseCommandLine, parseRecord } from "../../../src/cli/command-line/parse.js";
 
 const table = {
   endpoints: list("", ["default"]),
@@ -129,7 +129,7 @@ describe("an invalid command line", () => {
 describe("flag values", () => {
   it("come from the command line or the default", () => {
     const { given } = parseCommandLine(["--limit=7"], table);
-    expect(valuesOf(table, given)).toEqual({
+    expect(flagValues(table, given)).toEqual({
       endpoints: ["default"],
       hex: true,
       interactive: false,
@@ -140,7 +140,7 @@ describe("flag values", () => {
   });
 
   it("default to etcdctl's values for the global flags", () => {
-    const values = valuesOf(globalFlags, new Map());
+    const values = flagValues(globalFlags, new Map());
     expect(Object.keys(values)).toHaveLength(21);
     expect(values).toMatchObject({
       endpoints: ["127.0.0.1:2379"],

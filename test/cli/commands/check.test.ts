@@ -1,25 +1,25 @@
 /** Tests `check perf` and `check datascale` against servers: output, cleanup and interrupts. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { globalFlags } from "../../../src/cli/command-line/flags.js";
-import { valuesOf } from "../../../src/cli/command-line/parse.js";
-import { printerOf, ResultPrinter } from "../../../src/cli/output/formats.js";
+import { flagValues } from "../../../src/cli/command-line/parse.js";
+import { loadPrinter, ResultPrinter } from "../../../src/cli/output/formats.js";
 import { Session as CliSession } from "../../../src/cli/session/session.js";
-import type { CheckValues } from "../../../src/cli/tasks/check-sizes.js";
+import type { CheckValues } from "../../../src/cli/tasks/check-workloads.js";
 import { checkDatascale, checkPerf } from "../../../src/cli/tasks/performance-check.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { Session } from "../../interop/session.js";
-import { Authority } from "../../support/certificates.js";
+import { TestCa } from "../../support/certificates.js";
 import { Member, litectl as program } from "../../support/member.js";
-import { listening, litectl } from "../captured.js";
+import { captureOutput, litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
 
 async function session(endpoint: string, flags: Readonly<Record<string, string>> = {}): Promise<CliSession> {
   const given = new Map<string, string | string[]>([["endpoints", [endpoint]], ...Object.entries(flags)]);
-  const printer = new ResultPrinter("simple", await printerOf("simple"), { hex: false });
-  return CliSession.open({ values: valuesOf(globalFlags, given), given, printer });
+  const printer = new ResultPrinter("simple", await loadPrinter("simple"), { hex: false });
+  return CliSession.open({ values: flagValues(globalFlags, given), given, printer });
 }
 
-function flagsOf(change: Partial<CheckValues> = {}): CheckValues {
+function checkFlags(change: Partial<CheckValues> = {}): CheckValues {
   return { load: "s", prefix: "/check/", "auto-compact": false, "auto-defrag": false, ...change };
 }
 
@@ -41,9 +41,9 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
   it("perf writes at its rate, deletes the keys, compacts, defragments and reports", async () => {
     await using cli = await session(member.endpoint);
     const load = { writesPerSecond: 100, clients: 5, durationMs: 1_000 };
-    const flags = flagsOf({ "auto-compact": true, "auto-defrag": true });
+    const flags = checkFlags({ "auto-compact": true, "auto-defrag": true });
     const before = (await client.list("/check/")).header.revision;
-    const { result: isPassed, stdout, stderr } = await listening(() => checkPerf(cli, load, flags));
+    const { result: isPassed, stdout, stderr } = await captureOutput(() => checkPerf(cli, load, flags));
     const revision = Number(before) + 101;
     expect(stderr).toBe("");
     const lines = stdout.split("\n");
@@ -65,8 +65,8 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
 
   it("datascale reports the memory that the keys used, and deletes them", async () => {
     await using cli = await session(member.endpoint);
-    const { result, stdout, stderr } = await listening(() =>
-      checkDatascale(cli, { pairs: 300, clients: 10 }, flagsOf()),
+    const { result, stdout, stderr } = await captureOutput(() =>
+      checkDatascale(cli, { pairs: 300, clients: 10 }, checkFlags()),
     );
     expect([result, stderr]).toEqual([true, ""]);
     const [start, verdict, end] = stdout.split("\n");
@@ -79,20 +79,20 @@ describe.each(serverTargets)("on $name", ({ program: server }) => {
   });
 
   it("datascale uses the TLS flags to fetch the memory metric", async () => {
-    const authority = await Authority.create("house CA");
+    const ca = await TestCa.create("house CA");
     try {
-      const [served, alice] = [await authority.issue(), await authority.issue({ commonName: "alice" })];
-      const trusted = [`--trusted-ca-file=${authority.caFile}`, "--client-cert-auth"];
+      const [served, alice] = [await ca.issue(), await ca.issue({ commonName: "alice" })];
+      const trusted = [`--trusted-ca-file=${ca.caFile}`, "--client-cert-auth"];
       const flags = [`--cert-file=${served.certFile}`, `--key-file=${served.keyFile}`, ...trusted];
       await using secure = await Member.create(server, flags, "https");
       await secure.start();
-      const files = { cacert: authority.caFile, cert: alice.certFile, key: alice.keyFile };
+      const files = { cacert: ca.caFile, cert: alice.certFile, key: alice.keyFile };
       await using cli = await session(secure.endpoint, files);
       const load = { pairs: 50, clients: 5 };
-      const { result, stdout } = await listening(() => checkDatascale(cli, load, flagsOf()));
+      const { result, stdout } = await captureOutput(() => checkDatascale(cli, load, checkFlags()));
       expect([result, stdout]).toEqual([true, expect.stringContaining("PASS: Approximate system memory used")]);
     } finally {
-      authority.remove();
+      ca.remove();
     }
   });
 

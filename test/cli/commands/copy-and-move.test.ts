@@ -1,6 +1,6 @@
 /** Tests that `copy` and `move` transfer keys intact and overwrite nothing unless requested. */
 import { expect, it } from "vitest";
-import { done, onServers } from "./on-servers.js";
+import { onServers, succeeded } from "./on-servers.js";
 
 onServers((server) => {
   const { run, pairs } = server;
@@ -8,9 +8,9 @@ onServers((server) => {
     await using lease = await server.client.leases.grant(60);
     await server.client.put("a/1", "one", { lease });
     await server.client.put("a/2", "two");
-    await expect(run("copy", "a/1", "b")).resolves.toEqual(done("Copied 1 key\n"));
-    await expect(run("copy", "--prefix", "a/", "c/", "--no-leases")).resolves.toEqual(done("Copied 2 keys\n"));
-    await expect(run("move", "--prefix", "a/", "d/")).resolves.toEqual(done("Moved 2 keys\n"));
+    await expect(run("copy", "a/1", "b")).resolves.toEqual(succeeded("Copied 1 key\n"));
+    await expect(run("copy", "--prefix", "a/", "c/", "--no-leases")).resolves.toEqual(succeeded("Copied 2 keys\n"));
+    await expect(run("move", "--prefix", "a/", "d/")).resolves.toEqual(succeeded("Moved 2 keys\n"));
     expect(await pairs()).toEqual(["b=one", "c/1=one", "c/2=two", "d/1=one", "d/2=two"]);
     const leases = (await server.client.list({ all: true })).kvs.map((pair) => pair.lease);
     expect(leases).toEqual([lease.id, undefined, undefined, lease.id, undefined]);
@@ -31,8 +31,8 @@ onServers((server) => {
       };
       await expect(run(command, "--prefix", "a/", "b/")).resolves.toEqual(refused);
       await expect(run(command, "a/2", "b/2")).resolves.toEqual(refused);
-      const rehearsed = await run(command, "--prefix", "a/", "b/", "--overwrite", "--dry-run");
-      expect(rehearsed).toEqual(done(`Would ${command} 2 keys (replaced: 1; unchanged: 1)\n`));
+      const dryRun = await run(command, "--prefix", "a/", "b/", "--overwrite", "--dry-run");
+      expect(dryRun).toEqual(succeeded(`Would ${command} 2 keys (replaced: 1; unchanged: 1)\n`));
       expect(await pairs()).toEqual(before);
       await expect(run(command, "--prefix", "a/", "b/", "--overwrite")).resolves.toMatchObject({ exitCode: 0 });
       const after = ["b/1=one", "b/2=two"];
@@ -47,10 +47,10 @@ onServers((server) => {
     await server.client.delete("from/1001");
     await server.client.put("to/1001", "1001");
     await expect(run("copy", "--prefix", "from/", "to/", "-w", "json")).resolves.toEqual(
-      done('{"copied":149,"replaced":0,"unchanged":1}\n'),
+      succeeded('{"copied":149,"replaced":0,"unchanged":1}\n'),
     );
     await expect(run("move", "--prefix", "from/", "to/", "-w", "json")).resolves.toEqual(
-      done('{"moved":149,"replaced":0,"unchanged":149}\n'),
+      succeeded('{"moved":149,"replaced":0,"unchanged":149}\n'),
     );
     expect(await pairs()).toEqual(names.map((name) => `to/${name}=${name}`));
   });
@@ -59,8 +59,8 @@ onServers((server) => {
     const whole = "x".repeat(1.5 * 1024 * 1024 - 30);
     await server.client.put("a/1", whole);
     await server.client.put("a/2", "small");
-    await expect(run("move", "--prefix", "a/", "b/")).resolves.toEqual(done("Moved 2 keys\n"));
-    await expect(run("copy", "b/1", "c/1")).resolves.toEqual(done("Copied 1 key\n"));
+    await expect(run("move", "--prefix", "a/", "b/")).resolves.toEqual(succeeded("Moved 2 keys\n"));
+    await expect(run("copy", "b/1", "c/1")).resolves.toEqual(succeeded("Copied 1 key\n"));
     await server.client.put("c/1", "theirs");
     const refused = { exitCode: 1, stderr: expect.stringContaining('"c/1" already exists') as string };
     await expect(run("move", "b/1", "c/1")).resolves.toMatchObject(refused);
@@ -69,9 +69,9 @@ onServers((server) => {
 
   it("keeps the trailing slash of a prefix, and warns about a doubled slash", async () => {
     await server.client.put("dev/host", "pg");
-    await expect(run("copy", "--prefix", "dev/", "old-")).resolves.toEqual(done("Copied 1 key\n"));
-    await expect(run("copy", "--prefix", "dev/", "tést")).resolves.toEqual(done("Copied 1 key\n"));
-    await expect(run("move", "--prefix", "dev/", "qa")).resolves.toEqual(done("Moved 1 key\n"));
+    await expect(run("copy", "--prefix", "dev/", "old-")).resolves.toEqual(succeeded("Copied 1 key\n"));
+    await expect(run("copy", "--prefix", "dev/", "tést")).resolves.toEqual(succeeded("Copied 1 key\n"));
+    await expect(run("move", "--prefix", "dev/", "qa")).resolves.toEqual(succeeded("Moved 1 key\n"));
     expect(await pairs()).toEqual(["old-host=pg", "qa/host=pg", "tést/host=pg"]);
     const { stderr } = await run("copy", "--prefix", "qa", "prod/", "--dry-run");
     expect(stderr).toBe('Warning: only one prefix ends in "/", so a key "qa/x" becomes "prod//x"\n');

@@ -2,9 +2,9 @@
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createMute, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { readPage } from "../../../src/admin/members/http-pages.js";
 import { createClient } from "../../../src/client/index.js";
-import { readPage } from "../../../src/explore/members/web-pages.js";
-import { Authority } from "../../support/certificates.js";
+import { TestCa } from "../../support/certificates.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { freePort } from "../../support/free-ports.js";
 import { Member } from "../../support/member.js";
@@ -64,8 +64,8 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     await using client = createClient({ endpoints: cluster.endpoints });
     const memberID = (await client.raw.cluster.memberList({})).members.find(({ name }) => name === "m2")?.ID ?? 0n;
     await client.raw.maintenance.alarm({ action: 1, memberID, alarm: 1 });
-    const ill = await doctor(cluster.endpoints);
-    expect(ill).toMatchObject({ exitCode: 1, names: [["alarm", "m2"]], well: false, members: 3 });
+    const unhealthy = await doctor(cluster.endpoints);
+    expect(unhealthy).toMatchObject({ exitCode: 1, names: [["alarm", "m2"]], well: false, members: 3 });
     await client.raw.maintenance.alarm({ action: 2, memberID, alarm: 1 });
     await expect(doctor(cluster.endpoints)).resolves.toMatchObject({ exitCode: 0, findings: [], well: true });
   });
@@ -126,16 +126,16 @@ describe.each(serverTargets)("on $name", ({ program }) => {
   });
 
   it("checks the server certificates and the client certificate", async () => {
-    const authority = await Authority.create("house CA");
+    const ca = await TestCa.create("house CA");
     try {
       const [server, client] = await Promise.all([
-        authority.issue({ commonName: "server", validHours: { from: -900, until: 100 } }),
-        authority.issue({ commonName: "ada", validHours: { from: -900, until: 50 } }),
+        ca.issue({ commonName: "server", validHours: { from: -900, until: 100 } }),
+        ca.issue({ commonName: "ada", validHours: { from: -900, until: 50 } }),
       ]);
       const files = [`--cert-file=${server.certFile}`, `--key-file=${server.keyFile}`];
       await using member = await Member.create(program, [...files, "--unsafe-no-fsync"], "https");
       await member.start();
-      const own = [`--cacert=${authority.caFile}`, `--cert=${client.certFile}`, `--key=${client.keyFile}`];
+      const own = [`--cacert=${ca.caFile}`, `--cert=${client.certFile}`, `--key=${client.keyFile}`];
       const { exitCode, findings } = await doctor([`https://${member.endpoint}`], ...own);
       expect(exitCode).toBe(1);
       expect(findings.map(({ what }) => what.replace(/ on \d{4}-.*/, ""))).toEqual([
@@ -143,23 +143,23 @@ describe.each(serverTargets)("on $name", ({ program }) => {
         `The certificate "server" at https://${member.endpoint} expires`,
       ]);
     } finally {
-      authority.remove();
+      ca.remove();
     }
   });
 });
 
 describe("readPage", () => {
   it("does not follow redirects", async () => {
-    const asked: (string | undefined)[] = [];
+    const requested: (string | undefined)[] = [];
     const server = createServer(({ url }, response) => {
-      asked.push(url);
+      requested.push(url);
       response.writeHead(302, { location: "/elsewhere" }).end();
     });
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     try {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
       await expect(readPage({ url, tls: {} }, "/metrics", 5_000)).rejects.toThrow("unexpected HTTP status 302");
-      expect(asked).toEqual(["/metrics"]);
+      expect(requested).toEqual(["/metrics"]);
     } finally {
       await new Promise((resolve) => server.close(resolve));
     }

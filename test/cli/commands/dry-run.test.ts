@@ -2,12 +2,12 @@
 import { expect, it, vi } from "vitest";
 import { standardInput } from "../../../src/cli/terminal/streams.js";
 import type { Captured } from "../captured.js";
-import { done, onServers } from "./on-servers.js";
+import { onServers, succeeded } from "./on-servers.js";
 
 onServers((server) => {
   const { run, pairs, revisionOf } = server;
-  const rehearseTxn = (input: string, ...flags: string[]): Promise<Captured> =>
-    typing(input, () => run("txn", "--dry-run", ...flags));
+  const dryRunTxn = (input: string, ...flags: string[]): Promise<Captured> =>
+    withStdin(input, () => run("txn", "--dry-run", ...flags));
 
   it("put and del report what would happen, and change nothing", async () => {
     await server.client.put("a/1", "one");
@@ -15,14 +15,14 @@ onServers((server) => {
     const before = await pairs();
     const revision = await revisionOf("a/1");
     await expect(run("put", "a/1", "x", "--dry-run")).resolves.toEqual(
-      done(`Would replace a/1, which is at revision ${revision}\n`),
+      succeeded(`Would replace a/1, which is at revision ${revision}\n`),
     );
-    await expect(run("put", "a/3", "x", "--dry-run")).resolves.toEqual(done("Would create a/3\n"));
+    await expect(run("put", "a/3", "x", "--dry-run")).resolves.toEqual(succeeded("Would create a/3\n"));
     await expect(run("del", "--prefix", "a/", "--dry-run")).resolves.toEqual(
-      done(`Would delete 2 keys from ${server.endpoint}\n  a/1\n  a/2\n`),
+      succeeded(`Would delete 2 keys from ${server.endpoint}\n  a/1\n  a/2\n`),
     );
     await expect(run("del", "", "--prefix", "--dry-run", "-w", "json")).resolves.toEqual(
-      done(
+      succeeded(
         `{"endpoints":["${server.endpoint}"],"deleted":2,"first_keys":[{"key":"a/1"},{"key":"a/2"}],"dry_run":true}\n`,
       ),
     );
@@ -34,11 +34,11 @@ onServers((server) => {
     for (const key of ["b", "a"]) await server.client.put(key, "v", { lease });
     const id = lease.id.toString(16).padStart(16, "0");
     await expect(run("lease", "revoke", id, "--dry-run")).resolves.toEqual(
-      done(`Would revoke lease ${id}\nWould delete 2 keys from ${server.endpoint}\n  a\n  b\n`),
+      succeeded(`Would revoke lease ${id}\nWould delete 2 keys from ${server.endpoint}\n  a\n  b\n`),
     );
     const facts = `"lease":${lease.id},"deleted":2,"first_keys":[{"key":"a"},{"key":"b"}],"dry_run":true`;
     await expect(run("lease", "revoke", id, "--dry-run", "-w", "json")).resolves.toEqual(
-      done(`{"endpoints":["${server.endpoint}"],${facts}}\n`),
+      succeeded(`{"endpoints":["${server.endpoint}"],${facts}}\n`),
     );
     expect([await pairs(), (await server.client.leases.list()).length]).toEqual([["a=v", "b=v"], 1]);
     expect(await run("lease", "revoke", "1", "--dry-run")).toEqual(await run("lease", "revoke", "1"));
@@ -48,15 +48,17 @@ onServers((server) => {
     await server.client.put("a/1", "one");
     await server.client.put("a/2", "two");
     const [before, revision] = [await pairs(), await revisionOf("a/2")];
-    await expect(rehearseTxn(choice("one"))).resolves.toEqual(
-      done(`SUCCESS: all compares are true\nWould replace a/2, which is at revision ${revision}\nWould create b\n`),
+    await expect(dryRunTxn(branchingTxn("one"))).resolves.toEqual(
+      succeeded(
+        `SUCCESS: all compares are true\nWould replace a/2, which is at revision ${revision}\nWould create b\n`,
+      ),
     );
-    await expect(rehearseTxn(choice("two"))).resolves.toEqual(
-      done(`FAILURE: at least one compare is false\nWould delete 2 keys from ${server.endpoint}\n  a/1\n  a/2\n`),
+    await expect(dryRunTxn(branchingTxn("two"))).resolves.toEqual(
+      succeeded(`FAILURE: at least one compare is false\nWould delete 2 keys from ${server.endpoint}\n  a/1\n  a/2\n`),
     );
     const changes = '[{"deleted":2,"first_keys":[{"key":"a/1"},{"key":"a/2"}]}]';
-    await expect(rehearseTxn(choice("two"), "-w", "json")).resolves.toEqual(
-      done(`{"endpoints":["${server.endpoint}"],"succeeded":false,"changes":${changes},"dry_run":true}\n`),
+    await expect(dryRunTxn(branchingTxn("two"), "-w", "json")).resolves.toEqual(
+      succeeded(`{"endpoints":["${server.endpoint}"],"succeeded":false,"changes":${changes},"dry_run":true}\n`),
     );
     expect(await pairs()).toEqual(before);
   });
@@ -71,19 +73,19 @@ onServers((server) => {
   ])("a txn that puts %s fails with the same error as without --dry-run", async (_, requests) => {
     await server.client.put("k", "v");
     const input = `\n${requests}\n\n\n`;
-    const failed = await typing(input, () => run("txn"));
+    const failed = await withStdin(input, () => run("txn"));
     expect(failed).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("etcdserver: ") as string });
-    expect(await rehearseTxn(input)).toEqual(failed);
+    expect(await dryRunTxn(input)).toEqual(failed);
   });
 });
 
 /** Returns the input of a transaction that branches on whether a/1 has `value`. */
-function choice(value: string): string {
+function branchingTxn(value: string): string {
   return `value("a/1") = "${value}"\n\nput a/2 x\nget a/1\nput b x\n\ndel a/ a0\n\n`;
 }
 
 /** Runs `work` with the lines of `input` as stdin. */
-async function typing<T>(input: string, work: () => Promise<T>): Promise<T> {
+async function withStdin<T>(input: string, work: () => Promise<T>): Promise<T> {
   const lines = input.split("\n");
   const spy = vi.spyOn(standardInput, "textLine").mockImplementation(() => Promise.resolve(lines.shift()));
   try {

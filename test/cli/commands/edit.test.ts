@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { beforeEach, expect, it } from "vitest";
 import { type Captured, litectl } from "../captured.js";
-import { done, onServers } from "./on-servers.js";
+import { onServers, succeeded } from "./on-servers.js";
 
 onServers((server) => {
   const { pairs, revisionOf } = server;
@@ -42,9 +42,9 @@ onServers((server) => {
     await using lease = await server.client.leases.grant(60);
     await server.client.put("colour", "red\nround", { lease });
     const seen = join(folder, "modes");
-    const look = `stat -c %a "$1" "$(dirname "$1")" > '${seen}'; sed -i s/red/green/ "$1"; true`;
-    await expect(edit(`f() { ${look}; }; f`, "colour")).resolves.toEqual(
-      done("@@ -1,2 +1,2 @@\n-red\n+green\n round\nOK\n"),
+    const script = `stat -c %a "$1" "$(dirname "$1")" > '${seen}'; sed -i s/red/green/ "$1"; true`;
+    await expect(edit(`f() { ${script}; }; f`, "colour")).resolves.toEqual(
+      succeeded("@@ -1,2 +1,2 @@\n-red\n+green\n round\nOK\n"),
     );
     expect(await server.client.get("colour")).toMatchObject({ value: "green\nround", lease: lease.id });
     expect([readFileSync(seen, "utf8"), readdirSync(folder)]).toEqual(["600\n700\n", ["modes"]]);
@@ -53,13 +53,13 @@ onServers((server) => {
   it("writes nothing if the value is unchanged or with --dry-run", async () => {
     await server.client.put("colour", "red");
     const revision = await revisionOf("colour");
-    await expect(edit("true", "colour")).resolves.toEqual(done("No change\n"));
-    await expect(edit("true", "nosuch")).resolves.toEqual(done("No change\n"));
-    const rehearsed = await edit("sed -i s/red/blue/", "colour", "--dry-run", "-w", "json");
+    await expect(edit("true", "colour")).resolves.toEqual(succeeded("No change\n"));
+    await expect(edit("true", "nosuch")).resolves.toEqual(succeeded("No change\n"));
+    const dryRun = await edit("sed -i s/red/blue/", "colour", "--dry-run", "-w", "json");
     const stdout = `{"key":"colour","outcome":"written","revision":${revision},"dry_run":true}\n`;
-    expect(rehearsed).toMatchObject({ exitCode: 0, stdout });
+    expect(dryRun).toMatchObject({ exitCode: 0, stdout });
     expect([await revisionOf("colour"), await pairs()]).toEqual([revision, ["colour=red"]]);
-    const [, path = ""] = /^Your text is saved in (\S+)\. /.exec(rehearsed.stderr) ?? [];
+    const [, path = ""] = /^Your text is saved in (\S+)\. /.exec(dryRun.stderr) ?? [];
     expect([readFileSync(path, "utf8"), readdirSync(folder)]).toEqual(["blue", [basename(dirname(path))]]);
   });
 

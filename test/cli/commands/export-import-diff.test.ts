@@ -6,10 +6,10 @@ import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { bytes, createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
-import { feed } from "../../support/feed.js";
 import { litectl as program } from "../../support/member.js";
 import { type RealEtcd, startRealEtcd } from "../../support/real-etcd.js";
 import { onlyServer } from "../../support/settings.js";
+import { writeStdin } from "../../support/write-stdin.js";
 import { type Captured, litectl } from "../captured.js";
 
 let directory: string;
@@ -32,7 +32,7 @@ function piped(argv: readonly string[], input: string | Buffer): Promise<Capture
     const child = execFile(program.command, [...program.args, ...argv], (error, stdout, stderr) => {
       resolve({ exitCode: typeof error?.code === "number" ? error.code : 0, stdout, stderr });
     });
-    feed(child, input);
+    writeStdin(child, input);
   });
 }
 

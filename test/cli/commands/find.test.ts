@@ -1,23 +1,23 @@
 /** Tests `find` with output to a pipe: matching by key pattern and by value. */
 import { expect, it } from "vitest";
 import { onServers } from "./on-servers.js";
-import { openShop } from "./shop.js";
+import { putSampleKeys } from "./sample-keys.js";
 
 onServers((server) => {
-  const { run, said, data } = server;
+  const { run, output, jsonLines } = server;
   it("prints the matching keys, up to --limit", async () => {
-    expect(await said("find", "app/*")).toBe("app/db\napp/name\napp/old\n");
-    expect(await said("find", "n*", "app/")).toBe("app/name\n");
-    expect(await said("find", "app/db")).toBe("app/db\n");
-    expect((await said("find", "**/1[0-4]?9")).split("\n").length).toBe(51);
-    expect(await said("find", "**", "--limit", "2")).toBe("app/db\napp/name\n");
+    expect(await output("find", "app/*")).toBe("app/db\napp/name\napp/old\n");
+    expect(await output("find", "n*", "app/")).toBe("app/name\n");
+    expect(await output("find", "app/db")).toBe("app/db\n");
+    expect((await output("find", "**/1[0-4]?9")).split("\n").length).toBe(51);
+    expect(await output("find", "**", "--limit", "2")).toBe("app/db\napp/name\n");
   });
 
   it("shows the matching line of each value with --value", async () => {
-    expect(await said("find", "**", "--value", "db\\d")).toBe(
+    expect(await output("find", "**", "--value", "db\\d")).toBe(
       'app/db: {"host": "db1.local", "port": 5432}\napp/name: host: db2.local\n',
     );
-    expect(await data("find", "app/*", "--value", "^host: \\w+")).toEqual([
+    expect(await jsonLines("find", "app/*", "--value", "^host: \\w+")).toEqual([
       { key: "app/name", revision: 18, match: "host: db2", line: "host: db2.local", line_number: 2 },
     ]);
   });
@@ -31,4 +31,4 @@ onServers((server) => {
     expect((await run("find", "app/*", "--nosuch")).exitCode).toBe(2);
     expect(await run("find", "--help")).toMatchObject({ exitCode: 0 });
   });
-}, openShop);
+}, putSampleKeys);

@@ -6,7 +6,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { RangeRequest, type RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { type Format, printerOf, ResultPrinter } from "../../../src/cli/output/formats.js";
+import { type Format, loadPrinter, ResultPrinter } from "../../../src/cli/output/formats.js";
 import type { RangePart } from "../../../src/cli/output/results.js";
 import { firstPageKeys } from "../../../src/cli/tasks/range-parts.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
@@ -42,7 +42,7 @@ const targets = underTest([
 ]);
 
 async function printed(format: Format, parts: readonly (RangePart & { valueOnly?: boolean })[]): Promise<string> {
-  const printer = new ResultPrinter(format, await printerOf(format), { hex: false });
+  const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });
   const texts = parts.map((part) => Buffer.from(printer.print({ kind: "range", ...part })));
   return Buffer.concat(texts).toString();
 }
@@ -178,8 +178,8 @@ describe.each(targets)("on $name", ({ start, streams }) => {
       return true;
     });
     try {
-      const { exitCodeOf } = await import("../../../src/cli/program.js");
-      return { exitCode: await exitCodeOf(["get", ...args, `--endpoints=${server.endpoint}`]), ...texts };
+      const { runCommandLine } = await import("../../../src/cli/program.js");
+      return { exitCode: await runCommandLine(["get", ...args, `--endpoints=${server.endpoint}`]), ...texts };
     } finally {
       out.mockRestore();
       err.mockRestore();

@@ -1,10 +1,10 @@
 /** Tests `history` with output to a pipe: uncompacted revisions and diffs. */
 import { expect, it } from "vitest";
 import { onServers } from "./on-servers.js";
-import { openShop } from "./shop.js";
+import { putSampleKeys } from "./sample-keys.js";
 
 onServers((server) => {
-  const { run, said, data } = server;
+  const { run, output, jsonLines } = server;
   it("prints every uncompacted revision and exits, also for a deleted key", async () => {
     const revisions: bigint[] = [];
     for (const value of ['{"a":1,"b":2}', '{"a":1,"b":3}']) {
@@ -13,27 +13,27 @@ onServers((server) => {
     const [first = 0n, second = 0n] = revisions;
     const created = `revision ${first}: created\n`;
     const both = `${created}{"a":1,"b":2}\nrevision ${second}: changed\n{"a":1,"b":3}\n`;
-    expect(await said("history", "story")).toBe(both);
-    expect(await said("history", "story", "--diff")).toBe(
+    expect(await output("history", "story")).toBe(both);
+    expect(await output("history", "story", "--diff")).toBe(
       `${created}{\n  "a": 1,\n  "b": 2\n}\nrevision ${second}: changed\n {\n   "a": 1,\n-  "b": 2\n+  "b": 3\n }\n`,
     );
     await server.client.delete("story");
-    expect(await said("history", "story")).toBe(`${both}revision ${second + 1n}: deleted\n`);
+    expect(await output("history", "story")).toBe(`${both}revision ${second + 1n}: deleted\n`);
     await server.client.raw.kv.compact({ revision: second });
-    const told = await data("history", "story");
-    expect(told).toMatchObject([
+    const changes = await jsonLines("history", "story");
+    expect(changes).toMatchObject([
       { revision: Number(second), change: "compacted" },
       { revision: Number(second), change: "changed", version: 2, value: '{"a":1,"b":3}' },
       { revision: Number(second) + 1, change: "deleted" },
     ]);
-    const keepsTimes = await server.client.revisionAt(new Date()).then(
+    const hasTimestamps = await server.client.revisionAt(new Date()).then(
       () => true,
       () => false,
     );
-    const time = keepsTimes ? (expect.stringMatching(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/) as string) : undefined;
-    expect((told as { time?: string }[]).map((change) => change.time)).toEqual([undefined, time, time]);
+    const time = hasTimestamps ? (expect.stringMatching(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/) as string) : undefined;
+    expect((changes as { time?: string }[]).map((change) => change.time)).toEqual([undefined, time, time]);
     await server.client.raw.kv.compact({ revision: second + 1n });
-    expect(await said("history", "story")).toBe(`compacted at revision ${second + 1n}: earlier changes are gone\n`);
+    expect(await output("history", "story")).toBe(`compacted at revision ${second + 1n}: earlier changes are gone\n`);
   });
 
   it("requires one key, and accepts --diff and --decode only with the simple format", async () => {
@@ -44,4 +44,4 @@ onServers((server) => {
       expect(await run("history", "app/db", flag, "-w", "json")).toEqual({ exitCode: 4, stdout: "", stderr });
     }
   });
-}, openShop);
+}, putSampleKeys);

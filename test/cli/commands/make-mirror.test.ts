@@ -8,7 +8,7 @@ import { startGrpcStub } from "../../support/grpc-stub.js";
 import { Member, litectl as program } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
-import { callsOf } from "../transfer/cluster-calls.js";
+import { toClusterCalls } from "../transfer/cluster-calls.js";
 
 const callMsMax = 60_000;
 
@@ -148,20 +148,20 @@ describe.each(serverTargets)("between two $name servers", ({ program: server }) 
     }
     const before = (await copy.list({ all: true })).header.revision;
     const there = members[1].endpoint;
-    const rehearse = async (...flags: string[]): Promise<string> => {
-      const places = ["make-mirror", there, "--endpoints", members[0].endpoint, "--dry-run"];
-      const { exitCode, stdout, stderr } = await litectl([...places, ...flags]);
+    const dryRun = async (...flags: string[]): Promise<string> => {
+      const command = ["make-mirror", there, "--endpoints", members[0].endpoint, "--dry-run"];
+      const { exitCode, stdout, stderr } = await litectl([...command, ...flags]);
       expect([exitCode, stderr]).toEqual([0, ""]);
       return stdout;
     };
     const move = ["--prefix=try/", "--dest-prefix=tried/"];
-    expect(await rehearse(...move)).toBe(
+    expect(await dryRun(...move)).toBe(
       `Would write 3 keys to ${there} (replaced: 1; unchanged: 1)\nWould delete 0 keys from ${there}\n`,
     );
     const counts = '"written":2,"replaced":1,"unchanged":0,"deleted":1,"dry_run":true';
-    const since = await rehearse(...move, `--rev=${header.revision + 1n}`, "-w", "json");
+    const since = await dryRun(...move, `--rev=${header.revision + 1n}`, "-w", "json");
     expect(since).toBe(`{"endpoints":["${there}"],${counts}}\n`);
-    expect(await rehearse(...move, "--rev=99999")).toContain("Would write 0 keys");
+    expect(await dryRun(...move, "--rev=99999")).toContain("Would write 0 keys");
     expect((await copy.list({ all: true })).header.revision).toBe(before);
   });
 
@@ -243,14 +243,14 @@ describe("an unresponsive destination", () => {
     await using server = await startTestServer();
     await using source = createClient({ endpoints: server.endpoint });
     const { header } = await source.put("lost/1", "x");
-    await using stub = await startGrpcStub({ answer: null });
+    await using stub = await startGrpcStub({ response: null });
     const calls = (method: string): number => stub.headers.filter((one) => one[":path"]?.endsWith(`/${method}`)).length;
     const prefix = Buffer.from("lost/");
     for (const since of [undefined, header.revision]) {
       const before = calls("Txn");
       const writer = createClient({ endpoints: stub.endpoint });
       const mirror = new Mirror(
-        { source: callsOf(source), destination: callsOf(writer) },
+        { source: toClusterCalls(source), destination: toClusterCalls(writer) },
         { prefix, destPrefix: prefix, since, opsMax: 128 },
       );
       const failed = expect(mirror.run()).rejects.toMatchObject({ code: "ClientClosed" });

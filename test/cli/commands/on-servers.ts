@@ -10,9 +10,9 @@ export interface OnServer {
   readonly client: EtcdClient;
   readonly run: (...argv: string[]) => Promise<Captured>;
   /** Runs a command, asserts that it succeeds with an empty stderr, and returns its stdout. */
-  readonly said: (...argv: string[]) => Promise<string>;
-  /** Like `said`, but adds `-w json` and parses each line. */
-  readonly data: (...argv: string[]) => Promise<unknown[]>;
+  readonly output: (...argv: string[]) => Promise<string>;
+  /** Like `output`, but adds `-w json` and parses each line. */
+  readonly jsonLines: (...argv: string[]) => Promise<unknown[]>;
   readonly pairs: () => Promise<string[]>;
   readonly revisionOf: (key: string) => Promise<bigint | undefined>;
 }
@@ -40,7 +40,7 @@ export function onServers(tests: (server: OnServer) => void, fill?: (client: Etc
     }
 
     const run = (...argv: string[]): Promise<Captured> => litectl([...argv, "--endpoints", member.endpoint]);
-    const said = async (...argv: string[]): Promise<string> => {
+    const output = async (...argv: string[]): Promise<string> => {
       const { exitCode, stdout, stderr } = await run(...argv);
       expect([exitCode, stderr]).toEqual([0, ""]);
       return stdout;
@@ -53,9 +53,9 @@ export function onServers(tests: (server: OnServer) => void, fill?: (client: Etc
         return client;
       },
       run,
-      said,
-      data: async (...argv) => {
-        const lines = (await said(...argv, "-w", "json")).trimEnd().split("\n");
+      output,
+      jsonLines: async (...argv) => {
+        const lines = (await output(...argv, "-w", "json")).trimEnd().split("\n");
         return lines.map((line) => JSON.parse(line) as unknown);
       },
       pairs: async () => (await client.list({ all: true })).kvs.map(({ key, value }) => `${key}=${value}`),
@@ -65,6 +65,6 @@ export function onServers(tests: (server: OnServer) => void, fill?: (client: Etc
 }
 
 /** Returns the expected result of a successful command that prints only `stdout`. */
-export function done(stdout: string): Captured {
+export function succeeded(stdout: string): Captured {
   return { exitCode: 0, stdout, stderr: "" };
 }

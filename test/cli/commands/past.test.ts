@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, expect, it, onTestFinished } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
-import { momentsOf } from "../../../src/cli/output/change-lines.js";
-import { timeBetweenWrites } from "../../support/instants.js";
+import { fetchEventTimestamps } from "../../../src/cli/output/change-lines.js";
+import { timeBetweenWrites } from "../../support/time-between-writes.js";
 import { onServers } from "./on-servers.js";
 
 const emptyPair = KeyValue.create();
@@ -17,8 +17,8 @@ async function temporaryFolder(): Promise<string> {
 }
 
 onServers((server) => {
-  const { run, said, data, pairs } = server;
-  const keepsTimes = () =>
+  const { run, output, jsonLines, pairs } = server;
+  const hasTimestamps = () =>
     server.client.revisionAt(new Date()).then(
       () => true,
       () => false,
@@ -35,8 +35,8 @@ onServers((server) => {
   });
 
   it("diff --rev compares an earlier revision with the current one, key by key", async () => {
-    const told = await run("diff", "--rev", then, "--prefix", "app/");
-    expect(told).toEqual({
+    const result = await run("diff", "--rev", then, "--prefix", "app/");
+    expect(result).toEqual({
       exitCode: 1,
       stdout: "- app/image\n+ app/new\n~ app/replicas\n3 keys compared: 0 identical, 1 missing, 1 surplus, 1 changed\n",
       stderr: "",
@@ -44,17 +44,17 @@ onServers((server) => {
   });
 
   it("tree and find read at --rev", async () => {
-    expect(await said("tree", "app/", "--rev", then)).toBe("1  app/image\n1  app/replicas\n");
-    expect(await said("find", "app/*", "--rev", then)).toBe("app/image\napp/replicas\n");
+    expect(await output("tree", "app/", "--rev", then)).toBe("1  app/image\n1  app/replicas\n");
+    expect(await output("find", "app/*", "--rev", then)).toBe("app/image\napp/replicas\n");
   });
 
   it("revert --prefix supports --dry-run, restores the keys, and deletes newer keys only with --delete-new", async () => {
-    expect(await said("revert", "--prefix", "app/", "--to", then, "--dry-run")).toBe(
+    expect(await output("revert", "--prefix", "app/", "--to", then, "--dry-run")).toBe(
       "app/image\n+a:1\napp/new: kept, because it was created later (--delete-new deletes it)\n" +
         `app/replicas\n-99\n+7\nDry run: 2 keys restored to revision ${then}, and 0 keys deleted\n`,
     );
     expect(await pairs()).toEqual(["app/new=y", "app/replicas=99", "other=x"]);
-    expect(await data("revert", "--prefix", "app/", "--to", then)).toMatchObject([
+    expect(await jsonLines("revert", "--prefix", "app/", "--to", then)).toMatchObject([
       { key: "app/new", outcome: "kept" },
       { key: "app/image", outcome: "written" },
       { key: "app/replicas", outcome: "written" },
@@ -62,10 +62,10 @@ onServers((server) => {
     expect(await pairs()).toEqual(["app/image=a:1", "app/new=y", "app/replicas=7", "other=x"]);
     const [image, replicas] = await Promise.all([server.revisionOf("app/image"), server.revisionOf("app/replicas")]);
     expect(image).toBe(replicas);
-    expect(await said("revert", "--prefix", "app/", "--to", then, "--delete-new")).toBe(
+    expect(await output("revert", "--prefix", "app/", "--to", then, "--delete-new")).toBe(
       `app/new\n-y\nOK, 0 keys restored to revision ${then}, and 1 key deleted\n`,
     );
-    expect(await said("revert", "--prefix", "app/", "--to", then)).toBe("No change\n");
+    expect(await output("revert", "--prefix", "app/", "--to", then)).toBe("No change\n");
   });
 
   it("revert --prefix uses batches if the keys do not fit in one transaction", async () => {
@@ -73,8 +73,8 @@ onServers((server) => {
     for (const name of names) await server.client.put(name, "old");
     const full = (await server.client.get("many/149"))?.modRevision ?? 0n;
     await server.client.delete({ prefix: "many/" });
-    const told = await said("revert", "--prefix", "many/", "--to", `${full}`);
-    expect(told).toMatch(/\nOK, 150 keys restored to revision \d+, and 0 keys deleted\n$/);
+    const result = await output("revert", "--prefix", "many/", "--to", `${full}`);
+    expect(result).toMatch(/\nOK, 150 keys restored to revision \d+, and 0 keys deleted\n$/);
     const { kvs } = await server.client.list({ prefix: "many/" });
     expect([kvs.length, new Set(kvs.map(({ modRevision }) => modRevision)).size]).toEqual([150, 2]);
   });
@@ -83,9 +83,9 @@ onServers((server) => {
     const at = (await timeBetweenWrites()).toISOString();
     await server.client.put("app/replicas", "100");
     const get = await run("get", "app/replicas", "--at", at);
-    if (await keepsTimes()) {
+    if (await hasTimestamps()) {
       expect(get).toEqual({ exitCode: 0, stdout: "app/replicas\n99\n", stderr: "" });
-      await said("revert", "app/replicas", "--at", at);
+      await output("revert", "app/replicas", "--at", at);
       expect((await server.client.get("app/replicas"))?.value).toBe("99");
       const early = await run("get", "app/replicas", "--at", "2020-01-01");
       expect(early).toMatchObject({ exitCode: 1, stdout: "" });
@@ -110,17 +110,17 @@ onServers((server) => {
     const events = [await made("app/old"), await made("app/now")];
     const beganAt = events[0]?.kv.modRevision ?? 0n;
     const watched = { key: Buffer.from("app/"), rangeEnd: Buffer.from("app0"), beganAt, options: {} };
-    const moments = await momentsOf(server.client, events, watched);
+    const timestamps = await fetchEventTimestamps(server.client, events, watched);
     const time = expect.any(Date) as Date;
-    expect(moments).toEqual((await keepsTimes()) ? [{ time }, { time }] : [{}, { time, seen: true }]);
+    expect(timestamps).toEqual((await hasTimestamps()) ? [{ time }, { time }] : [{}, { time, seen: true }]);
   });
 
   it("export --times includes timestamps, and the file can be imported", async () => {
-    const plain = await said("export", "--prefix", "app/");
+    const plain = await output("export", "--prefix", "app/");
     expect(plain).toMatch(/^\{"format":"litectl-export","format_version":1,/);
     expect(plain).not.toContain("mod_time");
     const dated = await run("export", "--prefix", "app/", "--times");
-    if (!(await keepsTimes())) {
+    if (!(await hasTimestamps())) {
       expect(dated).toMatchObject({
         exitCode: 1,
         stderr: expect.stringContaining("does not record revision timestamps") as string,
@@ -131,7 +131,7 @@ onServers((server) => {
     const path = join(await temporaryFolder(), "dated.jsonl");
     await writeFile(path, dated.stdout);
     await server.client.delete({ prefix: "app/" });
-    expect(await said("import", path)).toContain("2 keys");
+    expect(await output("import", path)).toContain("2 keys");
   });
 
   it("rejects conflicting, invalid or missing --at, --rev and --to values", async () => {

@@ -3,8 +3,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { describe, expect, it } from "vitest";
+import { revertKeys } from "../../../src/admin/keys/revert.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
-import { revertKeys } from "../../../src/explore/keys/revert.js";
 import { litectl as built, Member, residentLitecd } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
@@ -37,7 +37,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     await member.start(["--max-txn-ops=40"]);
     await using client = createClient({ endpoints: member.endpoint });
     const revision = await deletedKeys(client, 160);
-    const plan = { range: { prefix: "k/" }, revision, deletesNew: false, isRehearsal: false, options: {} };
+    const plan = { range: { prefix: "k/" }, revision, deletesNew: false, isDryRun: false, options: {} };
     const outcomes: string[] = [];
     for await (const { outcome } of revertKeys(client, plan)) {
       if (outcomes.push(outcome) === 1) await client.put(keyName(100), "theirs");

@@ -1,8 +1,8 @@
 /** Tests `revert`, which restores keys to their values at an earlier revision. */
 import { expect, it } from "vitest";
+import { revertKeys } from "../../../src/admin/keys/revert.js";
 import { lock } from "../../../src/client/concurrency/index.js";
-import { revertKeys } from "../../../src/explore/keys/revert.js";
-import { done, onServers } from "./on-servers.js";
+import { onServers, succeeded } from "./on-servers.js";
 
 onServers((server) => {
   const { run, pairs, revisionOf } = server;
@@ -12,11 +12,11 @@ onServers((server) => {
     const first = await revisionOf("k");
     await server.client.put("k", "two");
     await expect(run("revert", "k", "--to", `${first}`, "--dry-run")).resolves.toEqual(
-      done("@@ -1 +1 @@\n-two\n+one\nWould write this\n"),
+      succeeded("@@ -1 +1 @@\n-two\n+one\nWould write this\n"),
     );
     expect(await pairs()).toEqual(["k=two", "other=x"]);
-    await expect(run("revert", "k", "--to", `${first}`)).resolves.toEqual(done("@@ -1 +1 @@\n-two\n+one\nOK\n"));
-    await expect(run("revert", "k", "--to", `${first}`)).resolves.toEqual(done("No change\n"));
+    await expect(run("revert", "k", "--to", `${first}`)).resolves.toEqual(succeeded("@@ -1 +1 @@\n-two\n+one\nOK\n"));
+    await expect(run("revert", "k", "--to", `${first}`)).resolves.toEqual(succeeded("No change\n"));
     expect(await pairs()).toEqual(["k=one", "other=x"]);
     const deleted = await run("revert", "k", "--to", `${header.revision}`, "-w", "json");
     expect(deleted).toMatchObject({ exitCode: 0, stdout: expect.stringContaining('"outcome":"deleted"') as string });
@@ -41,10 +41,10 @@ onServers((server) => {
 
   it("skips locks and keys whose lease has ended, and restores other keys under their lease", async () => {
     const { then, alive } = await leasedKeys();
-    const rehearsal = await server.said("revert", "--prefix", "app/", "--to", then, "--dry-run");
-    expect(rehearsal).toContain("app/ended: skipped, because its lease has ended\n");
-    expect(rehearsal).toMatch(/; skipped 3 keys with a lease \(--no-leases .*\n$/);
-    expect(await server.data("revert", "--prefix", "app/", "--to", then)).toMatchObject([
+    const dryRun = await server.output("revert", "--prefix", "app/", "--to", then, "--dry-run");
+    expect(dryRun).toContain("app/ended: skipped, because its lease has ended\n");
+    expect(dryRun).toMatch(/; skipped 3 keys with a lease \(--no-leases .*\n$/);
+    expect(await server.jsonLines("revert", "--prefix", "app/", "--to", then)).toMatchObject([
       { key: "app/ended", outcome: "expired" },
       { key: "app/leader", outcome: "taken" },
       { key: expect.stringMatching(/^app\/lock\//) as string, outcome: "lock" },
@@ -62,11 +62,11 @@ onServers((server) => {
       exitCode: 1,
       stderr: expect.stringMatching(/its lease has ended: use --no-leases/) as string,
     });
-    await server.said("revert", "app/alive", "--to", then);
-    await server.said("revert", "app/ended", "--to", then, "--no-leases");
+    await server.output("revert", "app/alive", "--to", then);
+    await server.output("revert", "app/ended", "--to", then, "--no-leases");
     await alive.revoke();
     expect(await pairs()).toEqual(["app/ended=e"]);
-    await server.said("revert", "--prefix", "app/le", "--to", then, "--no-leases");
+    await server.output("revert", "--prefix", "app/le", "--to", then, "--no-leases");
     expect(await pairs()).toEqual(["app/ended=e", "app/leader=one"]);
   });
 
@@ -80,7 +80,7 @@ onServers((server) => {
     const then = (await client.put("k", "one", { lease: ended })).header.revision;
     await client.put("k", "two", { lease });
     await ended.revoke();
-    await server.said("revert", "k", "--to", `${then}`, ...more);
+    await server.output("revert", "k", "--to", `${then}`, ...more);
     const reverted = await client.get("k");
     expect([reverted?.value, reverted?.lease]).toEqual(["one", lease?.id]);
   });
@@ -91,8 +91,8 @@ onServers((server) => {
     await using held = await lock(client, "r/lock");
     await client.put("r/new", "n", { lease: await client.leases.grant(600) });
     const args = ["revert", "--prefix", "r/", "--to", then, "--delete-new", ...more];
-    expect(await server.said(...args, "--dry-run")).toMatch(/: skipped, because a lock .*; skipped 1 key in use/s);
-    expect(await server.data(...args)).toMatchObject([
+    expect(await server.output(...args, "--dry-run")).toMatch(/: skipped, because a lock .*; skipped 1 key in use/s);
+    expect(await server.jsonLines(...args)).toMatchObject([
       { key: held.key, outcome: "held" },
       { key: "r/new", outcome: "deleted" },
     ]);
@@ -110,7 +110,7 @@ onServers((server) => {
     await Promise.all(Array.from({ length: others }, (_, at) => client.put(`c/${at}`, "x")));
     const revision = (await client.delete({ all: true })).header.revision - 1n;
     await client.put("a/new", "x");
-    const plan = { range: { all: true }, revision, deletesNew: false, isRehearsal: false, options: {} } as const;
+    const plan = { range: { all: true }, revision, deletesNew: false, isDryRun: false, options: {} } as const;
     const outcomes = new Map<string, string>();
     // The new key is reported after the leases of its page were checked, and before anything is written.
     await client.put("d/new", "x");

@@ -5,14 +5,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { splitLine, typedWord, wordsOf } from "../../../src/cli/command-line/split-line.js";
+import { escapeWord, splitLine, splitShellWords } from "../../../src/cli/command-line/split-line.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
-import { mayBeKept } from "../../../src/cli/shell/remembered-lines.js";
+import { isSafeToSave } from "../../../src/cli/shell/history.js";
 import { Connections, RunningCommand } from "../../../src/cli/shell/running-command.js";
 import { askPassword } from "../../../src/cli/terminal/passwords.js";
-import { confirm } from "../../../src/cli/terminal/questions.js";
-import { feed } from "../../support/feed.js";
+import { confirm } from "../../../src/cli/terminal/prompts.js";
 import { Member } from "../../support/member.js";
+import { writeStdin } from "../../support/write-stdin.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
 import { serverTargets } from "../servers.js";
@@ -28,7 +28,7 @@ describe("a line", () => {
     ["put ü '$HOME | `x`'", ["put", "ü", "$HOME | `x`"]],
     ["# nothing", []],
   ])("%j is split as in a POSIX shell", (line, words) => {
-    expect(wordsOf(line, "/users/ada")).toEqual(words);
+    expect(splitShellWords(line, "/users/ada")).toEqual(words);
   });
 
   it.each([
@@ -43,14 +43,14 @@ describe("a line", () => {
     'get "a',
     "get a\\",
   ])("%j is rejected as unsupported or incomplete shell syntax", (line) =>
-    expect(() => wordsOf(line)).toThrow(/shell syntax . is not supported|unclosed quote|backslash/),
+    expect(() => splitShellWords(line)).toThrow(/shell syntax . is not supported|unclosed quote|backslash/),
   );
 
   it("exposes its last word for completion, and completed words are quoted correctly", () => {
     expect(splitLine("get it\\'s 'a b")).toMatchObject({ words: ["get", "it's", "a b"], lastStart: 10, open: "'" });
     expect(splitLine("get a ")).toMatchObject({ words: ["get", "a"], lastStart: 6 });
     for (const word of ["it's $HOME", "a|b;c", "#x", "~", "/app/db", "", "ü", 'say "hi"']) {
-      expect(wordsOf(typedWord(word), "/users/ada")).toEqual([word]);
+      expect(splitShellWords(escapeWord(word), "/users/ada")).toEqual([word]);
     }
   });
 });
@@ -59,7 +59,7 @@ describe("the history", () => {
   it.each(["get a", "put k v", "user add bob", "lease grant 60", "put a:b c", "get a --endpoints http://a:1"])(
     "saves %j",
     (line) => {
-      expect(mayBeKept(commandTree, line)).toBe(true);
+      expect(isSafeToSave(commandTree, line)).toBe(true);
     },
   );
 
@@ -70,7 +70,7 @@ describe("the history", () => {
       ["hunter2", " get a", "put 'a", "usr add bob:hunter2", "make-mirror x --dest-user a:hunter2", ""],
     ].flat(),
   )("does not save %j, which may contain a password", (line) => {
-    expect(mayBeKept(commandTree, line)).toBe(false);
+    expect(isSafeToSave(commandTree, line)).toBe(false);
   });
 });
 
@@ -78,8 +78,8 @@ describe("an interrupted command", () => {
   it("cannot prompt, even if its code is still running", async () => {
     const running = new RunningCommand({ flags: new Map(), ask: undefined, input: undefined }, new Connections());
     running.end("SIGINT");
-    for (const ask of [() => confirm("Delete it?", { patienceMs: 1 }), () => askPassword("Password: ")]) {
-      await expect(running.around<unknown>(ask)).rejects.toMatchObject({ exitCode: 130 });
+    for (const ask of [() => confirm("Delete it?", { timeoutMs: 1 }), () => askPassword("Password: ")]) {
+      await expect(running.runInContext<unknown>(ask)).rejects.toMatchObject({ exitCode: 130 });
     }
   });
 });
@@ -104,10 +104,10 @@ describe.each(serverTargets)("a shell on $name", ({ program }) => {
       await rm(home, { recursive: true });
     });
 
-    async function fed(input: string) {
+    async function runPiped(input: string) {
       const env = { PATH: process.env["PATH"], HOME: home, ETCDCTL_ENDPOINTS: server.endpoint };
       const running = promisify(execFile)(bundled.litectl, ["shell"], { env });
-      feed(running.child, input);
+      writeStdin(running.child, input);
       return running.then(
         ({ stdout, stderr }) => ({ code: 0, stdout, stderr }),
         ({ code, stdout, stderr }: { code: number; stdout: string; stderr: string }) => ({ code, stdout, stderr }),
@@ -117,15 +117,15 @@ describe.each(serverTargets)("a shell on $name", ({ program }) => {
     it("runs piped lines without prompts, and stops at the first failure", async () => {
       const good =
         'put a "x y"\n\n# remark\nlitectl get a\ntxn\nmod("a") > "0"\n\nget a --keys-only\n\n\ndel a\nput b\nall\nthe rest\n';
-      expect(await fed(good)).toEqual({ code: 0, stdout: "OK\na\nx y\nSUCCESS\n\na\n\n1\nOK\n", stderr: "" });
-      expect(await fed("get b --print-value-only\nget\nput c 1\n")).toEqual({
+      expect(await runPiped(good)).toEqual({ code: 0, stdout: "OK\na\nx y\nSUCCESS\n\na\n\n1\nOK\n", stderr: "" });
+      expect(await runPiped("get b --print-value-only\nget\nput c 1\n")).toEqual({
         code: 128,
         stdout: "all\nthe rest\n\n",
         stderr:
           "Error: get command needs one argument as key and an optional argument as range_end\n" +
           "The shell stopped at line 2 of its input, with exit code 128\n",
       });
-      expect(await fed("get c")).toEqual({ code: 0, stdout: "", stderr: "" });
+      expect(await runPiped("get c")).toEqual({ code: 0, stdout: "", stderr: "" });
     });
 
     it("restores the terminal when it is killed by a signal", async () => {

@@ -8,7 +8,7 @@ import { litectl as program } from "../../support/member.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
 import { waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
-import { FilledMember, run } from "../utl/worlds.js";
+import { FilledMember, run } from "../utl/filled-member.js";
 
 let source: FilledMember;
 beforeAll(async () => {
@@ -32,10 +32,10 @@ const eventsIn = (text: string): Event[] =>
 const once = (directory: string, ...flags: string[]) =>
   litectl(["snapshot", "agent", "--once", "-w", "json", ...flags, directory]);
 const at = (...endpoints: string[]) => ["--endpoints", endpoints.join(",")];
-const nobody = "127.0.0.1:1";
+const deadEndpoint = "127.0.0.1:1";
 
 /** Creates a directory with empty snapshot files named for these hours of 1 January 2020. */
-async function shelfWith(name: string, hours: readonly string[]): Promise<string> {
+async function directoryWithSnapshots(name: string, hours: readonly string[]): Promise<string> {
   const directory = source.path(name);
   await mkdir(directory);
   for (const hour of hours) await writeFile(join(directory, `snapshot-2020-01-01T${hour}-00-00Z.db`), "");
@@ -44,8 +44,8 @@ async function shelfWith(name: string, hours: readonly string[]): Promise<string
 
 describe("snapshot agent --once", () => {
   it("saves a restorable snapshot, removes those beyond --keep, and logs both", async () => {
-    const directory = await shelfWith("count", ["01", "02", "03"]);
-    const { exitCode, stdout, stderr } = await once(directory, "--keep=2", ...at(nobody, source.member.endpoint));
+    const directory = await directoryWithSnapshots("count", ["01", "02", "03"]);
+    const { exitCode, stdout, stderr } = await once(directory, "--keep=2", ...at(deadEndpoint, source.member.endpoint));
     expect([exitCode, stderr]).toEqual([0, ""]);
     const [saved, ...removed] = eventsIn(stdout);
     expect(saved).toMatchObject({ level: "info", msg: "snapshot saved", revision: 7, keys: 2 });
@@ -61,7 +61,7 @@ describe("snapshot agent --once", () => {
   });
 
   it("removes snapshots older than --keep-for, regardless of their number", async () => {
-    const directory = await shelfWith("age", ["01", "02"]);
+    const directory = await directoryWithSnapshots("age", ["01", "02"]);
     const { stdout } = await once(directory, "--keep=0", "--keep-for=24h", ...at(source.member.endpoint));
     expect(eventsIn(stdout).map(({ msg, reason }) => [msg, reason])).toEqual([
       ["snapshot saved", undefined],
@@ -71,8 +71,13 @@ describe("snapshot agent --once", () => {
   });
 
   it("removes nothing and exits with 5 if the snapshot fails", async () => {
-    const directory = await shelfWith("nothing", ["01", "02"]);
-    const { exitCode, stdout } = await once(directory, "--keep=1", `--command-timeout=${waitedOutMs}ms`, ...at(nobody));
+    const directory = await directoryWithSnapshots("nothing", ["01", "02"]);
+    const { exitCode, stdout } = await once(
+      directory,
+      "--keep=1",
+      `--command-timeout=${waitedOutMs}ms`,
+      ...at(deadEndpoint),
+    );
     expect(exitCode).toBe(5);
     expect(eventsIn(stdout)).toMatchObject([
       { level: "warn", msg: "snapshot failed", error: expect.stringContaining("ECONNREFUSED") },
@@ -132,12 +137,12 @@ describe("snapshot agent --once", () => {
   });
 
   it("validates its arguments first", async () => {
-    const refusals = [
+    const cases = [
       [[], "snapshot agent expects one argument <directory>"],
       [["d", "--interval=0s"], "--interval must be longer than 0s"],
       [["d", "--user=ann"], "snapshot agent does not prompt for a password"],
     ] as const;
-    for (const [argv, message] of refusals) {
+    for (const [argv, message] of cases) {
       const { exitCode, stderr } = await litectl(["snapshot", "agent", ...argv]);
       expect([exitCode, stderr]).toEqual([128, expect.stringContaining(`Error: ${message}`)]);
     }
@@ -250,10 +255,10 @@ describe("snapshot verify", () => {
     );
     const bytes = await readFile(source.snapshot);
     bytes.writeUInt8(bytes.readUInt8(bytes.length - 1) ^ 1, bytes.length - 1);
-    const spoilt = source.path("spoilt.db");
-    await writeFile(spoilt, bytes);
-    expect(await run("utl", "snapshot", "status", spoilt)).not.toBe("");
-    const { exitCode, stderr } = await litectl(["snapshot", "verify", spoilt]);
+    const corrupt = source.path("spoilt.db");
+    await writeFile(corrupt, bytes);
+    expect(await run("utl", "snapshot", "status", corrupt)).not.toBe("");
+    const { exitCode, stderr } = await litectl(["snapshot", "verify", corrupt]);
     expect([exitCode, stderr]).toEqual([1, expect.stringMatching(/^Error: expected sha256 \[/)]);
     expect((await litectl(["snapshot", "verify"])).exitCode).toBe(128);
   });

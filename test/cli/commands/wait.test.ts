@@ -5,16 +5,16 @@ import { expect, it } from "vitest";
 import { type Condition, waitFor } from "../../../src/cli/commands/wait.js";
 import type { Session } from "../../../src/cli/session/session.js";
 import { bytes, type EtcdClient } from "../../../src/client/index.js";
-import { listening, litectl } from "../captured.js";
-import { done, onServers } from "./on-servers.js";
+import { captureOutput, litectl } from "../captured.js";
+import { onServers, succeeded } from "./on-servers.js";
 
 onServers((server) => {
   const { run } = server;
   it("exits immediately if the condition holds, and with 124 on timeout", async () => {
     await server.client.put("k", "v");
-    await expect(run("wait", "k", "--for", "exists")).resolves.toEqual(done("k\nv\n"));
-    await expect(run("wait", "k", "--for", "value=v")).resolves.toEqual(done("k\nv\n"));
-    await expect(run("wait", "nosuch", "--for", "deleted")).resolves.toEqual(done(""));
+    await expect(run("wait", "k", "--for", "exists")).resolves.toEqual(succeeded("k\nv\n"));
+    await expect(run("wait", "k", "--for", "value=v")).resolves.toEqual(succeeded("k\nv\n"));
+    await expect(run("wait", "nosuch", "--for", "deleted")).resolves.toEqual(succeeded(""));
     await expect(run("wait", "k", "--for", "changed", "--timeout", "50ms")).resolves.toEqual({
       exitCode: 124,
       stdout: "",
@@ -38,8 +38,10 @@ onServers((server) => {
         await server.client.put("k", "passing");
         await server.client.delete("k");
       };
-      const session = lookingBefore(change, server.client);
-      const waited = await listening(() => waitFor(session, Buffer.from("k"), { wanted, timeoutNs: 10_000_000_000n }));
+      const session = sessionWithRace(change, server.client);
+      const waited = await captureOutput(() =>
+        waitFor(session, Buffer.from("k"), { wanted, timeoutNs: 10_000_000_000n }),
+      );
       expect(waited.stdout).toBe("k\npassing\n");
     },
   );
@@ -50,14 +52,14 @@ async function print({ text }: { readonly text: Uint8Array }): Promise<void> {
 }
 
 /** Returns a fake session that runs `change` after the initial read, before the caller receives the result. */
-function lookingBefore(change: () => Promise<void>, client: EtcdClient): Session {
+function sessionWithRace(change: () => Promise<void>, client: EtcdClient): Session {
   const store = client.as(bytes);
   const follow: typeof store.follow = async function* (range, options) {
     let isFirst = true;
-    for await (const news of store.follow(range, options)) {
+    for await (const update of store.follow(range, options)) {
       if (isFirst) await change();
       isFirst = false;
-      yield news;
+      yield update;
     }
   };
   const session = { store: { follow }, deadline: () => ({}), values: { hex: false }, print };

@@ -1,14 +1,14 @@
 /** Tests how `watch` parses arguments, environment variables and interactive lines. */
 import { describe, expect, it } from "vitest";
-import { parseCommandLine, valuesOf } from "../../../src/cli/command-line/parse.js";
-import { parseWatchLine, watchEnvironment, watchFlags, watchOrder } from "../../../src/cli/commands/watch.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse.js";
+import { parseWatchLine, parseWatchSpec, watchEnvironment, watchFlags } from "../../../src/cli/commands/watch.js";
 import { readable } from "../readable.js";
 
 const noEnvironment = { key: "", rangeEnd: "" };
 
-function order(words: readonly string[], env = noEnvironment) {
+function parseWatch(words: readonly string[], env = noEnvironment) {
   const line = parseCommandLine(words, watchFlags);
-  const { request, command } = watchOrder(line, valuesOf(watchFlags, line.given), env);
+  const { request, command } = parseWatchSpec(line, flagValues(watchFlags, line.given), env);
   const { prevKv, progressNotify } = request;
   const [key, end] = [text(request.key), text(request.rangeEnd)];
   return { key, end, revision: request.startRevision, command, prevKv, progressNotify };
@@ -30,16 +30,20 @@ describe("a watch", () => {
     [["k", "--", "sh", "-c", "echo"], { key: "k", command: ["sh", "-c", "echo"] }],
     [["a", "b", "--", "env"], { key: "a", end: "b", command: ["env"] }],
   ])("is parsed from %j", (words, expected) => {
-    expect(order(words)).toMatchObject(expected);
+    expect(parseWatch(words)).toMatchObject(expected);
   });
 
   it("uses only the first of three keys, as etcdctl does", () => {
-    expect(order(["a", "b", "c"])).toMatchObject({ key: "a", end: "" });
+    expect(parseWatch(["a", "b", "c"])).toMatchObject({ key: "a", end: "" });
   });
 
   it("takes its keys from the environment", () => {
-    expect(order([], { key: "k", rangeEnd: "" })).toMatchObject({ key: "k", end: "" });
-    expect(order(["--", "env"], { key: "k", rangeEnd: "m" })).toMatchObject({ key: "k", end: "m", command: ["env"] });
+    expect(parseWatch([], { key: "k", rangeEnd: "" })).toMatchObject({ key: "k", end: "" });
+    expect(parseWatch(["--", "env"], { key: "k", rangeEnd: "m" })).toMatchObject({
+      key: "k",
+      end: "m",
+      command: ["env"],
+    });
   });
 
   it.each([
@@ -49,7 +53,7 @@ describe("a watch", () => {
     [["k"], { key: "e", rangeEnd: "" }, "bad number of arguments (found conflicting environment key)"],
     [["a", "b", "--prefix"], noEnvironment, "`range_end` and `--prefix` are mutually exclusive"],
   ])("is rejected for %j with the environment %j", (words, env, message) => {
-    expect(() => order(words, env)).toThrow(expect.objectContaining({ message, exitCode: 128 }));
+    expect(() => parseWatch(words, env)).toThrow(expect.objectContaining({ message, exitCode: 128 }));
   });
 
   it("requires ETCDCTL_WATCH_KEY if ETCDCTL_WATCH_RANGE_END is set", () => {

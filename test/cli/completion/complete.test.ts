@@ -14,12 +14,12 @@ async function offered(...words: readonly string[]): Promise<string[]> {
   expect([exitCode, stderr]).toEqual([0, ""]);
   return stdout.trimEnd().split("\n");
 }
-const wordsOf = (lines: readonly string[]): string[] => lines.map((line) => line.split("\t")[0] ?? "");
+const candidatesOf = (lines: readonly string[]): string[] => lines.map((line) => line.split("\t")[0] ?? "");
 
 describe("a command line", () => {
   it("starts with a command, which is offered with its summary", async () => {
     const lines = await offered("");
-    expect(wordsOf(lines)).toEqual([...Object.keys(commandTree.children), ":4"]);
+    expect(candidatesOf(lines)).toEqual([...Object.keys(commandTree.children), ":4"]);
     expect(lines).toContain("get\tGets the key or a range of keys");
     expect(lines.filter((line) => !line.startsWith(":") && !/^\S+\t\S/.test(line))).toEqual([]);
   });
@@ -97,7 +97,7 @@ describe("a command line", () => {
     [["watch", "k", "--", ""], [":0"]],
     [["role", "add", ""], [":4"]],
   ])("%j is completed with %j", async (words, expected) => {
-    expect(wordsOf(await offered(...words))).toEqual(expected);
+    expect(candidatesOf(await offered(...words))).toEqual(expected);
   });
 
   it("is completed without descriptions by __completeNoDesc", async () => {
@@ -124,7 +124,7 @@ describe("completion from the cluster", () => {
     await server.close();
   });
 
-  const ask = async (words: readonly string[], env: Readonly<Record<string, string>> = {}) => {
+  const complete = async (words: readonly string[], env: Readonly<Record<string, string>> = {}) => {
     const all = { ETCDCTL_ENDPOINTS: server.endpoint, LITECTL_COMPLETION_TIMEOUT: "1h", ...env };
     const { exitCode, stdout, stderr } = await litectl(["__complete", ...words], all);
     expect([exitCode, stderr]).toEqual([0, ""]);
@@ -170,11 +170,11 @@ describe("completion from the cluster", () => {
       ["reader", ":36"],
     ],
   ])("completes %j to %j", async (words, expected) => {
-    expect(wordsOf(await ask(words))).toEqual(expected);
+    expect(candidatesOf(await complete(words))).toEqual(expected);
   });
 
   it("omits keys that cannot be typed on a command line", async () => {
-    expect(wordsOf(await ask(["get", ""]))).toEqual(["/", "with space", ":38"]);
+    expect(candidatesOf(await complete(["get", ""]))).toEqual(["/", "with space", ":38"]);
   });
 
   it("lists every entry of a level, however many keys each contains", async () => {
@@ -189,30 +189,37 @@ describe("completion from the cluster", () => {
     }
     await client.put("many/é", "v");
     await client.put("many/z", "v");
-    expect(wordsOf(await ask(["get", "many/"]))).toEqual(["many/a/", "many/b/", "many/c/", "many/z", "many/é", ":38"]);
+    expect(candidatesOf(await complete(["get", "many/"]))).toEqual([
+      "many/a/",
+      "many/b/",
+      "many/c/",
+      "many/z",
+      "many/é",
+      ":38",
+    ]);
     await client.delete({ prefix: "many/" });
   });
 
   it("completes member IDs, described by name and address, and lease IDs", async () => {
     const { members } = await client.raw.cluster.memberList({});
     const id = members[0]?.ID.toString(16);
-    expect(await ask(["member", "remove", ""])).toEqual([expect.stringMatching(`^${id}\t.*http://`), ":36"]);
-    expect(wordsOf(await ask(["move-leader", ""]))).toEqual([id, ":36"]);
+    expect(await complete(["member", "remove", ""])).toEqual([expect.stringMatching(`^${id}\t.*http://`), ":36"]);
+    expect(candidatesOf(await complete(["move-leader", ""]))).toEqual([id, ":36"]);
     const { ID } = await client.raw.lease.leaseGrant({ TTL: 600n });
     const lease = ID.toString(16).padStart(16, "0");
-    expect(await ask(["lease", "revoke", ""])).toEqual([lease, ":36"]);
-    expect(await ask(["put", "k", "v", "--lease="])).toEqual([`--lease=${lease}`, ":36"]);
+    expect(await complete(["lease", "revoke", ""])).toEqual([lease, ":36"]);
+    expect(await complete(["put", "k", "v", "--lease="])).toEqual([`--lease=${lease}`, ":36"]);
   });
 
   it("prefers --endpoints to the environment, and ignores invalid variables", async () => {
     const words = ["get", "--endpoints", server.endpoint, "/app/n"];
     const env = { ETCDCTL_ENDPOINTS: "127.0.0.1:1", ETCDCTL_NOSUCH: "x", ETCDCTL_HEX: "maybe" };
-    expect(await ask(words, env)).toEqual(["/app/name", ":36"]);
+    expect(await complete(words, env)).toEqual(["/app/name", ":36"]);
   });
 
   it("offers nothing if a password prompt would be needed or a flag value is invalid", async () => {
-    expect(await ask(["get", "/app/n"], { ETCDCTL_USER: "alice" })).toEqual([":36"]);
-    expect(await ask(["get", "--command-timeout", "abc", "/app/n"])).toEqual([":4"]);
+    expect(await complete(["get", "/app/n"], { ETCDCTL_USER: "alice" })).toEqual([":36"]);
+    expect(await complete(["get", "--command-timeout", "abc", "/app/n"])).toEqual([":4"]);
   });
 });
 
@@ -293,9 +300,11 @@ describe("argument and flag kinds", () => {
     expect(all.length).toBeGreaterThan(45);
     const unknown = all.flatMap(([path, { usage }]) =>
       argumentNames([usage ?? ""].flat().join("\n")).filter((name, index) => {
-        const isMaker = path.at(-1) === "add";
+        const isAddCommand = path.at(-1) === "add";
         return (
-          !isMaker && !free.has(name) && argumentKind(path, [usage ?? ""].flat().join("\n"), index).kind === "nothing"
+          !isAddCommand &&
+          !free.has(name) &&
+          argumentKind(path, [usage ?? ""].flat().join("\n"), index).kind === "nothing"
         );
       }),
     );

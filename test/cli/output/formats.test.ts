@@ -1,12 +1,12 @@
 /** Tests the output of every result kind in every format, which scripts parse. */
 import { describe, expect, it } from "vitest";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { type Format, formatOf, formats, printerOf, ResultPrinter } from "../../../src/cli/output/formats.js";
+import { type Format, formats, loadPrinter, parseFormat, ResultPrinter } from "../../../src/cli/output/formats.js";
 import type { Result, ResultKind } from "../../../src/cli/output/results.js";
 import { header, pair, samples } from "./samples.js";
 
 async function printed(format: Format, result: Result, hex = false): Promise<string> {
-  const printer = new ResultPrinter(format, await printerOf(format), { hex });
+  const printer = new ResultPrinter(format, await loadPrinter(format), { hex });
   const output = printer.print(result);
   return typeof output === "string" ? output : Buffer.from(output).toString("latin1");
 }
@@ -33,7 +33,7 @@ describe("format support", () => {
   };
 
   it.each(formats)("matches etcdctl's for %s", async (format) => {
-    const printer = new ResultPrinter(format, await printerOf(format), { hex: false });
+    const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });
     const refused = kinds.filter((kind) => {
       try {
         printer.mustSupport(kind);
@@ -47,15 +47,15 @@ describe("format support", () => {
   });
 
   it("rejects an unknown format", () => {
-    expect(() => formatOf("yaml")).toThrow(
+    expect(() => parseFormat("yaml")).toThrow(
       expect.objectContaining({ message: "unsupported output format", exitCode: 4 }),
     );
   });
 });
 
 /** Returns every sample that the format supports, each under its kind, with non-printable bytes escaped. */
-async function gallery(format: Format, hex: boolean): Promise<string> {
-  const printer = await printerOf(format);
+async function printAllSamples(format: Format, hex: boolean): Promise<string> {
+  const printer = await loadPrinter(format);
   const shown = kinds.filter((kind) => printer[kind] !== undefined);
   const parts = await Promise.all(
     shown.map(async (kind) => `== ${kind}\n${await printed(format, samples[kind], hex)}`),
@@ -71,13 +71,13 @@ function visible(character: string): string {
 
 describe("the output", () => {
   it.each(["simple", "fields", "json", "table"] as const)("matches the snapshot in the %s format", async (format) => {
-    await expect(await gallery(format, false)).toMatchFileSnapshot(`expected/${format}.txt`);
+    await expect(await printAllSamples(format, false)).toMatchFileSnapshot(`expected/${format}.txt`);
   });
 
   it.each(["simple", "fields", "json", "table"] as const)(
     "matches the snapshot with --hex in the %s format",
     async (format) => {
-      await expect(await gallery(format, true)).toMatchFileSnapshot(`expected/${format}-hex.txt`);
+      await expect(await printAllSamples(format, true)).toMatchFileSnapshot(`expected/${format}-hex.txt`);
     },
   );
 });

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import type { Member } from "../../../proto/gen/etcd/rpc.js";
 import { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import { type Format, printerOf, ResultPrinter } from "../../../src/cli/output/formats.js";
+import { type Format, loadPrinter, ResultPrinter } from "../../../src/cli/output/formats.js";
 import type { Result } from "../../../src/cli/output/results.js";
 import { cellWidth } from "../../../src/cli/terminal/width.js";
 
@@ -22,7 +22,7 @@ function terminal(width: number): void {
 }
 
 async function printed(result: Result, format: Format = "table"): Promise<string> {
-  return String(new ResultPrinter(format, await printerOf(format), { hex: false }).print(result));
+  return String(new ResultPrinter(format, await loadPrinter(format), { hex: false }).print(result));
 }
 
 function widest(text: string): number {

@@ -1,9 +1,9 @@
 /** Tests how `top` groups keys by prefix and formats a measurement as lines or JSON. */
 import { describe, expect, it } from "vitest";
-import { linesOf, reportOf } from "../../../src/cli/output/top-lines.js";
-import { partOf } from "../../../src/explore/keys/write-counter.js";
-import type { Measurement, MemberLoad } from "../../../src/explore/members/load.js";
-import { reportText } from "../../../src/explore/values/report-json.js";
+import { topLevelPrefix } from "../../../src/admin/keys/write-counter.js";
+import type { Measurement, MemberLoad } from "../../../src/admin/members/load.js";
+import { reportText } from "../../../src/admin/values/report-json.js";
+import { measurementLines, measurementReport } from "../../../src/cli/output/top-lines.js";
 
 const unknownLoad = {
   problem: undefined,
@@ -60,13 +60,13 @@ describe("the prefix that groups a key", () => {
     ["counter", "counter"],
     ["", ""],
   ])("of %j is %j", (key, part) => {
-    expect(partOf(key)).toBe(part);
+    expect(topLevelPrefix(key)).toBe(part);
   });
 });
 
 describe("a measurement", () => {
   it("has one line per member and one per prefix", () => {
-    expect(linesOf(measured(), 9)).toEqual([
+    expect(measurementLines(measured(), 9)).toEqual([
       "12:00:00  2 members, leader m1, revision 77, 80 revisions/s",
       "",
       "MEMBER  ROLE    CALLS/S    READ  FSYNC    SIZE  IN USE   QUOTA",
@@ -82,14 +82,14 @@ describe("a measurement", () => {
   });
 
   it("shows at most the requested number of prefixes, or explains why there are none", () => {
-    expect(linesOf(measured(), 1).at(-1)).toBe("      75  /registry/pods/");
-    expect(linesOf(measured({ parts: [] }), 9).at(-1)).toBe("No keys were written.");
+    expect(measurementLines(measured(), 1).at(-1)).toBe("      75  /registry/pods/");
+    expect(measurementLines(measured({ parts: [] }), 9).at(-1)).toBe("No keys were written.");
     const denied = measured({ parts: [], partsProblem: "etcdserver: permission denied" });
-    expect(linesOf(denied, 9).at(-1)).toBe("Cannot count writes per prefix: etcdserver: permission denied");
+    expect(measurementLines(denied, 9).at(-1)).toBe("Cannot count writes per prefix: etcdserver: permission denied");
   });
 
   it("is printed as JSON with exact integers and without unknown values", () => {
-    expect(reportText(reportOf(measured()).data)).toBe(
+    expect(reportText(measurementReport(measured()).data)).toBe(
       '{"time":"2026-06-01T12:00:00.000Z","seconds":2,"revision":77,"revisions_per_second":80.25,"members":[' +
         '{"id":9223372036854775809,"name":"m1","role":"leader","calls_per_second":1234.5,"read_ms":0.84,"fsync_ms":12.3,' +
         '"size_bytes":2000000000,"in_use_bytes":900000000,"quota_bytes":8000000000},' +

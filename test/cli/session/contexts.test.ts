@@ -5,9 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { parseContexts } from "../../../src/admin/connection/contexts.js";
+import { passwordFrom } from "../../../src/admin/connection/password-command.js";
 import { createClient } from "../../../src/client/index.js";
-import { parseContexts } from "../../../src/explore/connection/contexts.js";
-import { passwordFrom } from "../../../src/explore/connection/password-command.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { litectl as run } from "../captured.js";
@@ -39,23 +39,23 @@ beforeEach(async () => {
 
 const litectl = (argv: readonly string[], env: Readonly<Record<string, string>> = {}) =>
   run(argv, { XDG_CONFIG_HOME: directory, ...env });
-const place = ["get", "place", "--print-value-only"];
+const getPlace = ["get", "place", "--print-value-only"];
 
 describe("a context", () => {
   it("selects the cluster, with flags overriding environment variables and those overriding the default", async () => {
     await litectl(["context", "use", "here"]);
-    const whereabouts = async (argv: readonly string[], env?: Readonly<Record<string, string>>) =>
-      (await litectl([...place, ...argv], env)).stdout.trim();
-    expect(await whereabouts([])).toBe("here");
-    expect(await whereabouts([], { LITECTL_CONTEXT: "there" })).toBe("there");
-    expect(await whereabouts(["--context", "there"])).toBe("there");
-    expect(await whereabouts(["--context", "here"], { LITECTL_CONTEXT: "there" })).toBe("here");
-    expect(await whereabouts([], { ETCDCTL_ENDPOINTS: there.endpoint })).toBe("there");
-    expect(await whereabouts(["--endpoints", here.endpoint], { LITECTL_CONTEXT: "there" })).toBe("here");
+    const selectedCluster = async (argv: readonly string[], env?: Readonly<Record<string, string>>) =>
+      (await litectl([...getPlace, ...argv], env)).stdout.trim();
+    expect(await selectedCluster([])).toBe("here");
+    expect(await selectedCluster([], { LITECTL_CONTEXT: "there" })).toBe("there");
+    expect(await selectedCluster(["--context", "there"])).toBe("there");
+    expect(await selectedCluster(["--context", "here"], { LITECTL_CONTEXT: "there" })).toBe("here");
+    expect(await selectedCluster([], { ETCDCTL_ENDPOINTS: there.endpoint })).toBe("there");
+    expect(await selectedCluster(["--endpoints", here.endpoint], { LITECTL_CONTEXT: "there" })).toBe("here");
   });
 
   it("given with --context conflicts with ETCDCTL_ENDPOINTS", async () => {
-    const { exitCode, stderr } = await litectl([...place, "--context=here"], { ETCDCTL_ENDPOINTS: there.endpoint });
+    const { exitCode, stderr } = await litectl([...getPlace, "--context=here"], { ETCDCTL_ENDPOINTS: there.endpoint });
     expect(exitCode).toBe(1);
     expect(stderr).toMatch(/^Error: --context conflicts with ETCDCTL_ENDPOINTS: /);
   });
@@ -66,7 +66,7 @@ describe("a context", () => {
       stdout: "",
       stderr: 'Error: context "home" not found: available contexts: here, there\n',
     };
-    expect(await litectl(place, { LITECTL_CONTEXT: "home" })).toEqual(expected);
+    expect(await litectl(getPlace, { LITECTL_CONTEXT: "home" })).toEqual(expected);
     expect(await litectl(["context", "use", "home"])).toEqual(expected);
   });
 
@@ -82,10 +82,10 @@ describe("a context", () => {
 
   it("can be added, used and removed with JSON output, even if ETCDCTL_ENDPOINTS is set", async () => {
     const env = { ETCDCTL_ENDPOINTS: there.endpoint };
-    const told = async (...argv: string[]) => (await litectl(["context", ...argv, "-w", "json"], env)).stdout;
-    expect(await told("add", "new", "--endpoints", "a:1")).toBe('{"context":"new","outcome":"added"}\n');
-    expect(await told("use", "new")).toBe('{"context":"new","outcome":"used"}\n');
-    expect(await told("remove", "new")).toBe('{"context":"new","outcome":"removed"}\n');
+    const contextJson = async (...argv: string[]) => (await litectl(["context", ...argv, "-w", "json"], env)).stdout;
+    expect(await contextJson("add", "new", "--endpoints", "a:1")).toBe('{"context":"new","outcome":"added"}\n');
+    expect(await contextJson("use", "new")).toBe('{"context":"new","outcome":"used"}\n');
+    expect(await contextJson("remove", "new")).toBe('{"context":"new","outcome":"removed"}\n');
   });
 
   it.each([
@@ -125,16 +125,16 @@ describe("the contexts file", () => {
     expect((await stat(file)).mode & 0o777).toBe(0o600);
     expect((await stat(join(directory, "litectl"))).mode & 0o777).toBe(0o700);
     await chmod(file, 0o620);
-    await expect(litectl([...place, "--context", "here"])).resolves.toMatchObject({
+    await expect(litectl([...getPlace, "--context", "here"])).resolves.toMatchObject({
       exitCode: 2,
       stderr: expect.stringContaining("the file is writable by other users"),
     });
-    expect((await litectl([...place, "--endpoints", there.endpoint])).stdout).toBe("there\n");
+    expect((await litectl([...getPlace, "--endpoints", there.endpoint])).stdout).toBe("there\n");
   });
 
   it("is reported as invalid without printing its values", async () => {
     await writeFile(file, '{"contexts":{"x":{"endpoints":["a:1"],"password":"secret"}}}');
-    const { exitCode, stderr } = await litectl(place);
+    const { exitCode, stderr } = await litectl(getPlace);
     expect([exitCode, stderr]).toEqual([2, `Error: ${file}: context "x": unknown field "password"\n`]);
   });
 
@@ -186,7 +186,7 @@ describe("a password command", () => {
   });
 });
 
-const answer = (typed: string, ...args: string[]) =>
+const deleteAndType = (typed: string, ...args: string[]) =>
   onTerminal([bundled.litectl, "del", ...args, "--context", "there"], {
     env: { XDG_CONFIG_HOME: directory },
     typings: [["Type its name to continue: ", typed]],
@@ -235,17 +235,20 @@ describe("a protected context", () => {
 
   it("prompts for its name on a terminal", async () => {
     await there.client().put("new", "value");
-    expect(await answer("yes\r", "new")).toMatchObject({
+    expect(await deleteAndType("yes\r", "new")).toMatchObject({
       exitCode: 1,
       output: expect.stringContaining("Nothing was changed"),
     });
-    expect(await answer("\u0003", "new")).toMatchObject({ exitCode: 130 });
+    expect(await deleteAndType("\u0003", "new")).toMatchObject({ exitCode: 130 });
     expect(await there.client().get("new")).toBeDefined();
-    expect(await answer("there\r", "new")).toMatchObject({ exitCode: 0, output: expect.stringMatching(/\n1\n$/) });
+    expect(await deleteAndType("there\r", "new")).toMatchObject({
+      exitCode: 0,
+      output: expect.stringMatching(/\n1\n$/),
+    });
   });
 
   it("prompts only once before deleting all keys", async () => {
-    const { exitCode, output } = await answer("there\r", "", "--prefix");
+    const { exitCode, output } = await deleteAndType("there\r", "", "--prefix");
     expect([exitCode, await there.client().count({ all: true })]).toEqual([0, 0]);
     expect(output.match(/\?/g)).toEqual(["?"]);
     expect(output).toContain("Delete all keys? Context there is protected. Type its name to continue: ");

@@ -3,15 +3,15 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { openConnection } from "../../../src/admin/connection/connection.js";
 import { type GlobalValues, globalFlags } from "../../../src/cli/command-line/flags.js";
-import { valuesOf } from "../../../src/cli/command-line/parse.js";
+import { flagValues } from "../../../src/cli/command-line/parse.js";
 import { createClient } from "../../../src/client/index.js";
-import { openConnection } from "../../../src/explore/connection/connection.js";
-import { feed } from "../../support/feed.js";
 import { Member } from "../../support/member.js";
+import { writeStdin } from "../../support/write-stdin.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { type Captured, litectl } from "../captured.js";
-import { etcdctl, words } from "../etcdctl.js";
+import { etcdctl, withoutLogs } from "../etcdctl.js";
 import { onTerminal } from "../on-terminal.js";
 import { serverTargets } from "../servers.js";
 
@@ -97,7 +97,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       const argv = ["get", "k", ...flags];
       expect(await run(argv, env)).toEqual(result);
       if (name !== "etcd") return;
-      expect(words(await etcdctl([...argv, "--endpoints", server.endpoint], { env }))).toEqual(result);
+      expect(withoutLogs(await etcdctl([...argv, "--endpoints", server.endpoint], { env }))).toEqual(result);
     });
 
     it("reports a wrong password as etcdctl does, for several commands", async () => {
@@ -110,7 +110,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
         const line = [...argv, "--user", `root:${wrong}`];
         expect(await run(line), argv.join(" ")).toEqual(refused);
         if (name !== "etcd") continue;
-        expect(words(await etcdctl([...line, "--endpoints", server.endpoint]))).toEqual(refused);
+        expect(withoutLogs(await etcdctl([...line, "--endpoints", server.endpoint]))).toEqual(refused);
       }
     });
 
@@ -126,8 +126,8 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
         "127.0.0.1:1",
       ];
       const expected = { exitCode: 2, stdout: "", stderr: "Error: context deadline exceeded\n" };
-      expect(words(await litectl(argv))).toEqual(expected);
-      if (name === "etcd") expect(words(await etcdctl(argv))).toEqual(expected);
+      expect(withoutLogs(await litectl(argv))).toEqual(expected);
+      if (name === "etcd") expect(withoutLogs(await etcdctl(argv))).toEqual(expected);
     });
 
     it("sends a given token unchanged, without logging in", async () => {
@@ -144,10 +144,10 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
     it("prompts for a password on a pipe, and without echo on a terminal", async () => {
       const argv = ["get", "k", "--user", "alice", "--endpoints", server.endpoint];
       for (const input of [`${secrets.alice}\n`, `${secrets.alice}\r\n`, secrets.alice]) {
-        const asked = await piped(bundled.litectl, argv, input);
-        expect(asked).toEqual({ ...found, stdout: `Password: \n${found.stdout}` });
+        const prompted = await piped(bundled.litectl, argv, input);
+        expect(prompted).toEqual({ ...found, stdout: `Password: \n${found.stdout}` });
         if (name !== "etcd") continue;
-        expect(words(await etcdctl(argv, { input }))).toEqual(asked);
+        expect(withoutLogs(await etcdctl(argv, { input }))).toEqual(prompted);
       }
       expect(await piped(bundled.litectl, argv, "")).toEqual({ ...anonymous, stdout: "Password: \n" });
       const typed = await onTerminal([bundled.litectl, ...argv], { typings: [["Password: ", `${secrets.alice}\r`]] });
@@ -162,7 +162,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
 
     it("logs in again once for all waiting requests after the token becomes invalid", async () => {
       const values = {
-        ...valuesOf(globalFlags, new Map()),
+        ...flagValues(globalFlags, new Map()),
         endpoints: [server.endpoint],
         user: `root:${secrets.root}`,
       } as GlobalValues;
@@ -230,6 +230,6 @@ function piped(file: string, argv: readonly string[], input: string): Promise<Ca
     const child = execFile(file, argv, { env: { PATH: process.env["PATH"] } }, (error, stdout, stderr) => {
       resolve({ exitCode: typeof error?.code === "number" ? error.code : 0, stdout, stderr });
     });
-    feed(child, input);
+    writeStdin(child, input);
   });
 }

@@ -3,8 +3,8 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import type { Contexts } from "../../../src/explore/connection/contexts.js";
-import { protectorsOf } from "../../../src/explore/connection/protected-clusters.js";
+import type { Contexts } from "../../../src/admin/connection/contexts.js";
+import { findProtectedContexts } from "../../../src/admin/connection/protected-clusters.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { Member } from "../../support/member.js";
 import { litectl as run } from "../captured.js";
@@ -106,15 +106,15 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     await litectl("put", "a/leased", "3", "--lease", lease, "--context", "staging");
     expect((await copy("--prefix", "a/", "--overwrite")).stdout).toBe("Copied 2 keys (replaced: 1)\n");
     expect((await litectl("diff", "--dest-context", "prod", "--context", "staging")).exitCode).toBe(0);
-    const kept = await litectl("lease", "timetolive", lease, "--keys", "--context", "prod");
-    expect(kept.stdout).toContain("granted with TTL(600s)");
-    expect(kept.stdout).toContain("attached keys([a/leased])");
+    const leaseInfo = await litectl("lease", "timetolive", lease, "--keys", "--context", "prod");
+    expect(leaseInfo.stdout).toContain("granted with TTL(600s)");
+    expect(leaseInfo.stdout).toContain("attached keys([a/leased])");
     await litectl("del", "a/", "--prefix", "--context", "staging");
     await litectl("del", "a/", "--prefix", "--context", "prod", "--confirm-context", "prod");
   });
 });
 
-describe("protectorsOf", () => {
+describe("findProtectedContexts", () => {
   const prod = { endpoints: ["https://db.example.com:2379"], protected: true } as const;
   const contexts: Contexts = { contexts: { prod, dev: { endpoints: ["127.0.0.1:2379"] } } };
   const identity = { clusterId: "cdf8", clientUrls: ["http://10.0.0.1:2379", "http://localhost:2379"] };
@@ -139,13 +139,13 @@ describe("protectorsOf", () => {
     ["the address of another context", "localhost:2379", identity, []],
     ["another cluster", "10.0.0.1:2379", { ...identity, clusterId: "cdf9" }, []],
     ["a proxy that reports no cluster ID", "proxy:2379", {}, []],
-  ])("returns the protecting contexts, if any, for %s", async (_, endpoint, told, names) => {
-    expect(await protectorsOf([endpoint], contexts, async () => told)).toEqual(names);
+  ])("returns the protecting contexts, if any, for %s", async (_, endpoint, reported, names) => {
+    expect(await findProtectedContexts([endpoint], contexts, async () => reported)).toEqual(names);
   });
 
   it("ignores the recorded identity of a context whose endpoints have changed", async () => {
     const moved = { contexts: { prod: { ...prod, endpoints: ["elsewhere:2379"] } } };
-    expect(await protectorsOf(prod.endpoints, moved, async () => identity)).toEqual([]);
+    expect(await findProtectedContexts(prod.endpoints, moved, async () => identity)).toEqual([]);
   });
 });
 

@@ -5,55 +5,58 @@ import { copyFile, rename } from "node:fs/promises";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
-import { Authority, type Issued } from "../../support/certificates.js";
+import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
 import { startGrpcStub } from "../../support/grpc-stub.js";
-import { isSingleFile, Member } from "../../support/member.js";
-import { startTlsFront } from "../../support/tls-front.js";
+import { isStandalone, Member } from "../../support/member.js";
+import { startTlsProxy } from "../../support/tls-proxy.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { type Captured, litectl } from "../captured.js";
-import { etcdctl, words } from "../etcdctl.js";
+import { etcdctl, withoutLogs } from "../etcdctl.js";
 import { serverTargets } from "../servers.js";
 
-let house: Authority;
-let stranger: Authority;
+let trustedCa: TestCa;
+let untrustedCa: TestCa;
 let bundled: Bundled;
-let server: Issued;
-let client: Issued;
+let server: IssuedCertificate;
+let client: IssuedCertificate;
 /** Values for the `{name}` placeholders in the command lines below. */
-const places = new Map<string, string>();
+const placeholders = new Map<string, string>();
 
 beforeAll(async () => {
-  [house, stranger, bundled] = await Promise.all([
-    Authority.create("house CA"),
-    Authority.create("another CA"),
+  [trustedCa, untrustedCa, bundled] = await Promise.all([
+    TestCa.create("house CA"),
+    TestCa.create("another CA"),
     bundledLitectl(),
   ]);
-  [server, client] = await Promise.all([house.issue({ commonName: "server" }), house.issue({ commonName: "alice" })]);
+  [server, client] = await Promise.all([
+    trustedCa.issue({ commonName: "server" }),
+    trustedCa.issue({ commonName: "alice" }),
+  ]);
   const damaged = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n";
   const files = {
-    ca: house.caFile,
-    wrongCa: stranger.caFile,
+    ca: trustedCa.caFile,
+    wrongCa: untrustedCa.caFile,
     cert: client.certFile,
     key: client.keyFile,
-    otherKey: (await house.issue()).keyFile,
-    rsaKey: (await house.issue({ algorithm: "RSA" })).keyFile,
-    both: house.write("both.pem", client.key + client.cert),
-    garbage: house.write("garbage.pem", "no certificate"),
-    damaged: house.write("damaged.pem", damaged),
-    brokenKey: house.write("broken.key", "-----BEGIN PRIVATE KEY-----\nMIGH\n-----END PRIVATE KEY-----\n"),
-    request: house.write("request.pem", damaged.replaceAll("CERTIFICATE", "CERTIFICATE REQUEST")),
-    directory: house.directory,
+    otherKey: (await trustedCa.issue()).keyFile,
+    rsaKey: (await trustedCa.issue({ algorithm: "RSA" })).keyFile,
+    both: trustedCa.write("both.pem", client.key + client.cert),
+    garbage: trustedCa.write("garbage.pem", "no certificate"),
+    damaged: trustedCa.write("damaged.pem", damaged),
+    brokenKey: trustedCa.write("broken.key", "-----BEGIN PRIVATE KEY-----\nMIGH\n-----END PRIVATE KEY-----\n"),
+    request: trustedCa.write("request.pem", damaged.replaceAll("CERTIFICATE", "CERTIFICATE REQUEST")),
+    directory: trustedCa.directory,
   };
-  for (const [name, file] of Object.entries(files)) places.set(name, file);
+  for (const [name, file] of Object.entries(files)) placeholders.set(name, file);
 });
 afterAll(async () => {
-  house.remove();
-  stranger.remove();
+  trustedCa.remove();
+  untrustedCa.remove();
   await bundled[Symbol.asyncDispose]();
 });
 
-function placed(line: string): readonly string[] {
-  const filled = line.replaceAll(/\{(\w+)\}/g, (whole, name: string) => places.get(name) ?? whole);
+function toArgs(line: string): readonly string[] {
+  const filled = line.replaceAll(/\{(\w+)\}/g, (whole, name: string) => placeholders.get(name) ?? whole);
   return filled
     .split(" ")
     .filter((word) => word !== "")
@@ -61,7 +64,7 @@ function placed(line: string): readonly string[] {
 }
 
 /** Returns the cause of a deadline error from the JSON log line on stderr. */
-function causeOf({ stderr }: Captured): string {
+function loggedCause({ stderr }: Captured): string {
   const [line = "{}"] = stderr.split("\n").filter((one) => one.startsWith("{"));
   return String((JSON.parse(line) as { error?: string }).error);
 }
@@ -70,9 +73,9 @@ function causeOf({ stderr }: Captured): string {
  * Runs a command whose certificate is rejected. litectl retries until the deadline, so try a short timeout first, then a longer one in case
  * the machine is busy.
  */
-async function refusal(argv: readonly string[]): Promise<Captured> {
+async function runRejected(argv: readonly string[]): Promise<Captured> {
   const soon = await litectl([...argv, "--command-timeout", "2s"]);
-  return /client certificate/.test(causeOf(soon)) ? soon : litectl([...argv, "--command-timeout", "10s"]);
+  return /client certificate/.test(loggedCause(soon)) ? soon : litectl([...argv, "--command-timeout", "10s"]);
 }
 
 /** Long enough for a command to start, connect and get a response on a busy machine. */
@@ -87,13 +90,13 @@ afterEach(() => {
   if (terminal.TERM === undefined) delete process.env["TERM"];
   else process.env["TERM"] = terminal.TERM;
 });
-function atTerminal(): void {
+function fakeTerminal(): void {
   process.stderr.isTTY = true;
   process.env["TERM"] = "xterm";
 }
 
 /** Replaces the system's root CAs with one unrelated CA, which loads faster than the usual hundred. */
-const machine = (): Readonly<Record<string, string>> => ({ SSL_CERT_FILE: stranger.caFile });
+const systemCaEnv = (): Readonly<Record<string, string>> => ({ SSL_CERT_FILE: untrustedCa.caFile });
 
 type Mode = "plain" | "tls" | "mutual";
 const schemes = ["", "http://", "https://"];
@@ -125,11 +128,11 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
     const endpoint = (mode: Mode): string => members.get(mode)?.endpoint ?? "";
 
     beforeAll(async () => {
-      revocations = house.write(`${name}.crl`, await house.revocationList([]));
+      revocations = trustedCa.write(`${name}.crl`, await trustedCa.revocationList([]));
       const tls = [`--cert-file=${server.certFile}`, `--key-file=${server.keyFile}`];
       const mutual = [
         ...tls,
-        `--trusted-ca-file=${house.caFile}`,
+        `--trusted-ca-file=${trustedCa.caFile}`,
         "--client-cert-auth",
         `--client-crl-file=${revocations}`,
       ];
@@ -140,7 +143,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       for (const mode of members.keys()) {
         const scheme = mode === "plain" ? "http://" : "https://";
         const line = `put k v --endpoints ${scheme}${endpoint(mode)} ${flagSets["ca, cert"]}`;
-        expect(await litectl(placed(line))).toMatchObject({ exitCode: 0, stderr: "" });
+        expect(await litectl(toArgs(line))).toMatchObject({ exitCode: 0, stderr: "" });
       }
     });
     afterAll(async () => {
@@ -156,13 +159,15 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
     /** litectl waits for a plaintext server until the deadline, since it may restart with TLS. One such slow case is enough. */
     const costly = ({ mode, scheme, set }: Row): boolean =>
       mode === "plain" && !isServed(mode, scheme, set) && !(scheme === "https://" && set === "");
-    const lineOf = ({ mode, scheme, set, served }: Row): string =>
+    const commandLine = ({ mode, scheme, set, served }: Row): string =>
       `get k --endpoints ${scheme}${endpoint(mode)} --command-timeout ${served ? "10s" : "500ms"} ${flagSets[set]}`;
 
     it("uses TLS when etcdctl does, for every scheme and set of flags", async () => {
       for (const row of rows.filter((one) => !costly(one))) {
         const expected = row.served ? found : deadline;
-        expect(words(await litectl(placed(lineOf(row)), machine())), JSON.stringify(row)).toEqual(expected);
+        expect(withoutLogs(await litectl(toArgs(commandLine(row)), systemCaEnv())), JSON.stringify(row)).toEqual(
+          expected,
+        );
       }
     });
 
@@ -173,15 +178,17 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
           // With https://, etcdctl ignores this flag if it is the only TLS flag, and verifies the certificate.
           const ignored = row.scheme === "https://" && row.set === "skip";
           const expected = row.served && !ignored ? found : deadline;
-          const line = lineOf(ignored ? { ...row, served: false } : row);
-          expect(words(await etcdctl(placed(line), { env: machine() })), JSON.stringify(row)).toEqual(expected);
+          const line = commandLine(ignored ? { ...row, served: false } : row);
+          expect(withoutLogs(await etcdctl(toArgs(line), { env: systemCaEnv() })), JSON.stringify(row)).toEqual(
+            expected,
+          );
         }
       };
       await Promise.all(Array.from({ length: 12 }, work));
     });
 
     it("reads the file paths from the environment", async () => {
-      const env = { ETCDCTL_CACERT: house.caFile, ETCDCTL_CERT: client.certFile, ETCDCTL_KEY: client.keyFile };
+      const env = { ETCDCTL_CACERT: trustedCa.caFile, ETCDCTL_CERT: client.certFile, ETCDCTL_KEY: client.keyFile };
       expect(await litectl(["get", "k"], { ...env, ETCDCTL_ENDPOINTS: endpoint("mutual") })).toEqual(found);
       const skip = { ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true", ETCDCTL_INSECURE_TRANSPORT: "false" };
       expect(await litectl(["get", "k"], { ...skip, ETCDCTL_ENDPOINTS: endpoint("tls") })).toEqual(found);
@@ -189,8 +196,11 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
 
     it("trusts the system's root CAs by default", async () => {
       const argv = ["get", "k", "--endpoints", `https://${endpoint("tls")}`, "--command-timeout", "10s"];
-      const empty = house.write("empty.pem", "");
-      for (const env of [{ SSL_CERT_FILE: house.caFile }, { SSL_CERT_FILE: empty, SSL_CERT_DIR: house.directory }]) {
+      const empty = trustedCa.write("empty.pem", "");
+      for (const env of [
+        { SSL_CERT_FILE: trustedCa.caFile },
+        { SSL_CERT_FILE: empty, SSL_CERT_DIR: trustedCa.directory },
+      ]) {
         expect(await litectl(argv, env)).toEqual(found);
         if (name === "etcd") expect(await etcdctl(argv, { env })).toEqual(found);
       }
@@ -198,10 +208,10 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
 
     it("reports which client certificate the server rejects, and why", async () => {
       const refused = {
-        expired: await house.issue({ commonName: "late", validHours: { from: -48, until: -24 } }),
-        unripe: await house.issue({ commonName: "early", validHours: { from: 24, until: 48 } }),
-        misused: await house.issue({ commonName: "server only", usages: ["server"] }),
-        foreign: await stranger.issue({ commonName: "mallory" }),
+        expired: await trustedCa.issue({ commonName: "late", validHours: { from: -48, until: -24 } }),
+        unripe: await trustedCa.issue({ commonName: "early", validHours: { from: 24, until: 48 } }),
+        misused: await trustedCa.issue({ commonName: "server only", usages: ["server"] }),
+        foreign: await untrustedCa.issue({ commonName: "mallory" }),
       };
       const reasons = {
         expired: "expired",
@@ -211,16 +221,16 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       };
       for (const [kind, { certFile, keyFile }] of Object.entries(refused)) {
         const line = `get k --endpoints https://${endpoint("mutual")} --cacert {ca}`;
-        const result = await refusal([...placed(line), "--cert", certFile, "--key", keyFile]);
-        expect(words(result), kind).toEqual(deadline);
-        const cause = causeOf(result);
+        const result = await runRejected([...toArgs(line), "--cert", certFile, "--key", keyFile]);
+        expect(withoutLogs(result), kind).toEqual(deadline);
+        const cause = loggedCause(result);
         expect(cause, kind).toContain(`the client certificate --cert (${certFile}) (CN=`);
         // A server may close the connection without an alert.
         if (!cause.includes("closed the connection")) expect(cause).toContain(reasons[kind as keyof typeof reasons]);
       }
       const bare = `get k --endpoints https://${endpoint("mutual")} --cacert {ca}`;
-      expect(causeOf(await refusal(placed(bare)))).toMatch(
-        isSingleFile && name === "litecd"
+      expect(loggedCause(await runRejected(toArgs(bare)))).toMatch(
+        isStandalone && name === "litecd"
           ? /closed the connection after the handshake: it may require a client certificate/
           : /the server requires a client certificate \[/,
       );
@@ -228,11 +238,11 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
 
     it("a watch continues after its revoked certificate is replaced", async () => {
       const [old, renewed] = await Promise.all([
-        house.issue({ commonName: "old" }),
-        house.issue({ commonName: "new" }),
+        trustedCa.issue({ commonName: "old" }),
+        trustedCa.issue({ commonName: "new" }),
       ]);
-      const files = { cert: house.write("watch.crt", old.cert), key: house.write("watch.key", old.key) };
-      const connection = placed(`--endpoints https://${endpoint("mutual")} --cacert {ca}`);
+      const files = { cert: trustedCa.write("watch.crt", old.cert), key: trustedCa.write("watch.key", old.key) };
+      const connection = toArgs(`--endpoints https://${endpoint("mutual")} --cacert {ca}`);
       const watch = spawn(bundled.litectl, ["watch", "k", ...connection, "--cert", files.cert, "--key", files.key], {
         env: { PATH: process.env["PATH"] },
       });
@@ -240,7 +250,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
       for (const stream of ["stdout", "stderr"] as const) {
         watch[stream].on("data", (chunk: Buffer) => void (printed[stream] += chunk.toString()));
       }
-      const putting = (value: string, { certFile, keyFile }: Issued): string[] => [
+      const putting = (value: string, { certFile, keyFile }: IssuedCertificate): string[] => [
         "put",
         "k",
         value,
@@ -250,7 +260,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         "--key",
         keyFile,
       ];
-      const put = (value: string, by: Issued) => litectl([...putting(value, by), "--command-timeout", "2s"]);
+      const put = (value: string, by: IssuedCertificate) => litectl([...putting(value, by), "--command-timeout", "2s"]);
       try {
         // A watch prints nothing when it is ready, so put keys until it reports one.
         await expect.poll(async () => (await put("first", old), printed.stdout), pollOptions).toContain("first");
@@ -258,16 +268,16 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         await copyFile(renewed.keyFile, `${files.key}.new`);
         await rename(`${files.cert}.new`, files.cert);
         await rename(`${files.key}.new`, files.key);
-        house.write(`${name}.crl`, await house.revocationList([old]));
+        trustedCa.write(`${name}.crl`, await trustedCa.revocationList([old]));
         const member = members.get("mutual");
         await member?.stop();
         await member?.start();
         const revoked = /client certificate --cert \(.*\) \(CN=old, .*revoked/;
-        const late = await refusal(putting("never", old));
-        expect(words(late)).toEqual(deadline);
-        expect(causeOf(late)).toMatch(/client certificate --cert \(.*\) \(CN=old, /);
+        const late = await runRejected(putting("never", old));
+        expect(withoutLogs(late)).toEqual(deadline);
+        expect(loggedCause(late)).toMatch(/client certificate --cert \(.*\) \(CN=old, /);
         // A connection that closes early may give a different reason, so retry.
-        await expect.poll(async () => causeOf(await put("never", old)), pollOptions).toMatch(revoked);
+        await expect.poll(async () => loggedCause(await put("never", old)), pollOptions).toMatch(revoked);
         await expect.poll(async () => (await put("second", renewed), printed.stdout), pollOptions).toContain("second");
         expect(printed.stdout).not.toContain("never");
         expect(watch.exitCode).toBeNull();
@@ -276,7 +286,7 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         await once(watch, "exit");
       }
       expect(printed.stderr).toBe("");
-      house.write(`${name}.crl`, await house.revocationList([]));
+      trustedCa.write(`${name}.crl`, await trustedCa.revocationList([]));
     });
   });
 });
@@ -342,57 +352,62 @@ describe("an invalid TLS file fails the command before any request", () => {
   ];
 
   it.each(rows)("%s", async (flags, error, advice) => {
-    const argv = placed(`${nowhere} ${flags}`);
-    const expected = { exitCode: 128, stdout: "", stderr: `Error: ${placed(error).join(" ")}\n` };
+    const argv = toArgs(`${nowhere} ${flags}`);
+    const expected = { exitCode: 128, stdout: "", stderr: `Error: ${toArgs(error).join(" ")}\n` };
     expect(await litectl(argv)).toEqual(expected);
-    expect(words(await etcdctl(argv))).toEqual(expected);
-    atTerminal();
-    expect((await litectl(argv)).stderr).toContain(placed(advice).join(" "));
+    expect(withoutLogs(await etcdctl(argv))).toEqual(expected);
+    fakeTerminal();
+    expect((await litectl(argv)).stderr).toContain(toArgs(advice).join(" "));
   });
 
   it("a CA file without certificates is reported on first use, as a deadline error like etcdctl's", async () => {
-    const result = await litectl(placed(`${nowhere} --cacert {garbage}`));
-    expect(words(result)).toEqual(deadline);
-    expect(causeOf(result)).toContain(`--cacert (${places.get("garbage")}) holds no certificate in PEM`);
+    const result = await litectl(toArgs(`${nowhere} --cacert {garbage}`));
+    expect(withoutLogs(result)).toEqual(deadline);
+    expect(loggedCause(result)).toContain(`--cacert (${placeholders.get("garbage")}) holds no certificate in PEM`);
   });
 });
 
 describe("a rejected server certificate is reported with the reason and a hint", () => {
-  const rows: readonly (readonly [what: string, make: () => Promise<Issued>, cause: RegExp, advice: RegExp])[] = [
+  const rows: readonly (readonly [
+    what: string,
+    make: () => Promise<IssuedCertificate>,
+    cause: RegExp,
+    advice: RegExp,
+  ])[] = [
     [
       "expired",
-      () => house.issue({ commonName: "old", validHours: { from: -48, until: -24 } }),
+      () => trustedCa.issue({ commonName: "old", validHours: { from: -48, until: -24 } }),
       /server's certificate \(CN=old, .*has expired/,
       /needs a new certificate/,
     ],
     [
       "not valid yet",
-      () => house.issue({ commonName: "new", validHours: { from: 24, until: 48 } }),
+      () => trustedCa.issue({ commonName: "new", validHours: { from: 24, until: 48 } }),
       /server's certificate \(CN=new, .*is not valid yet/,
       /Check the clocks/,
     ],
     [
       "issued for another name",
-      () => house.issue({ names: ["DNS:db.example"] }),
+      () => trustedCa.issue({ names: ["DNS:db.example"] }),
       /is not valid for 127\.0\.0\.1, only for DNS:db\.example \[/,
       /one of those names in --endpoints/,
     ],
     [
       "issued for a client",
-      () => house.issue({ commonName: "worker", usages: ["client"] }),
+      () => trustedCa.issue({ commonName: "worker", usages: ["client"] }),
       /server's certificate \(CN=worker, .*is not a server certificate/,
       /needs a new certificate/,
     ],
     [
       "issued by an untrusted CA",
-      () => stranger.issue({ commonName: "mallory" }),
+      () => untrustedCa.issue({ commonName: "mallory" }),
       /server's certificate \(CN=mallory, issued by CN=another CA, .*was not issued by a CA in --cacert \(.*ca\.crt\)/,
       /Set the trusted CA with --cacert FILE \(ETCDCTL_CACERT\)/,
     ],
     [
       "issued by a different CA with the same name",
       async () => {
-        const again = await Authority.create("house CA");
+        const again = await TestCa.create("house CA");
         const issued = await again.issue({ commonName: "impostor" });
         again.remove();
         return issued;
@@ -405,11 +420,11 @@ describe("a rejected server certificate is reported with the reason and a hint",
     const { cert, key } = await make();
     await using stub = await startGrpcStub({ tls: { cert, key } });
     // A rejected certificate is not retried, so the command does not wait for its timeout.
-    const argv = [...placed("get k --cacert {ca} --command-timeout 1h"), "--endpoints", stub.endpoint];
+    const argv = [...toArgs("get k --cacert {ca} --command-timeout 1h"), "--endpoints", stub.endpoint];
     const result = await litectl(argv);
-    expect(words(result)).toEqual(deadline);
-    expect(causeOf(result)).toMatch(cause);
-    atTerminal();
+    expect(withoutLogs(result)).toEqual(deadline);
+    expect(loggedCause(result)).toMatch(cause);
+    fakeTerminal();
     const { stderr } = await litectl(argv);
     expect(stderr).toMatch(cause);
     expect(stderr).toMatch(advice);
@@ -424,9 +439,9 @@ describe("a rejected server certificate is reported with the reason and a hint",
     await using stub = await startGrpcStub(tls ? { tls: { cert, key } } : {});
     const argv = ["get", "k", "--command-timeout", "5s", "--endpoints", stub.endpoint.replace(/^https?:\/\//, scheme)];
     const result = await litectl(argv);
-    expect(words(result)).toEqual(deadline);
-    expect(causeOf(result)).toMatch(cause);
-    atTerminal();
+    expect(withoutLogs(result)).toEqual(deadline);
+    expect(loggedCause(result)).toMatch(cause);
+    fakeTerminal();
     expect((await litectl(argv)).stderr).toMatch(advice);
   });
 });
@@ -434,9 +449,9 @@ describe("a rejected server certificate is reported with the reason and a hint",
 it("a watch survives an expired server certificate, and logs on stderr why it is waiting", async () => {
   await using etcd = await startTestServer();
   await using plain = createClient({ endpoints: etcd.endpoint });
-  const good = { cert: server.cert, key: server.key, ca: house.ca };
-  await using front = await startTlsFront(`http://${etcd.endpoint}`, good);
-  const flags = ["--cacert", house.caFile, "--cert", client.certFile, "--key", client.keyFile];
+  const good = { cert: server.cert, key: server.key, ca: trustedCa.ca };
+  await using front = await startTlsProxy(`http://${etcd.endpoint}`, good);
+  const flags = ["--cacert", trustedCa.caFile, "--cert", client.certFile, "--key", client.keyFile];
   const watch = spawn(bundled.litectl, ["watch", "k", "--endpoints", front.endpoint, ...flags]);
   let [stdout, stderr] = ["", ""];
   watch.stdout.on("data", (text) => void (stdout += text));
@@ -448,7 +463,7 @@ it("a watch survives an expired server certificate, and logs on stderr why it is
     }, pollOptions)
     .toContain("before");
   expect(stderr).toBe("");
-  const { cert, key } = await house.issue({ validHours: { from: -48, until: -24 } });
+  const { cert, key } = await trustedCa.issue({ validHours: { from: -48, until: -24 } });
   front.present({ ...good, cert, key });
   await expect.poll(() => stderr, pollOptions).toMatch(/^\{"level":"warn",.*"error":".*has expired.*\}\n/);
   await plain.put("k", "after");

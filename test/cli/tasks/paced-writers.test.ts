@@ -1,11 +1,11 @@
 /** Tests the rate limiting, measurements and verdicts of `check`, with a fake clock. */
 import { describe, expect, it } from "vitest";
-import { dataLoad, perfLoad } from "../../../src/cli/tasks/check-sizes.js";
+import { dataLoad, perfLoad } from "../../../src/cli/tasks/check-workloads.js";
 import { type Clock, Pace, type Summary, Writers } from "../../../src/cli/tasks/paced-writers.js";
 import { dataVerdict, perfVerdict } from "../../../src/cli/tasks/performance-check.js";
 
 /** A fake clock that advances only in `sleep`. Supports one sleeper at a time. */
-class TurnedClock implements Clock {
+class FakeClock implements Clock {
   nowMs = 0;
 
   now(): number {
@@ -19,7 +19,7 @@ class TurnedClock implements Clock {
 
 const never = new AbortController().signal;
 
-function summaryOf(change: Partial<Summary> = {}): Summary {
+function makeSummary(change: Partial<Summary> = {}): Summary {
   return { perSecond: 149.99, slowestSeconds: 0.087, stddevSeconds: 0.003, errors: new Map(), ...change };
 }
 
@@ -44,20 +44,20 @@ describe("workload names", () => {
 
 describe("the rate limiter", () => {
   it("grants rate times duration permits, evenly spaced", async () => {
-    const clock = new TurnedClock();
+    const clock = new FakeClock();
     const pace = new Pace({ perSecond: 100, durationMs: 1_000, backlogMax: 5, clock, signal: never });
-    const turnsMs: number[] = [];
-    while (await pace.turn()) turnsMs.push(clock.now());
-    expect(turnsMs).toHaveLength(100);
-    expect(turnsMs[50]).toBeCloseTo(500);
+    const permitTimesMs: number[] = [];
+    while (await pace.nextSlot()) permitTimesMs.push(clock.now());
+    expect(permitTimesMs).toHaveLength(100);
+    expect(permitTimesMs[50]).toBeCloseTo(500);
   });
 
   it("catches up on at most backlogMax missed permits", async () => {
-    const clock = new TurnedClock();
+    const clock = new FakeClock();
     const pace = new Pace({ perSecond: 100, durationMs: 10_000, backlogMax: 5, clock, signal: never });
     clock.nowMs = 1_000;
     let atOnce = 0;
-    while (await pace.turn()) {
+    while (await pace.nextSlot()) {
       if (clock.now() > 1_000) break;
       atOnce++;
     }
@@ -67,30 +67,30 @@ describe("the rate limiter", () => {
 
   it("stops when it is aborted", async () => {
     const stop = new AbortController();
-    const clock = new TurnedClock();
+    const clock = new FakeClock();
     const pace = new Pace({ perSecond: 1, durationMs: 60_000, backlogMax: 1, clock, signal: stop.signal });
-    await expect(pace.turn()).resolves.toBe(true);
+    await expect(pace.nextSlot()).resolves.toBe(true);
     stop.abort();
-    await expect(pace.turn()).resolves.toBe(false);
+    await expect(pace.nextSlot()).resolves.toBe(false);
   });
 });
 
 describe("writers", () => {
   it("measure successful writes and count failures by error message", async () => {
-    const clock = new TurnedClock();
+    const clock = new FakeClock();
     const tookMs = [100, 300];
     const write = async (): Promise<void> => {
       const ms = tookMs.shift();
       if (ms === undefined) throw new Error("no more");
       clock.nowMs += ms;
     };
-    let turns = 4;
+    let permitsLeft = 4;
     const turn = (): boolean => {
-      if (turns-- > 0) return true;
+      if (permitsLeft-- > 0) return true;
       clock.nowMs += 5_000; // the final wait for a permit is not measured
       return false;
     };
-    const writers = new Writers({ clients: 1, turn, write, clock });
+    const writers = new Writers({ clients: 1, nextSlot: turn, write, clock });
     await expect(writers.run()).resolves.toEqual({
       perSecond: 5,
       slowestSeconds: 0.3,
@@ -101,25 +101,25 @@ describe("writers", () => {
   });
 
   it("never have more writes in flight than there are clients", async () => {
-    let [left, underWay, most] = [20, 0, 0];
+    let [left, inFlight, most] = [20, 0, 0];
     const write = async (): Promise<void> => {
-      most = Math.max(most, ++underWay);
+      most = Math.max(most, ++inFlight);
       await new Promise(setImmediate);
-      underWay--;
+      inFlight--;
     };
-    await new Writers({ clients: 4, turn: () => left-- > 0, write, clock: new TurnedClock() }).run();
+    await new Writers({ clients: 4, nextSlot: () => left-- > 0, write, clock: new FakeClock() }).run();
     expect(most).toBe(4);
   });
 
   it("report zeros if nothing was written", async () => {
-    const writers = new Writers({ clients: 2, turn: () => false, write: async () => {}, clock: new TurnedClock() });
+    const writers = new Writers({ clients: 2, nextSlot: () => false, write: async () => {}, clock: new FakeClock() });
     await expect(writers.run()).resolves.toMatchObject({ perSecond: 0, slowestSeconds: 0, stddevSeconds: 0 });
   });
 });
 
 describe("the verdict", () => {
   it("passes a cluster that keeps up", () => {
-    expect(perfVerdict(summaryOf(), 150)).toEqual({
+    expect(perfVerdict(makeSummary(), 150)).toEqual({
       lines: [
         "PASS: Throughput is 150 writes/s",
         "PASS: Slowest request took 0.087000s",
@@ -136,24 +136,24 @@ describe("the verdict", () => {
     [{ stddevSeconds: 0.2 }, "Stddev too high: 0.200000s"],
     [{ errors: new Map([["etcdserver: no leader", 3]]) }, "FAIL: ERROR(etcdserver: no leader) -> 3"],
   ])("fails a cluster with %j", (change, line) => {
-    const { lines, isPassed } = perfVerdict(summaryOf(change), 150);
+    const { lines, isPassed } = perfVerdict(makeSummary(change), 150);
     expect(isPassed).toBe(false);
     expect(lines).toContain(line);
     expect(lines.at(-1)).toBe("FAIL");
   });
 
   it("passes values exactly at the limits", () => {
-    const atLimits = summaryOf({ perSecond: 135.1, slowestSeconds: 0.5, stddevSeconds: 0.1 });
+    const atLimits = makeSummary({ perSecond: 135.1, slowestSeconds: 0.5, stddevSeconds: 0.1 });
     expect(perfVerdict(atLimits, 150).isPassed).toBe(true);
   });
 
   it("reports memory in units of 1024 with two decimals, and fails on errors", () => {
-    expect(dataVerdict(summaryOf(), 22_544_384)).toEqual({
+    expect(dataVerdict(makeSummary(), 22_544_384)).toEqual({
       lines: ["PASS: Approximate system memory used : 21.50 MB."],
       isPassed: true,
     });
     const errors = new Map([["etcdserver: mvcc: database space exceeded", 7]]);
-    expect(dataVerdict(summaryOf({ errors }), 1)).toEqual({
+    expect(dataVerdict(makeSummary({ errors }), 1)).toEqual({
       lines: ["FAIL: too many errors", "FAIL: ERROR(etcdserver: mvcc: database space exceeded) -> 7"],
       isPassed: false,
     });

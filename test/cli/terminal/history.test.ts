@@ -1,8 +1,8 @@
 /** Tests the recovery from a bad write on a terminal: finding its time and author, and reverting to just before it. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
-import { timeBetweenWrites } from "../../support/instants.js";
 import { litecd, Member } from "../../support/member.js";
+import { timeBetweenWrites } from "../../support/time-between-writes.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal } from "../on-terminal.js";
 
@@ -59,9 +59,9 @@ it("history shows the time and user of a bad write, and revert --at restores the
   expect(await litectl("diff", "--at", before, "--prefix", "config/")).toBe("2 keys compared, all identical\n");
 
   const deleted = await litectl("del", "--prefix", "config/");
-  const [, way = ""] = /litectl (revert .*)\n/.exec(deleted) ?? [];
-  expect(way).toBe(`revert --prefix config/ --to ${gone.header.revision + 1n}`);
-  await litectl(...way.split(" "));
+  const [, undoCommand = ""] = /litectl (revert .*)\n/.exec(deleted) ?? [];
+  expect(undoCommand).toBe(`revert --prefix config/ --to ${gone.header.revision + 1n}`);
+  await litectl(...undoCommand.split(" "));
   expect(await root.count({ prefix: "config/" })).toBe(2);
 });
 

@@ -48,10 +48,10 @@ describe("a value with terminal control sequences", () => {
     const { exitCode, output } = await litectl(args);
     expect(exitCode).toBe(0);
     expect(output.length).toBeGreaterThan(20);
-    const steering = Array.from(Buffer.from(output, "latin1")).filter((byte) => {
+    const controlBytes = Array.from(Buffer.from(output, "latin1")).filter((byte) => {
       return byte === 0x7f || (byte < 0x20 && byte !== 0x0a && byte !== 0x09);
     });
-    expect(steering).toEqual([]);
+    expect(controlBytes).toEqual([]);
   });
 
   it("is not escaped in the protobuf format, even on a terminal", async () => {

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { harmless } from "../../../src/cli/terminal/control-characters.js";
+import { escapeControls } from "../../../src/cli/terminal/control-characters.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { fc } from "../../support/fast-check.js";
@@ -62,7 +62,7 @@ const litectl = (args: readonly string[], typings: readonly Typing[] = [], endpo
   });
 
 /** Returns the control bytes in `output`, except newlines and tabs. */
-function steering(output: string): number[] {
+function controlBytes(output: string): number[] {
   return Array.from(Buffer.from(output, "latin1")).filter((byte) => {
     return byte === 0x7f || (byte < 0x20 && byte !== 0x0a && byte !== 0x09);
   });
@@ -139,7 +139,7 @@ describe("arbitrary bytes", () => {
   it("are converted to text without control characters", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
-        const text = harmless(bytes);
+        const text = escapeControls(bytes);
         expect(dangers.test(text)).toBe(false);
         // Escaping drops no bytes, so the text is never shorter than the input.
         expect(Buffer.from(text).length).toBeGreaterThanOrEqual(bytes.length);
@@ -165,14 +165,14 @@ describe("arbitrary bytes", () => {
     const { exitCode, output } = await litectl(args, typings);
     expect(exitCode).toBe(0);
     expect(output.length).toBeGreaterThan(65 * 70);
-    expect(steering(output)).toEqual([]);
+    expect(controlBytes(output)).toEqual([]);
   });
 
   it("are escaped on a terminal by watch", async () => {
     const args = ["watch", "rnd/", "--prefix", "--rev", "1", "-w", "simple"];
     const { output } = await litectl(args, [["\\xfe\\xff\r\n", ctrlC]]);
     expect(output.length).toBeGreaterThan(65 * 70);
-    expect(steering(output.replace("^C", ""))).toEqual([]);
+    expect(controlBytes(output.replace("^C", ""))).toEqual([]);
   });
 
   it("are written to a pipe unchanged", async () => {

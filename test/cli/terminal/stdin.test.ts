@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { bytes, createClient, type EtcdClient, isEtcdError } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
-import { feed } from "../../support/feed.js";
+import { writeStdin } from "../../support/write-stdin.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import type { Captured } from "../captured.js";
 
@@ -26,7 +26,7 @@ function run(argv: readonly string[], input: string | Uint8Array): Promise<Captu
     const child = execFile(bundled.litectl, all, (error, stdout, stderr) => {
       resolve({ exitCode: typeof error?.code === "number" ? error.code : 0, stdout, stderr });
     });
-    feed(child, input);
+    writeStdin(child, input);
   });
 }
 
@@ -82,14 +82,14 @@ it("import reads the input that follows the prompted password", async () => {
 });
 
 /** Returns the passwords with which alice can log in. */
-async function opening(...passwords: readonly string[]): Promise<string[]> {
-  const right: string[] = [];
+async function validPasswords(...passwords: readonly string[]): Promise<string[]> {
+  const valid: string[] = [];
   await client.auth.enable();
   try {
     for (const password of passwords) {
       try {
         await client.raw.auth.authenticate({ name: "alice", password });
-        right.push(password);
+        valid.push(password);
       } catch (error) {
         if (!isEtcdError(error, "AuthFailed")) throw error;
       }
@@ -98,7 +98,7 @@ async function opening(...passwords: readonly string[]): Promise<string[]> {
     await using root = createClient({ endpoints: server.endpoint, auth: { username: "root", password: "r" } });
     await root.auth.disable();
   }
-  return right;
+  return valid;
 }
 
 describe("a password", () => {
@@ -118,12 +118,12 @@ describe("a password", () => {
     for (const name of await client.auth.users.list()) if (name === "alice") await client.auth.users.delete(name);
     const added = await run(["user", "add", "alice", "--interactive=false"], input);
     expect(added).toEqual({ exitCode: 0, stdout: "User alice created\n", stderr: "" });
-    expect(await opening(password, password.trim().split(" ")[0] ?? "")).toEqual([password]);
+    expect(await validPasswords(password, password.trim().split(" ")[0] ?? "")).toEqual([password]);
     await client.raw.auth.userChangePassword({ name: "alice", password: "other" });
     await expect(run(["user", "passwd", "alice", "--interactive=false"], input)).resolves.toMatchObject({
       exitCode: 0,
     });
-    expect(await opening(password, "other")).toEqual([password]);
+    expect(await validPasswords(password, "other")).toEqual([password]);
   });
 
   it("that is not valid UTF-8 is rejected, since different passwords would become equal", async () => {

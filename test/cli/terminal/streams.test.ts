@@ -1,14 +1,16 @@
 /** Tests the escaping of terminal output, and how litectl reports the exit of a child command. */
 import { describe, expect, it } from "vitest";
 import { openFailure } from "../../../src/base/system-errors.js";
-import { harmless } from "../../../src/cli/terminal/control-characters.js";
+import { escapeControls } from "../../../src/cli/terminal/control-characters.js";
 import { runCommand } from "../../../src/cli/terminal/run-command.js";
 
 describe("text for a terminal", () => {
   it("keeps letters, newlines and tabs, and escapes control characters", () => {
-    expect(harmless(Buffer.from("é日本🎉 \t\n"))).toBe("é日本🎉 \t\n");
-    expect(harmless(Buffer.from("\u001b[31mred\u0007\r\u009b0m\u007f"))).toBe("\\x1b[31mred\\x07\\x0d\\x9b0m\\x7f");
-    expect(harmless(Uint8Array.of(0x61, 0xff, 0x00))).toBe("a\\xff\\x00");
+    expect(escapeControls(Buffer.from("é日本🎉 \t\n"))).toBe("é日本🎉 \t\n");
+    expect(escapeControls(Buffer.from("\u001b[31mred\u0007\r\u009b0m\u007f"))).toBe(
+      "\\x1b[31mred\\x07\\x0d\\x9b0m\\x7f",
+    );
+    expect(escapeControls(Uint8Array.of(0x61, 0xff, 0x00))).toBe("a\\xff\\x00");
   });
 });
 

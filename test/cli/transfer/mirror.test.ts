@@ -7,7 +7,7 @@ import { createClient, type EtcdClient, op } from "../../../src/client/index.js"
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { Member } from "../../support/member.js";
 import { serverTargets } from "../servers.js";
-import { callsOf } from "./cluster-calls.js";
+import { toClusterCalls } from "./cluster-calls.js";
 
 const waitMs = 60_000;
 
@@ -40,7 +40,7 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
   /** Starts a mirror that stops when the key "end" is put under the prefix. */
   function start(prefixText: string, plan: Partial<MirrorPlan> = {}) {
     const [prefix, until] = [Buffer.from(prefixText), Buffer.from(`${prefixText}end`)];
-    const ends = { source: callsOf(source), destination: callsOf(destination) };
+    const ends = { source: toClusterCalls(source), destination: toClusterCalls(destination) };
     const mirror = new Mirror(ends, { prefix, destPrefix: prefix, since: undefined, opsMax: 128, until, ...plan });
     const ended = mirror.run();
     const following = () => Promise.race([ended, vi.waitFor(() => expect(mirror.state.phase).toBe("follow"), waitMs)]);

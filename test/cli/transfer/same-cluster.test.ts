@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import { refuseMirrorOntoItself } from "../../../src/cli/transfer/same-cluster.js";
 import type { EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
-import { callsOf } from "./cluster-calls.js";
+import { toClusterCalls } from "./cluster-calls.js";
 
 let servers: [TestServer, TestServer];
 
@@ -17,7 +17,7 @@ afterEach(async () => {
 const allKeys = { prefix: Buffer.alloc(0), destPrefix: Buffer.alloc(0) };
 
 const check = (source: EtcdClient, destination: EtcdClient) =>
-  refuseMirrorOntoItself({ source: callsOf(source), destination: callsOf(destination) }, allKeys);
+  refuseMirrorOntoItself({ source: toClusterCalls(source), destination: toClusterCalls(destination) }, allKeys);
 
 /** Revokes the next `count` probe leases just before they are looked up at the source. */
 function expireProbes(source: EtcdClient, destination: EtcdClient, count: number) {

@@ -9,7 +9,7 @@ import { litecd, Member } from "../../support/member.js";
 import { type RealEtcd, realEtcdDirectory, startRealEtcd } from "../../support/real-etcd.js";
 import { litectl } from "../captured.js";
 import { etcdctl } from "../etcdctl.js";
-import { restoreFlags, run } from "./worlds.js";
+import { restoreFlags, run } from "./filled-member.js";
 
 const compactRevision = 6;
 const revision = 16;
@@ -65,15 +65,15 @@ function comparable(text: string): string {
   return text.replaceAll(/"(?:cluster_id|member_id|raft_term)":\d+,?/g, "").replaceAll(/remaining\(\d+s\)/g, "");
 }
 
-const allOf = (...flags: string[]): readonly string[] => [asRoot, "get", "", "--prefix", "-w", "json", ...flags];
+const getAllArgs = (...flags: string[]): readonly string[] => [asRoot, "get", "", "--prefix", "-w", "json", ...flags];
 /** The revisions of the compaction, a transaction, a prefix deletion, and the last write. */
 const revisions = [compactRevision, 8, 12, revision];
 
 /** Returns etcdctl's output for all the data that a backup contains. */
-async function answers(endpoint: string, leaseId: string): Promise<readonly string[]> {
-  const questions = [
-    allOf(),
-    ...revisions.map((rev) => allOf(`--rev=${rev}`)),
+async function dumpState(endpoint: string, leaseId: string): Promise<readonly string[]> {
+  const commands = [
+    getAllArgs(),
+    ...revisions.map((rev) => getAllArgs(`--rev=${rev}`)),
     ["lease", "list", asRoot],
     ["lease", "timetolive", leaseId, "--keys", asRoot],
     ["user", "list", asRoot],
@@ -84,7 +84,7 @@ async function answers(endpoint: string, leaseId: string): Promise<readonly stri
     ["get", "counter", "--user=ann:her password"],
   ];
   const texts: string[] = [];
-  for (const question of questions) texts.push(comparable(await ctl(endpoint, question)));
+  for (const command of commands) texts.push(comparable(await ctl(endpoint, command)));
   // Skip the compact revision, for which etcd returns the hash from before the compaction.
   for (const rev of revisions.slice(1)) {
     const line = await ctl(endpoint, [asRoot, "endpoint", "hashkv", `--rev=${rev}`]);
@@ -137,7 +137,7 @@ describe("a backup of etcd", () => {
     for (const member of members) await run("utl", "snapshot", "restore", snapshot, ...restoreFlags(member, members));
     await Promise.all(members.map((member) => member.start()));
     const [first, second, third] = cluster.endpoints as [string, string, string];
-    expect(await answers(first, leaseId)).toEqual(await answers(etcd.endpoint, leaseId));
+    expect(await dumpState(first, leaseId)).toEqual(await dumpState(etcd.endpoint, leaseId));
     expect(await history(second)).toBe(await history(etcd.endpoint));
     const ann = ["--endpoints", third, "--user=ann:her password"];
     expect(await etcdctl([...ann, "put", "a/new", "v"])).toMatchObject({ exitCode: 0 });
@@ -162,7 +162,7 @@ describe("a backup of etcd", () => {
 
   it("has the same hash, revision and size in snapshot status as with etcdutl", async () => {
     const utl = join(realEtcdDirectory, "etcdutl");
-    const theirs = JSON.parse(await outputOf(utl, ["snapshot", "status", snapshot, "-w", "json"])) as object;
+    const theirs = JSON.parse(await captureStdout(utl, ["snapshot", "status", snapshot, "-w", "json"])) as object;
     const ours = JSON.parse(await run("utl", "snapshot", "status", snapshot, "-w", "json")) as object;
     // etcdutl 3.5 counts all records and prints no version. litectl follows 3.6: it counts live keys, and prints an empty version for a
     // file from etcd 3.5.
@@ -170,8 +170,8 @@ describe("a backup of etcd", () => {
   });
 
   it("has the hash that the server reports, as does the database of the stopped server", async () => {
-    const said = await ctl(etcd.endpoint, [asRoot, "endpoint", "hashkv"]);
-    const hash = `${said.split(", ")[1]?.trim()}, ${revision}, ${compactRevision}\n`;
+    const output = await ctl(etcd.endpoint, [asRoot, "endpoint", "hashkv"]);
+    const hash = `${output.split(", ")[1]?.trim()}, ${revision}, ${compactRevision}\n`;
     expect(await run("utl", "hashkv", snapshot)).toBe(hash);
     expect(await litectl(["utl", "hashkv", etcd.dataDir])).toMatchObject({
       exitCode: 1,
@@ -194,7 +194,7 @@ describe("a backup of etcd", () => {
   });
 });
 
-function outputOf(program: string, argv: readonly string[]): Promise<string> {
+function captureStdout(program: string, argv: readonly string[]): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn(program, argv, { stdio: ["ignore", "pipe", "inherit"] });
     let text = "";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { litecd, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
-import { ask, FilledMember, run } from "./worlds.js";
+import { FilledMember, run, runJson } from "./filled-member.js";
 
 let source: FilledMember;
 beforeAll(async () => {
@@ -29,7 +29,7 @@ const missing = async (...argv: string[]) => (await utl(...argv)).stderr.split("
 const stateHash = async (path: string) => (await run("utl", "snapshot", "status", path)).split(",")[0];
 
 /** Restores the snapshot with this token and returns the new cluster's ID. */
-async function clusterIdOf(token: string): Promise<string | undefined> {
+async function restoredClusterId(token: string): Promise<string | undefined> {
   const directory = `--data-dir=${source.path(`token-${token}`)}`;
   const { stderr } = await restore(source.snapshot, directory, `--initial-cluster-token=${token}`);
   return /"cluster-id":"(\w+)"/.exec(stderr)?.[1];
@@ -45,19 +45,19 @@ const refusal = (exitCode: number, message: string) => ({ exitCode, stdout: "", 
 
 describe("snapshot status", () => {
   it("prints the hash, revision, live keys, size and version in every format", async () => {
-    const said = JSON.parse(await run("utl", "snapshot", "status", source.snapshot, "-w", "json")) as {
+    const reported = JSON.parse(await run("utl", "snapshot", "status", source.snapshot, "-w", "json")) as {
       hash: number;
       totalSize: number;
     };
     const { size } = await stat(source.snapshot);
-    expect(said).toEqual({
+    expect(reported).toEqual({
       hash: expect.any(Number),
       revision: 7,
       totalKey: 2,
       totalSize: size - 32,
       version: "3.7.0",
     });
-    const { hash, totalSize } = said;
+    const { hash, totalSize } = reported;
     expect(await run("utl", "snapshot", "status", source.snapshot)).toBe(
       `${hash.toString(16)}, 7, 2, ${Math.round(totalSize / 1000)} kB, 3.7.0\n`,
     );
@@ -123,7 +123,7 @@ describe("snapshot status", () => {
 
 describe("snapshot restore", () => {
   it("derives different cluster IDs from different tokens", async () => {
-    const [one, other] = [await clusterIdOf("one"), await clusterIdOf("other")];
+    const [one, other] = [await restoredClusterId("one"), await restoredClusterId("other")];
     expect(one).toMatch(/^[0-9a-f]+$/);
     expect(other).toMatch(/^[0-9a-f]+$/);
     expect(one).not.toBe(other);
@@ -225,23 +225,23 @@ describe("hashkv", () => {
     readonly hashRevision: number;
     readonly compactRevision: number;
   }
-  const hashOf = async (...argv: string[]) => JSON.parse(await run("utl", "hashkv", ...argv, "-w", "json")) as Hash;
+  const hashKv = async (...argv: string[]) => JSON.parse(await run("utl", "hashkv", ...argv, "-w", "json")) as Hash;
 
   it("reports the same hash for a snapshot as the server does, at every uncompacted revision", async () => {
     // Until it restarts, a server returns the pre-compaction hash for the compact revision.
     await source.member.stop();
     await source.member.start();
     for (const rev of ["4", "5", "7"]) {
-      const [{ HashKV }] = (await ask(source.member.endpoint, "endpoint", "hashkv", "--rev", rev)) as unknown as [
+      const [{ HashKV }] = (await runJson(source.member.endpoint, "endpoint", "hashkv", "--rev", rev)) as unknown as [
         { HashKV: { hash: number } },
       ];
-      expect(await hashOf(source.snapshot, "--rev", rev)).toEqual({
+      expect(await hashKv(source.snapshot, "--rev", rev)).toEqual({
         hash: HashKV.hash,
         hashRevision: Number(rev),
         compactRevision: 4,
       });
     }
-    const { hash } = await hashOf(source.snapshot);
+    const { hash } = await hashKv(source.snapshot);
     expect(await run("utl", "hashkv", source.snapshot)).toBe(`${hash}, 7, 4\n`);
     expect(await run("utl", "hashkv", source.snapshot, "-w", "fields")).toBe(
       `"Hash" : ${hash}\n"Hash revision" : 7\n"Compact revision" : 4\n`,
@@ -273,16 +273,16 @@ describe("a data directory", () => {
     await run("put", "big", "x".repeat(1_000_000), "--endpoints", endpoint);
     await run("del", "big", "--endpoints", endpoint);
     await run("compaction", "9", "--endpoints", endpoint);
-    const [{ HashKV }] = (await ask(endpoint, "endpoint", "hashkv")) as unknown as [{ HashKV: { hash: number } }];
+    const [{ HashKV }] = (await runJson(endpoint, "endpoint", "hashkv")) as unknown as [{ HashKV: { hash: number } }];
     await own.member.end("SIGTERM");
     const files = () => readdirSync(join(dataDir, "member")).filter((name) => name.startsWith("state-"));
-    const sizeOf = async () => (await stat(join(dataDir, "member", files()[0] ?? ""))).size;
-    const before = await sizeOf();
+    const stateFileSize = async () => (await stat(join(dataDir, "member", files()[0] ?? ""))).size;
+    const before = await stateFileSize();
     const hash = await run("utl", "hashkv", dataDir);
     expect(hash).toBe(`${HashKV.hash}, 9, 9\n`);
     expect(await run("utl", "defrag", "--data-dir", dataDir)).toBe("");
     expect(files()).toEqual(["state-2.db"]);
-    expect(await sizeOf()).toBeLessThan(before - 900_000);
+    expect(await stateFileSize()).toBeLessThan(before - 900_000);
     expect(await run("utl", "hashkv", dataDir)).toBe(hash);
     await own.member.start();
     expect(await run("get", "foo", "--endpoints", endpoint)).toBe("foo\nbaz\n");
@@ -302,7 +302,7 @@ describe("a data directory", () => {
       await member.start();
       await run("downgrade", "enable", "3.6", "--endpoints", member.endpoint);
       await vi.waitFor(async () => {
-        const [{ Status }] = (await ask(member.endpoint, "endpoint", "status")) as unknown as [{ Status: object }];
+        const [{ Status }] = (await runJson(member.endpoint, "endpoint", "status")) as unknown as [{ Status: object }];
         expect(Status).toHaveProperty("storageVersion", "3.6.0");
       }, 15_000);
       await member.end("SIGKILL");

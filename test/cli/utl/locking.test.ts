@@ -10,7 +10,7 @@ import { openLogDatabase, openLogStore } from "../../../src/server/raft-log/log-
 import { createScratchDirectory } from "../../../src/server/sqlite/files.js";
 import { litecd, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
-import { fill, run } from "./worlds.js";
+import { fill, run } from "./filled-member.js";
 
 let member: Member;
 let dir: string;
@@ -87,9 +87,9 @@ describe.each(["SIGKILL", "SIGTERM"] as const)("after the member is stopped by %
 
 function restore(name: string, more: Partial<RestoreOptions>): Promise<unknown> {
   const initialCluster = [{ name: "a", peerUrls: ["http://localhost:2380"] }];
-  const places = { snapshot: join(dir, "state-1.db"), dataDir: join(member.dataDir, name), walDir: undefined };
+  const paths = { snapshot: join(dir, "state-1.db"), dataDir: join(member.dataDir, name), walDir: undefined };
   return restoreSnapshot({
-    ...places,
+    ...paths,
     initialCluster,
     name: "a",
     clusterToken: "t",

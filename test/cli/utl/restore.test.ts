@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { litecd, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
-import { ask, FilledMember, restoreFlags, run } from "./worlds.js";
+import { FilledMember, restoreFlags, run, runJson } from "./filled-member.js";
 
 let source: FilledMember;
 beforeAll(async () => {
@@ -34,7 +34,7 @@ interface Pair {
 
 /** Checks that a member has all the data of the snapshot. */
 async function expectSnapshot(endpoint: string): Promise<void> {
-  const { kvs, header } = await ask(endpoint, "get", "", "--prefix");
+  const { kvs, header } = await runJson(endpoint, "get", "", "--prefix");
   expect(
     (kvs as Pair[]).map(({ create_revision, mod_revision, version }) => [create_revision, mod_revision, version]),
   ).toEqual([
@@ -53,12 +53,12 @@ describe("snapshot restore", () => {
   it("creates a usable data directory with the snapshot's keys, revisions, leases and users", async () => {
     await using member = await restored();
     await expectSnapshot(member.endpoint);
-    const { header, members } = await ask(member.endpoint, "member", "list");
-    const before = await ask(source.member.endpoint, "member", "list");
+    const { header, members } = await runJson(member.endpoint, "member", "list");
+    const before = await runJson(source.member.endpoint, "member", "list");
     expect(header).not.toMatchObject({ cluster_id: (before["header"] as { cluster_id: number }).cluster_id });
     expect(members).toMatchObject([{ name: "m1", peerURLs: [member.peerUrl] }]);
-    await ask(member.endpoint, "put", "next", "v");
-    expect(await ask(member.endpoint, "get", "next")).toMatchObject({ kvs: [{ mod_revision: 8 }] });
+    await runJson(member.endpoint, "put", "next", "v");
+    expect(await runJson(member.endpoint, "get", "next")).toMatchObject({ kvs: [{ mod_revision: 8 }] });
   });
 
   it("creates a member that keeps later writes across a restart", async () => {
@@ -97,7 +97,7 @@ describe("snapshot restore", () => {
 
   it("bumps the revision and compacts all earlier history", async () => {
     await using member = await restored("--bump-revision=1000", "--mark-compacted");
-    expect(await ask(member.endpoint, "get", "foo")).toMatchObject({
+    expect(await runJson(member.endpoint, "get", "foo")).toMatchObject({
       header: { revision: 1007 },
       kvs: [{ mod_revision: 7, version: 3 }],
     });
@@ -105,7 +105,7 @@ describe("snapshot restore", () => {
       exitCode: 1,
       stderr: expect.stringContaining("mvcc: required revision has been compacted"),
     });
-    expect(await ask(member.endpoint, "put", "k", "v")).toMatchObject({ header: { revision: 1008 } });
+    expect(await runJson(member.endpoint, "put", "k", "v")).toMatchObject({ header: { revision: 1008 } });
     await member.end("SIGTERM");
     await member.start();
     expect(await run("get", "foo", "--endpoints", member.endpoint)).toBe("foo\nbaz\n");

@@ -3,20 +3,20 @@ import { expect, it } from "vitest";
 import { campaign, leader, observeLeader, session } from "../../../src/client/concurrency/index.js";
 import { createClient, formatId, op, utf8 } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { onTargets, type Stage } from "./on-targets.js";
+import { type Fixture, onTargets } from "./on-targets.js";
 
-async function candidates({ client }: Stage, election: string, count: number): Promise<void> {
+async function waitForCandidates({ client }: Fixture, election: string, count: number): Promise<void> {
   await expect.poll(() => client.count({ prefix: `${election}/` }), { timeout: 10_000, interval: 10 }).toBe(count);
 }
 
-onTargets("election", (stage) => {
+onTargets("election", (fixture) => {
   it("elects the first candidate, and the next one when the leader resigns", async () => {
-    const { client } = stage;
-    const election = stage.name();
+    const { client } = fixture;
+    const election = fixture.name();
     expect(await leader(client, election)).toBeUndefined();
     const first = await campaign(client, election, "one");
     const waiting = campaign(client, election, "two");
-    await candidates(stage, election, 2);
+    await waitForCandidates(fixture, election, 2);
     expect(await leader(client, election)).toMatchObject({
       key: `${election}/${formatId(first.lease.id)}`,
       value: "one",
@@ -29,8 +29,8 @@ onTargets("election", (stage) => {
   });
 
   it("applies the leader's proclamations in order, and rejects them once leadership is lost", async () => {
-    const { client } = stage;
-    const election = stage.name();
+    const { client } = fixture;
+    const election = fixture.name();
     const leading = await campaign(client, election, "0");
     await Promise.all(Array.from({ length: 10 }, (_, index) => leading.proclaim(String(index + 1))));
     expect(await leader(client, election)).toMatchObject({ value: "10", version: 11, lease: leading.lease.id });
@@ -46,8 +46,8 @@ onTargets("election", (stage) => {
   });
 
   it("applies a proclamation once if its response is lost, and resumes leadership with the same lease and a new value", async () => {
-    const { client, server } = stage;
-    const election = stage.name();
+    const { client, server } = fixture;
+    const election = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     await using lease = await session(faulty, { ttl: 20 });
@@ -69,27 +69,27 @@ onTargets("election", (stage) => {
   });
 
   it("shares one queue with the server's Election service", async () => {
-    const { client } = stage;
-    const election = stage.name();
+    const { client } = fixture;
+    const election = fixture.name();
     const name = utf8.encode(election);
     const leading = await campaign(client, election, "ours");
     const seen = await client.raw.election.leader({ name });
     expect(utf8.decode(seen.kv?.value ?? new Uint8Array())).toBe("ours");
     await using lease = await session(client, { ttl: 30 });
     const theirs = client.raw.election.campaign({ name, lease: lease.id, value: utf8.encode("theirs") });
-    await candidates(stage, election, 2);
+    await waitForCandidates(fixture, election, 2);
     await leading.release();
     const { leader: won } = await theirs;
     expect(await leader(client, election)).toMatchObject({ value: "theirs", createRevision: won?.rev });
     const waiting = campaign(client, election, "again");
-    await candidates(stage, election, 2);
+    await waitForCandidates(fixture, election, 2);
     await client.raw.election.resign({ leader: won });
     await (await waiting).release();
   });
 
   it("reports every leader and every value to observers, once and in order", async () => {
-    const { client, server } = stage;
-    const election = stage.name();
+    const { client, server } = fixture;
+    const election = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     const stop = new AbortController();
@@ -101,7 +101,7 @@ onTargets("election", (stage) => {
     const first = await campaign(client, election, "a");
     await first.proclaim("b");
     const waiting = campaign(client, election, "c");
-    await candidates(stage, election, 2);
+    await waitForCandidates(fixture, election, 2);
     proxy.cut();
     await first.release();
     const second = await waiting;
@@ -115,8 +115,8 @@ onTargets("election", (stage) => {
   });
 
   it("continues observing after missed revisions were compacted", async () => {
-    const { client, server } = stage;
-    const election = stage.name();
+    const { client, server } = fixture;
+    const election = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     const first = await campaign(client, election, "a");

@@ -9,46 +9,46 @@ import { type Held, lock } from "../../../src/client/concurrency/index.js";
 import { createClient, isEtcdError } from "../../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../../src/server/testing/proxy.js";
 import { isNightly, seedOr } from "../../support/settings.js";
-import { Contest, seededRandom } from "./contest.js";
-import { onTargets, type Stage } from "./on-targets.js";
+import { ExclusionChecker, seededRandom } from "./exclusion-checker.js";
+import { type Fixture, onTargets } from "./on-targets.js";
 
 const seed = seedOr(7);
-const turns = isNightly ? 6 : 2;
+const rounds = isNightly ? 6 : 2;
 const contenderCount = 5;
 const faults = ["none", "none", "cut", "silent", "refused", "revoked", "robbed"] as const;
 type Fault = (typeof faults)[number];
 
 /**
- * An interval in which a contender considered itself the holder. `meddled` is true if another client deleted the key or revoked the lease,
+ * An interval in which a contender considered itself the holder. `isRemovedExternally` is true if another client deleted the key or revoked the lease,
  * which a holder cannot detect in time.
  */
-interface Belief {
+interface HoldInterval {
   readonly fromMs: number;
   readonly untilMs: number;
-  readonly meddled: boolean;
+  readonly isRemovedExternally: boolean;
 }
 
 class Contender {
-  readonly beliefs: Belief[] = [];
-  private readonly stage: Stage;
-  private readonly contest: Contest;
+  readonly intervals: HoldInterval[] = [];
+  private readonly fixture: Fixture;
+  private readonly checker: ExclusionChecker;
   private readonly name: string;
   private readonly random: (limit: number) => number;
 
-  constructor(stage: Stage, contest: Contest, name: string, random: (limit: number) => number) {
-    this.stage = stage;
-    this.contest = contest;
+  constructor(fixture: Fixture, checker: ExclusionChecker, name: string, random: (limit: number) => number) {
+    this.fixture = fixture;
+    this.checker = checker;
     this.name = name;
     this.random = random;
   }
 
-  async play(): Promise<void> {
-    await using proxy = await startTcpProxy(this.stage.server.endpoint);
-    for (let turn = 0; turn < turns; turn++) {
+  async run(): Promise<void> {
+    await using proxy = await startTcpProxy(this.fixture.server.endpoint);
+    for (let round = 0; round < rounds; round++) {
       await using client = createClient({ endpoints: proxy.endpoint, timeoutMs: 2_000 });
-      const giveUp = this.random(5) === 0 ? { timeoutMs: 50 + this.random(300) } : {};
+      const timeoutOption = this.random(5) === 0 ? { timeoutMs: 50 + this.random(300) } : {};
       const waiting = faults[this.random(faults.length)];
-      const locking = lock(client, this.name, { ttl: 2, ...giveUp });
+      const locking = lock(client, this.name, { ttl: 2, ...timeoutOption });
       if (waiting === "cut") setImmediate(() => proxy.cut());
       try {
         await this.hold(await locking, proxy);
@@ -66,18 +66,18 @@ class Contender {
     const lost = new Promise<number>((resolve) => {
       held.signal.addEventListener("abort", () => resolve(performance.now()), { once: true });
     });
-    await this.contest.claim(held.key, held.fencingToken);
+    await this.checker.claim(held.key, held.fencingToken);
     const fault = faults[this.random(faults.length)] ?? "none";
-    await this.strike(fault, held, proxy);
-    const meddled = fault === "revoked" || fault === "robbed";
+    await this.injectFault(fault, held, proxy);
+    const isRemovedExternally = fault === "revoked" || fault === "robbed";
     // Hold the lock until its signal is aborted or the delay ends.
     const untilMs = await Promise.race([lost, delay(fault === "none" ? 5 : 2_500).then(() => performance.now())]);
-    this.beliefs.push({ fromMs, untilMs, meddled });
+    this.intervals.push({ fromMs, untilMs, isRemovedExternally });
     await held.release({ timeoutMs: 500 });
   }
 
-  private async strike(fault: Fault, held: Held, proxy: TcpProxy): Promise<void> {
-    const { client } = this.stage;
+  private async injectFault(fault: Fault, held: Held, proxy: TcpProxy): Promise<void> {
+    const { client } = this.fixture;
     switch (fault) {
       case "none":
         return;
@@ -101,30 +101,30 @@ class Contender {
   }
 }
 
-onTargets("lock model", (stage) => {
+onTargets("lock model", (fixture) => {
   it(
     `never has two holders at once (seed ${seed})`,
     async () => {
-      const name = stage.name();
-      await using contest = new Contest(stage.client, name);
-      await contest.begin();
-      const players = Array.from(
+      const name = fixture.name();
+      await using checker = new ExclusionChecker(fixture.client, name);
+      await checker.begin();
+      const contenders = Array.from(
         { length: contenderCount },
-        (_, index) => new Contender(stage, contest, name, seededRandom(seed * 1_000 + index)),
+        (_, index) => new Contender(fixture, checker, name, seededRandom(seed * 1_000 + index)),
       );
-      await Promise.all(players.map((player) => player.play()));
-      await contest.judge(contenderCount);
-      const beliefs = players.flatMap((player) => player.beliefs).toSorted((a, b) => a.fromMs - b.fromMs);
-      const overlaps = beliefs.filter((belief, index) => {
-        const next = beliefs[index + 1];
-        return !belief.meddled && next !== undefined && next.fromMs < belief.untilMs;
+      await Promise.all(contenders.map((contender) => contender.run()));
+      await checker.verify(contenderCount);
+      const intervals = contenders.flatMap((contender) => contender.intervals).toSorted((a, b) => a.fromMs - b.fromMs);
+      const overlaps = intervals.filter((interval, index) => {
+        const next = intervals[index + 1];
+        return !interval.isRemovedExternally && next !== undefined && next.fromMs < interval.untilMs;
       });
       expect(overlaps).toEqual([]);
       // The queue is empty once the leases of failed holders have expired.
-      const last = await lock(stage.client, name, { timeoutMs: 15_000 });
+      const last = await lock(fixture.client, name, { timeoutMs: 15_000 });
       await last.release();
-      await expect.poll(() => stage.client.count({ prefix: `${name}/` }), { timeout: 10_000 }).toBe(0);
+      await expect.poll(() => fixture.client.count({ prefix: `${name}/` }), { timeout: 10_000 }).toBe(0);
     },
-    180_000 + turns * 20_000,
+    180_000 + rounds * 20_000,
   );
 });

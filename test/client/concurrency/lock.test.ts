@@ -3,10 +3,10 @@ import { expect, it } from "vitest";
 import { type Held, LockLostError, lock, session, tryLock, withLock } from "../../../src/client/concurrency/index.js";
 import { createClient, formatId, op, utf8 } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { onTargets, type Stage, warningsOf } from "./on-targets.js";
+import { collectWarnings, type Fixture, onTargets } from "./on-targets.js";
 
 /** Waits until the lock's queue has `count` keys. */
-async function inLine({ client }: Stage, name: string, count: number): Promise<void> {
+async function waitForQueueLength({ client }: Fixture, name: string, count: number): Promise<void> {
   await expect.poll(() => client.count({ prefix: `${name}/` }), { timeout: 10_000, interval: 10 }).toBe(count);
 }
 
@@ -16,21 +16,21 @@ async function isPending(promise: Promise<unknown>): Promise<boolean> {
   return (await Promise.race([promise, new Promise((resolve) => setImmediate(resolve, pending))])) === pending;
 }
 
-function signalled(held: Held): Promise<unknown> {
+function waitForLoss(held: Held): Promise<unknown> {
   return new Promise((resolve) =>
     held.signal.addEventListener("abort", () => resolve(held.signal.reason), { once: true }),
   );
 }
 
-const until = (signal: AbortSignal): Promise<unknown> =>
+const waitForAbort = (signal: AbortSignal): Promise<unknown> =>
   new Promise((resolve) => {
     signal.addEventListener("abort", () => resolve(signal.reason));
   });
 
-onTargets("lock", (stage) => {
+onTargets("lock", (fixture) => {
   it("uses the key layout of etcd's Go client, with the create revision as guard and fencing token", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const first = await lock(client, name);
     const kv = await client.get(first.key);
     expect(first.key).toBe(`${name}/${formatId(first.lease.id)}`);
@@ -50,24 +50,24 @@ onTargets("lock", (stage) => {
   });
 
   it("is granted to one holder at a time, in request order", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const order: number[] = [];
     let holders = 0;
     const begun = new AbortController();
-    const allInLine = new Promise((resolve) => begun.signal.addEventListener("abort", resolve, { once: true }));
+    const allQueued = new Promise((resolve) => begun.signal.addEventListener("abort", resolve, { once: true }));
     const tasks: Promise<void>[] = [];
     for (let number = 1; number <= 6; number++) {
       tasks.push(
         withLock(client, name, async (held) => {
           expect(++holders).toBe(1);
           order.push(number);
-          await allInLine;
+          await allQueued;
           await client.txn({ if: [held.guard()], then: [op.put(`${name} by`, String(number))] });
           holders--;
         }),
       );
-      await inLine(stage, name, number);
+      await waitForQueueLength(fixture, name, number);
     }
     begun.abort();
     await Promise.all(tasks);
@@ -76,20 +76,20 @@ onTargets("lock", (stage) => {
   });
 
   it("waits for all earlier contenders, not only the immediate predecessor", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const first = await lock(client, name);
     const middle = new AbortController();
     const second = lock(client, name, { signal: middle.signal });
-    await inLine(stage, name, 2);
+    await waitForQueueLength(fixture, name, 2);
     const third = lock(client, name);
-    await inLine(stage, name, 3);
+    await waitForQueueLength(fixture, name, 3);
     middle.abort(new Error("enough"));
     await expect(second).rejects.toMatchObject({ code: "Aborted", outcome: "not-applied", cause: new Error("enough") });
-    await inLine(stage, name, 2);
+    await waitForQueueLength(fixture, name, 2);
     // If the third contender watched only the second, it would hold the lock by the time the fourth is queued.
     const fourth = lock(client, name);
-    await inLine(stage, name, 3);
+    await waitForQueueLength(fixture, name, 3);
     expect(await isPending(third)).toBe(true);
     await first.release();
     await (await third).release();
@@ -97,8 +97,8 @@ onTargets("lock", (stage) => {
   });
 
   it("times out after timeoutMs and leaves no key or lease behind", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     await using held = await lock(client, name);
     const leases = (await client.leases.list()).length;
     await expect(lock(client, name, { timeoutMs: 200 })).rejects.toMatchObject({
@@ -110,8 +110,8 @@ onTargets("lock", (stage) => {
   });
 
   it("does not queue in tryLock", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const held = await tryLock(client, name);
     expect(held?.fencingToken).toBeGreaterThan(0n);
     const leases = (await client.leases.list()).length;
@@ -130,8 +130,8 @@ onTargets("lock", (stage) => {
   });
 
   it("serializes contenders that share a session", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     await using lease = await session(client, { ttl: 30 });
     const other = await lock(client, `${name} other`, { lease });
     let holders = 0;
@@ -154,17 +154,17 @@ onTargets("lock", (stage) => {
     expect(new Set(tokens).size).toBe(5);
     expect(other.signal.aborted).toBe(false);
     expect(lease.signal.aborted).toBe(false);
-    const giveUp = new AbortController();
+    const controller = new AbortController();
     await using held = await lock(client, name, { lease });
-    const waiting = lock(client, name, { lease, signal: giveUp.signal });
-    giveUp.abort();
+    const waiting = lock(client, name, { lease, signal: controller.signal });
+    controller.abort();
     await expect(waiting).rejects.toMatchObject({ code: "Aborted" });
     expect(held.signal.aborted).toBe(false);
   });
 
   it("causes no listener leak warning when many locks share a session and a signal", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const { signal } = new AbortController();
     const work = async () => {
       await using lease = await session(client, { ttl: 30 });
@@ -173,40 +173,40 @@ onTargets("lock", (stage) => {
       await lease.revoke();
       expect(held.filter((each) => !each.signal.aborted)).toEqual([]);
     };
-    expect(await warningsOf(work)).toEqual([]);
+    expect(await collectWarnings(work)).toEqual([]);
   });
 
   it("notifies the holder when its key is deleted or its lease is revoked", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const deleted = await lock(client, name);
-    const told = signalled(deleted);
+    const lockLost = waitForLoss(deleted);
     await client.delete(deleted.key);
-    expect(await told).toMatchObject({ code: "LockLost", reason: "deleted", key: deleted.key });
+    expect(await lockLost).toMatchObject({ code: "LockLost", reason: "deleted", key: deleted.key });
     await deleted.release();
     expect(await client.leases.timeToLive(deleted.lease.id)).toBeUndefined();
 
     const revoked = await lock(client, name, { ttl: 3 });
-    const toldToo = signalled(revoked);
+    const revokedLockLost = waitForLoss(revoked);
     await client.leases.revoke(revoked.lease.id);
     // Revoking the lease deletes the key, and the holder sees the delete before its next renewal.
-    expect(await toldToo).toMatchObject({ code: "LockLost", reason: "deleted" });
+    expect(await revokedLockLost).toMatchObject({ code: "LockLost", reason: "deleted" });
     await revoked.release();
   });
 
   it("notifies a partitioned holder before the next contender acquires the lock", async () => {
-    const { client, server } = stage;
-    const name = stage.name();
+    const { client, server } = fixture;
+    const name = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     const held = await lock(faulty, name, { ttl: 2 });
     const waiting = lock(client, name);
-    await inLine(stage, name, 2);
+    await waitForQueueLength(fixture, name, 2);
     proxy.flow({ requests: "swallow", replies: "swallow" });
-    const told = signalled(held).then((reason) => ({ reason, atMs: performance.now() }));
+    const lockLost = waitForLoss(held).then((reason) => ({ reason, atMs: performance.now() }));
     const next = await waiting;
     const takenAtMs = performance.now();
-    const { reason, atMs } = await told;
+    const { reason, atMs } = await lockLost;
     expect(reason).toMatchObject({ reason: "lease", cause: { code: "LeaseLost", reason: "unreachable" } });
     expect(atMs).toBeLessThanOrEqual(takenAtMs);
     expect(next.fencingToken).toBeGreaterThan(held.fencingToken);
@@ -214,42 +214,42 @@ onTargets("lock", (stage) => {
   });
 
   it("fails a waiter whose lease is revoked or whose key is deleted", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     await using held = await lock(client, name);
     const lease = await session(client, { ttl: 60 });
     const dead = lock(client, name, { lease });
-    await inLine(stage, name, 2);
+    await waitForQueueLength(fixture, name, 2);
     await lease.revoke();
     // The code depends on which is detected first: the lost lease or the deleted key.
     await expect(dead).rejects.toMatchObject({ code: expect.stringMatching(/^(LeaseLost|LockLost)$/) });
-    const robbed = lock(client, name);
-    await inLine(stage, name, 2);
+    const keyDeleted = lock(client, name);
+    await waitForQueueLength(fixture, name, 2);
     const { kvs } = await client.list({ prefix: `${name}/` });
     await client.delete(kvs.find(({ key }) => key !== held.key)?.key ?? "");
-    await expect(robbed).rejects.toMatchObject({ code: "LockLost", reason: "deleted" });
+    await expect(keyDeleted).rejects.toMatchObject({ code: "LockLost", reason: "deleted" });
     expect(held.signal.aborted).toBe(false);
-    await inLine(stage, name, 1);
+    await waitForQueueLength(fixture, name, 1);
   });
 
   it("aborts the signal of the withLock callback, and releases the lock one TTL later if the callback keeps running", async () => {
-    const { client } = stage;
-    const name = stage.name();
-    const given = new AbortController();
-    const late = await withLock(client, name, (_, signal) => until(signal), { workTimeoutMs: 50 });
+    const { client } = fixture;
+    const name = fixture.name();
+    const workController = new AbortController();
+    const late = await withLock(client, name, (_, signal) => waitForAbort(signal), { workTimeoutMs: 50 });
     expect(late).toMatchObject({ code: "TimedOut" });
     const left = withLock(
       client,
       name,
       (_, signal) => {
-        setImmediate(() => given.abort("enough"));
-        return until(signal);
+        setImmediate(() => workController.abort("enough"));
+        return waitForAbort(signal);
       },
-      { signal: given.signal },
+      { signal: workController.signal },
     );
     expect(await left).toMatchObject({ code: "Aborted", cause: "enough" });
     const lost = withLock(client, name, async (held, signal) => {
-      const reason = until(signal);
+      const reason = waitForAbort(signal);
       await client.delete(held.key);
       expect(await reason).toBeInstanceOf(LockLostError);
     });
@@ -260,20 +260,20 @@ onTargets("lock", (stage) => {
   });
 
   it("rejects withLock if the lock was lost during the callback, and preserves the callback's error", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     expect(await withLock(client, name, async () => "done")).toBe("done");
     await expect(withLock(client, name, () => Promise.reject(new Error("own")))).rejects.toThrow("own");
-    const robbed = withLock(client, name, async (held) => {
+    const keyDeleted = withLock(client, name, async (held) => {
       await client.delete(held.key);
       return "done, so it thinks";
     });
-    await expect(robbed).rejects.toBeInstanceOf(LockLostError);
-    await expect(robbed).rejects.toMatchObject({ reason: "deleted" });
+    await expect(keyDeleted).rejects.toBeInstanceOf(LockLostError);
+    await expect(keyDeleted).rejects.toMatchObject({ reason: "deleted" });
     const failing = withLock(client, name, async (held) => {
-      const told = signalled(held);
+      const lockLost = waitForLoss(held);
       await client.delete(held.key);
-      await told;
+      await lockLost;
       throw new Error("stopped in the middle");
     });
     await expect(failing).rejects.toMatchObject({ code: "LockLost", cause: new Error("stopped in the middle") });
@@ -281,14 +281,14 @@ onTargets("lock", (stage) => {
   });
 
   it("is acquired only once if the response to its put is lost", async () => {
-    const { client, server } = stage;
-    const name = stage.name();
+    const { client, server } = fixture;
+    const name = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     await using lease = await session(faulty, { ttl: 20 });
     proxy.flow({ replies: "swallow" });
     const locking = lock(faulty, name, { lease });
-    await inLine(stage, name, 1);
+    await waitForQueueLength(fixture, name, 1);
     proxy.flow({ replies: "pass" });
     proxy.cut();
     await using held = await locking;
@@ -297,20 +297,20 @@ onTargets("lock", (stage) => {
   });
 
   it("removes its key from the queue if it is aborted while responses are being lost", async () => {
-    const { client, server } = stage;
-    const name = stage.name();
+    const { client, server } = fixture;
+    const name = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     for (const shared of [await session(faulty, { ttl: 20 }), undefined]) {
       await faulty.get(name);
-      const giveUp = new AbortController();
+      const controller = new AbortController();
       proxy.flow({ replies: "pass" });
-      const options = { signal: giveUp.signal, ...(shared === undefined ? {} : { lease: shared }) };
+      const options = { signal: controller.signal, ...(shared === undefined ? {} : { lease: shared }) };
       await using blocker = await lock(client, name);
       const locking = lock(faulty, name, options);
-      await inLine(stage, name, 2);
+      await waitForQueueLength(fixture, name, 2);
       proxy.flow({ replies: "swallow" });
-      giveUp.abort();
+      controller.abort();
       const settled = expect(locking).rejects.toMatchObject({ code: "Aborted", outcome: "not-applied" });
       proxy.flow({ replies: "pass" });
       proxy.cut();
@@ -321,13 +321,13 @@ onTargets("lock", (stage) => {
   });
 
   it("survives disconnects and compactions, both while waiting and while held", async () => {
-    const { client, server } = stage;
-    const name = stage.name();
+    const { client, server } = fixture;
+    const name = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     const first = await lock(client, name);
     const waiting = lock(faulty, name, { ttl: 20 });
-    await inLine(stage, name, 2);
+    await waitForQueueLength(fixture, name, 2);
     proxy.admit("refuse");
     proxy.cut();
     await first.release();
@@ -339,23 +339,23 @@ onTargets("lock", (stage) => {
     proxy.admit("refuse");
     proxy.cut();
     await client.compact((await client.put(`${name} noise`, "more")).header.revision);
-    const told = signalled(second);
+    const lockLost = waitForLoss(second);
     await client.delete(second.key);
     await client.compact((await client.put(`${name} noise`, "again")).header.revision);
     proxy.admit("all");
-    expect(await told).toMatchObject({ reason: "deleted" });
+    expect(await lockLost).toMatchObject({ reason: "deleted" });
     await second.release();
   });
 
   it("shares one queue with the server's Lock service", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const first = await lock(client, name);
     await using lease = await session(client, { ttl: 30 });
     const theirs = client.raw.lock.lock({ name: utf8.encode(name), lease: lease.id });
-    await inLine(stage, name, 2);
+    await waitForQueueLength(fixture, name, 2);
     const third = lock(client, name);
-    await inLine(stage, name, 3);
+    await waitForQueueLength(fixture, name, 3);
     await first.release();
     const { key } = await theirs;
     expect(utf8.decode(key)).toBe(`${name}/${formatId(lease.id)}`);
@@ -366,8 +366,8 @@ onTargets("lock", (stage) => {
   });
 
   it("distinguishes binary names, and a name that is a prefix of another", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     await using short = await lock(client, name);
     await using long = await lock(client, `${name}x`);
     await using raw = await lock(client, Uint8Array.of(0xff, 0x00, 0xfe));

@@ -4,7 +4,7 @@ import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets as onSdkTargets } from "../on-targets.js";
 
-export interface Stage {
+export interface Fixture {
   readonly server: RealEtcd;
   /** A client with a fault-free connection to the server. */
   readonly client: EtcdClient;
@@ -12,8 +12,8 @@ export interface Stage {
   name(): string;
 }
 
-export function onTargets(what: string, tests: (stage: Stage) => void): void {
-  onSdkTargets(what, (target) => {
+export function onTargets(title: string, tests: (fixture: Fixture) => void): void {
+  onSdkTargets(title, (target) => {
     let server: RealEtcd | undefined;
     let client: EtcdClient | undefined;
     let count = 0;
@@ -34,13 +34,13 @@ export function onTargets(what: string, tests: (stage: Stage) => void): void {
         if (client === undefined) throw new Error("the client is only available while the tests run");
         return client;
       },
-      name: () => `${what} ${++count}`,
+      name: () => `${title} ${++count}`,
     });
   });
 }
 
 /** Returns the names of the process warnings emitted during `work`, such as `MaxListenersExceededWarning`. */
-export async function warningsOf(work: () => Promise<unknown>): Promise<string[]> {
+export async function collectWarnings(work: () => Promise<unknown>): Promise<string[]> {
   const warnings: string[] = [];
   const listener = (warning: Error): void => void warnings.push(warning.name);
   process.on("warning", listener);

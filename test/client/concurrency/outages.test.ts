@@ -6,12 +6,12 @@ import { createClient, observe } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { onTargets } from "./on-targets.js";
 
-const patiently = { timeout: 20_000, interval: 10 };
+const pollOptions = { timeout: 20_000, interval: 10 };
 
-onTargets("outage", (stage) => {
+onTargets("outage", (fixture) => {
   it("requeues candidates and lock waiters with new leases, and removes their old keys", async () => {
-    const { client, server } = stage;
-    const name = stage.name();
+    const { client, server } = fixture;
+    const name = fixture.name();
     await using proxy = await startTcpProxy(server.endpoint);
     await using faulty = createClient({ endpoints: proxy.endpoint });
     const holders = [await campaign(client, `${name}/e`, "first"), await lock(client, `${name}/l`)];
@@ -23,7 +23,7 @@ onTargets("outage", (stage) => {
       campaign(faulty, `${name}/e`, "shared", { lease: await session(faulty, { ttl: 2 }) }),
       barrier(faulty, `${name}/b`, 2, { ttl: 2 }),
     ]);
-    await expect.poll(() => client.count({ prefix: `${name}/` }), patiently).toBe(7);
+    await expect.poll(() => client.count({ prefix: `${name}/` }), pollOptions).toBe(7);
     const oldLeases = (await client.list({ prefix: `${name}/` })).kvs.map(({ lease }) => lease ?? 0n);
     // The server keeps the old leases, as it does when the whole cluster was down.
     await using keeper = createClient({ endpoints: server.endpoint });
@@ -33,7 +33,7 @@ onTargets("outage", (stage) => {
     using _ = observe("litecd:lease:lost", ({ reason }) => (lost += Number(reason === "unreachable")));
     proxy.admit("refuse");
     proxy.cut();
-    await expect.poll(() => lost, patiently).toBe(5);
+    await expect.poll(() => lost, pollOptions).toBe(5);
     stop.abort();
     const codes = ["Aborted", "LeaseLost", "LeaseLost"];
     expect(await outcomes).toMatchObject(codes.map((code) => ({ reason: { code } })));
@@ -50,13 +50,13 @@ onTargets("outage", (stage) => {
   });
 
   it("keeps a campaign that starts during the outage waiting, and logs a warning", async () => {
-    await using proxy = await startTcpProxy(stage.server.endpoint);
+    await using proxy = await startTcpProxy(fixture.server.endpoint);
     const messages: string[] = [];
     const log = ({ message }: { readonly message: string }): void => void messages.push(message);
     await using faulty = createClient({ endpoints: proxy.endpoint, timeoutMs: 500, log });
     proxy.admit("refuse");
-    const candidate = campaign(faulty, stage.name(), "me");
-    await expect.poll(() => messages.join("\n"), patiently).toContain("waiting for the cluster");
+    const candidate = campaign(faulty, fixture.name(), "me");
+    await expect.poll(() => messages.join("\n"), pollOptions).toContain("waiting for the cluster");
     proxy.admit("all");
     expect((await candidate).signal.aborted).toBe(false);
   });

@@ -3,7 +3,7 @@ import { expect, it, vi } from "vitest";
 import { type Isolation, stm } from "../../../src/client/concurrency/index.js";
 import { createClient, type EtcdClient, json } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { onTargets, warningsOf } from "./on-targets.js";
+import { collectWarnings, onTargets } from "./on-targets.js";
 
 const pinned: readonly Isolation[] = ["serializable-snapshot", "serializable"];
 const checked: readonly Isolation[] = [...pinned, "repeatable-reads"];
@@ -35,10 +35,10 @@ async function goOffCall(client: EtcdClient, name: string, isolation: Isolation)
   return (await client.list({ prefix: `${name}/` })).kvs.filter(({ value }) => value === "on").length;
 }
 
-onTargets("stm", (stage) => {
+onTargets("stm", (fixture) => {
   it("returns the function's result, commits its writes atomically, and reads its own writes", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     await client.put(`${name}/b`, "2");
     await client.put(`${name}/d`, "4");
     const seen = await stm(client, async (tx) => {
@@ -60,22 +60,22 @@ onTargets("stm", (stage) => {
   });
 
   it("writes nothing if the function throws, and rejects later use of the transaction", async () => {
-    const { client } = stage;
-    const name = stage.name();
-    const kept: { put(key: string, value: string): void }[] = [];
+    const { client } = fixture;
+    const name = fixture.name();
+    const captured: { put(key: string, value: string): void }[] = [];
     const failing = stm(client, async (tx) => {
-      kept.push(tx);
+      captured.push(tx);
       tx.put(name, "1");
       throw new Error("changed my mind");
     });
     await expect(failing).rejects.toThrow("changed my mind");
     expect(await client.get(name)).toBeUndefined();
-    expect(() => kept[0]?.put(name, "2")).toThrow(TypeError);
+    expect(() => captured[0]?.put(name, "2")).toThrow(TypeError);
   });
 
   it("preserves the total balance under concurrent transfers", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const accounts = Array.from({ length: 5 }, (_, index) => `${name}/${index}`);
     await Promise.all(accounts.map((account) => client.put(account, "100")));
     const sum = () =>
@@ -106,18 +106,18 @@ onTargets("stm", (stage) => {
   });
 
   it.each(checked)("prevents write skew with isolation %s", async (isolation) => {
-    expect(await goOffCall(stage.client, stage.name(), isolation)).toBe(1);
+    expect(await goOffCall(fixture.client, fixture.name(), isolation)).toBe(1);
   });
 
   it("allows write skew with isolation read-committed", async () => {
-    expect(await goOffCall(stage.client, stage.name(), "read-committed")).toBe(0);
+    expect(await goOffCall(fixture.client, fixture.name(), "read-committed")).toBe(0);
   });
 
   it.each([...pinned, "repeatable-reads", "read-committed"] as const)(
     "reads from a single revision only at the serializable levels (%s)",
     async (isolation) => {
-      const { client } = stage;
-      const name = stage.name();
+      const { client } = fixture;
+      const name = fixture.name();
       const write = (value: string) =>
         stm(client, async (tx) => {
           tx.put(`${name}/a`, value);
@@ -151,8 +151,8 @@ onTargets("stm", (stage) => {
   it.each([...pinned, "repeatable-reads"] as const)(
     "detects keys added to a listed range only at the serializable levels (%s)",
     async (isolation) => {
-      const { client } = stage;
-      const name = stage.name();
+      const { client } = fixture;
+      const name = fixture.name();
       await client.put(`${name}/in/a`, "1");
       let attempts = 0;
       await stm(
@@ -174,8 +174,8 @@ onTargets("stm", (stage) => {
   it.each(["serializable-snapshot", "serializable"] as const)(
     "detects a conflict on a blind write only with serializable-snapshot (%s)",
     async (isolation) => {
-      const { client } = stage;
-      const name = stage.name();
+      const { client } = fixture;
+      const name = fixture.name();
       let attempts = 0;
       await stm(
         client,
@@ -193,8 +193,8 @@ onTargets("stm", (stage) => {
   );
 
   it("reads values from after its backoff, not from the time of the conflict", async () => {
-    const { client } = stage;
-    const key = stage.name();
+    const { client } = fixture;
+    const key = fixture.name();
     const attempts = await stm(client, async (tx) => {
       if (tx.attempt === 2) await client.put(key, "during the backoff");
       const value = await tx.get(key);
@@ -206,8 +206,8 @@ onTargets("stm", (stage) => {
   });
 
   it("fails after maxAttempts conflicts, after timeoutMs, and when aborted", async () => {
-    const { client } = stage;
-    const name = stage.name();
+    const { client } = fixture;
+    const name = fixture.name();
     const collide = async (tx: { get(key: string): Promise<unknown>; put(key: string, value: string): void }) => {
       await tx.get(name);
       await client.put(name, "theirs");
@@ -223,18 +223,18 @@ onTargets("stm", (stage) => {
     });
     const unpaused = vi.spyOn(Math, "random").mockReturnValue(0);
     const often = () => stm(client, collide, { maxAttempts: 13 }).catch(() => undefined);
-    expect(await warningsOf(often)).toEqual([]);
+    expect(await collectWarnings(often)).toEqual([]);
     unpaused.mockRestore();
-    const giveUp = new AbortController();
-    const running = stm(client, collide, { signal: giveUp.signal, maxAttempts: 1e6 });
-    giveUp.abort();
+    const controller = new AbortController();
+    const running = stm(client, collide, { signal: controller.signal, maxAttempts: 1e6 });
+    controller.abort();
     await expect(running).rejects.toMatchObject({ code: "Aborted" });
     expect((await client.get(name))?.value).toBe("theirs");
   });
 
   it("retries after a compaction, and does not retry a commit whose response was lost", async () => {
-    const { client, server } = stage;
-    const name = stage.name();
+    const { client, server } = fixture;
+    const name = fixture.name();
     await client.put(`${name}/n`, "1");
     await stm(client, async (tx) => {
       const n = Number(await tx.get(`${name}/n`));

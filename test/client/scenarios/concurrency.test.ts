@@ -6,7 +6,7 @@ import { campaign, type Held, lock, session } from "../../../src/client/concurre
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { type RealEtcd, realEtcdDirectory } from "../../support/real-etcd.js";
 import { isNightly, seedOr } from "../../support/settings.js";
-import { Contest, seededRandom } from "../concurrency/contest.js";
+import { ExclusionChecker, seededRandom } from "../concurrency/exclusion-checker.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 const rounds = isNightly ? 30 : 6;
@@ -22,7 +22,7 @@ interface Printed {
 class Etcdctl {
   readonly child: ChildProcess;
   readonly held: Promise<{ key: string; createRevision: bigint; lease: bigint }>;
-  readonly gone: Promise<number | null>;
+  readonly exited: Promise<number | null>;
 
   constructor(endpoint: string, args: readonly string[]) {
     const file = join(realEtcdDirectory, "etcdctl");
@@ -33,7 +33,7 @@ class Etcdctl {
     child.stderr.on("data", (chunk: Buffer) => {
       failure += chunk.toString();
     });
-    this.gone = new Promise((resolve) => child.once("exit", resolve));
+    this.exited = new Promise((resolve) => child.once("exit", resolve));
     this.held = new Promise((resolve, reject) => {
       child.once("exit", () => reject(new Error(`etcdctl exited: ${failure}`)));
       child.stdout.on("data", (chunk: Buffer) => {
@@ -58,11 +58,16 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
 
   type Fate = (typeof fates)[number];
 
-  async function ours(contest: Contest, name: string, kind: "lock" | "election", fate: Fate): Promise<void> {
+  async function runSdkContender(
+    checker: ExclusionChecker,
+    name: string,
+    kind: "lock" | "election",
+    fate: Fate,
+  ): Promise<void> {
     const client = createClient({ endpoints: server.endpoint });
     try {
       const held: Held = await (kind === "lock" ? lock(client, name) : campaign(client, name, "ours"));
-      expect(await contest.claim(held.key, held.fencingToken, client)).toBe(true);
+      expect(await checker.claim(held.key, held.fencingToken, client)).toBe(true);
       switch (fate) {
         case "releases":
           return await held.release();
@@ -84,17 +89,17 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
     }
   }
 
-  async function theirs(contest: Contest, args: readonly string[], fate: Fate): Promise<void> {
+  async function runEtcdctlContender(checker: ExclusionChecker, args: readonly string[], fate: Fate): Promise<void> {
     const etcdctl = new Etcdctl(server.endpoint, args);
     const held = await etcdctl.held;
-    expect(await contest.claim(held.key, held.createRevision)).toBe(true);
+    expect(await checker.claim(held.key, held.createRevision)).toBe(true);
     switch (fate) {
       case "releases":
         etcdctl.child.kill("SIGINT");
         break;
       case "dies":
         etcdctl.child.kill("SIGKILL");
-        await etcdctl.gone;
+        await etcdctl.exited;
         await direct.leases.revoke(held.lease);
         break;
       case "is revoked":
@@ -106,30 +111,30 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
     }
     // etcdctl would only detect the loss at its next renewal, so kill it instead of waiting.
     if (fate !== "releases") etcdctl.child.kill("SIGKILL");
-    await etcdctl.gone;
+    await etcdctl.exited;
   }
 
-  async function play(kind: "lock" | "election"): Promise<void> {
+  async function runRounds(kind: "lock" | "election"): Promise<void> {
     const name = `${kind} ${seed}`;
     const random = seededRandom(seed);
     const fate = (): Fate => fates[random(fates.length)] ?? "releases";
-    await using contest = new Contest(direct, name);
-    await contest.begin();
+    await using checker = new ExclusionChecker(direct, name);
+    await checker.begin();
     const args = kind === "lock" ? ["lock", name] : ["elect", name, "theirs"];
     for (let round = 0; round < rounds; round++) {
       const contenders = [
-        ours(contest, name, kind, fate()),
-        theirs(contest, args, fate()),
-        ours(contest, name, kind, fate()),
+        runSdkContender(checker, name, kind, fate()),
+        runEtcdctlContender(checker, args, fate()),
+        runSdkContender(checker, name, kind, fate()),
       ];
-      if (round % 3 === 0) contenders.push(diesWaiting(name));
+      if (round % 3 === 0) contenders.push(revokeWhileWaiting(name));
       await Promise.all(contenders);
     }
-    await contest.judge(3 * rounds);
+    await checker.verify(3 * rounds);
   }
 
   /** Checks that a waiter stops waiting when its lease is revoked. */
-  async function diesWaiting(name: string): Promise<void> {
+  async function revokeWhileWaiting(name: string): Promise<void> {
     const blocked = await lock(direct, `${name} private`);
     const lease = await session(direct);
     const waiting = lock(direct, `${name} private`, { lease });
@@ -140,11 +145,11 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
   }
 
   it("never hold one lock at the same time while holders fail", async () => {
-    await play("lock");
+    await runRounds("lock");
   });
 
   it("never lead one election at the same time while leaders fail", async () => {
-    await play("election");
+    await runRounds("election");
   });
 
   it("pass on the lock of a killed holder when its lease expires", async () => {
@@ -158,6 +163,6 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
     await held.release();
     expect((await next.held).createRevision).toBeGreaterThan(held.fencingToken);
     next.child.kill("SIGINT");
-    expect(await next.gone).toBe(0);
+    expect(await next.exited).toBe(0);
   });
 });

@@ -50,13 +50,13 @@ onTargets("keys and values", (target) => {
 
   it("scans 20,000 keys of 1 KiB at one revision in bounded memory while another client writes", async () => {
     await fill(client, 20_000);
-    const before = (await client.get(keyOf(0)))?.createRevision ?? 0n;
+    const before = (await client.get(keyAt(0)))?.createRevision ?? 0n;
     await using writer = another();
     const writing = new AbortController();
     const writes = (async () => {
       for (let round = 0; !writing.signal.aborted; round++) {
-        await writer.put(keyOf((round * 7) % 20_000), "changed");
-        await writer.delete(keyOf((round * 13) % 20_000));
+        await writer.put(keyAt((round * 7) % 20_000), "changed");
+        await writer.delete(keyAt((round * 13) % 20_000));
         await writer.put(`2/k/${round}-new`, "new");
       }
       return true;
@@ -71,7 +71,7 @@ onTargets("keys and values", (target) => {
       revisions.add(revision);
       pages.push(kvs.reduce((sum, kv) => sum + kv.value.length, 0));
       for (const kv of kvs) {
-        if (kv.key !== keyOf(next) || kv.value !== valueOf(next)) throw new Error(`key ${next} is ${kv.key}`);
+        if (kv.key !== keyAt(next) || kv.value !== valueAt(next)) throw new Error(`key ${next} is ${kv.key}`);
         next++;
       }
       // All keys have been yielded, nothing is in flight, and the scan has not ended. A scan that retained its pages would hold 20 MiB.
@@ -136,7 +136,7 @@ onTargets("keys and values", (target) => {
     const reasons = results.flatMap((each) => (each.status === "rejected" ? [each.reason as unknown] : []));
     expect(reasons).toHaveLength(49);
     const winner = await client.as(bytes).get("5/once");
-    expect(winner?.value).toEqual(bytesOf(results.findIndex((each) => each.status === "fulfilled")));
+    expect(winner?.value).toEqual(encodeText(results.findIndex((each) => each.status === "fulfilled")));
     for (const reason of reasons) {
       expect(reason).toBeInstanceOf(ConflictError);
       expect(reason).toMatchObject({ code: "Conflict", outcome: "not-applied", current: winner });
@@ -209,10 +209,10 @@ onTargets("keys and values", (target) => {
       seen.push(change.kind === "snapshot" ? [...change.kvs] : change);
       break;
     }
-    expect(JSON.stringify(seen, textual)).not.toContain("secret");
-    expect(seen[2]).toMatchObject({ key: "a", keyBytes: bytesOf("a"), value: "2", lease: lease.id });
-    expect(seen[5]).toMatchObject({ key: "a", value: bytesOf("2") });
-    expect(seen[7]).toMatchObject({ keys: [bytesOf("a")] });
+    expect(JSON.stringify(seen, bytesAsText)).not.toContain("secret");
+    expect(seen[2]).toMatchObject({ key: "a", keyBytes: encodeText("a"), value: "2", lease: lease.id });
+    expect(seen[5]).toMatchObject({ key: "a", value: encodeText("2") });
+    expect(seen[7]).toMatchObject({ keys: [encodeText("a")] });
     expect(seen[9]).toMatchObject({ deleted: 2, previous: [{ key: "a" }, { key: "b" }] });
     expect(seen.at(-1)).toMatchObject([["last", { key: "last", value: "4" }]]);
     const left = (await client.list({ prefix: "7/" })).kvs.map((kv) => `${kv.key}=${kv.value}`);
@@ -241,15 +241,15 @@ onTargets("keys and values", (target) => {
   });
 });
 
-const keyOf = (index: number, prefix = "2/k/"): string => `${prefix}${String(index).padStart(6, "0")}`;
-const valueOf = (index: number): string => String(index).padEnd(1_024, "v");
-const bytesOf = (text: string | number): Uint8Array => new TextEncoder().encode(String(text));
+const keyAt = (index: number, prefix = "2/k/"): string => `${prefix}${String(index).padStart(6, "0")}`;
+const valueAt = (index: number): string => String(index).padEnd(1_024, "v");
+const encodeText = (text: string | number): Uint8Array => new TextEncoder().encode(String(text));
 
 async function fill(client: EtcdClient, count: number, prefix = "2/k/"): Promise<void> {
   const batches = Array.from({ length: count / 100 }, (_, batch) => batch * 100);
   for (const start of batches) {
     const puts = Array.from({ length: 100 }, (_, index) =>
-      op.put(keyOf(start + index, prefix), valueOf(start + index)),
+      op.put(keyAt(start + index, prefix), valueAt(start + index)),
     );
     await client.txn({ then: puts });
   }
@@ -257,7 +257,7 @@ async function fill(client: EtcdClient, count: number, prefix = "2/k/"): Promise
 
 /** Returns the revision of the last key that `fill` put. */
 async function filledAt(client: EtcdClient): Promise<bigint> {
-  return (await client.get(keyOf(19_999)))?.createRevision ?? 0n;
+  return (await client.get(keyAt(19_999)))?.createRevision ?? 0n;
 }
 
 setFlagsFromString("--expose-gc");
@@ -281,6 +281,6 @@ function recorder(paths: string[]): Interceptor {
 }
 
 /** A JSON replacer that renders bytes as text, so that a prefix inside them is visible. */
-function textual(name: string, value: unknown): unknown {
+function bytesAsText(name: string, value: unknown): unknown {
   return value instanceof Uint8Array ? Buffer.from(value).toString("latin1") : jsonReplacer(name, value);
 }

@@ -76,7 +76,7 @@ onTargets("membership changes", ({ program }) => {
     const member = await cluster.prepare(name);
     await expect
       .poll(
-        () => client.cluster[kind === "voter" ? "add" : "addLearner"]([member.peerUrl]).then(() => "added", reasonOf),
+        () => client.cluster[kind === "voter" ? "add" : "addLearner"]([member.peerUrl]).then(() => "added", errorCode),
         { interval: 200 },
       )
       .toBe("added");
@@ -101,12 +101,12 @@ async function traffic(client: EtcdClient, count: number): Promise<void> {
 async function remove(client: EtcdClient, member: Member): Promise<void> {
   const { header } = await client.maintenance.status({ target: { endpoint: member.endpoint } });
   await expect
-    .poll(() => client.cluster.remove(header.memberId).then(() => "removed", reasonOf))
+    .poll(() => client.cluster.remove(header.memberId).then(() => "removed", errorCode))
     .toMatch(/^(?:removed|MemberNotFound)$/);
 }
 
 /** Returns the code of an `EtcdError`, so that a poll can retry transient errors. */
-function reasonOf(error: unknown): string {
+function errorCode(error: unknown): string {
   if (!isEtcdError(error)) throw error;
   return error.code;
 }

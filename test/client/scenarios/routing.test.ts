@@ -6,7 +6,7 @@ import { settled } from "../../support/leader.js";
 import { Links } from "../../support/links.js";
 import type { Member } from "../../support/member.js";
 import { onTargets } from "../on-targets.js";
-import { keyOf, revisionOf, revisions, take } from "../watching.js";
+import { eventKey, eventRevision, revisions, take } from "../watch-events.js";
 
 /** Returns the number of successful puts that a member has served. */
 async function putCount({ endpoint }: Member): Promise<number> {
@@ -36,7 +36,7 @@ onTargets("a client of three members", ({ program }) => {
       program,
       size: 3,
       flags: ["--unsafe-no-fsync", "--heartbeat-interval=100", "--election-timeout=800"],
-      between: (url, name) => links.inFrontOfPeers(url, name),
+      peerProxy: (url, name) => links.inFrontOfPeers(url, name),
     });
     await Promise.all(cluster.members.map((member) => member.start()));
   });
@@ -75,7 +75,7 @@ onTargets("a client of three members", ({ program }) => {
 
   it("sends 99 of 100 puts to the leader, and follows a leadership transfer", async () => {
     await using client = createClient({ endpoints: cluster.endpoints });
-    const statusOf = ({ endpoint }: Member) => client.maintenance.status({ target: { endpoint } });
+    const getStatus = ({ endpoint }: Member) => client.maintenance.status({ target: { endpoint } });
     const reachesLeader = async (): Promise<boolean> => {
       const { header, leader } = await client.maintenance.status({ target: "leader" });
       return header.memberId === leader;
@@ -84,21 +84,21 @@ onTargets("a client of three members", ({ program }) => {
     let measured: { landed: number; sameLeader: boolean; next: Member } | undefined;
     while (measured?.sameLeader !== true) {
       const [leader, next] = await leaderFirst();
-      const { header, leader: leaderId, raftTerm } = await statusOf(leader);
+      const { header, leader: leaderId, raftTerm } = await getStatus(leader);
       await expect.poll(reachesLeader).toBe(true);
       const before = await putCount(leader);
       for (let index = 0; index < 1_000; index += 20) {
         await Promise.all(Array.from({ length: 20 }, () => client.put("routed", "")));
       }
       const landed = (await putCount(leader)) - before;
-      const sameLeader = leaderId === header.memberId && (await statusOf(leader)).raftTerm === raftTerm;
+      const sameLeader = leaderId === header.memberId && (await getStatus(leader)).raftTerm === raftTerm;
       measured = { landed, sameLeader, next };
     }
     expect(measured.landed).toBeGreaterThanOrEqual(990);
 
     // ../routing.test.ts checks on a controlled clock how often the client looks for the leader.
     const { next } = measured;
-    await client.maintenance.moveLeader((await statusOf(next)).header.memberId);
+    await client.maintenance.moveLeader((await getStatus(next)).header.memberId);
     const landedOfTen = async (): Promise<number> => {
       const before = await putCount(next);
       for (let index = 0; index < 10; index++) await client.put("routed", "");
@@ -150,8 +150,8 @@ onTargets("a client of three members", ({ program }) => {
     expect(failures.flat().filter(({ code }) => code.startsWith("Time"))).toEqual([]);
 
     const events = await take(watch.events(), kvs.length);
-    expect(events.map(revisionOf)).toEqual(revisions(first, kvs.length));
-    expect(new Set(events.map(keyOf))).toEqual(stored);
+    expect(events.map(eventRevision)).toEqual(revisions(first, kvs.length));
+    expect(new Set(events.map(eventKey))).toEqual(stored);
   });
 
   it("moves a watch and a lease to another member when their follower is killed", async () => {
@@ -168,7 +168,7 @@ onTargets("a client of three members", ({ program }) => {
       if (index === 50) await end(follower, "SIGKILL");
       await writer.put(`kill/${index}`, "");
     }
-    expect((await reading).map(revisionOf)).toEqual(revisions(first, 100));
+    expect((await reading).map(eventRevision)).toEqual(revisions(first, 100));
     await expect.poll(() => lease.refresh().catch(() => 0)).toBe(60);
     expect(lease.signal.aborted).toBe(false);
   });
@@ -197,9 +197,9 @@ onTargets("a client of three members", ({ program }) => {
     expect((await lone.get("minority", { consistency: "serializable" }))?.value).toBe("1");
 
     await majority.put("minority", "3");
-    expect((await take(watch.events(), 2)).map(revisionOf)).toEqual(revisions(first, 2));
+    expect((await take(watch.events(), 2)).map(eventRevision)).toEqual(revisions(first, 2));
     await majority.put("minority", "4");
-    expect((await take(watch.events(), 1)).map(revisionOf)).toEqual([first + 2n]);
+    expect((await take(watch.events(), 1)).map(eventRevision)).toEqual([first + 2n]);
     links.heal();
     await settled(cluster);
     expect((await lone.get("minority"))?.value).toBe("4");

@@ -11,7 +11,7 @@ import {
   observe,
 } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { Authority } from "../../support/certificates.js";
+import { TestCa } from "../../support/certificates.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { hourMs } from "../../support/timing.js";
 import { onTargets } from "../on-targets.js";
@@ -85,12 +85,12 @@ onTargets("security scenarios", (target) => {
       const wrong = { username: root.username, password: "nobody's password" };
       const entries: LogEntry[] = [];
       const log = (entry: LogEntry): void => void entries.push(entry);
-      await using liar = createClient({ endpoints: server.endpoint, auth: wrong, log });
+      await using wrongClient = createClient({ endpoints: server.endpoint, auth: wrong, log });
       const logins = await served(server, "Authenticate");
-      const refused = await liar.get("x").catch((cause: unknown) => cause);
+      const refused = await wrongClient.get("x").catch((cause: unknown) => cause);
       expect(refused).toMatchObject({ code: "AuthFailed", grpcStatus: 3, outcome: "not-applied", retryable: false });
       expect(await served(server, "Authenticate")).toBeLessThanOrEqual(logins + 2);
-      await expect(Promise.all(Array.from({ length: 50 }, () => liar.get("x")))).rejects.toMatchObject({
+      await expect(Promise.all(Array.from({ length: 50 }, () => wrongClient.get("x")))).rejects.toMatchObject({
         code: "AuthFailed",
       });
       expect(await served(server, "Authenticate")).toBeLessThanOrEqual(logins + 4);
@@ -104,17 +104,17 @@ onTargets("security scenarios", (target) => {
         retryable: false,
       });
       expect(await served(server, "Range")).toBeLessThanOrEqual(ranges + 2);
-      const told = inspect([refused, forbidden, entries], { depth: 12, showHidden: true });
-      expect(told).toContain("AuthFailed");
-      for (const secret of [wrong.password, guest.password]) expect(told).not.toContain(secret);
+      const output = inspect([refused, forbidden, entries], { depth: 12, showHidden: true });
+      expect(output).toContain("AuthFailed");
+      for (const secret of [wrong.password, guest.password]) expect(output).not.toContain(secret);
     });
   });
 
   describe("TLS", () => {
-    let authority: Authority;
+    let authority: TestCa;
     let server: RealEtcd;
     beforeAll(async () => {
-      authority = await Authority.create("scenario CA");
+      authority = await TestCa.create("scenario CA");
       const { certFile, keyFile } = await authority.issue({ commonName: "server" });
       const tls = { certFile, keyFile, trustedCaFile: authority.caFile, client: await authority.issue() };
       server = await target.start({ tls });

@@ -12,7 +12,7 @@ import { CompactedError, createClient, type EtcdClient, type WatchEvent } from "
 import type { TcpProxy } from "../../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withProxy, withServer } from "../on-targets.js";
-import { follow, putMany, revisionOf, revisions, take, watcherCount } from "../watching.js";
+import { eventRevision, follow, putMany, revisions, take, watcherCount } from "../watch-events.js";
 
 onTargets("a watch under stress", (target) => {
   let server: RealEtcd;
@@ -43,7 +43,7 @@ onTargets("a watch under stress", (target) => {
     await using watch = client.watch({ prefix: "many/" }, { from: first });
     const events = await take(watch.events(), 5000);
     await cut;
-    expect(events.map(revisionOf)).toEqual(revisions(first, 5000));
+    expect(events.map(eventRevision)).toEqual(revisions(first, 5000));
     expect(watch.resumeRevision).toBe(first + 5000n);
   });
 
@@ -89,15 +89,15 @@ onTargets("a watch under stress", (target) => {
   });
 
   it("delivers a transaction of 100 puts of 100 KiB as one batch", async () => {
-    await using roomy = await target.start({ flags: ["--max-request-bytes=20000000"] });
-    await using own = createClient({ endpoints: roomy.endpoint, requestBytesMax: 20_000_000 });
+    await using largeLimitServer = await target.start({ flags: ["--max-request-bytes=20000000"] });
+    await using own = createClient({ endpoints: largeLimitServer.endpoint, requestBytesMax: 20_000_000 });
     await using watch = own.watch({ prefix: "big/" });
     await watch.started;
     const revision = await putAtOnce("big/", 100, "v".repeat(100 * 1024), own);
     const [batch] = await take(watch, 1);
     expect(batch?.revision).toBe(revision);
     expect(batch?.events).toHaveLength(100);
-    expect(batch?.events.every((event) => revisionOf(event) === revision)).toBe(true);
+    expect(batch?.events.every((event) => eventRevision(event) === revision)).toBe(true);
   });
 
   it("advances with progress notifications while idle, and so survives a compaction", async () => {
@@ -120,11 +120,11 @@ onTargets("a watch under stress", (target) => {
 
   it("bounds its buffer for a stalled reader, loses nothing, and does not block another watch", async () => {
     // With its default limits, the server sends missed events in messages of 2 MiB.
-    await using sleeping = client.watch({ prefix: "flood/" });
-    await using awake = client.watch({ prefix: "flood/" });
-    const first = await sleeping.started;
-    const reading = take(awake.events(), 200 * 100);
-    await awake.started;
+    await using stalled = client.watch({ prefix: "flood/" });
+    await using active = client.watch({ prefix: "flood/" });
+    const first = await stalled.started;
+    const reading = take(active.events(), 200 * 100);
+    await active.started;
     const floodBytes = 200 * 100 * 1024;
     const value = "v".repeat(1024);
     for (let count = 0; count < 20; count++) {
@@ -132,8 +132,8 @@ onTargets("a watch under stress", (target) => {
     }
     expect((await reading).at(-1)).toMatchObject({ kv: { modRevision: first + 199n } });
     const before = proxy.repliedBytes;
-    const events: WatchEvent<string>[] = await take(sleeping.events(), 200 * 100);
-    expect(events.map(revisionOf)).toEqual(revisions(first, 200).flatMap((each) => Array<bigint>(100).fill(each)));
+    const events: WatchEvent<string>[] = await take(stalled.events(), 200 * 100);
+    expect(events.map(eventRevision)).toEqual(revisions(first, 200).flatMap((each) => Array<bigint>(100).fill(each)));
     // The stalled watch can hold 12 MiB: 4 MiB in its inbox, plus four messages of 2 MiB (the one that overflowed the inbox, two buffered
     // in its stream and one in flight). Each message can exceed 2 MiB by its last revision. The server had not sent the rest yet.
     const heldBytes = floodBytes - (proxy.repliedBytes - before);

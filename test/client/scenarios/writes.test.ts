@@ -24,7 +24,7 @@ onTargets("lost responses", (target) => {
   /**
    * Makes the call, waits until the server has applied it (which changes the key `watched`), drops the response and breaks the connection.
    */
-  const withoutAnswer = async <T>(watched: string, call: () => Promise<T>): Promise<unknown> => {
+  const withLostResponse = async <T>(watched: string, call: () => Promise<T>): Promise<unknown> => {
     const before = (await direct.get(watched))?.modRevision;
     proxy.flow({ replies: "swallow" });
     const settled = call().catch((error: unknown) => error);
@@ -35,14 +35,14 @@ onTargets("lost responses", (target) => {
   };
 
   it("applies a put once and reports an unknown outcome if its response is dropped", async () => {
-    const error = await withoutAnswer("lost", () => client.put("lost", "1"));
+    const error = await withLostResponse("lost", () => client.put("lost", "1"));
     expect(error).toMatchObject({ name: "EtcdError", outcome: "unknown", attempts: 1, endpoint: proxy.endpoint });
     await client.get("warm");
     expect((await direct.get("lost"))?.version).toBe(1);
   });
 
   it("retries an idempotent put whose response is dropped", async () => {
-    const result = await withoutAnswer("vouched", () => client.put("vouched", "1", { retry: "idempotent" }));
+    const result = await withLostResponse("vouched", () => client.put("vouched", "1", { retry: "idempotent" }));
     expect(result).toHaveProperty("header.revision");
     expect(await direct.get("vouched")).toMatchObject({ value: "1", version: 2 });
   });
@@ -65,7 +65,7 @@ onTargets("lost responses", (target) => {
     it("is applied once, and resolved as applied from the key's history", async () => {
       const { header } = await direct.put("guarded", "1");
       const write = { ifRevision: header.revision, previous: true, retry: "idempotent" } as const;
-      const result = await withoutAnswer("guarded", () => client.put("guarded", "2", write));
+      const result = await withLostResponse("guarded", () => client.put("guarded", "2", write));
       const now = await direct.get("guarded");
       expect(now).toMatchObject({ value: "2", version: 2 });
       expect(result).toMatchObject({ header: { revision: now?.modRevision }, previous: { value: "1" } });
@@ -84,7 +84,7 @@ onTargets("lost responses", (target) => {
 
     it("is resolved as applied if it created the key", async () => {
       const write = { ifAbsent: true, retry: "idempotent" } as const;
-      const result = await withoutAnswer("made", () => client.put("made", "1", write));
+      const result = await withLostResponse("made", () => client.put("made", "1", write));
       const now = await direct.get("made");
       expect(now?.version).toBe(1);
       expect(result).toMatchObject({ header: { revision: now?.modRevision } });
@@ -93,7 +93,7 @@ onTargets("lost responses", (target) => {
     it("has an unknown outcome if it deleted the key, because any client could have deleted it", async () => {
       const { header } = await direct.put("deleted", "1");
       const write = { ifRevision: header.revision, retry: "idempotent" } as const;
-      const error = await withoutAnswer("deleted", () => client.delete("deleted", write));
+      const error = await withLostResponse("deleted", () => client.delete("deleted", write));
       expect(error).toMatchObject({ name: "EtcdError", outcome: "unknown" });
     });
 
@@ -118,7 +118,7 @@ onTargets("lost responses", (target) => {
       const guard = cmp.modRevision("results").equal(header.revision);
       const both = [op.put("results", "2"), op.get({ prefix: "results" })];
       const idempotent = { retry: "idempotent" } as const;
-      const lost = await withoutAnswer("results", () => client.txn({ if: [guard], then: both }, idempotent));
+      const lost = await withLostResponse("results", () => client.txn({ if: [guard], then: both }, idempotent));
       expect(lost).toMatchObject({ outcome: "applied" });
       const other = {
         if: [cmp.modRevision("guard").equal(0n)],

@@ -6,9 +6,9 @@ import { Permission, Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease } from "../../../proto/gen/etcd/lease.js";
 import { BboltDamaged } from "../../../src/server/offline/bbolt.js";
-import { authOf, backendStatus, EtcdBackend, leasesOf, NoEtcd } from "../../../src/server/offline/etcd.js";
+import { backendStatus, EtcdBackend, NoEtcd, readAuth, readLeases } from "../../../src/server/offline/etcd-backend.js";
 import { BboltPages, type BboltPair, bucketAt, bytesInMemory, inlineBucket } from "../../support/bbolt-file.js";
-import { must, type Target, taken } from "../target.js";
+import { must, type Target, tryParse } from "../target.js";
 
 const pageBytes = 512;
 const [name, key] = [Buffer.from("ann"), Buffer.from("k")];
@@ -91,13 +91,13 @@ function withMeta(input: Buffer): Buffer {
 }
 
 function read(bytes: Buffer): void {
-  taken([BboltDamaged, NoEtcd], () => {
+  tryParse([BboltDamaged, NoEtcd], () => {
     const backend = new EtcdBackend(bytesInMemory(bytes));
     const status = backendStatus(backend);
     must(status.sizeBytes <= bytes.length, "the database size does not exceed the file size");
     must(Number.isSafeInteger(status.revision) && status.revision >= 0, "the revision is a non-negative integer");
     const buckets = backend.buckets();
-    for (const lease of leasesOf(buckets.get("lease"))) must(lease.ttlSeconds >= 0, "a lease has a non-negative TTL");
-    authOf(buckets);
+    for (const lease of readLeases(buckets.get("lease"))) must(lease.ttlSeconds >= 0, "a lease has a non-negative TTL");
+    readAuth(buckets);
   });
 }

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { InvariantError } from "../../../src/base/invariant.js";
 import { decodeCommand, encodeCommand } from "../../../src/server/state/command.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
-import { must, type Target, taken } from "../target.js";
+import { must, type Target, tryParse } from "../target.js";
 
 const request = { origin: 7n, boot: 3, sequence: 9 };
 const key = Buffer.from("key");
@@ -36,7 +36,7 @@ export const command: Target = {
     encodeCommand(request, body, { kind: "server" }),
   ]),
   run: (input) => {
-    const decoded = taken([Error, RangeError, InvariantError], () => decodeCommand(input));
+    const decoded = tryParse([Error, RangeError, InvariantError], () => decodeCommand(input));
     if (decoded === undefined) return;
     const again = decodeCommand(encodeCommand(decoded.request, decoded.body, decoded.caller));
     must(isDeepStrictEqual(decoded, again), "a decoded command survives an encode/decode round trip");

@@ -1,9 +1,9 @@
 /** Fuzzes the server's configuration parsers: config file, flags, environment and certificate revocation lists. */
 
-import { DerError } from "../../../src/certificates/certificate.js";
+import { DerError } from "../../../src/certificates/der-parser.js";
 import { type ParsedConfig, parseConfig } from "../../../src/server/config/parse.js";
 import { revokedSerials } from "../../../src/server/tls/revocation.js";
-import { must, type Target, taken } from "../target.js";
+import { must, type Target, tryParse } from "../target.js";
 
 /** The first byte of an input selects the kind of the remaining bytes. */
 const kinds = ["file", "flags", "environment", "revocations"] as const;
@@ -55,8 +55,8 @@ export const config: Target = {
   run: (input) => {
     const kind = kinds[(input[0] ?? 0) % kinds.length];
     const content = input.subarray(1);
-    if (kind === "revocations") taken([DerError], () => revokedSerials(content));
-    else isOneLine(parse(kind ?? "file", Buffer.from(content).toString()));
+    if (kind === "revocations") tryParse([DerError], () => revokedSerials(content));
+    else assertOneLineError(parse(kind ?? "file", Buffer.from(content).toString()));
   },
 };
 
@@ -80,7 +80,7 @@ function assignment(line: string): readonly [string, string] {
   return [name, line.slice(name.length + 1)];
 }
 
-function isOneLine(parsed: ParsedConfig): void {
+function assertOneLineError(parsed: ParsedConfig): void {
   if (parsed.kind !== "error") return;
   must(parsed.message !== "" && !parsed.message.includes("\n"), "an error message is one line");
 }

@@ -1,9 +1,9 @@
 /** Fuzzes gRPC message framing with arbitrary bytes and chunk boundaries. */
 import { gzipSync } from "node:zlib";
 import { WireError } from "../../../proto/status.js";
-import { MessageReader, metadataOf, timeoutMsOf } from "../../../src/grpc/frames.js";
+import { MessageReader, parseMetadata, parseTimeoutMs } from "../../../src/grpc/frames.js";
 import { splitPath } from "../../../src/server/grpc/types.js";
-import { agree, cut, type Reading } from "../pieces.js";
+import { assertSameResult, type ParseResult, splitIntoChunks } from "../chunks.js";
 import { must, type Target } from "../target.js";
 
 const bytesMax = 1024;
@@ -34,17 +34,17 @@ export const frames: Target = {
     const [head = 0] = bytes;
     const rest = Buffer.from(bytes.subarray(1));
     const encoding = head % 2 === 1 ? "gzip" : undefined;
-    const pieces = cut(rest, 1 + (head >> 1));
-    agree(reading([rest], encoding), noneTooLong(reading(pieces, encoding)));
+    const chunks = splitIntoChunks(rest, 1 + (head >> 1));
+    assertSameResult(parseChunks([rest], encoding), checkSizes(parseChunks(chunks, encoding)));
     const text = rest.toString("latin1");
     splitPath(text);
-    metadataOf(text.split("\n"));
-    const timeoutMs = timeoutMsOf(text);
+    parseMetadata(text.split("\n"));
+    const timeoutMs = parseTimeoutMs(text);
     must(timeoutMs === undefined || timeoutMs >= 0, "a timeout is a non-negative number");
   },
 };
 
-function noneTooLong(found: Reading<Buffer>): Reading<Buffer> {
+function checkSizes(found: ParseResult<Buffer>): ParseResult<Buffer> {
   must(
     found.items.every(({ length }) => length <= bytesMax),
     "no message exceeds the size limit",
@@ -52,12 +52,12 @@ function noneTooLong(found: Reading<Buffer>): Reading<Buffer> {
   return found;
 }
 
-function reading(pieces: readonly Buffer[], encoding: string | undefined): Reading<Buffer> {
+function parseChunks(chunks: readonly Buffer[], encoding: string | undefined): ParseResult<Buffer> {
   const reader = new MessageReader({ encoding, bytesMax });
   const messages: Buffer[] = [];
   try {
-    for (const piece of pieces) {
-      reader.push(piece);
+    for (const chunk of chunks) {
+      reader.push(chunk);
       for (let next = reader.next(); next !== undefined; next = reader.next()) messages.push(Buffer.from(next));
     }
     return { items: messages, refusal: undefined };

@@ -16,16 +16,22 @@ import {
   type JsonValue,
   parseJson,
   TooLong,
-} from "../../../src/server/gateway/json-text.js";
-import { decodeToJson, encodeJson, enumType, LongMessage, messageType } from "../../../src/server/gateway/messages.js";
-import { isSameValue, saysTheSame } from "../json-meaning.js";
-import { agree, cut, lengthened, type Reading } from "../pieces.js";
-import { must, mustBePrintable, type Target, takenOrTold } from "../target.js";
+} from "../../../src/server/json-gateway/json-parser.js";
+import {
+  ChunkedMessage,
+  decodeToJson,
+  encodeJson,
+  enumType,
+  messageType,
+} from "../../../src/server/json-gateway/messages.js";
+import { assertSameResult, expandRepeats, type ParseResult, splitIntoChunks } from "../chunks.js";
+import { isSameMessage, isSameValue } from "../json-oracle.js";
+import { must, mustBePrintable, type Target, tryParsePrintable } from "../target.js";
 
 /** Object size limits; the input selects one. Segments between zero bytes are repeated, so an object can exceed even the larger limit. */
 const limits = [64 * 1024, 1024] as const;
 /** An error message must describe the problem without echoing the whole input. */
-const refusalCharactersMax = 300;
+const errorCharactersMax = 300;
 
 const packages: Readonly<Record<string, object>> = {
   authpb,
@@ -51,7 +57,7 @@ const seed = (type: string, text: string): Uint8Array =>
   Buffer.concat([Buffer.of(types.indexOf(type), 2), Buffer.from(text)]);
 
 /** Builds a message with all fields set, including nested messages down to `levels`. */
-function sampleOf(type: string, levels = 2): object {
+function sampleMessage(type: string, levels = 2): object {
   const fields = [...messageType(type).byNumber.values()].filter(({ kind }) => kind !== "message" || levels > 0);
   return Object.fromEntries(
     fields.map((field, at) => {
@@ -65,7 +71,7 @@ function sampleOf(type: string, levels = 2): object {
 function valueFor({ kind, type = "" }: JsonField, levels: number): unknown {
   switch (kind) {
     case "message":
-      return sampleOf(type, levels);
+      return sampleMessage(type, levels);
     case "bytes":
       return "a_8=";
     case "string":
@@ -93,7 +99,7 @@ const kv = { key: "aw==", create_revision: "9007199254740993", value: "eA==" };
 export const gateway: Target = {
   name: "gateway",
   seeds: [
-    ...types.map((type) => seed(type, JSON.stringify(sampleOf(type)))),
+    ...types.map((type) => seed(type, JSON.stringify(sampleMessage(type)))),
     seed("etcdserverpb.TxnRequest", JSON.stringify(txn)),
     seed("etcdserverpb.RangeResponse", JSON.stringify({ header, kvs: [kv, kv], more: true, count: "2" })),
     seed("etcdserverpb.PutRequest", '{"key":"aw==", "lease":12e2}\r\n{"key":"aw==","lease":7587862094606489093}'),
@@ -116,28 +122,28 @@ export const gateway: Target = {
     '\0"\0',
   ],
   run: (input) => {
-    const [type = 0, pieceBytes = 0] = input;
-    const stream = lengthened(input.subarray(2));
-    const bytesMax = limits[pieceBytes % 2] ?? 0;
-    const whole = reading([stream], bytesMax);
+    const [type = 0, chunkBytes = 0] = input;
+    const stream = expandRepeats(input.subarray(2));
+    const bytesMax = limits[chunkBytes % 2] ?? 0;
+    const whole = parseChunks([stream], bytesMax);
     must(
       whole.items.every((text) => Buffer.byteLength(text) <= bytesMax),
       "no object exceeds the size limit",
     );
-    agree(whole, reading(cut(stream, 1 + (pieceBytes >> 1)), bytesMax));
-    for (const text of whole.items) take(type % types.length, text);
+    assertSameResult(whole, parseChunks(splitIntoChunks(stream, 1 + (chunkBytes >> 1)), bytesMax));
+    for (const text of whole.items) checkMessage(type % types.length, text);
     must(Reflect.ownKeys(Object.prototype).length === ownKeys, "no field name pollutes Object.prototype");
   },
 };
 const ownKeys = Reflect.ownKeys(Object.prototype).length;
 // Check that the seeds are valid messages: this throws if one is rejected.
-for (const type of types) encodeJson(type, parseJson(JSON.stringify(sampleOf(type))));
+for (const type of types) encodeJson(type, parseJson(JSON.stringify(sampleMessage(type))));
 
-function reading(pieces: readonly Buffer[], bytesMax: number): Reading<string> {
+function parseChunks(chunks: readonly Buffer[], bytesMax: number): ParseResult<string> {
   const splitter = new JsonSplitter(bytesMax);
   const items: string[] = [];
   try {
-    for (const piece of pieces) for (const text of splitter.push(piece)) items.push(text);
+    for (const chunk of chunks) for (const text of splitter.push(chunk)) items.push(text);
     return { items, refusal: splitter.leftBytes > 0 ? `incomplete object of ${splitter.leftBytes} bytes` : undefined };
   } catch (error) {
     if (!(error instanceof JsonProblem || error instanceof TooLong)) throw error;
@@ -146,31 +152,34 @@ function reading(pieces: readonly Buffer[], bytesMax: number): Reading<string> {
   }
 }
 
-function take(index: number, text: string): void {
+function checkMessage(index: number, text: string): void {
   const [type = "", codec] = [types[index], codecs[index]];
   must(codec !== undefined, "every message type has a codec");
-  const given = valueOf(text);
+  const given = parseAndCompare(text);
   if (given === undefined) return;
-  const bytes = toldShortly(() => encodeJson(type, given));
+  const bytes = tryParseWithShortError(() => encodeJson(type, given));
   if (bytes === undefined) return;
   const written = parseJson(decodeToJson(type, bytes));
-  must(saysTheSame(messageType(type), given, written), "the encoded message has exactly the values of its JSON");
+  must(isSameMessage(messageType(type), given, written), "the encoded message has exactly the values of its JSON");
   must(Buffer.compare(encodeJson(type, written), bytes) === 0, "an accepted message survives a JSON round trip");
   const message = decodeMessage(codec, bytes);
   const frame = encodeFrame(codec, message).subarray(5);
-  const answer = parseJson(decodeToJson(type, frame));
+  const reencoded = parseJson(decodeToJson(type, frame));
   must(
-    isDeepStrictEqual(decodeMessage(codec, encodeJson(type, answer)), message),
+    isDeepStrictEqual(decodeMessage(codec, encodeJson(type, reencoded)), message),
     "the message survives a round trip through the gRPC codec",
   );
   if (responses.has(type))
-    must(isDeepStrictEqual(inPieces(type, frame), answer), "chunked encoding of a response gives the same JSON");
+    must(
+      isDeepStrictEqual(encodeInChunks(type, frame), reencoded),
+      "chunked encoding of a response gives the same JSON",
+    );
 }
 
 /** Parses `text` and checks the result against `JSON.parse`. Returns `undefined` if the text is rejected. */
-function valueOf(text: string): JsonValue | undefined {
+function parseAndCompare(text: string): JsonValue | undefined {
   let refusal = "";
-  const value = toldShortly(() => {
+  const value = tryParseWithShortError(() => {
     try {
       return parseJson(text);
     } catch (error) {
@@ -191,18 +200,18 @@ function valueOf(text: string): JsonValue | undefined {
   return value;
 }
 
-function toldShortly<T>(parse: () => T): T | undefined {
-  return takenOrTold([JsonProblem], () => {
+function tryParseWithShortError<T>(parse: () => T): T | undefined {
+  return tryParsePrintable([JsonProblem], () => {
     try {
       return parse();
     } catch (error) {
-      must(String(error).length <= refusalCharactersMax, "an error message is short");
+      must(String(error).length <= errorCharactersMax, "an error message is short");
       throw error;
     }
   });
 }
 
-function inPieces(type: string, frame: Uint8Array): JsonValue {
-  const pieces = [...new LongMessage(type).pieces(frame, { isFirst: true, isLast: true })];
-  return parseJson(pieces.map(({ json }) => json).join(""));
+function encodeInChunks(type: string, frame: Uint8Array): JsonValue {
+  const chunks = [...new ChunkedMessage(type).chunks(frame, { isFirst: true, isLast: true })];
+  return parseJson(chunks.map(({ json }) => json).join(""));
 }

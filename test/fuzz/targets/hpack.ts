@@ -5,8 +5,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { CompressionError, HeaderDecoder } from "../../../src/http2/hpack/decoder.js";
 import { HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
-import { ReferenceDecoder, Refusal } from "../../http2/hpack/reference.js";
-import { must, type Target, taken } from "../target.js";
+import { DecodingError, ReferenceDecoder } from "../../http2/hpack/reference.js";
+import { must, type Target, tryParse } from "../target.js";
 
 const limits = { bytesMax: 8192 };
 /** Unit of the dynamic table size. The first byte of an input gives the number of units. */
@@ -20,7 +20,7 @@ const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(" ", ""), 
 const input = (head: number, ...blocks: readonly string[]): Buffer =>
   Buffer.concat([Buffer.of(head), ...blocks.map(hex).flatMap((block) => [Buffer.of(block.length), block])]);
 
-function blocksOf(bytes: Uint8Array): readonly Buffer[] {
+function splitBlocks(bytes: Uint8Array): readonly Buffer[] {
   const blocks: Buffer[] = [];
   for (let at = 0; at < bytes.length; ) {
     const length = bytes[at++] ?? 0;
@@ -45,10 +45,10 @@ export const hpack: Target = {
     const decoder = new HeaderDecoder(limits, head * sizeStep);
     const reference = new ReferenceDecoder(head * sizeStep);
     const encoder = new HeaderEncoder();
-    const returning = new HeaderDecoder(limits);
-    for (const [at, block] of blocksOf(bytes.subarray(1)).entries()) {
-      const expected = taken([Refusal], () => reference.decode(block));
-      const fields = taken([CompressionError], () => decoder.decode(block));
+    const roundTripDecoder = new HeaderDecoder(limits);
+    for (const [at, block] of splitBlocks(bytes.subarray(1)).entries()) {
+      const expected = tryParse([DecodingError], () => reference.decode(block));
+      const fields = tryParse([CompressionError], () => decoder.decode(block));
       must(
         (fields === undefined) === (expected === undefined),
         "a block is rejected exactly if the reference decoder rejects it",
@@ -62,7 +62,7 @@ export const hpack: Target = {
       // Occasionally simulate a peer that changes the table size.
       if (at % 4 === 3) encoder.setTableBytesMax(block.length * sizeStep);
       must(
-        isDeepStrictEqual(returning.decode(encoder.encode(fields)), fields),
+        isDeepStrictEqual(roundTripDecoder.decode(encoder.encode(fields)), fields),
         "the fields survive an encode/decode round trip",
       );
     }

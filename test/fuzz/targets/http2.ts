@@ -5,9 +5,9 @@
 import { ClientConnection } from "../../../src/http2/client.js";
 import { ServerConnection } from "../../../src/http2/server.js";
 import type { Stream } from "../../../src/http2/stream.js";
-import { duplexPair, quiet } from "../../http2/duplex-pair.js";
+import { duplexPair, settle } from "../../http2/duplex-pair.js";
 import { block, type Frame, frame, grpcFields, headers, settings, type, u32 } from "../../server/attacks/frames.js";
-import { cut } from "../pieces.js";
+import { splitIntoChunks } from "../chunks.js";
 import { must, type Target } from "../target.js";
 
 const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
@@ -21,11 +21,11 @@ const of = (kind: number, rest: Omit<Frame, "type"> = {}): Buffer => frame({ typ
 const call = headers(1, grpcFields("/"), more);
 const greeting = Buffer.concat([settings([[4, 100]]), of(type.settings, { flags: 1 })]);
 const data = of(type.data, { flags: 1, stream: 1, payload: Buffer.from("hello") });
-const answer = Buffer.concat([headers(1, [[":status", "200"]], more), data]);
+const response = Buffer.concat([headers(1, [[":status", "200"]], more), data]);
 
 /** The lowest bit of the first byte selects server or client. The other bits select the chunk size. */
-const to = (who: "server" | "client", pieces: number, ...frames: readonly Buffer[]): Buffer =>
-  Buffer.concat([Buffer.of((pieces << 1) | (who === "client" ? 1 : 0)), ...frames]);
+const to = (role: "server" | "client", chunks: number, ...frames: readonly Buffer[]): Buffer =>
+  Buffer.concat([Buffer.of((chunks << 1) | (role === "client" ? 1 : 0)), ...frames]);
 
 export const http2: Target = {
   name: "http2",
@@ -48,13 +48,13 @@ export const http2: Target = {
     ),
     to("server", 0, greeting, call, headers(1, [["x", "y"]], whole), of(type.goaway, { payload: Buffer.alloc(8) })),
     to("server", 0, greeting, of(type.priority, { stream: 1, payload: Buffer.alloc(5) }), settings([[1, 0], [3, 1], [5, 20_000]])), // biome-ignore format: one line each
-    to("client", 0, greeting, answer, headers(3, [[":status", "200"]], whole)),
+    to("client", 0, greeting, response, headers(3, [[":status", "200"]], whole)),
     to(
       "client",
       6,
       greeting,
       headers(1, [[":status", "103"]], more),
-      answer,
+      response,
       of(type.goaway, { payload: Buffer.alloc(8) }),
     ),
     to("client", 0, greeting, of(type.push, { flags: more, stream: 1, payload: u32(2) }), of(99, { payload: u32(2) })),
@@ -67,26 +67,26 @@ export const http2: Target = {
   ],
   run: async (input) => {
     const [head = 0] = input;
-    const pieces = cut(Buffer.from(input.subarray(1)), 1 + (head >> 1));
+    const chunks = splitIntoChunks(Buffer.from(input.subarray(1)), 1 + (head >> 1));
     const [socket, other] = duplexPair();
     let sentBytes = 0;
     other.on("data", (chunk: Buffer) => (sentBytes += chunk.length));
-    const heard = new Heard();
-    const connection = head % 2 === 1 ? asking(socket, heard) : answering(socket, heard);
+    const observer = new ConnectionObserver();
+    const connection = head % 2 === 1 ? createClient(socket, observer) : createServer(socket, observer);
     if (head % 2 === 0) other.write(preface);
-    for (const piece of pieces) other.write(piece);
-    await quiet();
+    for (const chunk of chunks) other.write(chunk);
+    await settle();
     must(sentBytes <= sentBytesMax, "the output is bounded");
     must(connection.hasEnded || !other.readableEnded, "a connection that closed its socket has ended");
     other.destroy();
-    await quiet();
-    must(connection.hasEnded && heard.ends === 1, "a connection ends exactly once when the peer disconnects");
-    must(heard.open === 0, "no stream is open after the connection has ended");
+    await settle();
+    must(connection.hasEnded && observer.ends === 1, "a connection ends exactly once when the peer disconnects");
+    must(observer.open === 0, "no stream is open after the connection has ended");
   },
 };
 
 /** Counts the open streams and the close events of a connection. */
-class Heard {
+class ConnectionObserver {
   open = 0;
   ends = 0;
   readonly onClose = (): void => {
@@ -107,24 +107,24 @@ class Heard {
   }
 }
 
-function answering(socket: ReturnType<typeof duplexPair>[0], heard: Heard): ServerConnection {
+function createServer(socket: ReturnType<typeof duplexPair>[0], observer: ConnectionObserver): ServerConnection {
   return new ServerConnection(socket, {
     ...options,
     concurrentStreamsMax: 10,
-    onClose: heard.onClose,
+    onClose: observer.onClose,
     onRequest: (stream) => {
-      heard.listen(stream, true);
+      observer.listen(stream, true);
       stream.respond([":status", "200"]);
     },
   });
 }
 
 /** Creates a client with three requests: one ended, one still sending and one reset. */
-function asking(socket: ReturnType<typeof duplexPair>[0], heard: Heard): ClientConnection {
-  const client = new ClientConnection(socket, { ...options, onClose: heard.onClose });
+function createClient(socket: ReturnType<typeof duplexPair>[0], observer: ConnectionObserver): ClientConnection {
+  const client = new ClientConnection(socket, { ...options, onClose: observer.onClose });
   const fields = grpcFields("/").flat();
   const [first, second, third] = [client.request(fields), client.request(fields), client.request(fields)];
-  for (const stream of [first, second, third]) heard.listen(stream, false);
+  for (const stream of [first, second, third]) observer.listen(stream, false);
   first.end();
   second.write(Buffer.alloc(300));
   third.reset(8);

@@ -1,17 +1,22 @@
 /** Fuzzes the input of `litectl import`, a file that may be handwritten, truncated or modified. */
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { InputError } from "../../../src/base/go.js";
-import { ExitCode, Failure } from "../../../src/explore/failure.js";
-import { type ContentRecord, type ExportRecord, lineOf, recordOf } from "../../../src/explore/transfer/export-file.js";
+import { ExitCode, Failure } from "../../../src/admin/failure.js";
 import {
-  contentOf,
+  type ContentRecord,
+  type ExportRecord,
+  formatRecord,
+  parseRecord,
+} from "../../../src/admin/transfer/export-file.js";
+import {
   type Findings,
   type Numbered,
   type ReadOptions,
-} from "../../../src/explore/transfer/import-reader.js";
-import { agree, cut, lengthened, type Reading } from "../pieces.js";
-import { must, mustBePrintable, type Target, takenOrTold } from "../target.js";
+  readExport,
+} from "../../../src/admin/transfer/import-reader.js";
+import { InputError } from "../../../src/base/go-formats.js";
+import { assertSameResult, expandRepeats, type ParseResult, splitIntoChunks } from "../chunks.js";
+import { must, mustBePrintable, type Target, tryParsePrintable } from "../target.js";
 
 /** Line length limits; the input selects one. Segments between zero bytes are repeated, so a line can exceed even the larger limit. */
 const limits = [64 * 1024, 1024] as const;
@@ -64,8 +69,8 @@ const seed = (text: string): Uint8Array => Buffer.concat([Buffer.of(6), bytes(te
 export const importLines: Target = {
   name: "import",
   seeds: [
-    seed(exportOf(content)),
-    ...content.map((record) => seed(lineOf(record))),
+    seed(formatExport(content)),
+    ...content.map((record) => seed(formatRecord(record))),
     seed('{"key":"a","value":""}\n{"key":"b","value_base64":""}\n'),
     seed('{"user":"a","roles":[\0[\0\0]\0]}\n'),
     seed('{"key":"a","value":"\0x\0"}\n'),
@@ -73,7 +78,7 @@ export const importLines: Target = {
     Buffer.concat([Buffer.of(7), bytes('[{"key":"a","value":"\0x\0"},{"key":"b","value":""}]')]),
   ],
   words: [
-    ...Object.keys(Object.assign({}, ...[header, ...content].map((record) => JSON.parse(lineOf(record))))).map(
+    ...Object.keys(Object.assign({}, ...[header, ...content].map((record) => JSON.parse(formatRecord(record))))).map(
       (name) => `"${name}":`,
     ),
     ..."{} [] , : null true -0 1e300 9007199254740993 \\ud800 \\u001b \\n \\u2028".split(" "),
@@ -84,33 +89,36 @@ export const importLines: Target = {
     "\n",
   ],
   run: async (input) => {
-    const [pieceBytes = 0] = input;
-    const options = { hash: "skip", lineBytesMax: limits[pieceBytes % 2] ?? 0 } as const;
-    const text = lengthened(input.subarray(1));
-    const end = bytes(lineOf({ kind: "end", keys: 0, leases: 0, sha256: "" }));
-    for (const lines of [text, Buffer.concat([bytes(lineOf(header)), text, end])]) {
-      const whole = await reading([lines], options);
-      agree(whole, await reading(cut(lines, 1 + (pieceBytes >> 1)), options));
-      if (whole.refusal === undefined) await comesBack(whole.items);
+    const [chunkBytes = 0] = input;
+    const options = { hash: "skip", lineBytesMax: limits[chunkBytes % 2] ?? 0 } as const;
+    const text = expandRepeats(input.subarray(1));
+    const end = bytes(formatRecord({ kind: "end", keys: 0, leases: 0, sha256: "" }));
+    for (const lines of [text, Buffer.concat([bytes(formatRecord(header)), text, end])]) {
+      const whole = await parseChunks([lines], options);
+      assertSameResult(whole, await parseChunks(splitIntoChunks(lines, 1 + (chunkBytes >> 1)), options));
+      if (whole.refusal === undefined) await checkExportRoundTrip(whole.items);
     }
-    for (const line of text.toString().split("\n", linesMax)) readsAsWritten(line);
+    for (const line of text.toString().split("\n", linesMax)) checkLineRoundTrip(line);
     must(Reflect.ownKeys(Object.prototype).length === ownKeys, "no field name pollutes Object.prototype");
   },
 };
 const ownKeys = Reflect.ownKeys(Object.prototype).length;
 
 /** Formats a complete export, as litectl writes it. */
-function exportOf(records: readonly ContentRecord[]): string {
-  const lines = [header, ...records].map(lineOf).join("");
+function formatExport(records: readonly ContentRecord[]): string {
+  const lines = [header, ...records].map(formatRecord).join("");
   const count = (kind: string): number => records.filter((record) => record.kind === kind).length;
   const sha256 = createHash("sha256").update(lines).digest("hex");
-  return lines + lineOf({ kind: "end", keys: count("key"), leases: count("lease"), sha256 });
+  return lines + formatRecord({ kind: "end", keys: count("key"), leases: count("lease"), sha256 });
 }
 
-async function reading(pieces: readonly Buffer[], options: ReadOptions): Promise<Reading<Numbered<ContentRecord>>> {
+async function parseChunks(
+  chunks: readonly Buffer[],
+  options: ReadOptions,
+): Promise<ParseResult<Numbered<ContentRecord>>> {
   const items: Numbered<ContentRecord>[] = [];
   try {
-    for await (const records of contentOf(streamOf(pieces), options)) items.push(...records);
+    for await (const records of readExport(toStream(chunks), options)) items.push(...records);
     return { items, refusal: undefined };
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
@@ -120,29 +128,29 @@ async function reading(pieces: readonly Buffer[], options: ReadOptions): Promise
   }
 }
 
-async function* streamOf(pieces: readonly Buffer[]): AsyncGenerator<Buffer> {
-  yield* pieces;
+async function* toStream(chunks: readonly Buffer[]): AsyncGenerator<Buffer> {
+  yield* chunks;
 }
 
-async function comesBack(items: readonly Numbered<ContentRecord>[]): Promise<void> {
+async function checkExportRoundTrip(items: readonly Numbered<ContentRecord>[]): Promise<void> {
   const records = items.map(({ record }) => record);
   let edit: string | undefined;
   const onEnd = (findings: Findings): void => {
     edit = findings.edit;
   };
-  const again = await reading([bytes(exportOf(records))], { hash: "check", onEnd });
+  const again = await parseChunks([bytes(formatExport(records))], { hash: "check", onEnd });
   must(again.refusal === undefined, `accepted records can be exported and read again (got ${again.refusal})`);
   must(edit === undefined, `a fresh export is not reported as edited (got ${edit})`);
   const found = again.items.map(({ record }) => record);
   must(isSame(found, records), "an export survives a write/read round trip");
 }
 
-function readsAsWritten(line: string): void {
-  const record = takenOrTold([InputError], () => recordOf(line));
+function checkLineRoundTrip(line: string): void {
+  const record = tryParsePrintable([InputError], () => parseRecord(line));
   if (record === undefined) return;
-  const written = lineOf(record);
+  const written = formatRecord(record);
   must(written.indexOf("\n") === written.length - 1, "a record is written as one line");
-  must(isSame(recordOf(written), record), "a record survives a write/read round trip");
+  must(isSame(parseRecord(written), record), "a record survives a write/read round trip");
 }
 
 /** Deep equality that treats a Buffer and a Uint8Array with the same bytes as equal. Cloning turns both into a Uint8Array. */

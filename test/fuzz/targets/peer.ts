@@ -2,11 +2,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
 import { decodeFrame, FrameError } from "../../../src/server/peer/frames.js";
-import { helloHeaders, readHello, refusalOf } from "../../../src/server/peer/handshake.js";
-import { receiveSnapshotParts, SnapshotBroken } from "../../../src/server/peer/snapshot.js";
+import { checkHello, helloHeaders, readHello } from "../../../src/server/peer/handshake.js";
+import { receiveSnapshotParts, SnapshotBroken } from "../../../src/server/peer/snapshot-transfer.js";
 import type { Message } from "../../../src/server/raft/types.js";
 import { encodeFrame } from "../../support/peer-frames.js";
-import { must, type Target, taken, takenLater } from "../target.js";
+import { must, type Target, tryParse, tryParseAsync } from "../target.js";
 
 const ends = { from: 1n, to: 2n, term: 5 } as const;
 const data = Buffer.from("data");
@@ -53,12 +53,12 @@ export const peer: Target = {
     const rest = Buffer.from(input.subarray(1));
     if (kind === kinds.frame) readFrame(rest);
     else if (kind === kinds.snapshot) await readSnapshot(rest);
-    else readGreeting(rest.toString("latin1"));
+    else readHandshake(rest.toString("latin1"));
   },
 };
 
 function readFrame(bytes: Uint8Array): void {
-  const content = taken([FrameError], () => decodeFrame(bytes, 1n));
+  const content = tryParse([FrameError], () => decodeFrame(bytes, 1n));
   if (content === undefined) return;
   must(content.messages.every(hasSafeNumbers), "every number in a message is a safe integer");
   const again = decodeFrame(encodeFrame(content), 1n);
@@ -93,17 +93,17 @@ async function readSnapshot(bytes: Buffer): Promise<void> {
     sizeBytes = head.sizeBytes;
     return sink;
   };
-  await takenLater([SnapshotBroken], () => receiveSnapshotParts(byLengths(bytes), 1n, open));
+  await tryParseAsync([SnapshotBroken], () => receiveSnapshotParts(splitByLengths(bytes), 1n, open));
   must(ending !== "finished" || written === sizeBytes, "an accepted snapshot is complete");
   must(written <= sizeBytes || ending === "none", "nothing is written beyond the declared snapshot size");
 }
 
-function readGreeting(text: string): void {
+function readHandshake(text: string): void {
   const headers = Object.fromEntries(
     text.split("\n").map((line) => [line.split(": ")[0] ?? "", line.slice(line.indexOf(": ") + 2)]),
   );
   const hello = readHello(headers);
-  refusalOf(hello, { clusterId: 1n, memberId: 2n, isRemoved: () => false });
+  checkHello(hello, { clusterId: 1n, memberId: 2n, isRemoved: () => false });
 }
 
 function helloText(): string {
@@ -117,7 +117,7 @@ function withLengths(parts: readonly Uint8Array[]): Buffer {
   return Buffer.concat(parts.flatMap((bytes) => [Buffer.of(bytes.length), bytes]));
 }
 
-async function* byLengths(bytes: Buffer): AsyncGenerator<Uint8Array> {
+async function* splitByLengths(bytes: Buffer): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += 1 + (bytes[at] ?? 0)) {
     yield bytes.subarray(at + 1, at + 1 + (bytes[at] ?? 0));
   }

@@ -12,11 +12,11 @@ import {
 } from "../../../src/server/api/kv-validate.js";
 import type { Services } from "../../../src/server/api/types.js";
 import { methodTable } from "../../../src/server/grpc/methods.js";
-import { must, type Target, taken } from "../target.js";
+import { must, type Target, tryParse } from "../target.js";
 
 /** The method table needs handlers, but none is called here. */
-const nobody: Services = new Proxy({} as Services, { get: () => ({}) });
-const codecs: readonly Codec<unknown>[] = [...methodTable(nobody).values()].map(({ request }) => request);
+const stubServices: Services = new Proxy({} as Services, { get: () => ({}) });
+const codecs: readonly Codec<unknown>[] = [...methodTable(stubServices).values()].map(({ request }) => request);
 const opsMax = 8;
 const key = Buffer.from("k");
 
@@ -63,28 +63,28 @@ export const requests: Target = {
 function validate(codec: Codec<unknown>, message: unknown): void {
   switch (codec as unknown) {
     case rpc.RangeRequest:
-      return taken([WireError], () => validateRange(message as rpc.RangeRequest));
+      return tryParse([WireError], () => validateRange(message as rpc.RangeRequest));
     case rpc.PutRequest:
-      return taken([WireError], () => validatePut(message as rpc.PutRequest));
+      return tryParse([WireError], () => validatePut(message as rpc.PutRequest));
     case rpc.DeleteRangeRequest:
-      return taken([WireError], () => validateDeleteRange(message as rpc.DeleteRangeRequest));
+      return tryParse([WireError], () => validateDeleteRange(message as rpc.DeleteRangeRequest));
     case rpc.CompactionRequest:
-      return taken([WireError], () => validateCompaction(message as rpc.CompactionRequest));
+      return tryParse([WireError], () => validateCompaction(message as rpc.CompactionRequest));
     case rpc.TxnRequest: {
       const request = message as rpc.TxnRequest;
-      const isValid = taken([WireError], () => {
+      const isValid = tryParse([WireError], () => {
         validateTxn(request, opsMax);
         return true;
       });
       if (isValid === true)
-        must(depthOf(request) <= opsMax, "the nesting depth of a valid txn is within the operation limit");
+        must(txnDepth(request) <= opsMax, "the nesting depth of a valid txn is within the operation limit");
     }
   }
 }
 
-function depthOf({ success, failure }: rpc.TxnRequest): number {
+function txnDepth({ success, failure }: rpc.TxnRequest): number {
   const below = [...success, ...failure].map(({ request }) =>
-    request?.$case === "requestTxn" ? depthOf(request.value) : 0,
+    request?.$case === "requestTxn" ? txnDepth(request.value) : 0,
   );
   return 1 + Math.max(0, ...below);
 }

@@ -1,14 +1,14 @@
 /** Fuzzes litectl's line parsers: the txn syntax, interactive watch, word splitting, flags and durations. */
 
 import { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
-import { bytesOf, byteText, formatDuration, InputError, parseDuration } from "../../../src/base/go.js";
+import { Failure } from "../../../src/admin/failure.js";
+import { byteText, byteTextToBytes, formatDuration, InputError, parseDuration } from "../../../src/base/go-formats.js";
 import { splitWords } from "../../../src/cli/command-line/find-command.js";
-import { parseCommandLine, parseRecord, valuesOf } from "../../../src/cli/command-line/parse.js";
+import { flagValues, parseCommandLine, parseRecord } from "../../../src/cli/command-line/parse.js";
 import { getFlags, getRequest } from "../../../src/cli/commands/get.js";
 import { parseCompare, parseRequest } from "../../../src/cli/commands/txn.js";
 import { parseWatchLine } from "../../../src/cli/commands/watch.js";
-import { Failure } from "../../../src/explore/failure.js";
-import { must, type Target, taken, takenLater } from "../target.js";
+import { must, type Target, tryParse, tryParseAsync } from "../target.js";
 
 const lines = [
   'value("a\\x00b") = "c\\u00e9"',
@@ -45,25 +45,25 @@ export const txn: Target = {
   ],
   run: async (input) => {
     const line = byteText(input);
-    must(Buffer.compare(bytesOf(line), input) === 0, "a line preserves its input bytes");
-    const compare = taken([Failure], () => parseCompare(line));
+    must(Buffer.compare(byteTextToBytes(line), input) === 0, "a line preserves its input bytes");
+    const compare = tryParse([Failure], () => parseCompare(line));
     if (compare !== undefined) Compare.encode(compare).finish();
-    const request = await takenLater([Failure], () => parseRequest(line));
+    const request = await tryParseAsync([Failure], () => parseRequest(line));
     if (request !== undefined) RequestOp.encode(request.op).finish();
-    taken([Failure], () => parseWatchLine(line, { key: "", rangeEnd: "" }));
-    taken([Failure], () => parseWatchLine(line, { key: "a", rangeEnd: "b" }));
-    taken([InputError], () => parseRecord(line));
-    const words = taken([Failure], () => splitWords(line));
+    tryParse([Failure], () => parseWatchLine(line, { key: "", rangeEnd: "" }));
+    tryParse([Failure], () => parseWatchLine(line, { key: "a", rangeEnd: "b" }));
+    tryParse([InputError], () => parseRecord(line));
+    const words = tryParse([Failure], () => splitWords(line));
     if (words !== undefined) readFlags(words);
-    const duration = taken([InputError], () => parseDuration(line));
+    const duration = tryParse([InputError], () => parseDuration(line));
     if (duration !== undefined)
       must(parseDuration(formatDuration(duration)) === duration, "a duration survives a format/parse round trip");
   },
 };
 
 function readFlags(words: readonly string[]): void {
-  taken([InputError, Failure], () => {
+  tryParse([InputError, Failure], () => {
     const { args, given } = parseCommandLine(words, getFlags);
-    return getRequest(args, valuesOf(getFlags, given));
+    return getRequest(args, flagValues(getFlags, given));
   });
 }

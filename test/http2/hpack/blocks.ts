@@ -1,7 +1,7 @@
 /** Builds header blocks by hand, and inspects a decoder's dynamic table. */
 import { CompressionError, HeaderDecoder, type HeaderListLimits } from "../../../src/http2/hpack/decoder.js";
 
-export const roomy: HeaderListLimits = { bytesMax: 1 << 20 };
+export const largeLimits: HeaderListLimits = { bytesMax: 1 << 20 };
 
 /** Parses hexadecimal digits, ignoring all other characters. */
 export const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(/[^\da-f]/g, ""), "hex");
@@ -30,7 +30,7 @@ export const decoded = (decoder: HeaderDecoder, ...parts: readonly Buffer[]): re
   decoder.decode(Buffer.concat(parts));
 
 /** Returns the fields of the dynamic table, newest first, by decoding each index. */
-export function tableOf(decoder: HeaderDecoder): readonly string[] {
+export function dynamicTable(decoder: HeaderDecoder): readonly string[] {
   const fields: string[] = [];
   for (let index = 62; ; index++) {
     try {
@@ -43,4 +43,4 @@ export function tableOf(decoder: HeaderDecoder): readonly string[] {
   }
 }
 
-export const newDecoder = (tableBytesMax?: number): HeaderDecoder => new HeaderDecoder(roomy, tableBytesMax);
+export const newDecoder = (tableBytesMax?: number): HeaderDecoder => new HeaderDecoder(largeLimits, tableBytesMax);

@@ -1,12 +1,12 @@
 /** The decoder rules of RFC 7541, with their section numbers. */
 import { describe, expect, it } from "vitest";
 import { CompressionError, HeaderDecoder } from "../../../src/http2/hpack/decoder.js";
-import { added, decoded, hex, indexed, integer, newDecoder, tableOf, tableSize } from "./blocks.js";
+import { added, decoded, dynamicTable, hex, indexed, integer, newDecoder, tableSize } from "./blocks.js";
 
 /** Encodes a field whose table entry has the given size. */
-const ofBytes = (bytes: number, name = "a"): Buffer => added(name, "v".repeat(bytes - 32 - name.length));
+const fieldOfSize = (bytes: number, name = "a"): Buffer => added(name, "v".repeat(bytes - 32 - name.length));
 
-const refused = (digits: string): void => {
+const expectRejected = (digits: string): void => {
   expect(() => newDecoder().decode(hex(digits))).toThrow(CompressionError);
 };
 
@@ -27,7 +27,7 @@ describe("a header block", () => {
   it("2.3.2: can add duplicate entries to the dynamic table", () => {
     const decoder = newDecoder();
     decoded(decoder, added("a", "1"), added("a", "1"));
-    expect(tableOf(decoder)).toEqual(["a: 1", "a: 1"]);
+    expect(dynamicTable(decoder)).toEqual(["a: 1", "a: 1"]);
   });
 
   it("2.3.3: indexes the newest dynamic entry directly after the static table", () => {
@@ -37,7 +37,7 @@ describe("a header block", () => {
   });
 
   it("2.3.3: is rejected if an index is beyond both tables", () => {
-    refused("be");
+    expectRejected("be");
     const decoder = newDecoder();
     decoded(decoder, added("a", "1"));
     expect(() => decoded(decoder, indexed(63))).toThrow("invalid table index 63");
@@ -58,41 +58,41 @@ describe("a header block", () => {
 describe("the dynamic table", () => {
   it("4.1: counts 32 bytes of overhead for each entry", () => {
     const decoder = newDecoder();
-    decoded(decoder, tableSize(100), ofBytes(50, "b"), ofBytes(50, "a"));
-    expect(tableOf(decoder)).toHaveLength(2);
+    decoded(decoder, tableSize(100), fieldOfSize(50, "b"), fieldOfSize(50, "a"));
+    expect(dynamicTable(decoder)).toHaveLength(2);
     decoded(decoder, tableSize(99));
-    expect(tableOf(decoder)).toEqual([`a: ${"v".repeat(17)}`]);
+    expect(dynamicTable(decoder)).toEqual([`a: ${"v".repeat(17)}`]);
   });
 
   it("4.1: counts the decoded length of a Huffman-coded string", () => {
     const decoder = newDecoder();
     // "www.example.com" has 12 bytes with Huffman coding, and 15 without.
     decoded(decoder, tableSize(32 + 10 + 15 - 1), hex("41 8cf1 e3c2 e5f2 3a6b a0ab 90f4 ff"));
-    expect(tableOf(decoder)).toEqual([]);
+    expect(dynamicTable(decoder)).toEqual([]);
   });
 
   it("4.2: has 4096 bytes until a size update", () => {
     const decoder = newDecoder(10_000);
-    decoded(decoder, ofBytes(2048, "a"), ofBytes(2048, "b"));
-    expect(tableOf(decoder)).toHaveLength(2);
-    decoded(decoder, ofBytes(33, "c"));
-    expect(tableOf(decoder)).toHaveLength(2);
+    decoded(decoder, fieldOfSize(2048, "a"), fieldOfSize(2048, "b"));
+    expect(dynamicTable(decoder)).toHaveLength(2);
+    decoded(decoder, fieldOfSize(33, "c"));
+    expect(dynamicTable(decoder)).toHaveLength(2);
   });
 
   it("4.2: can be resized twice at the start of a block", () => {
     const decoder = newDecoder();
     decoded(decoder, added("a", "1"));
     expect(decoded(decoder, tableSize(0), tableSize(4096), hex("82"))).toEqual([":method", "GET"]);
-    expect(tableOf(decoder)).toEqual([]);
+    expect(dynamicTable(decoder)).toEqual([]);
     decoded(decoder, added("b", "1"));
-    expect(tableOf(decoder)).toEqual(["b: 1"]);
+    expect(dynamicTable(decoder)).toEqual(["b: 1"]);
   });
 
   it("4.2: can be resized by a block without fields", () => {
     const decoder = newDecoder();
     decoded(decoder, added("a", "1"));
     expect(decoded(decoder, tableSize(0))).toEqual([]);
-    expect(tableOf(decoder)).toEqual([]);
+    expect(dynamicTable(decoder)).toEqual([]);
   });
 
   it("4.2: cannot be resized after a field", () => {
@@ -104,32 +104,39 @@ describe("the dynamic table", () => {
 
   it("4.3: evicts only as many of the oldest entries as necessary when it shrinks", () => {
     const decoder = newDecoder();
-    decoded(decoder, ofBytes(40, "a"), ofBytes(40, "b"), ofBytes(40, "c"));
+    decoded(decoder, fieldOfSize(40, "a"), fieldOfSize(40, "b"), fieldOfSize(40, "c"));
     decoded(decoder, tableSize(80));
-    expect(tableOf(decoder)).toEqual(["c: vvvvvvv", "b: vvvvvvv"]);
+    expect(dynamicTable(decoder)).toEqual(["c: vvvvvvv", "b: vvvvvvv"]);
     decoded(decoder, tableSize(4096));
-    expect(tableOf(decoder)).toHaveLength(2);
+    expect(dynamicTable(decoder)).toHaveLength(2);
   });
 
   it("4.4: evicts only as many of the oldest entries as necessary for a new entry", () => {
     const decoder = newDecoder();
-    decoded(decoder, tableSize(120), ofBytes(40, "a"), ofBytes(40, "b"), ofBytes(40, "c"), ofBytes(40, "d"));
-    expect(tableOf(decoder)).toEqual(["d: vvvvvvv", "c: vvvvvvv", "b: vvvvvvv"]);
-    decoded(decoder, ofBytes(41, "e"));
-    expect(tableOf(decoder)).toEqual(["e: vvvvvvvv", "d: vvvvvvv"]);
+    decoded(
+      decoder,
+      tableSize(120),
+      fieldOfSize(40, "a"),
+      fieldOfSize(40, "b"),
+      fieldOfSize(40, "c"),
+      fieldOfSize(40, "d"),
+    );
+    expect(dynamicTable(decoder)).toEqual(["d: vvvvvvv", "c: vvvvvvv", "b: vvvvvvv"]);
+    decoded(decoder, fieldOfSize(41, "e"));
+    expect(dynamicTable(decoder)).toEqual(["e: vvvvvvvv", "d: vvvvvvv"]);
   });
 
   it("4.4: is emptied without an error by an entry that is larger than the table", () => {
     const decoder = newDecoder();
-    expect(decoded(decoder, tableSize(40), ofBytes(40, "a"), ofBytes(41, "b"))).toHaveLength(4);
-    expect(tableOf(decoder)).toEqual([]);
+    expect(decoded(decoder, tableSize(40), fieldOfSize(40, "a"), fieldOfSize(41, "b"))).toHaveLength(4);
+    expect(dynamicTable(decoder)).toEqual([]);
   });
 
   it("4.4: lets a new entry use the name of the entry that it evicts", () => {
     const decoder = newDecoder();
     decoded(decoder, tableSize(40), added("name", "1"));
     expect(decoded(decoder, integer(0x40, 6, 62), hex("04 32323232"))).toEqual(["name", "2222"]);
-    expect(tableOf(decoder)).toEqual(["name: 2222"]);
+    expect(dynamicTable(decoder)).toEqual(["name: 2222"]);
   });
 
   it("6.3: cannot exceed the advertised size", () => {
@@ -139,9 +146,9 @@ describe("the dynamic table", () => {
     );
     const large = newDecoder(65_536);
     decoded(large, tableSize(65_536));
-    for (let n = 0; n < 1100; n++) decoded(large, ofBytes(64, String(n)));
-    expect(tableOf(large)).toHaveLength(1024);
-    expect(tableOf(large).at(-1)).toMatch(/^76: v+$/);
+    for (let n = 0; n < 1100; n++) decoded(large, fieldOfSize(64, String(n)));
+    expect(dynamicTable(large)).toHaveLength(1024);
+    expect(dynamicTable(large).at(-1)).toMatch(/^76: v+$/);
     expect(() => decoded(large, tableSize(65_537))).toThrow(CompressionError);
   });
 });
@@ -166,10 +173,10 @@ describe("an integer", () => {
     ["small, but encoded in too many bytes", "ff 80 80 80 80 80 80 00"],
     ["small only after a 32-bit overflow", "3f 80 80 80 80 10"],
     ["too large as a string length", "00 7f 80 80 80 80 10"],
-  ])("5.1: is rejected if it is %s", (_how, digits) => refused(digits));
+  ])("5.1: is rejected if it is %s", (_how, digits) => expectRejected(digits));
 
   it("5.1: is rejected if it is truncated", () => {
-    for (const digits of ["ff", "ff80", "7f", "0f", "1f", "3f", "3fff", "007f", "00ff"]) refused(digits);
+    for (const digits of ["ff", "ff80", "7f", "0f", "1f", "3f", "3fff", "007f", "00ff"]) expectRejected(digits);
   });
 });
 
@@ -188,14 +195,14 @@ describe("a string literal", () => {
   });
 
   it("5.2: is rejected if its Huffman encoding is invalid", () => {
-    refused("00 81 ff 00");
+    expectRejected("00 81 ff 00");
     expect(() => newDecoder().decode(hex("00 01 61 81 00"))).toThrow("invalid Huffman encoding");
   });
 });
 
 describe("a field", () => {
   it("6.1: is rejected with index 0", () => {
-    refused("80");
+    expectRejected("80");
   });
 
   it.each([
@@ -208,7 +215,7 @@ describe("a field", () => {
   ])("%s", (_rule, digits, table) => {
     const decoder = newDecoder();
     expect(decoder.decode(hex(digits))).toEqual([digits.includes("61") ? "a" : ":path", "1"]);
-    expect(tableOf(decoder)).toEqual(table);
+    expect(dynamicTable(decoder)).toEqual(table);
   });
 });
 
@@ -219,14 +226,14 @@ describe("a decoder", () => {
     const decoder = new HeaderDecoder({ bytesMax: 2 * (2 + 32) });
     expect(decoded(decoder, a, b)).toEqual(["a", "1", "b", "2"]);
     expect(decoded(decoder, a, b, added("c", "3"))).toBe("too large");
-    expect(tableOf(decoder)).toEqual(["c: 3", "b: 2", "a: 1", "b: 2", "a: 1"]);
+    expect(dynamicTable(decoder)).toEqual(["c: 3", "b: 2", "a: 1", "b: 2", "a: 1"]);
   });
 
   it("reports a header list with too many bytes, and still updates the table", () => {
     const decoder = new HeaderDecoder({ bytesMax: 2 * (2 + 32) });
     expect(decoded(decoder, a, b)).toEqual(["a", "1", "b", "2"]);
     expect(decoded(decoder, a, added("ccc", "3"))).toBe("too large");
-    expect(tableOf(decoder)).toEqual(["ccc: 3", "a: 1", "b: 2", "a: 1"]);
+    expect(dynamicTable(decoder)).toEqual(["ccc: 3", "a: 1", "b: 2", "a: 1"]);
   });
 
   it("detects errors after the size limit is exceeded", () => {

@@ -1,11 +1,11 @@
 /** The encoder rules of RFC 7541, with their section numbers, and our choices where the RFC allows several. */
 import { describe, expect, it } from "vitest";
 import { BlockWriter, HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
-import { added, decoded, hex, indexed, integer, newDecoder, tableOf, tableSize } from "./blocks.js";
+import { added, decoded, dynamicTable, hex, indexed, integer, newDecoder, tableSize } from "./blocks.js";
 
 const get = [":method", "GET"];
 /** Returns the table size updates at the start of the next block. */
-const sizesOf = (encoder: HeaderEncoder): Buffer => {
+const sizeUpdates = (encoder: HeaderEncoder): Buffer => {
   const block = encoder.encode([...get]);
   expect(block.at(-1)).toBe(0x82);
   return block.subarray(0, -1);
@@ -14,12 +14,12 @@ const sizesOf = (encoder: HeaderEncoder): Buffer => {
 describe("a table size update", () => {
   it("4.2: is sent once, at the start of the next block", () => {
     const encoder = new HeaderEncoder();
-    expect(sizesOf(encoder)).toEqual(hex(""));
+    expect(sizeUpdates(encoder)).toEqual(hex(""));
     encoder.setTableBytesMax(100);
-    expect(sizesOf(encoder)).toEqual(tableSize(100));
-    expect(sizesOf(encoder)).toEqual(hex(""));
+    expect(sizeUpdates(encoder)).toEqual(tableSize(100));
+    expect(sizeUpdates(encoder)).toEqual(hex(""));
     encoder.setTableBytesMax(100);
-    expect(sizesOf(encoder)).toEqual(hex(""));
+    expect(sizeUpdates(encoder)).toEqual(hex(""));
   });
 
   it.each([
@@ -28,18 +28,18 @@ describe("a table size update", () => {
     ["4.2: sends only the final size if it is the smallest", [300, 50], [50]],
     ["4.2: is not sent for a limit above the default of 4096 bytes", [65_536], []],
     ["4.2: is capped at 4096 bytes when the limit shrinks and then grows", [10, 2 ** 32 - 1], [10, 4096]],
-  ])("%s", (_rule, announced, told) => {
+  ])("%s", (_rule, announced, expected) => {
     const encoder = new HeaderEncoder();
     for (const bytes of announced) encoder.setTableBytesMax(bytes);
-    expect(sizesOf(encoder)).toEqual(Buffer.concat(told.map(tableSize)));
+    expect(sizeUpdates(encoder)).toEqual(Buffer.concat(expected.map(tableSize)));
   });
 
   it("4.2: is sent when the table grows again", () => {
     const encoder = new HeaderEncoder();
     encoder.setTableBytesMax(0);
-    expect(sizesOf(encoder)).toEqual(tableSize(0));
+    expect(sizeUpdates(encoder)).toEqual(tableSize(0));
     encoder.setTableBytesMax(1000);
-    expect(sizesOf(encoder)).toEqual(tableSize(1000));
+    expect(sizeUpdates(encoder)).toEqual(tableSize(1000));
   });
 
   it("4.2: is also sent before a cached header list", () => {
@@ -73,7 +73,7 @@ describe("a field", () => {
     const [encoder, decoder] = [new HeaderEncoder(), newDecoder()];
     const fields = ["content-type", "application/grpc", "user-agent", "x", ":path", "/etcdserverpb.KV/Range"];
     expect(decoder.decode(encoder.encode([...fields]))).toEqual(fields);
-    expect(tableOf(decoder)).toHaveLength(3);
+    expect(dynamicTable(decoder)).toHaveLength(3);
     expect(encoder.encode([...fields])).toEqual(hex("c0 bf be"));
   });
 
@@ -82,23 +82,23 @@ describe("a field", () => {
     expect(block[0]).toBe(0x0f);
     const decoder = newDecoder();
     expect(decoder.decode(block)).toHaveLength(6);
-    expect(tableOf(decoder)).toEqual([]);
+    expect(dynamicTable(decoder)).toEqual([]);
   });
 
   it("6.2.2: with a frequent name and varying values is added once, so that later fields can index its name", () => {
     const [encoder, decoder] = [new HeaderEncoder(), newDecoder()];
     const blocks = ["1S", "2S", "3S"].map((timeout) => encoder.encode(["grpc-timeout", timeout]));
     expect(blocks.map((block) => decoder.decode(block)[1])).toEqual(["1S", "2S", "3S"]);
-    expect(tableOf(decoder)).toEqual(["grpc-timeout: 1S"]);
+    expect(dynamicTable(decoder)).toEqual(["grpc-timeout: 1S"]);
     expect(blocks.slice(1)).toEqual([hex("0f2f 02 3253"), hex("0f2f 02 3353")]);
   });
 
   it("6.2.2: is not added to the table if it would take more than half of it", () => {
     const [encoder, decoder] = [new HeaderEncoder(), newDecoder()];
     decoder.decode(encoder.encode(["user-agent", "x".repeat(2048 - 32 - 10)]));
-    expect(tableOf(decoder)).toHaveLength(1);
+    expect(dynamicTable(decoder)).toHaveLength(1);
     decoder.decode(encoder.encode(["user-agent", "y".repeat(2048 - 32 - 9)]));
-    expect(tableOf(decoder)).toHaveLength(1);
+    expect(dynamicTable(decoder)).toHaveLength(1);
   });
 
   it.each(["authorization", "token", "cookie", "x-api-key"])(
@@ -110,7 +110,7 @@ describe("a field", () => {
         expect((block[0] ?? 0) >> 4).toBe(1);
         const decoder = newDecoder();
         expect(decoder.decode(block)).toEqual([name, "secret"]);
-        expect(tableOf(decoder)).toEqual([]);
+        expect(dynamicTable(decoder)).toEqual([]);
       }
     },
   );
@@ -143,9 +143,9 @@ describe("a repeated header list", () => {
   it("is not evicted from the cache by one-off lists", () => {
     const encoder = new HeaderEncoder();
     for (let n = 0; n < 4; n++) encoder.encode(fields);
-    const kept = encoder.encode(fields);
+    const cached = encoder.encode(fields);
     for (let n = 0; n < 100; n++) encoder.encode(["x-any", String(n)]);
-    expect(encoder.encode(fields)).toBe(kept);
+    expect(encoder.encode(fields)).toBe(cached);
   });
 });
 

@@ -1,7 +1,7 @@
 /** The examples of RFC 7541 Appendix C: the fields of each block, and the table after it. */
 import { describe, expect, it } from "vitest";
 import { HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
-import { decoded, hex, newDecoder, tableOf, tableSize } from "./blocks.js";
+import { decoded, dynamicTable, hex, newDecoder, tableSize } from "./blocks.js";
 
 const firstDate = "Mon, 21 Oct 2013 20:13:21 GMT";
 const secondDate = "Mon, 21 Oct 2013 20:13:22 GMT";
@@ -9,14 +9,14 @@ const site = "https://www.example.com";
 const cookie = "foo=ASDJKHQKBZXOQWEOPIUAXQWEOIU; max-age=3600; version=1";
 
 /** Parses a header list with one "name value" pair per line. */
-const listOf = (text: string): readonly string[] =>
+const parseFields = (text: string): readonly string[] =>
   text
     .trim()
     .split("\n")
     .flatMap((line) => /^ *(\S+) (.*)$/.exec(line)?.slice(1) ?? []);
 
 const request = (scheme: string, path: string): readonly string[] =>
-  listOf(`:method GET\n :scheme ${scheme}\n :path ${path}\n :authority www.example.com`);
+  parseFields(`:method GET\n :scheme ${scheme}\n :path ${path}\n :authority www.example.com`);
 
 const requests = [
   { fields: request("http", "/"), table: [":authority: www.example.com"] },
@@ -40,7 +40,7 @@ const responses = [
     table: [":status: 307", `location: ${site}`, `date: ${firstDate}`, "cache-control: private"],
   },
   {
-    fields: listOf(`
+    fields: parseFields(`
       :status 200
       cache-control private
       date ${secondDate}
@@ -83,11 +83,11 @@ describe("the examples of RFC 7541", () => {
     ["C.2.2", "040c 2f73 616d 706c 652f 7061 7468", ":path: /sample/path", 0],
     ["C.2.3", "1008 7061 7373 776f 7264 0673 6563 7265 74", "password: secret", 0],
     ["C.2.4", "82", ":method: GET", 0],
-  ])("%s, a single field", (_section, digits, field, kept) => {
+  ])("%s, a single field", (_section, digits, field, tableEntries) => {
     const decoder = newDecoder();
     const [name, value] = decoder.decode(hex(digits));
     expect(`${name}: ${value}`).toBe(field);
-    expect(tableOf(decoder)).toEqual(kept === 1 ? [field] : []);
+    expect(dynamicTable(decoder)).toEqual(tableEntries === 1 ? [field] : []);
   });
 
   it.each([
@@ -100,7 +100,7 @@ describe("the examples of RFC 7541", () => {
     decoded(decoder, tableSize(tableBytes));
     for (const [at, digits] of blocks.entries()) {
       expect(decoder.decode(hex(digits))).toEqual(expected[at]?.fields);
-      expect(tableOf(decoder)).toEqual(expected[at]?.table);
+      expect(dynamicTable(decoder)).toEqual(expected[at]?.table);
     }
   });
 

@@ -49,7 +49,7 @@ const request = fc
 
 const status = fc.constantFrom(200, 204, 206, 304, 400, 404, 415, 500, 503);
 /** Names are unique because the headers are an object. node:http2 writes the status first. */
-const answer: fc.Arbitrary<OutgoingHttpHeaders> = fc
+const responseHeaders: fc.Arbitrary<OutgoingHttpHeaders> = fc
   .tuple(status, fc.uniqueArray(field, { selector: ([key]) => key, maxLength: 12 }))
   .map(([code, fields]) => ({ ":status": code, ...Object.fromEntries(fields) }));
 
@@ -57,11 +57,11 @@ const tableBytes = fc.oneof(fc.constantFrom(0, 4096, 65_536), fc.nat({ max: 5000
 const step = fc.record({
   offers: fc.array(tableBytes, { maxLength: 2 }),
   request,
-  answer,
+  answer: responseHeaders,
   times: fc.integer({ min: 1, max: 4 }),
 });
 
-const listOf = (headers: OutgoingHttpHeaders): readonly string[] =>
+const toFieldList = (headers: OutgoingHttpHeaders): readonly string[] =>
   Object.entries(headers).flatMap(([key, content]) => [key, String(content)]);
 
 describe("node:http2", () => {
@@ -75,7 +75,7 @@ describe("node:http2", () => {
           for (let n = 0; n < times; n++) {
             const { request: received, response } = await server.exchange(fields, headers);
             expect(received.fields).toEqual(fields);
-            expect(response).toEqual(listOf(headers));
+            expect(response).toEqual(toFieldList(headers));
           }
         }
       }),
@@ -94,8 +94,12 @@ describe("node:http2", () => {
     const [pseudo, forbidden] = [14, "transfer-encoding"];
     const names = staticNames.slice(pseudo + 1).filter((known) => known !== undefined && known !== forbidden);
     expect(names).toHaveLength(61 - pseudo - 1);
-    const answered = Object.fromEntries(names.map((known) => [known ?? "", "0"]));
-    expect((await server.exchange(head, answered)).response).toEqual([":status", "200", ...listOf(answered)]);
+    const staticHeaders = Object.fromEntries(names.map((known) => [known ?? "", "0"]));
+    expect((await server.exchange(head, staticHeaders)).response).toEqual([
+      ":status",
+      "200",
+      ...toFieldList(staticHeaders),
+    ]);
     const post = [":method", "POST", ":scheme", "https", ":path", "/index.html", ":authority", "a"];
     const whole = [...post, "accept-encoding", "gzip, deflate"];
     expect((await server.exchange(whole, {})).request.fields).toEqual(whole);

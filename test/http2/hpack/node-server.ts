@@ -11,7 +11,7 @@ import {
 import { Duplex } from "node:stream";
 import { HeaderDecoder } from "../../../src/http2/hpack/decoder.js";
 import { HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
-import { roomy } from "./blocks.js";
+import { largeLimits } from "./blocks.js";
 
 const type = { headers: 1, reset: 3, settings: 4, goAway: 7, continuation: 9 };
 const flag = { ack: 1, endStream: 1, endHeaders: 4 };
@@ -56,7 +56,7 @@ export class NodeServer implements AsyncDisposable {
   private readonly server: Http2Server;
   private readonly socket: Duplex;
   private session: Http2Session | undefined;
-  private answer: OutgoingHttpHeaders = {};
+  private responseHeaders: OutgoingHttpHeaders = {};
   private request: Received | undefined;
   private unread: Buffer = Buffer.alloc(0);
   private block: Buffer = Buffer.alloc(0);
@@ -65,7 +65,7 @@ export class NodeServer implements AsyncDisposable {
 
   /** `tableBytes` is the table size that our decoder advertises. The server uses all of it. */
   constructor(tableBytes: number) {
-    this.decoder = new HeaderDecoder(roomy, tableBytes);
+    this.decoder = new HeaderDecoder(largeLimits, tableBytes);
     this.server = createServer({ maxDeflateDynamicTableSize: tableBytes, maxHeaderListPairs: 1000 });
     this.server.on("session", (session) => {
       this.session = session;
@@ -73,7 +73,7 @@ export class NodeServer implements AsyncDisposable {
     this.server.on("request", (request: Http2ServerRequest, { stream }) => {
       const secrets = (request.headers as { [sensitiveHeaders]?: string[] })[sensitiveHeaders] ?? [];
       this.request = { fields: request.rawHeaders, secrets };
-      stream.respond(this.answer, { endStream: true, sendDate: false } as object);
+      stream.respond(this.responseHeaders, { endStream: true, sendDate: false } as object);
     });
     const [near, far] = streamPair();
     this.socket = near;
@@ -94,8 +94,8 @@ export class NodeServer implements AsyncDisposable {
   }
 
   /** Sends a request with `fields`. The server responds with `responseHeaders`. */
-  async exchange(fields: readonly string[], answer: OutgoingHttpHeaders): Promise<Exchanged> {
-    this.answer = answer;
+  async exchange(fields: readonly string[], responseHeaders: OutgoingHttpHeaders): Promise<Exchanged> {
+    this.responseHeaders = responseHeaders;
     this.request = undefined;
     const received = new Promise<Buffer>((resolve, reject) => {
       this.settle = { resolve, reject };

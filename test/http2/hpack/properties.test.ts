@@ -5,8 +5,8 @@ import { CompressionError, HeaderDecoder } from "../../../src/http2/hpack/decode
 import { HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
 import { fc } from "../../support/fast-check.js";
 import { seedOr } from "../../support/settings.js";
-import { added, decoded, hex, indexed, integer, newDecoder, tableOf, tableSize } from "./blocks.js";
-import { ReferenceDecoder, Refusal } from "./reference.js";
+import { added, decoded, dynamicTable, hex, indexed, integer, newDecoder, tableSize } from "./blocks.js";
+import { DecodingError, ReferenceDecoder } from "./reference.js";
 
 const seed = seedOr(7541);
 const latin1 = fc.uint8Array({ maxLength: 60 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
@@ -75,10 +75,10 @@ describe("the decoder", () => {
       const decoder = newDecoder(offeredBytes);
       const reference = new ReferenceDecoder(offeredBytes);
       for (const bytes of blocks) {
-        const expected = attempt(() => reference.decode(bytes), Refusal);
+        const expected = attempt(() => reference.decode(bytes), DecodingError);
         expect(attempt(() => decoder.decode(bytes), CompressionError)).toEqual(expected);
         if (expected === "refused") return;
-        expect(tableOf(decoder)).toEqual(reference.table.map(([name, value]) => `${name}: ${value}`));
+        expect(dynamicTable(decoder)).toEqual(reference.table.map(([name, value]) => `${name}: ${value}`));
         taken += 1;
       }
     });
@@ -118,7 +118,7 @@ describe("the decoder", () => {
   ])("handles a block that %s quickly and with bounded memory", (_what, long, result) => {
     const decoder = new HeaderDecoder({ bytesMax: 8192 });
     expect(decoder.decode(long)).toEqual(result);
-    const bytes = tableOf(decoder).reduce((sum, field) => sum + field.length - ": ".length + 32, 0);
+    const bytes = dynamicTable(decoder).reduce((sum, field) => sum + field.length - ": ".length + 32, 0);
     expect(bytes).toBeLessThanOrEqual(4096);
     expect(decoded(decoder, hex("82"))).toEqual([":method", "GET"]);
   });
@@ -129,7 +129,7 @@ describe("the decoder", () => {
   });
 });
 
-function attempt(decode: () => readonly string[] | "too large", refusal: typeof Refusal): unknown {
+function attempt(decode: () => readonly string[] | "too large", refusal: typeof DecodingError): unknown {
   try {
     return decode();
   } catch (error) {

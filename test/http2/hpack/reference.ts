@@ -8,7 +8,7 @@ import { staticCount, staticNames, staticValues } from "../../../src/http2/hpack
 type Field = readonly [name: string, value: string];
 
 /** A "decoding error" in the RFC's terms. */
-export class Refusal extends Error {}
+export class DecodingError extends Error {}
 
 /** Symbols by their codes, as bit strings. The code is canonical: codes of the same length are consecutive, in symbol order. */
 const symbols = new Map<string, number>();
@@ -18,7 +18,7 @@ for (let [length, code] = [1, 0n]; length <= 30; length++, code *= 2n) {
   }
 }
 
-const sizeOf = ([name, value]: Field): number => name.length + value.length + 32;
+const entrySize = ([name, value]: Field): number => name.length + value.length + 32;
 
 export class ReferenceDecoder {
   readonly table: Field[] = [];
@@ -42,27 +42,27 @@ export class ReferenceDecoder {
         this.evict();
       } else if (first >= 0b0010_0000) {
         this.resize(this.integer(5));
-        if (fields.length > 0) throw new Refusal("4.2");
+        if (fields.length > 0) throw new DecodingError("4.2");
       } else fields.push(this.literal(4));
     }
     return fields.flat();
   }
 
   private resize(bytes: number): void {
-    if (bytes > this.offeredBytes) throw new Refusal("6.3");
+    if (bytes > this.offeredBytes) throw new DecodingError("6.3");
     this.tableBytes = bytes;
     this.evict();
   }
 
   private evict(): void {
-    while (this.table.reduce((sum, field) => sum + sizeOf(field), 0) > this.tableBytes) this.table.pop();
+    while (this.table.reduce((sum, field) => sum + entrySize(field), 0) > this.tableBytes) this.table.pop();
   }
 
   private fieldAt(index: number): Field {
     const [name, value] = [staticNames[index], staticValues[index]];
     const field =
       name === undefined || value === undefined ? this.table[index - staticCount - 1] : ([name, value] as const);
-    if (field === undefined) throw new Refusal("2.3.3");
+    if (field === undefined) throw new DecodingError("2.3.3");
     return field;
   }
 
@@ -74,7 +74,7 @@ export class ReferenceDecoder {
 
   private byte(): number {
     const byte = this.rest.shift();
-    if (byte === undefined) throw new Refusal("truncated header block");
+    if (byte === undefined) throw new DecodingError("truncated header block");
     return byte;
   }
 
@@ -88,29 +88,29 @@ export class ReferenceDecoder {
       value += (byte % 128) * 128 ** more;
       if (byte < 128) return value;
     }
-    throw new Refusal("5.1");
+    throw new DecodingError("5.1");
   }
 
   private text(): string {
     const isHuffman = (this.rest[0] ?? 0) >= 0b1000_0000;
     const length = this.integer(7);
-    if (length > this.rest.length) throw new Refusal("5.2");
+    if (length > this.rest.length) throw new DecodingError("5.2");
     const bytes = this.rest.splice(0, length);
-    return String.fromCharCode(...(isHuffman ? symbolsOf(bytes) : bytes));
+    return String.fromCharCode(...(isHuffman ? decodeHuffman(bytes) : bytes));
   }
 }
 
-function symbolsOf(bytes: readonly number[]): readonly number[] {
+function decodeHuffman(bytes: readonly number[]): readonly number[] {
   const found: number[] = [];
   let code = "";
   for (const bit of bytes.map((byte) => byte.toString(2).padStart(8, "0")).join("")) {
     code += bit;
     const symbol = symbols.get(code);
     if (symbol === undefined) continue;
-    if (symbol === 256) throw new Refusal("5.2, EOS");
+    if (symbol === 256) throw new DecodingError("5.2, EOS");
     found.push(symbol);
     code = "";
   }
-  if (code.length > 7 || code.includes("0")) throw new Refusal("5.2, padding");
+  if (code.length > 7 || code.includes("0")) throw new DecodingError("5.2, padding");
   return found;
 }

@@ -4,9 +4,9 @@ import { status } from "../../../proto/status.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { createLogger } from "../../../src/server/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
-import { memberId, worlds } from "./world.js";
+import { memberId, useFixtures } from "./fixture.js";
 
-const open = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 const remote = "192.0.2.7:4711";
 
 function capturedLog(format: "json" | "console" = "json") {
@@ -26,9 +26,9 @@ async function authenticated(format: "json" | "console" = "json") {
   const log = capturedLog(format);
   const timers: (() => void)[] = [];
   const after = (_delayMs: number, callback: () => void) => (timers.push(callback), () => undefined);
-  const world = open({ logger: log.logger, clock: { ...systemClock, after } });
-  const { auth, cluster } = world.services;
-  const from = (address: string, token?: string) => ({ ...world.context(undefined, token), remote: address });
+  const fixture = openFixture({ logger: log.logger, clock: { ...systemClock, after } });
+  const { auth, cluster } = fixture.services;
+  const from = (address: string, token?: string) => ({ ...fixture.context(undefined, token), remote: address });
   const anonymous = from(remote);
   await auth.userAdd({ name: "root", password: "secret", hashedPassword: "", options: undefined }, anonymous);
   await auth.userGrantRole({ user: "root", role: "root" }, anonymous);
@@ -38,7 +38,7 @@ async function authenticated(format: "json" | "console" = "json") {
   const failLogin = (name: string, address = remote) =>
     expect(auth.authenticate({ name, password: "guess" }, from(address))).rejects.toThrow(/authentication failed/);
   const endWindow = (): void => timers.splice(0).forEach((callback) => callback());
-  return { ...log, world, auth, cluster, anonymous, root: from(remote, token), setup, failLogin, endWindow };
+  return { ...log, world: fixture, auth, cluster, anonymous, root: from(remote, token), setup, failLogin, endWindow };
 }
 
 const byRoot = { level: "info", "by-user": "root", "remote-addr": remote };
@@ -94,11 +94,11 @@ describe("the audit log", () => {
   });
 
   it("omits rejected changes, and records changes with an unknown outcome, rate-limited except for administrators", async () => {
-    const { world, auth, root, anonymous, take } = await authenticated();
+    const { world: fixture, auth, root, anonymous, take } = await authenticated();
     await expect(auth.userDelete({ name: "nobody" }, root)).rejects.toThrow(/not found/);
     await expect(auth.authDisable({}, anonymous)).rejects.toThrow(/user name is empty/);
     expect(take()).toEqual([]);
-    world.replica.refusal = status.Timeout;
+    fixture.replica.refusal = status.Timeout;
     for (const context of [root, root, anonymous, anonymous]) {
       await expect(auth.roleAdd({ name: "ops" }, context)).rejects.toThrow(/timed out/);
     }

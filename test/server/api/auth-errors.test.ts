@@ -12,16 +12,16 @@ import { JwtTokens } from "../../../src/server/api/jwt-tokens.js";
 import { PasswordThreads } from "../../../src/server/api/passwords.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { throwing } from "../../support/system-error.js";
-import { root } from "../state/auth-world.js";
-import { worlds } from "./world.js";
+import { root } from "../state/auth-fixture.js";
+import { useFixtures } from "./fixture.js";
 
 vi.mock("node:module", { spy: true });
 
-const openWorld = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 
 async function setUpUsers() {
-  const world = openWorld();
-  const apply = (op: AuthCommand["op"]) => world.replica.propose({ $case: "auth", value: { op } }, { caller: root });
+  const fixture = openFixture();
+  const apply = (op: AuthCommand["op"]) => fixture.replica.propose({ $case: "auth", value: { op } }, { caller: root });
   const grantRoot = async (user: string) => {
     await apply({ $case: "userGrantRole", value: { user, role: "root" } });
   };
@@ -30,10 +30,10 @@ async function setUpUsers() {
   }
   await grantRoot("root");
   await apply({ $case: "enable", value: {} });
-  const hash = vi.spyOn(world.passwords, "hash").mockResolvedValue("hash");
+  const hash = vi.spyOn(fixture.passwords, "hash").mockResolvedValue("hash");
   const request = AuthUserAddRequest.fromPartial({ name: "bob", password: "secret" });
-  const addBob = () => world.services.auth.userAdd(request, { ...world.context(), certificateName: "alice" });
-  return { world, grantRoot, hash, addBob };
+  const addBob = () => fixture.services.auth.userAdd(request, { ...fixture.context(), certificateName: "alice" });
+  return { world: fixture, grantRoot, hash, addBob };
 }
 
 describe("UserAdd by a caller without the root role on this member", () => {
@@ -44,10 +44,10 @@ describe("UserAdd by a caller without the root role on this member", () => {
   });
 
   it("succeeds if the member applies the grant while it catches up", async () => {
-    const { world, grantRoot, addBob } = await setUpUsers();
-    vi.spyOn(world.replica, "linearizableRead").mockImplementationOnce(() => grantRoot("alice"));
+    const { world: fixture, grantRoot, addBob } = await setUpUsers();
+    vi.spyOn(fixture.replica, "linearizableRead").mockImplementationOnce(() => grantRoot("alice"));
     await addBob();
-    expect(world.replica.state.auth().user("bob")).toBeDefined();
+    expect(fixture.replica.state.auth().user("bob")).toBeDefined();
   });
 });
 

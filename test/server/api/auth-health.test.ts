@@ -3,21 +3,21 @@ import { afterEach, describe, expect, it, vi } from "vitest";
 import { HealthCheckResponse_ServingStatus as Serving } from "../../../proto/gen/etcd/health.js";
 import { status } from "../../../proto/status.js";
 import { WakeUp } from "../../../src/server/replica/waiting.js";
+import { clusterId, memberId, useFixtures } from "./fixture.js";
 import { bytes, like, next, open } from "./wire.js";
-import { clusterId, memberId, worlds } from "./world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 const header = { clusterId, memberId, revision: 1n, raftTerm: 2n };
 
 describe("the Auth service with authentication disabled", () => {
   it("reports that authentication is disabled, and accepts AuthDisable", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     expect(await services.auth.authStatus({}, context())).toEqual({ header, enabled: false, authRevision: 1n });
     expect(await services.auth.authDisable({}, context())).toEqual({ header });
   });
 
   it("rejects AuthEnable without a root user, and rejects Authenticate after a read barrier", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     await expect(services.auth.authEnable({}, context())).rejects.toMatchObject(like(status.RootUserNotExist));
     const login = () => services.auth.authenticate({ name: "root", password: "p" }, context());
     await expect(login()).rejects.toMatchObject(like(status.AuthNotEnabled));
@@ -27,7 +27,7 @@ describe("the Auth service with authentication disabled", () => {
   });
 
   it("returns empty lists, and not-found errors for users and roles", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const { auth } = services;
     expect(await auth.userList({}, context())).toEqual({ header, users: [] });
     expect(await auth.roleList({}, context())).toEqual({ header, roles: [] });
@@ -51,7 +51,7 @@ describe("the Auth service with authentication disabled", () => {
   });
 
   it("rejects an empty user or role name", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const { auth } = services;
     const user = (name: string) =>
       auth.userAdd({ name, password: "p", options: undefined, hashedPassword: "" }, context());
@@ -60,7 +60,7 @@ describe("the Auth service with authentication disabled", () => {
   });
 
   it("validates a permission before it looks up the role", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const grant = (key: string | undefined, rangeEnd = "") => {
       const perm = key === undefined ? undefined : { permType: 0 as const, key: bytes(key), rangeEnd: bytes(rangeEnd) };
       return services.auth.roleGrantPermission({ name: "r", perm }, context());
@@ -74,7 +74,7 @@ describe("the Auth service with authentication disabled", () => {
 
 describe("the Health service", () => {
   it("reports the status of the whole server, and rejects other service names", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     expect(await services.health.check({ service: "" }, context())).toEqual({ status: 1 });
     const other = services.health.check({ service: "etcdserverpb.KV" }, context());
     await expect(other).rejects.toMatchObject(like(status.HealthServiceUnknown));
@@ -84,7 +84,7 @@ describe("the Health service", () => {
     ["", 1],
     ["other", 3],
   ])("streams the status of service %j until the caller cancels", async (service, serving) => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const abort = new AbortController();
     const stream = services.health.watch({ service }, context(abort.signal))[Symbol.asyncIterator]();
     expect(await next(stream)).toEqual({ status: serving });
@@ -95,7 +95,7 @@ describe("the Health service", () => {
 
   it("reports NOT_SERVING during defragmentation if stopServingOnDefrag is set", async () => {
     const limits = { stopServingOnDefrag: true };
-    const { services, context, replica } = world({ limits });
+    const { services, context, replica } = openFixture({ limits });
     const abort = new AbortController();
     const stream = services.health.watch({ service: "" }, context(abort.signal))[Symbol.asyncIterator]();
     expect(await next(stream)).toEqual({ status: Serving.SERVING });

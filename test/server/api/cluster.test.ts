@@ -1,15 +1,15 @@
 /** The Cluster service: request validation, calls to the replica, and responses. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
+import { clusterId, memberId, soleMember, useFixtures } from "./fixture.js";
 import { like } from "./wire.js";
-import { clusterId, memberId, soleMember, worlds } from "./world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 const learner = { ...soleMember, id: 5n, name: "", peerUrls: ["http://localhost:3380"], clientUrls: [], learner: true };
 
 describe("the member list", () => {
   it("is sorted by ID and has no revision in its header", async () => {
-    const { services, context } = world({ members: [soleMember, learner] });
+    const { services, context } = openFixture({ members: [soleMember, learner] });
     const { header, members } = await services.cluster.memberList({ linearizable: false }, context());
     expect(header).toEqual({ clusterId, memberId, revision: 0n, raftTerm: 2n });
     expect(members).toEqual([
@@ -25,7 +25,7 @@ describe("the member list", () => {
   });
 
   it("waits for a read barrier only if the request is linearizable", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     replica.refusal = status.Timeout;
     await services.cluster.memberList({ linearizable: false }, context());
     const linearizable = services.cluster.memberList({ linearizable: true }, context());
@@ -52,7 +52,7 @@ describe("peer URLs", () => {
     [["\0"]],
     [["http://h:1", "bad"]],
   ])("%j are rejected by MemberAdd and MemberUpdate", async (peerURLs) => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const add = services.cluster.memberAdd({ peerURLs, isLearner: false }, context());
     await expect(add).rejects.toMatchObject(like(status.MemberBadURLs));
     const update = services.cluster.memberUpdate({ ID: memberId, peerURLs }, context());
@@ -66,7 +66,7 @@ describe("peer URLs", () => {
     [["unix://socket:1", "unixs:///run/peer.sock"]],
     [["http://host_name.example:2380"]],
   ])("%j are accepted, with surrounding spaces trimmed", async (peerURLs) => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     await services.cluster.memberAdd({ peerURLs, isLearner: true }, context());
     await services.cluster.memberUpdate({ ID: memberId, peerURLs }, context());
     const urls = peerURLs.map((url) => url.trim()).join(",");
@@ -76,7 +76,7 @@ describe("peer URLs", () => {
 
 describe("a membership change", () => {
   it("is passed to the replica and returns the member list", async () => {
-    const { services, context, replica } = world({ members: [soleMember, learner] });
+    const { services, context, replica } = openFixture({ members: [soleMember, learner] });
     const { cluster } = services;
     const header = { clusterId, memberId, revision: 0n, raftTerm: 2n };
     const { members } = await cluster.memberList({ linearizable: false }, context());
@@ -93,7 +93,7 @@ describe("a membership change", () => {
   });
 
   it("fails with the replica's error", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     replica.refusal = status.Unhealthy;
     const { cluster } = services;
     for (const call of [

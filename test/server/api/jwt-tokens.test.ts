@@ -18,7 +18,7 @@ interface KeyFiles {
   readonly privateKeyFile: string;
 }
 
-const pairOf = {
+const keyPairGenerators = {
   RS: () => generateKeyPairSync("rsa", { modulusLength: 2048 }),
   PS: () => generateKeyPairSync("rsa", { modulusLength: 2048 }),
   ES256: () => generateKeyPairSync("ec", { namedCurve: "P-256" }),
@@ -29,8 +29,8 @@ const pairOf = {
 
 let files = 0;
 
-function keyFiles(kind: keyof typeof pairOf): KeyFiles {
-  const { publicKey, privateKey } = pairOf[kind]();
+function keyFiles(kind: keyof typeof keyPairGenerators): KeyFiles {
+  const { publicKey, privateKey } = keyPairGenerators[kind]();
   files += 1;
   const [publicKeyFile, privateKeyFile] = [join(dir, `${files}.pub`), join(dir, `${files}.key`)];
   writeFileSync(publicKeyFile, publicKey.export({ type: "spki", format: "pem" }));
@@ -156,7 +156,7 @@ describe("JWT setup fails with", () => {
       /the public key does not match the private key/,
     ],
   ];
-  it.each(cases)("%s", async (_what, method, keys, complaint) => {
-    await expect(open(method, keys)).rejects.toThrow(complaint);
+  it.each(cases)("%s", async (_what, method, keys, expectedError) => {
+    await expect(open(method, keys)).rejects.toThrow(expectedError);
   });
 });

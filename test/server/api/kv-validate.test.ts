@@ -31,24 +31,24 @@ function check(parts: Fields<ReturnType<typeof txn>>): () => void {
 }
 
 /** Returns a list of 64 operations, the first of which is a transaction with `nested` puts. */
-function besidePuts(nested: number): RequestOp[] {
+function withNestedPuts(nested: number): RequestOp[] {
   return [op.txn({ success: times(nested, (n) => op.put(`n${n}`)) }), ...times(63, (n) => op.put(`p${n}`))];
 }
 
 /** Returns a list of 128 operations, the first of which is a transaction with `nested` ranges. */
-function besideRanges(nested: number): RequestOp[] {
+function withNestedRanges(nested: number): RequestOp[] {
   return [op.txn({ success: times(nested, () => op.range("a")) }), ...times(127, () => op.range("a"))];
 }
 
 /** Returns a nested transaction that puts every even key in an interval and deletes every odd key. */
 function evenAndOdd(first: number): RequestOp {
   return op.txn({
-    success: times(42, (n) => op.put(numbered(2 * (first + n)))),
-    failure: times(42, (n) => op.del(numbered(2 * (first + n) + 1))),
+    success: times(42, (n) => op.put(paddedKey(2 * (first + n)))),
+    failure: times(42, (n) => op.del(paddedKey(2 * (first + n) + 1))),
   });
 }
 
-function numbered(n: number): string {
+function paddedKey(n: number): string {
   return String(n).padStart(6, "0");
 }
 
@@ -58,9 +58,9 @@ describe("a range", () => {
   });
 
   it("rejects unknown sort options, after checking the key", () => {
-    for (const odd of [{ sortOrder: unknown }, { sortTarget: unknown }, { sortTarget: -1 as never }]) {
-      expect(() => validateRange(range("a", "", odd))).toThrow(status.InvalidSortOption.message);
-      expect(() => validateRange(range("", "", odd))).toThrow(status.EmptyKey.message);
+    for (const invalid of [{ sortOrder: unknown }, { sortTarget: unknown }, { sortTarget: -1 as never }]) {
+      expect(() => validateRange(range("a", "", invalid))).toThrow(status.InvalidSortOption.message);
+      expect(() => validateRange(range("", "", invalid))).toThrow(status.EmptyKey.message);
     }
     expect(() => validateRange(range("a", "", { sortOrder: 2, sortTarget: 4 }))).not.toThrow();
   });
@@ -95,10 +95,10 @@ describe("the operation limit", () => {
   });
 
   it("gives a nested transaction the budget that its parent did not use", () => {
-    expect(check({ success: besidePuts(64) })).not.toThrow();
-    expect(check({ success: besidePuts(65) })).toThrow(status.TooManyOps.message);
-    expect(check({ success: besideRanges(0) })).not.toThrow();
-    expect(check({ success: besideRanges(1) })).toThrow(status.TooManyOps.message);
+    expect(check({ success: withNestedPuts(64) })).not.toThrow();
+    expect(check({ success: withNestedPuts(65) })).toThrow(status.TooManyOps.message);
+    expect(check({ success: withNestedRanges(0) })).not.toThrow();
+    expect(check({ success: withNestedRanges(1) })).toThrow(status.TooManyOps.message);
   });
 
   it("rejects very deep nesting without overflowing the stack", () => {

@@ -2,15 +2,15 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction, AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import { clusterId, memberId, useFixtures } from "./fixture.js";
 import { all, bytes, compare, del, like, next, op, open, put, range, text, times, txn } from "./wire.js";
-import { clusterId, memberId, worlds } from "./world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 const header = (revision: bigint) => ({ clusterId, memberId, revision, raftTerm: 2n });
 
 describe("response headers", () => {
   it("contain the member, its term and the revision after the request", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const call = context();
     expect((await services.kv.put(put("a"), call)).header).toEqual(header(2n));
     expect((await services.kv.deleteRange(del("zz"), call)).header).toEqual(header(2n));
@@ -21,14 +21,14 @@ describe("response headers", () => {
   });
 
   it("contain the current revision for a historical range", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     for (const value of ["1", "2"]) await services.kv.put(put("a", value), context());
     const old = await services.kv.range(range("a", "", { revision: 2n }), context());
     expect([old.header?.revision, text(old.kvs[0]?.value)]).toEqual([3n, "1"]);
   });
 
   it("contain only the revision inside a transaction", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const { responses } = await services.kv.txn(txn({ success: [op.range("a"), op.put("a")] }), context());
     const inner = responses.map(({ response }) => response?.value.header);
     expect(inner).toEqual([
@@ -40,7 +40,7 @@ describe("response headers", () => {
 
 describe("the read barrier", () => {
   it("precedes every read that is not serializable", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     await services.kv.range(range("a", "", { serializable: true }), context());
     await services.kv.txn(txn({ success: [op.range("a", "", { serializable: true })] }), context());
     await all(services.kv.rangeStream(range("a", "", { serializable: true }), context()));
@@ -53,7 +53,7 @@ describe("the read barrier", () => {
   });
 
   it("runs after validation, and fails the request if it fails", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     replica.refusal = status.Timeout;
     await expect(services.kv.range(range(""), context())).rejects.toMatchObject(like(status.EmptyKey));
     await expect(services.kv.range(range("a"), context())).rejects.toMatchObject(like(status.Timeout));
@@ -63,7 +63,7 @@ describe("the read barrier", () => {
 });
 
 it("counts only successful calls", async () => {
-  const { services, context, calls } = world();
+  const { services, context, calls } = openFixture();
   await services.kv.put(put("a"), context());
   await expect(services.kv.put(put(""), context())).rejects.toThrow(WireError);
   await services.kv.range(range("a"), context());
@@ -73,7 +73,7 @@ it("counts only successful calls", async () => {
 });
 
 it("responds to a physical compaction only after the history is deleted from the file", async () => {
-  const { services, context, state } = world();
+  const { services, context, state } = openFixture();
   for (let n = 0; n < 5; n += 1) await services.kv.put(put("a"), context());
   await services.kv.compact({ revision: 5n, physical: true }, context());
   expect(state.compactStep()).toBe(false);
@@ -83,7 +83,7 @@ describe("the quota", () => {
   const quota = { limits: { quotaBackendBytes: 1 } };
 
   it("rejects writes that need space before validating them, and raises the alarm once", async () => {
-    const { services, context, replica } = world(quota);
+    const { services, context, replica } = openFixture(quota);
     for (const call of [
       services.kv.put(put(""), context()),
       services.kv.txn(txn({ failure: [op.txn({ success: [op.put("")] })] }), context()),
@@ -99,14 +99,14 @@ describe("the quota", () => {
   });
 
   it("allows requests that need no space", async () => {
-    const { services, context } = world(quota);
+    const { services, context } = openFixture(quota);
     await services.kv.deleteRange(del("a"), context());
     await services.kv.range(range("a"), context());
     await services.kv.txn(txn({ success: [op.del("a"), op.range("a")] }), context());
   });
 
   it("rejects the write even if the alarm cannot be raised", async () => {
-    const { services, context, replica } = world(quota);
+    const { services, context, replica } = openFixture(quota);
     replica.refusal = status.Timeout;
     await expect(services.kv.put(put("a"), context())).rejects.toMatchObject(like(status.NoSpace));
   });
@@ -116,14 +116,14 @@ describe("the quota", () => {
       [-1, -1n],
       [0, 2_147_483_648n],
     ] as const) {
-      const { services, context } = world({ limits: { quotaBackendBytes } });
+      const { services, context } = openFixture({ limits: { quotaBackendBytes } });
       await services.kv.put(put("a"), context());
       expect((await services.maintenance.status({}, context())).dbSizeQuota).toBe(shown);
     }
   });
 
   it("counts the bytes written since the file size was last measured", async () => {
-    const { services, context, state } = world({ limits: { quotaBackendBytes: 400_000 } });
+    const { services, context, state } = openFixture({ limits: { quotaBackendBytes: 400_000 } });
     const write = () => services.kv.put(put("a", "x".repeat(50_000)), context());
     await expect(
       (async () => {
@@ -135,7 +135,7 @@ describe("the quota", () => {
   });
 
   it("rejects writes while a NOSPACE alarm is active, and accepts them once it is deactivated", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     const { kv, maintenance } = services;
     await maintenance.alarm(
       { action: AlarmRequest_AlarmAction.ACTIVATE, memberID: 7n, alarm: AlarmType.NOSPACE },
@@ -151,26 +151,26 @@ describe("the quota", () => {
   });
 });
 
-function keyOf(n: number): string {
+function keyAt(n: number): string {
   return `k${String(n).padStart(4, "0")}`;
 }
 
 describe("RangeStream", () => {
   it("sends ten keys first, then doubles the chunk size, all at one revision", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     for (let n = 0; n < 4; n += 1) {
-      await services.kv.txn(txn({ success: times(25, (m) => op.put(keyOf(n * 25 + m))) }), context());
+      await services.kv.txn(txn({ success: times(25, (m) => op.put(keyAt(n * 25 + m))) }), context());
     }
     const stream = services.kv.rangeStream(range("k", "l"), context())[Symbol.asyncIterator]();
     const first = await next(stream);
     await services.kv.put(put("k9999"), context());
-    await services.kv.deleteRange(del(keyOf(99)), context());
+    await services.kv.deleteRange(del(keyAt(99)), context());
     const rest: Awaited<ReturnType<typeof next<{ rangeResponse: unknown }>>>[] = [];
     for (let step = await stream.next(); step.done !== true; step = await stream.next()) rest.push(step.value);
     const chunks = [first, ...(rest as (typeof first)[])].map(({ rangeResponse }) => rangeResponse);
     expect(chunks.map((chunk) => chunk?.kvs.length)).toEqual([10, 20, 40, 30]);
     expect(chunks.flatMap((chunk) => chunk?.kvs.map(({ key }) => text(key)))).toEqual(
-      Array.from({ length: 100 }, (_, n) => keyOf(n)),
+      Array.from({ length: 100 }, (_, n) => keyAt(n)),
     );
     expect(chunks.map((chunk) => [chunk?.header, chunk?.count, chunk?.more])).toEqual([
       [undefined, 0n, false],
@@ -181,15 +181,15 @@ describe("RangeStream", () => {
   });
 
   it("sends smaller chunks when values are large", async () => {
-    const { services, context } = world({ limits: { requestBytesMax: 4000 } });
-    for (let n = 0; n < 30; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(1000)), context());
+    const { services, context } = openFixture({ limits: { requestBytesMax: 4000 } });
+    for (let n = 0; n < 30; n += 1) await services.kv.put(put(keyAt(n), "x".repeat(1000)), context());
     const messages = await all(services.kv.rangeStream(range("k", "l"), context()));
     expect(messages.map(({ rangeResponse }) => rangeResponse?.kvs.length)).toEqual([10, 5, 5, 5, 5]);
   });
 
   it("respects the request's limit and reports whether there are more keys", async () => {
-    const { services, context } = world();
-    for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyOf(n)), context());
+    const { services, context } = openFixture();
+    for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyAt(n)), context());
     for (const [limit, lengths, more] of [
       [3n, [3], true],
       [10n, [10], true],
@@ -205,8 +205,8 @@ describe("RangeStream", () => {
   });
 
   it("sorts the whole result if a sort target is given without an order, as Range does", async () => {
-    const { services, context } = world();
-    for (let n = 0; n < 35; n += 1) await services.kv.put(put(keyOf(n), String((n * 11) % 35).padStart(2)), context());
+    const { services, context } = openFixture();
+    for (let n = 0; n < 35; n += 1) await services.kv.put(put(keyAt(n), String((n * 11) % 35).padStart(2)), context());
     for (const limit of [0n, 15n]) {
       const request = range("k", "l", { sortTarget: 4, limit });
       const { kvs, count, more } = await services.kv.range(request, context());
@@ -219,18 +219,21 @@ describe("RangeStream", () => {
   });
 
   it("rejects sort orders and filters that cannot be streamed", async () => {
-    const { services, context } = world();
-    const ask = (more: Parameters<typeof range>[2]) => all(services.kv.rangeStream(range("a", "b", more), context()));
-    await expect(ask({ sortOrder: 2 })).rejects.toMatchObject(like(status.RangeStreamSortUnsupported));
-    await expect(ask({ sortOrder: 1, sortTarget: 1 })).rejects.toMatchObject(like(status.RangeStreamSortUnsupported));
-    await expect(ask({ minModRevision: 1n })).rejects.toMatchObject(like(status.RangeStreamFilterUnsupported));
-    await expect(ask({ sortTarget: 9 as never })).rejects.toMatchObject(like(status.InvalidSortOption));
-    expect(await ask({ sortOrder: 1 })).toHaveLength(1);
+    const { services, context } = openFixture();
+    const readStream = (more: Parameters<typeof range>[2]) =>
+      all(services.kv.rangeStream(range("a", "b", more), context()));
+    await expect(readStream({ sortOrder: 2 })).rejects.toMatchObject(like(status.RangeStreamSortUnsupported));
+    await expect(readStream({ sortOrder: 1, sortTarget: 1 })).rejects.toMatchObject(
+      like(status.RangeStreamSortUnsupported),
+    );
+    await expect(readStream({ minModRevision: 1n })).rejects.toMatchObject(like(status.RangeStreamFilterUnsupported));
+    await expect(readStream({ sortTarget: 9 as never })).rejects.toMatchObject(like(status.InvalidSortOption));
+    expect(await readStream({ sortOrder: 1 })).toHaveLength(1);
   });
 
   it("fails with the compacted error if its revision is compacted mid-stream", async () => {
-    const { services, context } = world();
-    for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyOf(n)), context());
+    const { services, context } = openFixture();
+    for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyAt(n)), context());
     const stream = services.kv.rangeStream(range("k", "l"), context())[Symbol.asyncIterator]();
     await next(stream);
     for (let n = 0; n < 2; n += 1) await services.kv.put(put("z"), context());
@@ -239,8 +242,8 @@ describe("RangeStream", () => {
   });
 
   it("stops when the caller cancels", async () => {
-    const { services, context } = world();
-    for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyOf(n)), context());
+    const { services, context } = openFixture();
+    for (let n = 0; n < 20; n += 1) await services.kv.put(put(keyAt(n)), context());
     const abort = new AbortController();
     const stream = services.kv.rangeStream(range("k", "l"), context(abort.signal))[Symbol.asyncIterator]();
     await next(stream);
@@ -250,7 +253,7 @@ describe("RangeStream", () => {
 });
 
 it("returns prev_kv for puts and deletes", async () => {
-  const { services, context } = world();
+  const { services, context } = openFixture();
   await services.kv.put(put("a", "1"), context());
   expect(text((await services.kv.put(put("a", "2", { prevKv: true }), context())).prevKv?.value)).toBe("1");
   const deleted = await services.kv.deleteRange({ key: bytes("a"), rangeEnd: bytes(""), prevKv: true }, context());
@@ -259,7 +262,7 @@ it("returns prev_kv for puts and deletes", async () => {
 });
 
 it("evaluates a transaction's compares before its writes", async () => {
-  const { services, context } = world();
+  const { services, context } = openFixture();
   const absent = compare("a", { target: 1, targetUnion: { $case: "createRevision", value: 0n } });
   const create = txn({ compare: [absent], success: [op.put("a", "mine")], failure: [op.range("a")] });
   expect((await services.kv.txn(create, context())).succeeded).toBe(true);

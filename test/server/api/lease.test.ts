@@ -2,14 +2,14 @@
 import { afterEach, describe, expect, it } from "vitest";
 import type { LeaseKeepAliveRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
+import { useFixtures } from "./fixture.js";
 import { all, Inbox, like, next, put, range, text } from "./wire.js";
-import { worlds } from "./world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 
 describe("LeaseGrant", () => {
   it("uses the requested ID, even a negative one, and raises a short TTL to the minimum", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     for (const [ID, TTL, granted] of [
       [77n, 30n, 30n],
       [-5n, 1n, 2n],
@@ -23,14 +23,14 @@ describe("LeaseGrant", () => {
   });
 
   it("assigns a missing ID before proposing", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     const { ID } = await services.lease.leaseGrant({ ID: 0n, TTL: 10n }, context());
     expect(ID).toBeGreaterThan(0n);
     expect(replica.proposed).toEqual([{ $case: "leaseGrant", value: { id: ID, ttlSeconds: 10n } }]);
   });
 
   it("rejects an excessive TTL before checking the ID, and rejects an ID in use", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     const tooLong = services.lease.leaseGrant({ ID: 7n, TTL: 9_000_000_001n }, context());
     await expect(tooLong).rejects.toMatchObject(like(status.LeaseTTLTooLarge));
@@ -42,7 +42,7 @@ describe("LeaseGrant", () => {
 
 describe("LeaseRevoke", () => {
   it("deletes the attached keys in one revision and returns that revision in the header", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     for (const key of ["b", "a"]) await services.kv.put(put(key, "v", { lease: 7n }), context());
     const { header } = await services.lease.leaseRevoke({ ID: 7n }, context());
@@ -51,7 +51,7 @@ describe("LeaseRevoke", () => {
   });
 
   it("fails with LeaseNotFound for an unknown lease", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     for (const ID of [0n, 5n]) {
       await expect(services.lease.leaseRevoke({ ID }, context())).rejects.toMatchObject(like(status.LeaseNotFound));
     }
@@ -60,13 +60,13 @@ describe("LeaseRevoke", () => {
 
 describe("LeaseKeepAlive", () => {
   it("responds to each request in order, with TTL 0 for an unknown lease, and ends when the request stream ends", async () => {
-    const { services, context, calls } = world();
+    const { services, context, calls } = openFixture();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     const requests = new Inbox<LeaseKeepAliveRequest>();
     requests.send({ ID: 7n }, { ID: 5n }, { ID: 7n });
     requests.close();
-    const answers = await all(services.lease.leaseKeepAlive(requests, context()));
-    expect(answers.map(({ ID, TTL }) => [ID, TTL])).toEqual([
+    const responses = await all(services.lease.leaseKeepAlive(requests, context()));
+    expect(responses.map(({ ID, TTL }) => [ID, TTL])).toEqual([
       [7n, 10n],
       [5n, 0n],
       [7n, 10n],
@@ -75,7 +75,7 @@ describe("LeaseKeepAlive", () => {
   });
 
   it("returns the revision from before the renewal", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     Object.assign(replica.leases, {
       renew: async () => {
         await services.kv.put(put("a"), context());
@@ -91,41 +91,41 @@ describe("LeaseKeepAlive", () => {
 
   it("fails the stream if a renewal fails", async () => {
     const { WireError } = await import("../../../proto/status.js");
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     Object.assign(replica.leases, { renew: () => Promise.reject(new WireError(status.NotPrimaryLessor)) });
     const requests = new Inbox<LeaseKeepAliveRequest>();
     requests.send({ ID: 7n });
-    const answers = all(services.lease.leaseKeepAlive(requests, context()));
-    await expect(answers).rejects.toMatchObject(like(status.NotPrimaryLessor));
+    const responses = all(services.lease.leaseKeepAlive(requests, context()));
+    await expect(responses).rejects.toMatchObject(like(status.NotPrimaryLessor));
   });
 });
 
 describe("LeaseTimeToLive", () => {
   it("returns the remaining and granted TTL, and the keys on request", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     await services.kv.put(put("a", "v", { lease: 7n }), context());
-    const asked = await services.lease.leaseTimeToLive({ ID: 7n, keys: true }, context());
-    expect([asked.ID, asked.TTL, asked.grantedTTL, asked.keys.map(text)]).toEqual([7n, 9n, 10n, ["a"]]);
+    const withKeys = await services.lease.leaseTimeToLive({ ID: 7n, keys: true }, context());
+    expect([withKeys.ID, withKeys.TTL, withKeys.grantedTTL, withKeys.keys.map(text)]).toEqual([7n, 9n, 10n, ["a"]]);
     expect((await services.lease.leaseTimeToLive({ ID: 7n, keys: false }, context())).keys).toEqual([]);
   });
 
   it("returns -1 for an unknown lease", async () => {
-    const { services, context } = world();
-    const answer = await services.lease.leaseTimeToLive({ ID: 7n, keys: true }, context());
-    expect(answer).toMatchObject({ ID: 7n, TTL: -1n, grantedTTL: 0n, keys: [] });
+    const { services, context } = openFixture();
+    const response = await services.lease.leaseTimeToLive({ ID: 7n, keys: true }, context());
+    expect(response).toMatchObject({ ID: 7n, TTL: -1n, grantedTTL: 0n, keys: [] });
   });
 
   it("fails if the leader's lease clock fails, instead of estimating the TTL", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     replica.refusal = status.LeaderChanged;
-    const ask = services.lease.leaseTimeToLive({ ID: 7n, keys: false }, context());
-    await expect(ask).rejects.toMatchObject(like(status.LeaderChanged));
+    const call = services.lease.leaseTimeToLive({ ID: 7n, keys: false }, context());
+    await expect(call).rejects.toMatchObject(like(status.LeaderChanged));
   });
 
   it("waits for a read barrier only if keys are requested", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
     await services.lease.leaseTimeToLive({ ID: 7n, keys: false }, context());
     expect(replica.barriers).toBe(0);
@@ -135,14 +135,14 @@ describe("LeaseTimeToLive", () => {
 });
 
 it("lists the stored leases on a member that does not track expiry", async () => {
-  const { services, context, replica } = world();
+  const { services, context, replica } = openFixture();
   await services.lease.leaseGrant({ ID: 7n, TTL: 10n }, context());
   Object.assign(replica.leases, { ordered: () => [] });
   expect((await services.lease.leaseLeases({}, context())).leases).toEqual([{ ID: 7n }]);
 });
 
 it("the list of leases follows the state while the leader's expiry heap lags behind", async () => {
-  const { services, context, replica } = world();
+  const { services, context, replica } = openFixture();
   for (const ID of [1n, 2n, 3n]) await services.lease.leaseGrant({ ID, TTL: 10n }, context());
   Object.assign(replica.leases, { ordered: () => [3n, 9n, 1n] });
   expect((await services.lease.leaseLeases({}, context())).leases).toEqual([{ ID: 3n }, { ID: 1n }, { ID: 2n }]);

@@ -1,30 +1,30 @@
 /** The Lock and Election services, which the server builds on KV, Lease and Watch. */
 import { afterEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../../proto/status.js";
+import { type ApiFixture, useFixtures } from "./fixture.js";
 import { bytes, del, like, next, open, put, range, text } from "./wire.js";
-import { type ApiWorld, worlds } from "./world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 const unknown = (wire: { readonly message: string }) => like({ code: Code.UNKNOWN, message: wire.message });
 
-async function grant({ services, context }: ApiWorld, ID: bigint): Promise<void> {
+async function grant({ services, context }: ApiFixture, ID: bigint): Promise<void> {
   await services.lease.leaseGrant({ ID, TTL: 60n }, context());
 }
 
-async function keys({ services, context }: ApiWorld): Promise<string[]> {
+async function keys({ services, context }: ApiFixture): Promise<string[]> {
   return (await services.kv.range(range("\0", open), context())).kvs.map(({ key }) => text(key));
 }
 
 /** Resolves once the key exists, which means that its waiter is in the queue. */
-async function queued(one: ApiWorld, key: string): Promise<void> {
-  await expect.poll(() => keys(one)).toContain(key);
+async function waitUntilQueued(fixture: ApiFixture, key: string): Promise<void> {
+  await expect.poll(() => keys(fixture)).toContain(key);
 }
 
 describe("a lock", () => {
   it("is a key made of the name and the lease ID in hex, and the same lease can acquire it again", async () => {
-    const one = world();
-    const { services, context } = one;
-    await grant(one, 0x77n);
+    const fixture = openFixture();
+    const { services, context } = fixture;
+    await grant(fixture, 0x77n);
     const { key, header } = await services.lock.lock({ name: bytes("L"), lease: 0x77n }, context());
     expect([text(key), header?.revision]).toEqual(["L/77", 2n]);
     const again = await services.lock.lock({ name: bytes("L"), lease: 0x77n }, context());
@@ -33,14 +33,14 @@ describe("a lock", () => {
   });
 
   it("works for an empty name and a negative lease", async () => {
-    const one = world();
-    await grant(one, -0x77n);
-    const { key } = await one.services.lock.lock({ name: bytes(""), lease: -0x77n }, one.context());
+    const fixture = openFixture();
+    await grant(fixture, -0x77n);
+    const { key } = await fixture.services.lock.lock({ name: bytes(""), lease: -0x77n }, fixture.context());
     expect(text(key)).toBe("/-77");
   });
 
   it("grants a lease of 60 s to a caller without one", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     const { key } = await services.lock.lock({ name: bytes("L"), lease: 0n }, context());
     const [lease] = replica.state.leases();
     expect(lease?.ttlSeconds).toBe(60);
@@ -48,19 +48,19 @@ describe("a lock", () => {
   });
 
   it("is granted to waiters in arrival order", async () => {
-    const one = world();
-    const { services, context } = one;
+    const fixture = openFixture();
+    const { services, context } = fixture;
     const order: string[] = [];
     const take = async (lease: bigint): Promise<void> => {
       await services.lock.lock({ name: bytes("L"), lease }, context());
       order.push(lease.toString());
     };
-    for (const lease of [1n, 2n, 3n]) await grant(one, lease);
+    for (const lease of [1n, 2n, 3n]) await grant(fixture, lease);
     await take(1n);
     const second = take(2n);
-    await queued(one, "L/2");
+    await waitUntilQueued(fixture, "L/2");
     const third = take(3n);
-    await queued(one, "L/3");
+    await waitUntilQueued(fixture, "L/3");
     expect(order).toEqual(["1"]);
     await services.lock.unlock({ key: bytes("L/1") }, context());
     await second;
@@ -70,46 +70,46 @@ describe("a lock", () => {
   });
 
   it("is independent of a lock whose name it is a prefix of", async () => {
-    const one = world();
-    for (const lease of [1n, 2n]) await grant(one, lease);
-    await one.services.lock.lock({ name: bytes("L"), lease: 1n }, one.context());
-    await one.services.lock.lock({ name: bytes("L2"), lease: 2n }, one.context());
+    const fixture = openFixture();
+    for (const lease of [1n, 2n]) await grant(fixture, lease);
+    await fixture.services.lock.lock({ name: bytes("L"), lease: 1n }, fixture.context());
+    await fixture.services.lock.lock({ name: bytes("L2"), lease: 2n }, fixture.context());
   });
 
   it("is not granted to a waiter whose lease has been revoked", async () => {
-    const one = world();
-    const { services, context } = one;
-    for (const lease of [1n, 2n]) await grant(one, lease);
+    const fixture = openFixture();
+    const { services, context } = fixture;
+    for (const lease of [1n, 2n]) await grant(fixture, lease);
     await services.lock.lock({ name: bytes("L"), lease: 1n }, context());
     const waiting = services.lock.lock({ name: bytes("L"), lease: 2n }, context());
-    await queued(one, "L/2");
+    await waitUntilQueued(fixture, "L/2");
     await services.lease.leaseRevoke({ ID: 2n }, context());
     await services.lock.unlock({ key: bytes("L/1") }, context());
     await expect(waiting).rejects.toMatchObject(like(status.MutexSessionExpired));
   });
 
   it("removes the key and the watch of a waiter that cancels", async () => {
-    const one = world();
-    const { services, context, hub } = one;
-    for (const lease of [1n, 2n]) await grant(one, lease);
+    const fixture = openFixture();
+    const { services, context, hub } = fixture;
+    for (const lease of [1n, 2n]) await grant(fixture, lease);
     await services.lock.lock({ name: bytes("L"), lease: 1n }, context());
     const abort = new AbortController();
     const waiting = services.lock.lock({ name: bytes("L"), lease: 2n }, context(abort.signal));
-    await queued(one, "L/2");
+    await waitUntilQueued(fixture, "L/2");
     await expect.poll(() => hub.stats().watchers).toBe(1);
     abort.abort();
     await expect(waiting).rejects.toMatchObject(like(status.Canceled));
-    expect(await keys(one)).toEqual(["L/1"]);
+    expect(await keys(fixture)).toEqual(["L/1"]);
     expect(hub.stats().streams).toBe(0);
   });
 
   it("survives a compaction past the start revision of the waiter's watch", async () => {
-    const one = world({ watchLimits: { queueMessagesMax: 1 } });
-    const { services, context } = one;
-    for (const lease of [1n, 2n]) await grant(one, lease);
+    const fixture = openFixture({ watchLimits: { queueMessagesMax: 1 } });
+    const { services, context } = fixture;
+    for (const lease of [1n, 2n]) await grant(fixture, lease);
     await services.lock.lock({ name: bytes("L"), lease: 1n }, context());
     const waiting = services.lock.lock({ name: bytes("L"), lease: 2n }, context());
-    await queued(one, "L/2");
+    await waitUntilQueued(fixture, "L/2");
     for (let n = 0; n < 5; n += 1) await services.kv.put(put("L/1"), context());
     await services.kv.compact({ revision: 7n, physical: true }, context());
     await services.kv.deleteRange(del("L/1"), context());
@@ -117,7 +117,7 @@ describe("a lock", () => {
   });
 
   it("fails with code UNKNOWN and the message of the underlying error", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const lock = services.lock.lock({ name: bytes("L"), lease: 99n }, context());
     await expect(lock).rejects.toMatchObject(unknown(status.LeaseNotFound));
     const unlock = services.lock.unlock({ key: bytes("") }, context());
@@ -130,97 +130,97 @@ describe("an election", () => {
   const name = bytes("E");
 
   it("is won by the first candidate, which can then proclaim and resign", async () => {
-    const one = world();
-    const { election } = one.services;
-    await grant(one, 0xabn);
-    const { leader } = await election.campaign({ name, lease: 0xabn, value: bytes("one") }, one.context());
+    const fixture = openFixture();
+    const { election } = fixture.services;
+    await grant(fixture, 0xabn);
+    const { leader } = await election.campaign({ name, lease: 0xabn, value: bytes("one") }, fixture.context());
     expect(leader).toMatchObject({ name, rev: 2n, lease: 0xabn });
     expect(text(leader?.key)).toBe("E/ab");
-    await election.proclaim({ leader, value: bytes("two") }, one.context());
-    const now = await election.leader({ name }, one.context());
+    await election.proclaim({ leader, value: bytes("two") }, fixture.context());
+    const now = await election.leader({ name }, fixture.context());
     expect([text(now.kv?.value), now.kv?.lease, now.header?.revision]).toEqual(["two", 0xabn, 3n]);
-    await election.resign({ leader }, one.context());
-    await expect(election.leader({ name }, one.context())).rejects.toMatchObject(like(status.ElectionNoLeader));
+    await election.resign({ leader }, fixture.context());
+    await expect(election.leader({ name }, fixture.context())).rejects.toMatchObject(like(status.ElectionNoLeader));
   });
 
   it("lets a candidate change its value by campaigning again", async () => {
-    const one = world();
-    const { election } = one.services;
-    await grant(one, 1n);
-    await election.campaign({ name, lease: 1n, value: bytes("one") }, one.context());
-    const again = await election.campaign({ name, lease: 1n, value: bytes("two") }, one.context());
+    const fixture = openFixture();
+    const { election } = fixture.services;
+    await grant(fixture, 1n);
+    await election.campaign({ name, lease: 1n, value: bytes("one") }, fixture.context());
+    const again = await election.campaign({ name, lease: 1n, value: bytes("two") }, fixture.context());
     expect([again.leader?.rev, again.header?.revision]).toEqual([2n, 3n]);
-    expect(text((await election.leader({ name }, one.context())).kv?.value)).toBe("two");
+    expect(text((await election.leader({ name }, fixture.context())).kv?.value)).toBe("two");
   });
 
   it("passes to the next candidate when the leader resigns", async () => {
-    const one = world();
-    const { election } = one.services;
-    for (const lease of [1n, 2n]) await grant(one, lease);
-    const first = await election.campaign({ name, lease: 1n, value: bytes("one") }, one.context());
-    const second = election.campaign({ name, lease: 2n, value: bytes("two") }, one.context());
-    await queued(one, "E/2");
-    await election.resign({ leader: first.leader }, one.context());
+    const fixture = openFixture();
+    const { election } = fixture.services;
+    for (const lease of [1n, 2n]) await grant(fixture, lease);
+    const first = await election.campaign({ name, lease: 1n, value: bytes("one") }, fixture.context());
+    const second = election.campaign({ name, lease: 2n, value: bytes("two") }, fixture.context());
+    await waitUntilQueued(fixture, "E/2");
+    await election.resign({ leader: first.leader }, fixture.context());
     expect((await second).leader?.rev).toBe(3n);
   });
 
   it("rejects Proclaim and ignores Resign with a stale leader key, and rejects both without a leader key", async () => {
-    const one = world();
-    const { election } = one.services;
+    const fixture = openFixture();
+    const { election } = fixture.services;
     const stale = { name, key: bytes("E/1"), rev: 99n, lease: 0n };
-    const proclaim = election.proclaim({ leader: stale, value: bytes("v") }, one.context());
+    const proclaim = election.proclaim({ leader: stale, value: bytes("v") }, fixture.context());
     await expect(proclaim).rejects.toMatchObject(like(status.ElectionNotLeader));
-    expect((await election.resign({ leader: stale }, one.context())).header?.revision).toBe(1n);
+    expect((await election.resign({ leader: stale }, fixture.context())).header?.revision).toBe(1n);
     for (const call of [
-      election.proclaim({ leader: undefined, value: bytes("v") }, one.context()),
-      election.resign({ leader: undefined }, one.context()),
+      election.proclaim({ leader: undefined, value: bytes("v") }, fixture.context()),
+      election.resign({ leader: undefined }, fixture.context()),
     ]) {
       await expect(call).rejects.toMatchObject(like(status.ElectionLeaderMissing));
     }
   });
 
   it("removes a candidate that cancels, and fails a candidate whose lease has been revoked", async () => {
-    const one = world();
-    const { election, lease: leases } = one.services;
-    for (const lease of [1n, 2n, 3n]) await grant(one, lease);
-    const first = await election.campaign({ name, lease: 1n, value: bytes("one") }, one.context());
+    const fixture = openFixture();
+    const { election, lease: leases } = fixture.services;
+    for (const lease of [1n, 2n, 3n]) await grant(fixture, lease);
+    const first = await election.campaign({ name, lease: 1n, value: bytes("one") }, fixture.context());
     const abort = new AbortController();
-    const second = election.campaign({ name, lease: 2n, value: bytes("two") }, one.context(abort.signal));
-    await queued(one, "E/2");
-    const third = election.campaign({ name, lease: 3n, value: bytes("three") }, one.context());
-    await queued(one, "E/3");
+    const second = election.campaign({ name, lease: 2n, value: bytes("two") }, fixture.context(abort.signal));
+    await waitUntilQueued(fixture, "E/2");
+    const third = election.campaign({ name, lease: 3n, value: bytes("three") }, fixture.context());
+    await waitUntilQueued(fixture, "E/3");
     abort.abort();
     await expect(second).rejects.toMatchObject(like(status.Canceled));
-    await leases.leaseRevoke({ ID: 3n }, one.context());
-    await election.resign({ leader: first.leader }, one.context());
+    await leases.leaseRevoke({ ID: 3n }, fixture.context());
+    await election.resign({ leader: first.leader }, fixture.context());
     await expect(third).rejects.toMatchObject(like(status.ElectionNotLeader));
-    expect(await keys(one)).toEqual([]);
+    expect(await keys(fixture)).toEqual([]);
   });
 
   it("sends observers nothing until there is a leader, then every new value and leader", async () => {
-    const one = world();
-    const { election } = one.services;
-    for (const lease of [1n, 2n]) await grant(one, lease);
+    const fixture = openFixture();
+    const { election } = fixture.services;
+    for (const lease of [1n, 2n]) await grant(fixture, lease);
     const abort = new AbortController();
-    const seen = election.observe({ name }, one.context(abort.signal))[Symbol.asyncIterator]();
+    const seen = election.observe({ name }, fixture.context(abort.signal))[Symbol.asyncIterator]();
     const first = next(seen);
-    const { leader } = await election.campaign({ name, lease: 1n, value: bytes("one") }, one.context());
+    const { leader } = await election.campaign({ name, lease: 1n, value: bytes("one") }, fixture.context());
     expect(text((await first).kv?.value)).toBe("one");
-    await election.proclaim({ leader, value: bytes("uno") }, one.context());
+    await election.proclaim({ leader, value: bytes("uno") }, fixture.context());
     const changed = await next(seen);
     expect([text(changed.kv?.value), changed.header?.revision]).toEqual(["uno", 3n]);
-    await election.resign({ leader }, one.context());
+    await election.resign({ leader }, fixture.context());
     const second = next(seen);
-    await election.campaign({ name, lease: 2n, value: bytes("two") }, one.context());
+    await election.campaign({ name, lease: 2n, value: bytes("two") }, fixture.context());
     expect(text((await second).kv?.value)).toBe("two");
     const ending = seen.next();
     abort.abort();
     await expect(ending).rejects.toMatchObject(like(status.Canceled));
-    expect(one.hub.stats().streams).toBe(0);
+    expect(fixture.hub.stats().streams).toBe(0);
   });
 
   it("fails with code UNKNOWN and the message of the underlying error", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     const campaign = services.election.campaign({ name, lease: 99n, value: bytes("v") }, context());
     await expect(campaign).rejects.toMatchObject(unknown(status.LeaseNotFound));
     replica.refusal = status.Timeout;

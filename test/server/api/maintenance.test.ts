@@ -3,21 +3,21 @@ import { createHash } from "node:crypto";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType, type DowngradeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { streamOf } from "../../support/snapshot-stream.js";
+import { memorySnapshot } from "../../support/snapshot-stream.js";
 import { memberVersionAt } from "../../support/versions.js";
+import { type ApiFixture, clusterId, memberId, useFixtures } from "./fixture.js";
 import { all, like, next, put } from "./wire.js";
-import { type ApiWorld, clusterId, memberId, worlds } from "./world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 
 /** Sets the internal cluster version. The default is reported to clients as 3.7. */
-async function setClusterVersion({ replica }: ApiWorld, version = memberVersionAt(0)): Promise<void> {
+async function setClusterVersion({ replica }: ApiFixture, version = memberVersionAt(0)): Promise<void> {
   await replica.propose({ $case: "clusterVersionSet", value: { version } });
 }
 
 describe("status", () => {
   it("reports versions, sizes, indexes and the leader", async () => {
-    const { services, context, state } = world();
+    const { services, context, state } = openFixture();
     await services.kv.put(put("a"), context());
     const { allocatedBytes, inUseBytes } = state.reader.size();
     expect(await services.maintenance.status({}, context())).toEqual({
@@ -38,8 +38,8 @@ describe("status", () => {
   });
 
   it("lists errors: a missing leader first, then each alarm as text", async () => {
-    const { services, context, replica } = world();
-    replica.statusNow = { leader: undefined };
+    const { services, context, replica } = openFixture();
+    replica.statusOverrides = { leader: undefined };
     for (const [memberID, alarm] of [
       [7n, AlarmType.NOSPACE],
       [0n, AlarmType.CORRUPT],
@@ -53,7 +53,7 @@ describe("status", () => {
   });
 
   it("needs no leader, read barrier or proposal", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     replica.refusal = status.Timeout;
     await services.maintenance.status({}, context());
   });
@@ -61,7 +61,7 @@ describe("status", () => {
 
 describe("alarms", () => {
   it("go through the Raft log, even for GET", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     const on = { action: Action.ACTIVATE, memberID: 7n, alarm: AlarmType.NOSPACE };
     const get = { action: Action.GET, memberID: 99n, alarm: AlarmType.NONE };
     const alarms = [{ memberID: 7n, alarm: AlarmType.NOSPACE }];
@@ -73,13 +73,13 @@ describe("alarms", () => {
   });
 
   it("with an unknown action or type never reach the Raft log", async () => {
-    const { services, context, replica } = world();
-    for (const odd of [
+    const { services, context, replica } = openFixture();
+    for (const invalid of [
       { action: 9 as never, alarm: AlarmType.NOSPACE },
       { action: -1 as never, alarm: AlarmType.NOSPACE },
       { action: Action.ACTIVATE, alarm: 9 as never },
     ]) {
-      const call = services.maintenance.alarm({ memberID: 1n, ...odd }, context());
+      const call = services.maintenance.alarm({ memberID: 1n, ...invalid }, context());
       await expect(call).rejects.toMatchObject({ code: Code.INVALID_ARGUMENT });
     }
     expect(replica.proposed).toEqual([]);
@@ -88,7 +88,7 @@ describe("alarms", () => {
 
 describe("hashes", () => {
   it("from HashKV come with the hashed revision and the current revision", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     for (let n = 0; n < 3; n += 1) await services.kv.put(put("a"), context());
     const at = (revision: bigint) => services.maintenance.hashKv({ revision }, context());
     expect(await at(3n)).toMatchObject({ header: { revision: 4n }, compactRevision: -1n, hashRevision: 3n });
@@ -102,7 +102,7 @@ describe("hashes", () => {
   });
 
   it("from Hash change with the state", async () => {
-    const { services, context } = world();
+    const { services, context } = openFixture();
     const before = await services.maintenance.hash({}, context());
     await services.kv.put(put("a"), context());
     const after = await services.maintenance.hash({}, context());
@@ -113,7 +113,7 @@ describe("hashes", () => {
 
 describe("a snapshot", () => {
   it("is sent as 32 KiB blobs with the remaining byte count, followed by their SHA-256", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     await services.kv.put(put("a", "x".repeat(100_000)), context());
     const messages = await all(services.maintenance.snapshot({}, context()));
     const blobs = messages.slice(0, -1);
@@ -137,7 +137,7 @@ describe("a snapshot", () => {
   });
 
   it("is closed when the caller cancels", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     await services.kv.put(put("a", "x".repeat(100_000)), context());
     const abort = new AbortController();
     const stream = services.maintenance.snapshot({}, context(abort.signal))[Symbol.asyncIterator]();
@@ -149,7 +149,7 @@ describe("a snapshot", () => {
   });
 
   it("is rejected while sixteen others are being read, not counting cancelled snapshots", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     const read = () => services.maintenance.snapshot({}, context())[Symbol.asyncIterator]();
     const readers = Array.from({ length: 16 }, read);
     for (const reader of readers) await next(reader);
@@ -163,15 +163,15 @@ describe("a snapshot", () => {
   });
 
   it("fails instead of ending early if it is truncated", async () => {
-    const { services, context, replica } = world();
-    replica.maintenance.openSnapshot = async () => streamOf(Buffer.from("short"), 50);
+    const { services, context, replica } = openFixture();
+    replica.maintenance.openSnapshot = async () => memorySnapshot(Buffer.from("short"), 50);
     await expect(all(services.maintenance.snapshot({}, context()))).rejects.toThrow(/shorter than its declared size/);
   });
 });
 
 describe("Defragment and MoveLeader", () => {
   it("respond without a header", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     expect(await services.maintenance.defragment({}, context())).toEqual({ header: undefined });
     expect(replica.defragmented).toBe(1);
     expect(await services.maintenance.moveLeader({ targetID: 5n }, context())).toEqual({ header: undefined });
@@ -179,66 +179,67 @@ describe("Defragment and MoveLeader", () => {
   });
 
   it("fail with the replica's error", async () => {
-    const { services, context, replica } = world();
+    const { services, context, replica } = openFixture();
     replica.refusal = status.BadLeaderTransferee;
     const move = services.maintenance.moveLeader({ targetID: 9n }, context());
     await expect(move).rejects.toMatchObject(like(status.BadLeaderTransferee));
   });
 });
 
-function ask({ services, context }: ApiWorld, action: number, version = ""): Promise<DowngradeResponse> {
+function downgrade({ services, context }: ApiFixture, action: number, version = ""): Promise<DowngradeResponse> {
   return services.maintenance.downgrade({ action: action as never, version }, context());
 }
 
 describe("downgrade", () => {
   it("validates the version format, then that the target is one minor version lower", async () => {
-    const one = world();
-    await setClusterVersion(one);
-    for (const version of ["3.6", "3.6.0", "3.6.5-rc.1"]) expect((await ask(one, 0, version)).version).toBe("3.7");
+    const fixture = openFixture();
+    await setClusterVersion(fixture);
+    for (const version of ["3.6", "3.6.0", "3.6.5-rc.1"])
+      expect((await downgrade(fixture, 0, version)).version).toBe("3.7");
     for (const version of ["", "3", "xyz", "3.6.", "v3.6"]) {
-      await expect(ask(one, 0, version)).rejects.toMatchObject(like(status.WrongDowngradeVersionFormat));
+      await expect(downgrade(fixture, 0, version)).rejects.toMatchObject(like(status.WrongDowngradeVersionFormat));
     }
     for (const version of ["3.5", "3.7", "3.8", "2.6"]) {
-      await expect(ask(one, 0, version)).rejects.toMatchObject(like(status.InvalidDowngradeTargetVersion));
+      await expect(downgrade(fixture, 0, version)).rejects.toMatchObject(like(status.InvalidDowngradeTargetVersion));
     }
   });
 
   it("stores the target as an internal member version", async () => {
-    const one = world();
-    await setClusterVersion(one);
-    await ask(one, 1, "3.6.5");
-    expect(one.replica.state.downgradeTarget()).toBe(memberVersionAt(-1));
+    const fixture = openFixture();
+    await setClusterVersion(fixture);
+    await downgrade(fixture, 1, "3.6.5");
+    expect(fixture.replica.state.downgradeTarget()).toBe(memberVersionAt(-1));
   });
 
   it("is rejected while the cluster is still at the previous version", async () => {
-    const one = world();
-    await setClusterVersion(one, memberVersionAt(-1));
-    const { storageVersion } = await one.services.maintenance.status({}, one.context());
-    expect([storageVersion, (await ask(one, 2)).version]).toEqual(["3.6.0", "3.6"]);
+    const fixture = openFixture();
+    await setClusterVersion(fixture, memberVersionAt(-1));
+    const { storageVersion } = await fixture.services.maintenance.status({}, fixture.context());
+    expect([storageVersion, (await downgrade(fixture, 2)).version]).toEqual(["3.6.0", "3.6"]);
     for (const version of ["3.5", "3.6", "3.7"]) {
-      await expect(ask(one, 1, version)).rejects.toMatchObject(like(status.InvalidDowngradeTargetVersion));
+      await expect(downgrade(fixture, 1, version)).rejects.toMatchObject(like(status.InvalidDowngradeTargetVersion));
     }
   });
 
   it("needs a cluster version", async () => {
-    await expect(ask(world(), 0, "3.6")).rejects.toMatchObject(like(status.ClusterVersionUnavailable));
+    await expect(downgrade(openFixture(), 0, "3.6")).rejects.toMatchObject(like(status.ClusterVersionUnavailable));
   });
 
   it("allows one downgrade at a time, reports it in Status, and accepts a cancel even if none is in progress", async () => {
-    const one = world();
-    await setClusterVersion(one);
-    expect((await ask(one, 2)).version).toBe("3.7");
-    expect((await ask(one, 1, "3.6")).version).toBe("3.7");
-    const shown = await one.services.maintenance.status({}, one.context());
+    const fixture = openFixture();
+    await setClusterVersion(fixture);
+    expect((await downgrade(fixture, 2)).version).toBe("3.7");
+    expect((await downgrade(fixture, 1, "3.6")).version).toBe("3.7");
+    const shown = await fixture.services.maintenance.status({}, fixture.context());
     expect(shown.downgradeInfo).toEqual({ enabled: true, targetVersion: "3.6.0" });
     for (const action of [0, 1]) {
-      await expect(ask(one, action, "3.6")).rejects.toMatchObject(like(status.DowngradeInProcess));
+      await expect(downgrade(fixture, action, "3.6")).rejects.toMatchObject(like(status.DowngradeInProcess));
     }
-    await ask(one, 2);
-    expect((await one.services.maintenance.status({}, one.context())).downgradeInfo?.enabled).toBe(false);
+    await downgrade(fixture, 2);
+    expect((await fixture.services.maintenance.status({}, fixture.context())).downgradeInfo?.enabled).toBe(false);
   });
 
   it("rejects an unknown action", async () => {
-    await expect(ask(world(), 9)).rejects.toMatchObject(like(status.UnknownMethod));
+    await expect(downgrade(openFixture(), 9)).rejects.toMatchObject(like(status.UnknownMethod));
   });
 });

@@ -9,7 +9,7 @@ afterEach(async () => {
   await Promise.all(open.splice(0).map((passwords) => passwords.close()));
 });
 
-function threads(cost: number): PasswordThreads {
+function openThreads(cost: number): PasswordThreads {
   const passwords = new PasswordThreads({ cost });
   open.push(passwords);
   return passwords;
@@ -19,7 +19,7 @@ const { signal } = new AbortController();
 
 describe("passwords", () => {
   it("are hashed with a fresh salt at the configured cost, and only the same password matches", async () => {
-    const passwords = threads(5);
+    const passwords = openThreads(5);
     const hash = await passwords.hash("päss\0word", { signal });
     expect(hash).toMatch(/^\$2[aby]\$05\$.{53}$/);
     expect(await passwords.hash("päss\0word", { signal })).not.toBe(hash);
@@ -30,37 +30,37 @@ describe("passwords", () => {
   it("match hashes from other bcrypt implementations", async () => {
     // The hash of "U*U", from the test vectors of bcrypt's author.
     const hash = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW";
-    expect(await threads(4).matches("U*U", hash, { signal })).toBe(true);
+    expect(await openThreads(4).matches("U*U", hash, { signal })).toBe(true);
   });
 
   it.each([undefined, "", "not a hash", `$2b$04$${"!".repeat(53)}`])("never match %j", async (hash) => {
     for (const password of ["", "not a hash", ".".repeat(53)]) {
-      expect(await threads(4).matches(password, hash, { signal })).toBe(false);
+      expect(await openThreads(4).matches(password, hash, { signal })).toBe(false);
     }
   });
 
   it("are hashed without blocking the event loop", async () => {
-    const passwords = threads(10);
+    const passwords = openThreads(10);
     await passwords.hash("warm", { signal });
     const hashing = Promise.all(Array.from({ length: 6 }, () => passwords.hash("password", { signal })));
     const state = { done: false };
     void hashing.finally(() => (state.done = true));
-    let turns = 0;
+    let iterations = 0;
     while (!state.done) {
       await new Promise((resolve) => setImmediate(resolve));
-      turns += 1;
+      iterations += 1;
     }
     await hashing;
     // On the main thread, each hash would block for about 50 ms and the event loop would iterate only six times.
-    expect(turns).toBeGreaterThan(150);
+    expect(iterations).toBeGreaterThan(150);
   });
 
   it("are not hashed once the caller has cancelled, and are rejected when the queue is full", async () => {
-    const passwords = threads(8);
-    const gone = new AbortController();
-    const outcomes = Array.from({ length: 300 }, () => passwords.hash("p", { signal: gone.signal }));
+    const passwords = openThreads(8);
+    const abort = new AbortController();
+    const outcomes = Array.from({ length: 300 }, () => passwords.hash("p", { signal: abort.signal }));
     const settled = Promise.allSettled(outcomes);
-    gone.abort();
+    abort.abort();
     const reasons = (await settled).map((one) => (one.status === "rejected" ? String(one.reason.message) : "hashed"));
     expect(reasons.filter((reason) => reason === status.TooManyRequests.message).length).toBeGreaterThan(20);
     expect(reasons.filter((reason) => reason === status.Canceled.message).length).toBeGreaterThan(200);
@@ -68,7 +68,7 @@ describe("passwords", () => {
   });
 
   it("are rejected after close, including pending jobs", async () => {
-    const passwords = threads(12);
+    const passwords = openThreads(12);
     const waiting = passwords.hash("p", { signal });
     const closed = expect(waiting).rejects.toMatchObject(like(status.Stopped));
     await passwords.close();

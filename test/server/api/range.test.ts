@@ -4,62 +4,62 @@ import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import { Encoded } from "../../../src/server/api/types.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
-import { nextKeys } from "../../../src/server/state/range-pieces.js";
+import { nextChunkKeys } from "../../../src/server/state/range-chunks.js";
+import { clusterId, type FixtureOptions, memberId, useFixtures } from "./fixture.js";
 import { like, op, put, range, text, times, txn } from "./wire.js";
-import { clusterId, memberId, type WorldOptions, worlds } from "./world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 const header = (revision: bigint) => ({ clusterId, memberId, revision, raftTerm: 2n });
-const keyOf = (n: number): string => `k${String(n).padStart(4, "0")}`;
+const keyAt = (n: number): string => `k${String(n).padStart(4, "0")}`;
 
-const merged = (answer: RangeResponse | Encoded): RangeResponse =>
-  answer instanceof Encoded ? RangeResponse.decode(Buffer.concat(answer.pieces)) : answer;
+const merged = (response: RangeResponse | Encoded): RangeResponse =>
+  response instanceof Encoded ? RangeResponse.decode(Buffer.concat(response.chunks)) : response;
 const encode = (response: RangeResponse): Buffer => Buffer.from(RangeResponse.encode(response).finish());
 
 describe("a range of many keys", () => {
   const keys = 3000;
   const value = "x".repeat(2000);
 
-  async function filled(options?: WorldOptions) {
-    const place = world(options);
-    const { services, context } = place;
+  async function openFilled(options?: FixtureOptions) {
+    const fixture = openFixture(options);
+    const { services, context } = fixture;
     for (let n = 0; n < keys; n += 100) {
-      await services.kv.txn(txn({ success: times(100, (m) => op.put(keyOf(n + m), value)) }), context());
+      await services.kv.txn(txn({ success: times(100, (m) => op.put(keyAt(n + m), value)) }), context());
     }
-    return place;
+    return fixture;
   }
 
   it("yields to other requests and still reads at a single revision", async () => {
     // This clock allows only one chunk per time slice, however fast the machine is.
-    let lookedAt = 0;
-    const clock = { ...systemClock, monotonicMs: () => 5 * ++lookedAt };
-    const { services, context } = await filled({ clock });
-    const reader = { answered: false };
-    const reading = services.kv.rangeEncoded(range("k", "l"), context()).finally(() => (reader.answered = true));
-    let turns = 0;
-    while (!reader.answered) {
-      await services.kv.put(put(keyOf(keys - 1), "new"), context());
+    let clockReads = 0;
+    const clock = { ...systemClock, monotonicMs: () => 5 * ++clockReads };
+    const { services, context } = await openFilled({ clock });
+    const reader = { isDone: false };
+    const reading = services.kv.rangeEncoded(range("k", "l"), context()).finally(() => (reader.isDone = true));
+    let iterations = 0;
+    while (!reader.isDone) {
+      await services.kv.put(put(keyAt(keys - 1), "new"), context());
       await new Promise((resolve) => setImmediate(resolve));
-      turns += 1;
+      iterations += 1;
     }
-    expect(turns).toBeGreaterThan(3);
-    const answer = await reading;
-    expect(answer).toBeInstanceOf(Encoded);
-    const { kvs, more, count, header: head } = merged(answer);
+    expect(iterations).toBeGreaterThan(3);
+    const response = await reading;
+    expect(response).toBeInstanceOf(Encoded);
+    const { kvs, more, count, header: head } = merged(response);
     expect([kvs.length, more, count, head]).toEqual([keys, false, BigInt(keys), header(31n)]);
-    expect(kvs.map(({ key }) => text(key))).toEqual(Array.from({ length: keys }, (_, n) => keyOf(n)));
+    expect(kvs.map(({ key }) => text(key))).toEqual(Array.from({ length: keys }, (_, n) => keyAt(n)));
     expect(kvs.every((kv) => text(kv.value) === value)).toBe(true);
   });
 
   it("is read in chunks of at most 2048 keys, however small the keys are", () => {
     const sizes = [32];
-    while (sizes.length < 12) sizes.push(nextKeys(0, sizes.at(-1) ?? 0, 1_572_864));
+    while (sizes.length < 12) sizes.push(nextChunkKeys(0, sizes.at(-1) ?? 0, 1_572_864));
     expect(sizes.slice(0, 4)).toEqual([32, 64, 128, 256]);
     expect(sizes.slice(-2)).toEqual([2048, 2048]);
   });
 
   it("survives a concurrent compaction at the latest revision, but fails at an explicit older revision", async () => {
-    const { services, context } = await filled();
+    const { services, context } = await openFilled();
     const compactSoon = async () => {
       const { header: head } = await services.kv.put(put("z"), context());
       await services.kv.compact({ revision: head?.revision ?? 0n, physical: true }, context());
@@ -75,7 +75,7 @@ describe("a range of many keys", () => {
   });
 
   it("respects limit, keysOnly, descending order and revision filters", async () => {
-    const { services, context } = await filled();
+    const { services, context } = await openFilled();
     for (const [more, length, first] of [
       [{ limit: 250n }, 250, 0],
       [{ keysOnly: true }, keys, 0],
@@ -84,7 +84,7 @@ describe("a range of many keys", () => {
     ] as const) {
       const request = range("k", "l", more);
       const whole = await services.kv.range(request, context());
-      expect([whole.kvs.length, text(whole.kvs[0]?.key ?? new Uint8Array())]).toEqual([length, keyOf(first)]);
+      expect([whole.kvs.length, text(whole.kvs[0]?.key ?? new Uint8Array())]).toEqual([length, keyAt(first)]);
       expect([whole.count, whole.more]).toEqual([BigInt(keys), "limit" in more]);
       const encoded = merged(await services.kv.rangeEncoded(request, context()));
       expect(encode(encoded).equals(encode(whole))).toBe(true);
@@ -92,32 +92,32 @@ describe("a range of many keys", () => {
   });
 
   it("is also encoded in chunks if it has a few large values", async () => {
-    const { services, context } = world();
-    for (let n = 0; n < 5; n += 1) await services.kv.put(put(keyOf(n), "x".repeat(700_000)), context());
-    const answer = await services.kv.rangeEncoded(range("k", "l"), context());
-    expect(answer instanceof Encoded && answer.pieces.map(({ length }) => Math.round(length / 100_000))).toEqual([
+    const { services, context } = openFixture();
+    for (let n = 0; n < 5; n += 1) await services.kv.put(put(keyAt(n), "x".repeat(700_000)), context());
+    const response = await services.kv.rangeEncoded(range("k", "l"), context());
+    expect(response instanceof Encoded && response.chunks.map(({ length }) => Math.round(length / 100_000))).toEqual([
       7, 7, 7, 7, 7,
     ]);
-    expect(encode(merged(answer)).equals(encode(await services.kv.range(range("k", "l"), context())))).toBe(true);
+    expect(encode(merged(response)).equals(encode(await services.kv.range(range("k", "l"), context())))).toBe(true);
   });
 
   it("does not block a shorter range", async () => {
-    const { services, context } = await filled();
+    const { services, context } = await openFilled();
     const order: string[] = [];
     const long = services.kv.range(range("k", "l"), context()).then(() => order.push("long"));
     await new Promise((resolve) => setImmediate(resolve));
-    const short = services.kv.range(range("k", keyOf(40)), context()).then(() => order.push("short"));
+    const short = services.kv.range(range("k", keyAt(40)), context()).then(() => order.push("short"));
     await Promise.all([long, short]);
     expect(order).toEqual(["short", "long"]);
   });
 
   it("stops when the caller cancels, and lets the next range proceed", async () => {
-    const { services, context } = await filled();
+    const { services, context } = await openFilled();
     const abort = new AbortController();
-    const left = services.kv.range(range("k", "l"), context(abort.signal));
+    const cancelled = services.kv.range(range("k", "l"), context(abort.signal));
     const next = services.kv.range(range("k", "l"), context());
     abort.abort();
-    await expect(left).rejects.toMatchObject(like(status.Canceled));
+    await expect(cancelled).rejects.toMatchObject(like(status.Canceled));
     expect((await next).kvs).toHaveLength(keys);
   });
 });

@@ -5,35 +5,35 @@ import { Command } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
 import type { CallContext } from "../../../src/server/api/types.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
+import { type ApiFixture, useFixtures } from "./fixture.js";
 import { like } from "./wire.js";
-import { type ApiWorld, worlds } from "./world.js";
 
 const ttlMs = 1000;
 let nowMs = 0;
 const clock = { ...systemClock, monotonicMs: () => nowMs };
-const open = worlds(afterEach);
-let world: ApiWorld;
+const openFixture = useFixtures(afterEach);
+let fixture: ApiFixture;
 
 beforeEach(async () => {
   nowMs = 5_000_000;
-  world = open({ tokenTtlMs: ttlMs, clock });
-  const { auth } = world.services;
+  fixture = openFixture({ tokenTtlMs: ttlMs, clock });
+  const { auth } = fixture.services;
   for (const name of ["root", "alice"]) {
-    await auth.userAdd(AuthUserAddRequest.create({ name, password: `${name}'s secret` }), world.context());
+    await auth.userAdd(AuthUserAddRequest.create({ name, password: `${name}'s secret` }), fixture.context());
   }
-  await auth.userGrantRole({ user: "root", role: "root" }, world.context());
-  await auth.authEnable({}, world.context());
+  await auth.userGrantRole({ user: "root", role: "root" }, fixture.context());
+  await auth.authEnable({}, fixture.context());
 });
 
 async function login(name: string, password = `${name}'s secret`): Promise<string> {
-  return (await world.services.auth.authenticate({ name, password }, world.context())).token;
+  return (await fixture.services.auth.authenticate({ name, password }, fixture.context())).token;
 }
 
 /** Makes a read-only call that requires an authenticated user. */
 function use(token: string | undefined, metadata?: Readonly<Record<string, string>>): Promise<unknown> {
-  const context: CallContext = world.context(undefined, token);
+  const context: CallContext = fixture.context(undefined, token);
   const more = new Map(Object.entries(metadata ?? {}).map(([key, value]) => [key, [value]]));
-  return world.services.cluster.memberList(
+  return fixture.services.cluster.memberList(
     { linearizable: false },
     { ...context, metadata: metadata === undefined ? context.metadata : more },
   );
@@ -45,7 +45,7 @@ describe("a simple token", () => {
   it("consists of 16 letters and the index of the Raft entry that issued it", async () => {
     const token = await login("alice");
     expect(token).toMatch(/^[A-Za-z]{16}\.\d+$/);
-    expect(token.split(".")[1]).toBe(String(world.state.reader.appliedIndex()));
+    expect(token.split(".")[1]).toBe(String(fixture.state.reader.appliedIndex()));
     expect(await login("alice")).not.toBe(token);
     await use(token);
   });
@@ -68,13 +68,13 @@ describe("a simple token", () => {
     await use(tokens[1]);
     nowMs += 1;
     await login("alice");
-    expect(world.tokens.count).toBe(2);
+    expect(fixture.tokens.count).toBe(2);
   });
 
   it("is invalidated by a password change of its user only", async () => {
     const [root, alice] = [await login("root"), await login("alice")];
     const change = { name: "alice", password: "new", hashedPassword: "" };
-    await world.services.auth.userChangePassword(change, world.context(undefined, root));
+    await fixture.services.auth.userChangePassword(change, fixture.context(undefined, root));
     await expect(use(alice)).rejects.toMatchObject(refused);
     await use(root);
     await expect(login("alice")).rejects.toMatchObject(like(status.AuthFailed));
@@ -83,23 +83,23 @@ describe("a simple token", () => {
 
   it("is invalidated when its user is deleted, even if the name is reused", async () => {
     const [root, alice] = [await login("root"), await login("alice")];
-    const asRoot = world.context(undefined, root);
-    await world.services.auth.userDelete({ name: "alice" }, asRoot);
-    await world.services.auth.userAdd(AuthUserAddRequest.create({ name: "alice", password: "other" }), asRoot);
+    const asRoot = fixture.context(undefined, root);
+    await fixture.services.auth.userDelete({ name: "alice" }, asRoot);
+    await fixture.services.auth.userAdd(AuthUserAddRequest.create({ name: "alice", password: "other" }), asRoot);
     await expect(use(alice)).rejects.toMatchObject(refused);
   });
 
   it("is invalidated when authentication is disabled, even if it is enabled again", async () => {
     const root = await login("root");
-    await world.services.auth.authDisable({}, world.context(undefined, root));
+    await fixture.services.auth.authDisable({}, fixture.context(undefined, root));
     await use("anything goes");
-    await world.services.auth.authEnable({}, world.context());
+    await fixture.services.auth.authEnable({}, fixture.context());
     await expect(use(root)).rejects.toMatchObject(refused);
   });
 
   it("is invalidated by a snapshot restore, since its user may have changed", async () => {
     const alice = await login("alice");
-    world.tokens.restored();
+    fixture.tokens.restored();
     await expect(use(alice)).rejects.toMatchObject(refused);
   });
 
@@ -115,9 +115,9 @@ describe("a simple token", () => {
   });
 
   it("from an entry that this member has not applied is rejected after one read barrier", async () => {
-    const { barriers } = world.replica;
+    const { barriers } = fixture.replica;
     await expect(use("AbCdEfGhIjKlMnOp.999999999")).rejects.toMatchObject(refused);
-    expect(world.replica.barriers).toBe(barriers + 1);
+    expect(fixture.replica.barriers).toBe(barriers + 1);
   });
 });
 
@@ -147,43 +147,48 @@ describe("the token in a call's metadata", () => {
 });
 
 /** Makes a call as a client with a certificate for `certificateName`. */
-function named(certificateName: string, metadata: Readonly<Record<string, string>> = {}): Promise<unknown> {
+function callWithCertificate(
+  certificateName: string,
+  metadata: Readonly<Record<string, string>> = {},
+): Promise<unknown> {
   const entries = Object.entries(metadata).map(([key, value]): [string, string[]] => [key, [value]]);
-  const context = { ...world.context(), certificateName, metadata: new Map(entries) };
-  return world.services.auth.userGet({ name: "alice" }, context);
+  const context = { ...fixture.context(), certificateName, metadata: new Map(entries) };
+  return fixture.services.auth.userGet({ name: "alice" }, context);
 }
 
 describe("a caller with a certificate", () => {
   it("is authenticated as the certificate's common name", async () => {
-    await named("alice");
-    await named("root");
-    await expect(named("bob")).rejects.toMatchObject(like(status.UserNotFound));
-    await expect(named("")).rejects.toMatchObject(like(status.UserEmpty));
+    await callWithCertificate("alice");
+    await callWithCertificate("root");
+    await expect(callWithCertificate("bob")).rejects.toMatchObject(like(status.UserNotFound));
+    await expect(callWithCertificate("")).rejects.toMatchObject(like(status.UserEmpty));
   });
 
   it("is authenticated by its token instead, if it sends one", async () => {
-    await world.services.auth.userAdd(
+    await fixture.services.auth.userAdd(
       AuthUserAddRequest.create({ name: "bob", password: "b" }),
-      world.context(undefined, await login("root")),
+      fixture.context(undefined, await login("root")),
     );
-    await named("bob", { token: await login("alice") });
-    await expect(named("root", { token: "garbage" })).rejects.toMatchObject(refused);
+    await callWithCertificate("bob", { token: await login("alice") });
+    await expect(callWithCertificate("root", { token: "garbage" })).rejects.toMatchObject(refused);
   });
 
   it("is unauthenticated behind the gateway, since the certificate is the gateway's", async () => {
-    await expect(named("root", { "grpcgateway-accept": "*/*" })).rejects.toMatchObject(like(status.UserEmpty));
+    await expect(callWithCertificate("root", { "grpcgateway-accept": "*/*" })).rejects.toMatchObject(
+      like(status.UserEmpty),
+    );
   });
 });
 
 describe("the Raft log", () => {
   it("contains no password and no token", async () => {
     const token = await login("alice");
-    await world.services.auth.userChangePassword(
+    await fixture.services.auth.userChangePassword(
       { name: "alice", password: "alice's next secret", hashedPassword: "" },
-      world.context(undefined, await login("root")),
+      fixture.context(undefined, await login("root")),
     );
     const log = Buffer.concat(
-      world.replica.proposed.map((body) => Command.encode({ ...Command.create(), body }).finish()),
+      fixture.replica.proposed.map((body) => Command.encode({ ...Command.create(), body }).finish()),
     ).toString("latin1");
     expect(log).toContain("alice");
     for (const secret of ["secret", token, token.slice(0, 16)]) expect(log).not.toContain(secret);
@@ -198,18 +203,18 @@ describe("a login", () => {
   });
 
   it("checks the password again if the auth store changed meanwhile, and rejects the old password", async () => {
-    const root = world.context(undefined, await login("root"));
-    const { passwords } = world;
+    const root = fixture.context(undefined, await login("root"));
+    const { passwords } = fixture;
     const matches = passwords.matches.bind(passwords);
-    let looks = 0;
+    let checks = 0;
     passwords.matches = async (...args) => {
-      const answer = await matches(...args);
-      looks += 1;
+      const isMatch = await matches(...args);
+      checks += 1;
       const change = { name: "alice", password: "new", hashedPassword: "" };
-      if (looks === 1) await world.services.auth.userChangePassword(change, root);
-      return answer;
+      if (checks === 1) await fixture.services.auth.userChangePassword(change, root);
+      return isMatch;
     };
     await expect(login("alice")).rejects.toMatchObject(like(status.AuthFailed));
-    expect(looks).toBe(2);
+    expect(checks).toBe(2);
   });
 });

@@ -3,6 +3,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { type WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { Encoded } from "../../../src/server/api/types.js";
+import { type ApiFixture, clusterId, type FixtureOptions, memberId, useFixtures } from "./fixture.js";
 import {
   bytes,
   del,
@@ -18,26 +19,25 @@ import {
   watchCreate,
   watchProgress,
 } from "./wire.js";
-import { type ApiWorld, clusterId, memberId, type WorldOptions, worlds } from "./world.js";
 
-const newWorld = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 
-interface Watching {
-  readonly world: ApiWorld;
+interface OpenWatch {
+  readonly fixture: ApiFixture;
   readonly requests: Inbox<WatchRequest>;
   readonly responses: AsyncIterator<WatchResponse>;
   readonly abort: AbortController;
 }
 
-function watching(options?: WorldOptions): Watching {
-  const world = newWorld(options);
+function openWatch(options?: FixtureOptions): OpenWatch {
+  const fixture = openFixture(options);
   const requests = new Inbox<WatchRequest>();
   const abort = new AbortController();
-  const responses = world.services.watch.watch(requests, world.context(abort.signal))[Symbol.asyncIterator]();
-  return { world, requests, responses, abort };
+  const responses = fixture.services.watch.watch(requests, fixture.context(abort.signal))[Symbol.asyncIterator]();
+  return { fixture, requests, responses, abort };
 }
 
-const nothing = {
+const defaults = {
   watchId: 0n,
   created: false,
   canceled: false,
@@ -50,15 +50,15 @@ const header = (revision: bigint) => ({ clusterId, memberId, revision, raftTerm:
 
 describe("watch responses", () => {
   it("report creation, events and cancellation", async () => {
-    const { world, requests, responses } = watching();
+    const { fixture, requests, responses } = openWatch();
     requests.send(watchCreate("a"));
-    expect(await next(responses)).toEqual({ ...nothing, header: header(1n), created: true });
-    await world.services.kv.put(put("a", "v"), world.context());
+    expect(await next(responses)).toEqual({ ...defaults, header: header(1n), created: true });
+    await fixture.services.kv.put(put("a", "v"), fixture.context());
     const event = await next(responses);
-    expect(event).toMatchObject({ ...nothing, header: header(2n), events: [{ type: 0, prevKv: undefined }] });
+    expect(event).toMatchObject({ ...defaults, header: header(2n), events: [{ type: 0, prevKv: undefined }] });
     expect([text(event.events[0]?.kv?.key), text(event.events[0]?.kv?.value)]).toEqual(["a", "v"]);
     requests.send(watchCancel(5n), watchCancel(0n));
-    expect(await next(responses)).toEqual({ ...nothing, header: header(2n), canceled: true });
+    expect(await next(responses)).toEqual({ ...defaults, header: header(2n), canceled: true });
   });
 
   it.each([
@@ -70,38 +70,38 @@ describe("watch responses", () => {
     ],
     ["a negative start revision", watchCreate("b", { startRevision: -1n }), status.Compacted.message],
   ])("reject %s with watch ID -1", async (_what, request, cancelReason) => {
-    const { requests, responses } = watching();
+    const { requests, responses } = openWatch();
     requests.send(request);
-    const refused = { ...nothing, header: header(1n), watchId: -1n, created: true, canceled: true, cancelReason };
+    const refused = { ...defaults, header: header(1n), watchId: -1n, created: true, canceled: true, cancelReason };
     expect(await next(responses)).toEqual(refused);
   });
 
   it("report a compacted start revision as created, then canceled with no reason and header revision 0", async () => {
-    const { world, requests, responses } = watching();
-    for (let n = 0; n < 4; n += 1) await world.services.kv.put(put("a"), world.context());
-    await world.services.kv.compact({ revision: 4n, physical: false }, world.context());
+    const { fixture, requests, responses } = openWatch();
+    for (let n = 0; n < 4; n += 1) await fixture.services.kv.put(put("a"), fixture.context());
+    await fixture.services.kv.compact({ revision: 4n, physical: false }, fixture.context());
     requests.send(watchCreate("a", { startRevision: 3n, watchId: 6n }));
-    expect(await next(responses)).toEqual({ ...nothing, header: header(5n), watchId: 6n, created: true });
-    const canceled = { ...nothing, header: header(0n), watchId: 6n, canceled: true, compactRevision: 4n };
+    expect(await next(responses)).toEqual({ ...defaults, header: header(5n), watchId: 6n, created: true });
+    const canceled = { ...defaults, header: header(0n), watchId: 6n, canceled: true, compactRevision: 4n };
     expect(await next(responses)).toEqual(canceled);
   });
 
   it("have watch ID -1 and the current revision for a progress request", async () => {
-    const { world, requests, responses } = watching();
+    const { fixture, requests, responses } = openWatch();
     requests.send(watchProgress, watchCreate("a"));
     await next(responses);
-    await world.services.kv.put(put("b"), world.context());
+    await fixture.services.kv.put(put("b"), fixture.context());
     requests.send(watchProgress);
-    expect(await next(responses)).toEqual({ ...nothing, header: header(2n), watchId: -1n });
+    expect(await next(responses)).toEqual({ ...defaults, header: header(2n), watchId: -1n });
   });
 
   it("are unaffected by an empty request or an unknown filter", async () => {
-    const { world, requests, responses } = watching();
+    const { fixture, requests, responses } = openWatch();
     requests.send({ requestUnion: undefined }, watchCreate("a", { filters: [9 as never, 1] }));
     await next(responses);
-    await world.services.kv.put(put("a"), world.context());
-    await world.services.kv.deleteRange(del("a"), world.context());
-    await world.services.kv.put(put("a"), world.context());
+    await fixture.services.kv.put(put("a"), fixture.context());
+    await fixture.services.kv.deleteRange(del("a"), fixture.context());
+    await fixture.services.kv.put(put("a"), fixture.context());
     expect((await next(responses)).header?.revision).toBe(2n);
     expect((await next(responses)).header?.revision).toBe(4n);
   });
@@ -109,11 +109,11 @@ describe("watch responses", () => {
 
 describe("a watch", () => {
   it("treats an empty key as one zero byte, which matches all keys with an open end", async () => {
-    const { world, requests, responses } = watching();
+    const { fixture, requests, responses } = openWatch();
     requests.send(watchCreate(""), watchCreate("", { rangeEnd: bytes(open) }));
     await next(responses);
     await next(responses);
-    await world.services.kv.txn(txn({ success: [op.put("\0"), op.put("a")] }), world.context());
+    await fixture.services.kv.txn(txn({ success: [op.put("\0"), op.put("a")] }), fixture.context());
     const seen = [await next(responses), await next(responses)].map(({ watchId, events }) => [watchId, events.length]);
     expect(seen).toEqual([
       [0n, 1],
@@ -122,29 +122,29 @@ describe("a watch", () => {
   });
 
   it("accepts a start revision that no store will reach", async () => {
-    const { requests, responses } = watching();
+    const { requests, responses } = openWatch();
     requests.send(watchCreate("a", { startRevision: 2n ** 63n - 1n }), watchProgress, watchCancel(0n));
     expect((await next(responses)).created).toBe(true);
     expect((await next(responses)).canceled).toBe(true);
   });
 
   it("replays history and then continues with live events", async () => {
-    const { world, requests, responses } = watching();
-    for (let n = 0; n < 3; n += 1) await world.services.kv.put(put("a"), world.context());
+    const { fixture, requests, responses } = openWatch();
+    for (let n = 0; n < 3; n += 1) await fixture.services.kv.put(put("a"), fixture.context());
     requests.send(watchCreate("a", { startRevision: 1n }));
     await next(responses);
     expect((await next(responses)).events).toHaveLength(3);
-    await world.services.kv.put(put("a"), world.context());
+    await fixture.services.kv.put(put("a"), fixture.context());
     expect((await next(responses)).events).toHaveLength(1);
   });
 
   it("includes prev_kv only on request", async () => {
-    const { world, requests, responses } = watching();
-    await world.services.kv.put(put("a", "old"), world.context());
+    const { fixture, requests, responses } = openWatch();
+    await fixture.services.kv.put(put("a", "old"), fixture.context());
     requests.send(watchCreate("a", { prevKv: true }), watchCreate("a"));
     await next(responses);
     await next(responses);
-    await world.services.kv.deleteRange(del("a"), world.context());
+    await fixture.services.kv.deleteRange(del("a"), fixture.context());
     const previous = [await next(responses), await next(responses)].map(({ events }) => text(events[0]?.prevKv?.value));
     expect(previous).toEqual(["old", ""]);
   });
@@ -154,8 +154,8 @@ describe("fragments", () => {
   const limits = { requestBytesMax: 1024 };
   const bytesMax = 1024 + 512 * 1024;
 
-  async function large(fragment: boolean): Promise<WatchResponse[]> {
-    const { world, requests, responses } = watching({ limits });
+  async function watchLargeTxn(fragment: boolean): Promise<WatchResponse[]> {
+    const { fixture, requests, responses } = openWatch({ limits });
     requests.send(
       watchCreate("a", { rangeEnd: bytes("z"), fragment, watchId: 4n }),
       watchCreate("a", { rangeEnd: bytes("b") }),
@@ -163,59 +163,62 @@ describe("fragments", () => {
     await next(responses);
     await next(responses);
     const value = "x".repeat(100_000);
-    await world.services.kv.txn(
+    await fixture.services.kv.txn(
       txn({ success: Array.from({ length: 12 }, (_, n) => op.put(`k${n}`, value)) }),
-      world.context(),
+      fixture.context(),
     );
-    await world.services.kv.put(put("k0"), world.context());
-    const pieces: WatchResponse[] = [];
+    await fixture.services.kv.put(put("k0"), fixture.context());
+    const fragments: WatchResponse[] = [];
     for (;;) {
-      const piece = await next(responses);
-      if (piece.header?.revision === 3n) return pieces;
-      pieces.push(piece);
+      const response = await next(responses);
+      if (response.header?.revision === 3n) return fragments;
+      fragments.push(response);
     }
   }
 
   it("split one revision by size, in order, with the fragment flag on all but the last", async () => {
-    const pieces = await large(true);
-    expect(pieces.map(({ events, fragment }) => [events.length, fragment])).toEqual([
+    const fragments = await watchLargeTxn(true);
+    expect(fragments.map(({ events, fragment }) => [events.length, fragment])).toEqual([
       [5, true],
       [5, true],
       [2, false],
     ]);
-    for (const piece of pieces) {
-      expect(WatchResponse.encode(piece).finish().length).toBeLessThan(bytesMax);
-      expect([piece.watchId, piece.header?.revision]).toEqual([4n, 2n]);
+    for (const response of fragments) {
+      expect(WatchResponse.encode(response).finish().length).toBeLessThan(bytesMax);
+      expect([response.watchId, response.header?.revision]).toEqual([4n, 2n]);
     }
-    const keys = pieces.flatMap(({ events }) => events.map(({ kv }) => text(kv?.key)));
+    const keys = fragments.flatMap(({ events }) => events.map(({ kv }) => text(kv?.key)));
     expect(keys).toEqual(Array.from({ length: 12 }, (_, n) => `k${n}`));
   });
 
   it("are used only on request, whatever the size", async () => {
-    expect((await large(false)).map(({ events }) => events.length)).toEqual([12]);
+    expect((await watchLargeTxn(false)).map(({ events }) => events.length)).toEqual([12]);
   });
 
   it("never split a single event", async () => {
-    const { world, requests, responses } = watching({ limits });
+    const { fixture, requests, responses } = openWatch({ limits });
     requests.send(watchCreate("a", { fragment: true }));
     await next(responses);
-    await world.services.kv.put(put("a", "x".repeat(600_000)), world.context());
+    await fixture.services.kv.put(put("a", "x".repeat(600_000)), fixture.context());
     expect(await next(responses)).toMatchObject({ fragment: false, events: [{ type: 0 }] });
   });
 });
 
 it("a long message is encoded in chunks, once for all its watchers", async () => {
-  const world = newWorld({ watchLimits: { sliceCostMax: 100 } });
+  const fixture = openFixture({ watchLimits: { sliceCostMax: 100 } });
   const streams = [0, 1].map(() => {
     const requests = new Inbox<WatchRequest>();
     requests.send(watchCreate("k", { rangeEnd: bytes("l") }));
-    return world.services.watch.watchEncoded(requests, world.context())[Symbol.asyncIterator]();
+    return fixture.services.watch.watchEncoded(requests, fixture.context())[Symbol.asyncIterator]();
   });
   await Promise.all(streams.map(next));
   const keys = Array.from({ length: 12 }, (_, n) => `k${n}`);
-  await world.services.kv.txn(txn({ success: keys.map((key) => op.put(key, "x".repeat(70_000))) }), world.context());
+  await fixture.services.kv.txn(
+    txn({ success: keys.map((key) => op.put(key, "x".repeat(70_000))) }),
+    fixture.context(),
+  );
   const [first = [], second = []] = (await Promise.all(streams.map(next))).map(
-    (message) => (message as Encoded).pieces,
+    (message) => (message as Encoded).chunks,
   );
   expect(first).toHaveLength(7);
   expect(first.slice(1).every((chunk, at) => chunk === second[at + 1])).toBe(true);
@@ -224,26 +227,26 @@ it("a long message is encoded in chunks, once for all its watchers", async () =>
 
 describe("the stream", () => {
   it("stays open after the client half-closes", async () => {
-    const { world, requests, responses } = watching();
+    const { fixture, requests, responses } = openWatch();
     requests.send(watchCreate("a"));
     await next(responses);
     requests.close();
-    await world.services.kv.put(put("a"), world.context());
+    await fixture.services.kv.put(put("a"), fixture.context());
     expect((await next(responses)).events).toHaveLength(1);
   });
 
   it("ends and removes its watchers when the caller cancels", async () => {
-    const { world, requests, responses, abort } = watching();
+    const { fixture, requests, responses, abort } = openWatch();
     requests.send(watchCreate("a"));
     await next(responses);
     const waiting = responses.next();
     abort.abort();
     await expect(waiting).rejects.toMatchObject(like(status.WatchCanceled));
-    expect(world.hub.stats()).toMatchObject({ streams: 0, watchers: 0 });
+    expect(fixture.hub.stats()).toMatchObject({ streams: 0, watchers: 0 });
   });
 
   it("fails with the abort reason", async () => {
-    const { responses, abort } = watching();
+    const { responses, abort } = openWatch();
     const waiting = responses.next();
     const { WireError } = await import("../../../proto/status.js");
     abort.abort(new WireError(status.NoLeader));
@@ -251,23 +254,23 @@ describe("the stream", () => {
   });
 
   it("fails when the request stream fails", async () => {
-    const { world, requests, responses } = watching();
+    const { fixture, requests, responses } = openWatch();
     const waiting = responses.next();
     requests.fail(new Error("bad frame"));
     await expect(waiting).rejects.toThrow("bad frame");
-    expect(world.hub.stats().streams).toBe(0);
+    expect(fixture.hub.stats().streams).toBe(0);
   });
 
   it("is closed when the consumer stops iterating", async () => {
-    const { world, requests, responses } = watching();
+    const { fixture, requests, responses } = openWatch();
     requests.send(watchCreate("a"));
     await next(responses);
     await responses.return?.();
-    expect(world.hub.stats()).toMatchObject({ streams: 0, watchers: 0 });
+    expect(fixture.hub.stats()).toMatchObject({ streams: 0, watchers: 0 });
   });
 
   it("stops reading requests while the client is not reading responses", async () => {
-    const { requests, responses } = watching({ watchLimits: { queueMessagesMax: 4 } });
+    const { requests, responses } = openWatch({ watchLimits: { queueMessagesMax: 4 } });
     requests.send(...Array.from({ length: 50 }, () => watchCreate("a")));
     await next(responses);
     expect(requests.unread).toBeGreaterThan(40);
@@ -276,11 +279,11 @@ describe("the stream", () => {
   });
 
   it("delivers every event to a slow client exactly once and in order, with a bounded queue", async () => {
-    const { world, requests, responses } = watching({ watchLimits: { queueMessagesMax: 8, blockRevisionsMax: 50 } });
+    const { fixture, requests, responses } = openWatch({ watchLimits: { queueMessagesMax: 8, blockRevisionsMax: 50 } });
     requests.send(watchCreate("a"));
     await next(responses);
-    for (let n = 0; n < 500; n += 1) await world.services.kv.put(put("a"), world.context());
-    expect(world.hub.stats().pendingEvents).toBeLessThanOrEqual(8);
+    for (let n = 0; n < 500; n += 1) await fixture.services.kv.put(put("a"), fixture.context());
+    expect(fixture.hub.stats().pendingEvents).toBeLessThanOrEqual(8);
     const revisions: bigint[] = [];
     while (revisions.length < 500) {
       const { events } = await next(responses);

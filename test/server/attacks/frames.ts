@@ -83,7 +83,7 @@ export function headers(stream: number, fields: readonly (readonly [string, stri
 export type WholeFrame = Required<Omit<Frame, "length">>;
 
 /** Parses the complete frames in `bytes`. */
-export function framesIn(bytes: Buffer): readonly WholeFrame[] {
+export function parseFrames(bytes: Buffer): readonly WholeFrame[] {
   const found: WholeFrame[] = [];
   for (let at = 0; at + 9 <= bytes.length; ) {
     const length = bytes.readUIntBE(at, 3);
@@ -131,12 +131,12 @@ export class RawConnection implements Disposable {
       this.send(...batch(at));
       // Yield to the event loop, because the server runs in this process.
       await new Promise((resolve) => void setImmediate(resolve));
-      if (this.socket.writableNeedDrain) await this.change();
+      if (this.socket.writableNeedDrain) await this.nextSocketEvent();
     }
   }
 
   /** Resolves when data arrives, the write buffer drains or the connection closes. */
-  private change(): Promise<void> {
+  private nextSocketEvent(): Promise<void> {
     return new Promise((resolve) => {
       const events = ["drain", "data", "close"];
       const done = (): void => {
@@ -151,7 +151,7 @@ export class RawConnection implements Disposable {
   get frames(): readonly WholeFrame[] {
     const received = Buffer.concat(this.chunks.splice(0));
     this.chunks.push(received);
-    return framesIn(received);
+    return parseFrames(received);
   }
 
   /** The error code of the last GOAWAY, if any. */
@@ -160,7 +160,7 @@ export class RawConnection implements Disposable {
   }
 
   /** Returns the error code of the stream's RST_STREAM, if any. */
-  resetOf(stream: number): number | undefined {
+  resetCode(stream: number): number | undefined {
     const found = this.frames.find((each) => each.type === type.reset && each.stream === stream);
     return found?.payload.readUInt32BE(0);
   }

@@ -1,6 +1,6 @@
 /**
  * Bad input to the JSON gateway is rejected or limited, while clients on other connections are still served. Attempts to bypass permissions
- * are tested in test/server/gateway.
+ * are tested in test/server/json-gateway.
  */
 import { once } from "node:events";
 import { type IncomingMessage, request as send } from "node:http";
@@ -10,8 +10,8 @@ import { WebSocket } from "ws";
 import { LockResponse } from "../../../proto/gen/etcd/lock.js";
 import { PutRequest, PutResponse, RangeResponse, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext } from "../../../src/server/api/types.js";
-import { type GatewayHarness, startGateway } from "../gateway/harness.js";
-import { b64, post } from "../gateway/requests.js";
+import { type GatewayHarness, startGateway } from "../json-gateway/harness.js";
+import { b64, post } from "../json-gateway/requests.js";
 
 /** Maximum request size, set low for these tests. */
 const requestBytesMax = 64 * 1024;
@@ -29,7 +29,7 @@ const headerMsMax = 1000;
 let gateway: GatewayHarness;
 let watched = 0;
 const puts: { readonly request: PutRequest; readonly context: CallContext }[] = [];
-const longAnswer = RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(1 << 20) }] });
+const longResponse = RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(1 << 20) }] });
 
 beforeAll(async () => {
   gateway = await startGateway(
@@ -39,7 +39,7 @@ beforeAll(async () => {
           puts.push({ request, context });
           return PutResponse.fromPartial({});
         },
-        range: async () => longAnswer,
+        range: async () => longResponse,
       },
       lock: {
         lock: async () => {
@@ -69,15 +69,15 @@ beforeAll(async () => {
 afterAll(() => gateway[Symbol.asyncDispose]());
 
 /** Checks that other clients are still served. */
-async function served(): Promise<void> {
+async function expectStillServing(): Promise<void> {
   expect((await post(gateway.url, "/v3/kv/put", { key: b64("a") })).status).toBe(200);
 }
 
 /** Opens a raw connection, writes `texts` and records the received bytes. */
-function call(...texts: readonly string[]): Socket & { heard: string } {
-  const socket = Object.assign(connect({ port: gateway.port, host: "127.0.0.1" }), { heard: "" });
+function call(...texts: readonly string[]): Socket & { received: string } {
+  const socket = Object.assign(connect({ port: gateway.port, host: "127.0.0.1" }), { received: "" });
   socket.on("error", () => undefined);
-  socket.on("data", (data: Buffer) => (socket.heard += data.toString("latin1")));
+  socket.on("data", (data: Buffer) => (socket.received += data.toString("latin1")));
   for (const text of texts) socket.write(text);
   return socket;
 }
@@ -111,7 +111,7 @@ describe("a JSON body", () => {
   ])("%s gets the expected status and does not affect other clients", async (_what, body, status) => {
     expect((await post(gateway.url, "/v3/kv/put", body)).status).toBe(status);
     expect(Object.prototype).not.toHaveProperty("x");
-    await served();
+    await expectStillServing();
   });
 
   it("that never ends is rejected when it exceeds the size limit or the timeout", async () => {
@@ -121,10 +121,10 @@ describe("a JSON body", () => {
     flood.write("1\r\n{\r\n");
     for (let sent = 0; sent <= jsonBytesMax; sent += 0xffff) flood.write(half);
     const dripping = setInterval(() => drip.write("1\r\n \r\n"), 20);
-    await expect.poll(() => flood.heard).toContain("HTTP/1.1 429");
-    await expect.poll(() => drip.heard).toContain("HTTP/1.1 504");
+    await expect.poll(() => flood.received).toContain("HTTP/1.1 429");
+    await expect.poll(() => drip.received).toContain("HTTP/1.1 504");
     clearInterval(dripping);
-    await served();
+    await expectStillServing();
     flood.destroy();
     drip.destroy();
   });
@@ -155,7 +155,7 @@ describe("slow calls", () => {
   it("may stay silent for longer than the header timeout", async () => {
     const quiet = call(`POST /v3/lock/lock HTTP/1.1\r\n${host}Content-Length: 2\r\n\r\n{}`);
     const started = performance.now();
-    await expect.poll(() => quiet.heard).toContain("HTTP/1.1 200");
+    await expect.poll(() => quiet.received).toContain("HTTP/1.1 200");
     expect(performance.now() - started).toBeGreaterThan(headerMsMax);
     quiet.destroy();
   });
@@ -168,12 +168,12 @@ describe("the bytes buffered for a connection", () => {
       { kv: { put: async () => PutResponse.fromPartial({}) } },
       { rpc: { limits: { ...limits, load } } },
     );
-    const asking = send(`${small.url}/v3/kv/put`, { method: "POST", agent: false });
-    asking.on("error", () => undefined);
-    asking.write(`{"key":"${"A".repeat(1000)}`);
-    const [response] = (await once(asking, "response")) as [IncomingMessage];
+    const upload = send(`${small.url}/v3/kv/put`, { method: "POST", agent: false });
+    upload.on("error", () => undefined);
+    upload.write(`{"key":"${"A".repeat(1000)}`);
+    const [response] = (await once(upload, "response")) as [IncomingMessage];
     expect(response.statusCode).toBe(429);
-    asking.destroy();
+    upload.destroy();
     expect((await post(small.url, "/v3/kv/put", {})).status).toBe(200);
   });
 });
@@ -182,7 +182,7 @@ describe("unread responses", () => {
   it("apply backpressure to the handler", async () => {
     const body = '{"create_request":{}}';
     const watch = call(`POST /v3/watch HTTP/1.1\r\n${host}Content-Length: ${body.length}\r\n\r\n${body}`);
-    await expect.poll(() => watch.heard).toContain("result");
+    await expect.poll(() => watch.received).toContain("result");
     watch.pause();
     let before = -1;
     await expect
@@ -195,23 +195,23 @@ describe("unread responses", () => {
         { interval: 200 },
       )
       .toBe(true);
-    await served();
+    await expectStillServing();
     watch.destroy();
   });
 
   it("are queued if requests are pipelined, and too many pipelined requests close the connection", async () => {
-    const ask = `POST /v3/kv/range HTTP/1.1\r\n${host}Content-Length: 2\r\n\r\n{}`;
-    const some = call(ask.repeat(20));
-    await expect.poll(() => some.heard.split("HTTP/1.1 200").length - 1, { timeout: 15_000 }).toBe(20);
+    const rangeRequest = `POST /v3/kv/range HTTP/1.1\r\n${host}Content-Length: 2\r\n\r\n{}`;
+    const some = call(rangeRequest.repeat(20));
+    await expect.poll(() => some.received.split("HTTP/1.1 200").length - 1, { timeout: 15_000 }).toBe(20);
     some.destroy();
-    const many = call(ask.repeat(5000));
+    const many = call(rangeRequest.repeat(5000));
     many.pause();
     // Closing with unread requests may reset the connection, which `once` would treat as a failure.
     const closed = new Promise((resolve) => many.once("close", resolve));
     many.resume();
     await closed;
-    expect(many.heard.split("HTTP/1.1 200").length).toBeLessThan(200);
-    await served();
+    expect(many.received.split("HTTP/1.1 200").length).toBeLessThan(200);
+    await expectStillServing();
   });
 });
 
@@ -222,7 +222,7 @@ const open = (path: string, headers: Readonly<Record<string, string>> = {}): Web
 };
 
 /** Attempts a WebSocket upgrade, and returns "open" or the HTTP status of the rejection. */
-const verdict = async (headers: Readonly<Record<string, string>>): Promise<number | "open"> => {
+const tryUpgrade = async (headers: Readonly<Record<string, string>>): Promise<number | "open"> => {
   const socket = open("/v3/watch", headers);
   return new Promise((resolve) => {
     socket.on("open", () => {
@@ -238,11 +238,11 @@ const verdict = async (headers: Readonly<Record<string, string>>): Promise<numbe
 
 describe("WebSockets", () => {
   it("are accepted only for allowed origins and hosts", async () => {
-    expect(await verdict({ Origin: "https://friend.example" })).toBe("open");
-    expect(await verdict({})).toBe("open"); // not a browser
-    expect(await verdict({ Origin: "https://evil.example" })).toBe(403);
-    expect(await verdict({ Origin: "null" })).toBe(403);
-    expect(await verdict({ Host: "rebound.example" })).toBe(421);
+    expect(await tryUpgrade({ Origin: "https://friend.example" })).toBe("open");
+    expect(await tryUpgrade({})).toBe("open"); // not a browser
+    expect(await tryUpgrade({ Origin: "https://evil.example" })).toBe(403);
+    expect(await tryUpgrade({ Origin: "null" })).toBe(403);
+    expect(await tryUpgrade({ Host: "rebound.example" })).toBe(421);
   });
 
   it("close when a message is too long, in one frame or in many", async () => {
@@ -255,30 +255,30 @@ describe("WebSockets", () => {
     const part = "a".repeat(1 << 18);
     for (let sent = 0; sent <= jsonBytesMax; sent += part.length) parts.send(part, { fin: false });
     expect((await once(parts, "close"))[0]).toBe(1009);
-    const crumbs = open("/v3/watch"); // a streaming call, which has no request timeout
-    await once(crumbs, "open");
-    for (let sent = 0; sent < 20_000; sent += 1) crumbs.send("a", { fin: false });
-    expect((await once(crumbs, "close"))[0]).toBe(1008);
-    await served();
+    const tinyFrames = open("/v3/watch"); // a streaming call, which has no request timeout
+    await once(tinyFrames, "open");
+    for (let sent = 0; sent < 20_000; sent += 1) tinyFrames.send("a", { fin: false });
+    expect((await once(tinyFrames, "close"))[0]).toBe(1008);
+    await expectStillServing();
   });
 
   it("reply to pings, but do not buffer pongs that the client does not read", async () => {
-    const polite = open("/v3/kv/put");
-    await once(polite, "open");
-    polite.ping("there?");
-    expect(String((await once(polite, "pong"))[0])).toBe("there?");
-    polite.terminate();
+    const reading = open("/v3/kv/put");
+    await once(reading, "open");
+    reading.ping("there?");
+    expect(String((await once(reading, "pong"))[0])).toBe("there?");
+    reading.terminate();
     const key = "dGhlIHNhbXBsZSBub25jZQ==";
     const upgrade = `Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${key}`;
-    const rude = call(`GET /v3/watch HTTP/1.1\r\n${host}${upgrade}\r\n\r\n`);
-    await expect.poll(() => rude.heard).toContain("101 Switching");
-    rude.pause();
+    const notReading = call(`GET /v3/watch HTTP/1.1\r\n${host}${upgrade}\r\n\r\n`);
+    await expect.poll(() => notReading.received).toContain("101 Switching");
+    notReading.pause();
     const heapBytes = process.memoryUsage().rss;
     const ping = Buffer.concat([Buffer.from([0x89, 0x80 | 125, 0, 0, 0, 0]), Buffer.alloc(125)]);
     const many = Buffer.concat(Array.from({ length: 8000 }, () => ping));
-    for (let sent = 0; sent < 32; sent += 1) if (!rude.write(many)) await once(rude, "drain");
+    for (let sent = 0; sent < 32; sent += 1) if (!notReading.write(many)) await once(notReading, "drain");
     expect(process.memoryUsage().rss - heapBytes).toBeLessThan(64 << 20);
-    await served();
-    rude.destroy();
+    await expectStillServing();
+    notReading.destroy();
   });
 });

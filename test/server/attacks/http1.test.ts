@@ -31,8 +31,8 @@ const handler = createHttpHandler({
 const http = createHttpServer(handler, { headerMsMax: 400 });
 
 beforeAll(async () => {
-  const place = { url: "http://127.0.0.1:0", http1: (socket: Socket) => http.accept(socket) };
-  listeners = await openListeners([place], { firstBytesTimeoutMs: 400 });
+  const listener = { url: "http://127.0.0.1:0", http1: (socket: Socket) => http.accept(socket) };
+  listeners = await openListeners([listener], { firstBytesTimeoutMs: 400 });
   port = Number(new URL(listeners.urls[0] ?? "").port);
 });
 
@@ -42,7 +42,7 @@ afterAll(async () => {
 });
 
 /** A raw connection. `closed` resolves to everything that it received. */
-class Visit {
+class RawClient {
   readonly socket: Socket;
   readonly closed: Promise<string>;
   private text = "";
@@ -59,9 +59,9 @@ class Visit {
 }
 
 /** Checks that other clients are still served. */
-async function served(): Promise<void> {
-  const asking = request({ host: "127.0.0.1", port, path: "/version", agent: false }).end();
-  const [{ statusCode }] = (await once(asking, "response")) as [{ statusCode: number }];
+async function expectStillServing(): Promise<void> {
+  const versionRequest = request({ host: "127.0.0.1", port, path: "/version", agent: false }).end();
+  const [{ statusCode }] = (await once(versionRequest, "response")) as [{ statusCode: number }];
   expect(statusCode).toBe(200);
 }
 
@@ -69,7 +69,7 @@ const host = "Host: a.example\r\n";
 
 describe("slow clients", () => {
   it("are disconnected before the first byte, in the request line, in the headers or in the body, while others are served", async () => {
-    const drops = [
+    const partialRequests = [
       "",
       "P",
       "GET /version HTTP/1.1\r\n",
@@ -77,20 +77,20 @@ describe("slow clients", () => {
       `POST /version HTTP/1.1\r\n${host}Content-Length: 1000000\r\n\r\n`,
       `POST /metrics HTTP/1.1\r\n${host}Transfer-Encoding: chunked\r\n\r\nffff\r\n`,
     ];
-    const visits = drops.map((bytes) => new Visit(bytes));
+    const clients = partialRequests.map((bytes) => new RawClient(bytes));
     const drip = setInterval(() => {
-      for (const { socket } of visits.slice(3)) if (socket.writable) socket.write("x");
+      for (const { socket } of clients.slice(3)) if (socket.writable) socket.write("x");
     }, 20);
-    await served();
-    await Promise.all(visits.map(({ closed }) => closed));
+    await expectStillServing();
+    await Promise.all(clients.map(({ closed }) => closed));
     clearInterval(drip);
-    await served();
+    await expectStillServing();
   });
 
   it("that open many idle connections are disconnected, while others are served", async () => {
-    const idle = Array.from({ length: 300 }, () => new Visit());
+    const idle = Array.from({ length: 300 }, () => new RawClient());
     await Promise.all(idle.map(({ socket }) => once(socket, "connect")));
-    await served();
+    await expectStillServing();
     expect(await Promise.all(idle.map(({ closed }) => closed))).toEqual(idle.map(() => ""));
   });
 });
@@ -116,9 +116,9 @@ describe("a malformed request", () => {
     ["a space in a header name", `GET / HTTP/1.1\r\n${host}X Y: z\r\n\r\n`, /^HTTP\/1\.1 400 /],
     ["a bare LF in a header name", `GET / HTTP/1.1\r\n${host}X\n: z\r\n\r\n`, /^HTTP\/1\.1 400 /],
     ["an unknown method", `HACK / HTTP/1.1\r\n${host}\r\n`, /^HTTP\/1\.1 400 /],
-  ])("with %s is rejected and its connection is closed", async (_what, bytes, answer) => {
-    expect(await new Visit(bytes).closed).toMatch(answer);
-    await served();
+  ])("with %s is rejected and its connection is closed", async (_what, bytes, expected) => {
+    expect(await new RawClient(bytes).closed).toMatch(expected);
+    await expectStillServing();
   });
 });
 
@@ -137,26 +137,26 @@ describe("paths", () => {
     "*",
     "/..%2f..%2fetc/passwd",
   ])("must match exactly, without normalization: %s", async (path) => {
-    expect(await new Visit(`GET ${path} HTTP/1.1\r\n${host}Connection: close\r\n\r\n`).closed).toMatch(
+    expect(await new RawClient(`GET ${path} HTTP/1.1\r\n${host}Connection: close\r\n\r\n`).closed).toMatch(
       /^HTTP\/1\.1 404 [^]*404 page not found\n$/,
     );
-    await served();
+    await expectStillServing();
   });
 
   it.each(["CONNECT a.example:443", "TRACE /version", "PRI /version", "PUT /health", "DELETE /readyz"])(
     "reject unsupported methods: %s",
     async (line) => {
-      const heard = await new Visit(`${line} HTTP/1.1\r\n${host}Connection: close\r\n\r\n`).closed;
-      expect(heard).not.toMatch(/^HTTP\/1\.1 200 /);
-      await served();
+      const received = await new RawClient(`${line} HTTP/1.1\r\n${host}Connection: close\r\n\r\n`).closed;
+      expect(received).not.toMatch(/^HTTP\/1\.1 200 /);
+      await expectStillServing();
     },
   );
 
   it("do not upgrade to h2c", async () => {
     const upgrade = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n";
-    const visit = new Visit(`GET /version HTTP/1.1\r\n${host}${upgrade}\r\n`);
-    expect(await visit.closed).not.toContain("101 Switching");
-    await served();
+    const client = new RawClient(`GET /version HTTP/1.1\r\n${host}${upgrade}\r\n`);
+    expect(await client.closed).not.toContain("101 Switching");
+    await expectStillServing();
   });
 });
 
@@ -172,23 +172,23 @@ describe("host names", () => {
     "[a.example",
     "",
   ])("that are not on the whitelist are rejected, even if they resemble an allowed name: %j", async (name) => {
-    const heard = await new Visit(`GET /version HTTP/1.1\r\nHost: ${name}\r\nConnection: close\r\n\r\n`).closed;
-    expect(heard).toMatch(/^HTTP\/1\.1 (421|400) /);
-    expect(heard).not.toContain("etcdserver");
-    await served();
+    const received = await new RawClient(`GET /version HTTP/1.1\r\nHost: ${name}\r\nConnection: close\r\n\r\n`).closed;
+    expect(received).toMatch(/^HTTP\/1\.1 (421|400) /);
+    expect(received).not.toContain("etcdserver");
+    await expectStillServing();
   });
 
   it("cannot be overridden by a second Host header, X-Forwarded-Host or an absolute URL", async () => {
-    const ways = [
+    const heads = [
       "GET /version HTTP/1.1\r\nHost: evil.example\r\nHost: a.example\r\n",
       "GET /version HTTP/1.1\r\nHost: evil.example\r\nX-Forwarded-Host: a.example\r\n",
       "GET http://a.example/version HTTP/1.1\r\nHost: evil.example\r\n",
     ];
-    for (const way of ways) {
-      const heard = await new Visit(`${way}Connection: close\r\n\r\n`).closed;
-      expect(heard).toMatch(/^HTTP\/1\.1 (421|400) /);
+    for (const head of heads) {
+      const received = await new RawClient(`${head}Connection: close\r\n\r\n`).closed;
+      expect(received).toMatch(/^HTTP\/1\.1 (421|400) /);
     }
-    await served();
+    await expectStillServing();
   });
 });
 
@@ -201,11 +201,11 @@ describe("origins", () => {
     "null",
   ])("that are not allowed get no CORS headers: %s", async (origin) => {
     for (const method of ["GET", "OPTIONS"]) {
-      const heard = await new Visit(
+      const received = await new RawClient(
         `${method} /version HTTP/1.1\r\n${host}Origin: ${origin}\r\nConnection: close\r\n\r\n`,
       ).closed;
-      expect(heard).toMatch(/^HTTP\/1\.1 200 /);
-      expect(heard.toLowerCase()).not.toContain("access-control");
+      expect(received).toMatch(/^HTTP\/1\.1 200 /);
+      expect(received.toLowerCase()).not.toContain("access-control");
     }
   });
 });

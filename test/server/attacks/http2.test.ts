@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { DeleteRangeResponse, PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { RpcServerOptions } from "../../../src/server/grpc/server.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
-import { askOn, frame as grpcFrame, type Harness, putPath, startRpc, statusOf } from "../grpc/harness.js";
+import { callOn, frame as grpcFrame, type Harness, putPath, startRpc, statusOf } from "../grpc/harness.js";
 import { block, flag, frame, grpcFields, headers, RawConnection, settings, type, u32 } from "./frames.js";
 
 const polling = { timeout: 15_000, interval: 5 };
@@ -40,10 +40,10 @@ class Clock {
 
 const clock = new Clock();
 let server: Harness;
-let neighbour: ReturnType<typeof connect>;
-let begun = 0;
+let otherClient: ReturnType<typeof connect>;
+let started = 0;
 let aborted = 0;
-const answer = RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(1 << 20) }] });
+const longResponse = RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(1 << 20) }] });
 
 beforeAll(async () => {
   const options: Partial<RpcServerOptions> = { limits, clock };
@@ -51,7 +51,7 @@ beforeAll(async () => {
     {
       kv: {
         put: async () => PutResponse.fromPartial({}),
-        range: async () => ((begun += 1), answer),
+        range: async () => ((started += 1), longResponse),
         deleteRange: async (_request, { metadata }) => {
           seen.push(metadata);
           return DeleteRangeResponse.fromPartial({});
@@ -59,18 +59,18 @@ beforeAll(async () => {
         // Never completes unless it is cancelled.
         compact: (_request, { signal }) =>
           new Promise((_resolve, reject) => {
-            begun += 1;
+            started += 1;
             signal.addEventListener("abort", () => ((aborted += 1), reject(signal.reason as Error)));
           }),
       },
     },
     options,
   );
-  neighbour = connect(server.url);
+  otherClient = connect(server.url);
 });
 
 afterAll(async () => {
-  neighbour.destroy();
+  otherClient.destroy();
   await server[Symbol.asyncDispose]();
 });
 
@@ -80,24 +80,24 @@ const seen: ReadonlyMap<string, readonly string[]>[] = [];
 const slowPath = "/etcdserverpb.KV/Compact";
 
 /** Checks that other clients are still served. */
-async function served(): Promise<void> {
-  expect(statusOf(await askOn(neighbour, {}))).toBe("0");
+async function expectStillServing(): Promise<void> {
+  expect(statusOf(await callOn(otherClient, {}))).toBe("0");
   expect(server.fatal).toEqual([]);
 }
 
 /** Advances the clock through two of the server's connection checks, giving clients time to respond in between. */
-async function timePasses(): Promise<void> {
-  for (let looks = 0; looks < 2; looks += 1) {
+async function advancePastChecks(): Promise<void> {
+  for (let checks = 0; checks < 2; checks += 1) {
     clock.advance(31_000);
-    await served();
-    await served();
+    await expectStillServing();
+    await expectStillServing();
     clock.advance(20_000);
-    await served();
+    await expectStillServing();
   }
 }
 
 function attacker(values?: Parameters<RawConnection["greet"]>[0], reading?: "never reads"): RawConnection {
-  begun = 0;
+  started = 0;
   aborted = 0;
   return new RawConnection(server.port, reading).greet(values);
 }
@@ -165,17 +165,17 @@ describe("invalid frames", () => {
     using raw = attacker();
     raw.send(bytes, call(1, rangePath));
     await expect.poll(() => raw.goaway, polling).toBe(code);
-    await served();
-    await timePasses();
+    await expectStillServing();
+    await advancePastChecks();
     await raw.closed;
-    expect(begun).toBe(0);
+    expect(started).toBe(0);
   });
 
   it("of unknown types are ignored", async () => {
     using raw = attacker();
     raw.send(frame({ type: 99, payload: Buffer.alloc(10) }), call(1, rangePath));
-    await expect.poll(() => begun, polling).toBe(1);
-    await served();
+    await expect.poll(() => started, polling).toBe(1);
+    await expectStillServing();
   });
 });
 
@@ -183,13 +183,13 @@ describe("a connection with a protocol error during a call", () => {
   it("has its calls aborted, even if the client keeps the socket open", async () => {
     using raw = attacker();
     raw.send(call(1, slowPath));
-    await expect.poll(() => begun, polling).toBe(1);
+    await expect.poll(() => started, polling).toBe(1);
     raw.send(frame({ type: type.ping, payload: Buffer.alloc(7) }));
     await expect.poll(() => raw.goaway, polling).toBe(NGHTTP2_FRAME_SIZE_ERROR);
-    await timePasses();
+    await advancePastChecks();
     await raw.closed;
     expect(aborted).toBe(1);
-    await served();
+    await expectStillServing();
   });
 });
 
@@ -199,26 +199,26 @@ describe("header floods", () => {
     // Each field is one byte on the wire and counts as 46 bytes of header list size.
     const payload = Buffer.concat([block(grpcFields(rangePath)), Buffer.alloc(2000, 0x80 | 15)]);
     raw.send(frame({ type: type.headers, flags: endHeaders | endStream, stream: 1, payload }));
-    await expect.poll(() => raw.resetOf(1), polling).toBe(NGHTTP2_ENHANCE_YOUR_CALM);
-    expect(begun).toBe(0);
-    await served();
+    await expect.poll(() => raw.resetCode(1), polling).toBe(NGHTTP2_ENHANCE_YOUR_CALM);
+    expect(started).toBe(0);
+    await expectStillServing();
   });
 
   it.each([
     ["after a SETTINGS ack", frame({ type: type.settings, flags: flag.ack })],
     ["without a SETTINGS ack", Buffer.alloc(0)],
-  ])("that are small on the wire but expand past the limit reset the stream, %s", async (_what, agreed) => {
+  ])("that are small on the wire but expand past the limit reset the stream, %s", async (_what, settingsAck) => {
     using raw = attacker();
     await expect.poll(() => raw.frames.length, polling).toBeGreaterThan(1);
-    raw.send(agreed);
+    raw.send(settingsAck);
     // One header of 3 900 bytes enters the dynamic table and each further byte repeats it: 4 KB expands to 400 KB.
-    const remembered = Buffer.concat([Buffer.of(0x40), block([["x-long", "y".repeat(3900)]]).subarray(1)]);
-    const payload = Buffer.concat([block(grpcFields(rangePath)), remembered, Buffer.alloc(100, 0x80 | 62)]);
+    const indexed = Buffer.concat([Buffer.of(0x40), block([["x-long", "y".repeat(3900)]]).subarray(1)]);
+    const payload = Buffer.concat([block(grpcFields(rangePath)), indexed, Buffer.alloc(100, 0x80 | 62)]);
     raw.send(frame({ type: type.headers, flags: endHeaders, stream: 1, payload }));
     raw.send(frame({ type: type.data, flags: endStream, stream: 1, payload: empty }));
-    await expect.poll(() => raw.resetOf(1), polling).toBe(NGHTTP2_ENHANCE_YOUR_CALM);
-    expect(begun).toBe(0);
-    await served();
+    await expect.poll(() => raw.resetCode(1), polling).toBe(NGHTTP2_ENHANCE_YOUR_CALM);
+    expect(started).toBe(0);
+    await expectStillServing();
   });
 
   it.each([
@@ -232,7 +232,7 @@ describe("header floods", () => {
     await raw.flood(2_000, () => Array.from({ length: 50 }, () => continuation));
     await raw.closed;
     expect(bytesHeld() - before).toBeLessThan(100e6);
-    await served();
+    await expectStillServing();
   });
 });
 
@@ -240,21 +240,21 @@ describe("stream floods", () => {
   it.each<[string, (stream: number) => Buffer]>([
     ["the client resets immediately", (stream) => frame({ type: type.reset, stream, payload: u32(8) })],
     ["the server has to reset", (stream) => frame({ type: type.window, stream, payload: u32(0) })],
-  ])("that %s start a limited number of handlers and leave no call running", async (_what, endOf) => {
+  ])("that %s start a limited number of handlers and leave no call running", async (_what, endFrame) => {
     using raw = attacker();
     await raw.flood(200, (batch) =>
       Array.from({ length: 50 }, (_, at) => {
         const stream = 1 + 2 * (50 * batch + at);
-        return Buffer.concat([call(stream, slowPath), endOf(stream)]);
+        return Buffer.concat([call(stream, slowPath), endFrame(stream)]);
       }),
     );
-    await served();
+    await expectStillServing();
     // The connection still serves new calls after many cancellations.
     raw.send(call(20_001, rangePath));
     await expect.poll(() => raw.frames.some(({ stream }) => stream === 20_001), polling).toBe(true);
-    expect(begun).toBeLessThan(3_000);
+    expect(started).toBeLessThan(3_000);
     // Only the last call completed instead of being aborted.
-    await expect.poll(() => aborted, polling).toBe(begun - 1);
+    await expect.poll(() => aborted, polling).toBe(started - 1);
     expect(raw.goaway).toBeUndefined();
   });
 
@@ -263,9 +263,9 @@ describe("stream floods", () => {
     await raw.flood(101, (batch) =>
       Array.from({ length: 100 }, (_, at) => headers(1 + 2 * (100 * batch + at), grpcFields(slowPath), endHeaders)),
     );
-    await expect.poll(() => raw.resetOf(20_001), polling).toBe(constants.NGHTTP2_REFUSED_STREAM);
-    expect(raw.resetOf(19_999)).toBeUndefined();
-    await served();
+    await expect.poll(() => raw.resetCode(20_001), polling).toBe(constants.NGHTTP2_REFUSED_STREAM);
+    expect(raw.resetCode(19_999)).toBeUndefined();
+    await expectStillServing();
   });
 });
 
@@ -280,7 +280,7 @@ describe("floods of control frames and empty frames", () => {
     raw.send(headers(1, grpcFields(slowPath), endHeaders));
     await raw.flood(1_000, () => Array.from({ length: 50 }, () => one));
     await raw.closed;
-    await served();
+    await expectStillServing();
   });
 
   it.each<[string, Buffer, ("never reads" | undefined)?]>([
@@ -293,7 +293,7 @@ describe("floods of control frames and empty frames", () => {
     using raw = attacker([], reading);
     const before = bytesHeld();
     const flood = raw.flood(200, () => Array.from({ length: 100 }, () => one));
-    for (let calls = 0; calls < 5; calls += 1) await served();
+    for (let calls = 0; calls < 5; calls += 1) await expectStillServing();
     await Promise.race([flood, raw.closed]);
     expect(bytesHeld() - before).toBeLessThan(150e6);
   });
@@ -306,26 +306,26 @@ describe("clients that do not read responses or do not finish requests", () => {
     for (let at = 0; at < calls; at += 1) {
       raw.send(call(1 + 2 * at, rangePath));
       // Start the calls one at a time, up to the limit.
-      if (at < 4) await expect.poll(() => begun, polling).toBe(at + 1);
+      if (at < 4) await expect.poll(() => started, polling).toBe(at + 1);
     }
-    await served();
-    expect(begun).toBe(4);
+    await expectStillServing();
+    expect(started).toBe(4);
     raw.send(settings([[4, 4 << 20]]), frame({ type: type.window, payload: u32(100 << 20) }));
-    await expect.poll(() => begun, polling).toBe(calls);
+    await expect.poll(() => started, polling).toBe(calls);
     const ended = () =>
       raw.frames.filter((each) => each.type === type.headers && (each.flags & endStream) !== 0).length;
     await expect.poll(ended, polling).toBe(calls);
-    await served();
+    await expectStillServing();
   });
 
   it("are disconnected when the connection stalls", async () => {
     using raw = attacker([[4, 64 << 20]], "never reads");
     raw.send(frame({ type: type.window, payload: u32(1 << 30) }), call(1, slowPath));
     for (let at = 1; at < 12; at += 1) raw.send(call(1 + 2 * at, rangePath));
-    await expect.poll(() => begun, polling).toBeGreaterThan(2);
-    await timePasses();
+    await expect.poll(() => started, polling).toBeGreaterThan(2);
+    await advancePastChecks();
     expect(aborted).toBe(1);
-    await served();
+    await expectStillServing();
   });
 
   it("have calls rejected when their partial messages together exceed the limit, but keep the connection", async () => {
@@ -344,7 +344,7 @@ describe("clients that do not read responses or do not finish requests", () => {
     await expect.poll(failed, polling).toBeGreaterThan(0);
     const [status] = raw.frames.filter(({ type: kind }) => kind === type.headers);
     expect(status).toBeDefined();
-    await served();
+    await expectStillServing();
     expect(raw.goaway).toBeUndefined();
   });
 });
@@ -355,28 +355,28 @@ describe("decompression bombs", () => {
     const before = bytesHeld();
     const session = connect(server.url);
     const request = { headers: { "grpc-encoding": "gzip" }, body: [grpcFrame(bomb, 1)] };
-    const answers = await Promise.all(Array.from({ length: 20 }, () => askOn(session, request)));
-    expect(new Set(answers.map(statusOf))).toEqual(
+    const responses = await Promise.all(Array.from({ length: 20 }, () => callOn(session, request)));
+    expect(new Set(responses.map(statusOf))).toEqual(
       new Set(["8 grpc: received message after decompression larger than max 2097152"]),
     );
     session.destroy();
     expect(bytesHeld() - before).toBeLessThan(150e6);
-    await served();
+    await expectStillServing();
   });
 
   it.each<[string, Buffer]>([
     ["truncated gzip", gzipSync(Buffer.alloc(1000)).subarray(0, -6)],
-    ["gzip with a wrong checksum", broken(gzipSync(Buffer.alloc(1000)))],
+    ["gzip with a wrong checksum", withWrongChecksum(gzipSync(Buffer.alloc(1000)))],
     ["empty gzip", Buffer.alloc(0)],
   ])("and %s fail only their own call", async (_what, bytes) => {
     const request = { headers: { "grpc-encoding": "gzip" }, body: [grpcFrame(bytes, 1)] };
-    expect(statusOf(await askOn(neighbour, request))).toMatch(/^13 grpc: failed to decompress the message: /);
-    await served();
+    expect(statusOf(await callOn(otherClient, request))).toMatch(/^13 grpc: failed to decompress the message: /);
+    await expectStillServing();
   });
 });
 
 /** Returns a copy with a wrong checksum. */
-function broken(gzip: Buffer): Buffer {
+function withWrongChecksum(gzip: Buffer): Buffer {
   const bytes = Buffer.from(gzip);
   bytes.writeUInt32LE(bytes.readUInt32LE(bytes.length - 8) ^ 1, bytes.length - 8);
   return bytes;
@@ -404,7 +404,7 @@ describe("paths", () => {
     await expect.poll(() => raw.frames.some((each) => each.stream === 1), polling).toBe(true);
     // The call is rejected with a status or a reset, and never gets a response message.
     expect(raw.frames.some(({ type: kind, stream }) => kind === type.data && stream === 1)).toBe(false);
-    await served();
+    await expectStillServing();
   });
 
   it.each(["/etcdserverpb.KV/Put\0", "/etcdserverpb.KV/Put\r\nx: y", "/etcdserverpb.KV/ Put", ""])(
@@ -413,10 +413,10 @@ describe("paths", () => {
       using raw = attacker();
       raw.send(call(1, path));
       await expect
-        .poll(() => raw.resetOf(1) ?? raw.goaway ?? raw.frames.find((each) => each.stream === 1)?.type, polling)
+        .poll(() => raw.resetCode(1) ?? raw.goaway ?? raw.frames.find((each) => each.stream === 1)?.type, polling)
         .toBeDefined();
       expect(raw.frames.some(({ type: kind, stream }) => kind === type.data && stream === 1)).toBe(false);
-      await served();
+      await expectStillServing();
     },
   );
 });
@@ -435,12 +435,12 @@ describe("metadata", () => {
     using raw = attacker();
     raw.send(headers(1, [...grpcFields(seenPath), [name, value]], endHeaders));
     raw.send(frame({ type: type.data, flags: endStream, stream: 1, payload: empty }));
-    await expect.poll(() => raw.resetOf(1) ?? raw.goaway ?? seen.length, polling).toBeGreaterThan(0);
+    await expect.poll(() => raw.resetCode(1) ?? raw.goaway ?? seen.length, polling).toBeGreaterThan(0);
     for (const metadata of seen.splice(0)) {
       expect(metadata.get("token")).toBeUndefined();
       expect([...metadata].flat(2).join("")).not.toMatch(/[\r\n\0]/);
     }
-    await served();
+    await expectStillServing();
   });
 
   it("keeps repeated values in order, and excludes gRPC's reserved headers", async () => {
@@ -461,6 +461,6 @@ describe("metadata", () => {
     expect(metadata?.get("x-raw-bin")).toEqual(["AAEC/w=="]);
     expect(metadata?.get("__proto__")).toEqual(["x"]);
     for (const own of ["grpc-timeout", "grpc-encoding", "te", ":path"]) expect(metadata?.has(own)).toBe(false);
-    await served();
+    await expectStillServing();
   });
 });

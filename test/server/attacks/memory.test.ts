@@ -4,7 +4,7 @@ import { runInNewContext } from "node:vm";
 import { expect, it } from "vitest";
 import { PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext } from "../../../src/server/api/types.js";
-import { putPath, type SomeServices, startRpc } from "../grpc/harness.js";
+import { type PartialServices, putPath, startRpc } from "../grpc/harness.js";
 import { flag, frame, grpcFields, headers, RawConnection, type } from "./frames.js";
 
 /** Measured: 690 MB, which comes from the limits in src/server/grpc/connection-load.ts and those of the HTTP/2 layer. */
@@ -29,11 +29,11 @@ function forever({ signal }: CallContext): Promise<never> {
   });
 }
 
-let answers = 0;
-const services: SomeServices = {
+let responses = 0;
+const services: PartialServices = {
   kv: {
     put: async () => PutResponse.fromPartial({}),
-    range: async () => ((answers += 1), RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(mebibyte) }] })),
+    range: async () => ((responses += 1), RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(mebibyte) }] })),
     compact: (_request, context) => forever(context),
   },
   // Reads the first request and no more.
@@ -45,25 +45,25 @@ const services: SomeServices = {
   },
 };
 
-const piece = Buffer.alloc(16_384);
+const chunk = Buffer.alloc(16_384);
 const stream = (at: number): number => 1 + 2 * at;
 const data = (at: number, payload: Buffer, flags = 0): Buffer =>
   frame({ type: type.data, flags, stream: stream(at), payload });
 const open = (at: number, path: string): Buffer => headers(stream(at), grpcFields(path), flag.endHeaders);
 
 /** Returns the frames of a 2 MB message without its last bytes. */
-function halfMessage(at: number): readonly Buffer[] {
+function partialMessage(at: number): readonly Buffer[] {
   const begin = Buffer.alloc(16_384);
   begin.writeUInt32BE(2_097_152, 1);
-  return [open(at, putPath), data(at, begin), ...Array.from({ length: 126 }, () => data(at, piece))];
+  return [open(at, putPath), data(at, begin), ...Array.from({ length: 126 }, () => data(at, chunk))];
 }
 
 /** Returns the frames of a watch stream with thousands of empty requests per frame, which the handler never reads. */
 function unreadRequests(at: number): readonly Buffer[] {
-  return [open(at, "/etcdserverpb.Watch/Watch"), ...Array.from({ length: 62 }, () => data(at, piece))];
+  return [open(at, "/etcdserverpb.Watch/Watch"), ...Array.from({ length: 62 }, () => data(at, chunk))];
 }
 
-function longAnswer(at: number): readonly Buffer[] {
+function longResponseCall(at: number): readonly Buffer[] {
   return [open(at, "/etcdserverpb.KV/Range"), data(at, Buffer.alloc(5), flag.endStream)];
 }
 
@@ -81,12 +81,12 @@ it("limits the memory of one connection and frees it when the connection closes"
   let next = 0;
   const flood = (count: number, batch: (at: number) => readonly Buffer[]): Promise<void> =>
     raw.flood(count, () => batch(next++));
-  await flood(126, halfMessage);
+  await flood(126, partialMessage);
   await flood(64, unreadRequests);
-  await flood(200, longAnswer);
+  await flood(200, longResponseCall);
   await flood(96, () => Array.from({ length: 100 }, () => manyFields(next++)));
   await expect.poll(() => raw.socket.writableLength, polling).toBe(0);
-  await expect.poll(() => answers, polling).toBeGreaterThan(100);
+  await expect.poll(() => responses, polling).toBeGreaterThan(100);
   const worst = usedBytes() - before;
   expect(worst).toBeLessThan(connectionBytesMax);
   raw.socket.destroy();

@@ -2,31 +2,31 @@
 import { constants } from "node:http2";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { methods } from "../../../src/server/peer/connection.js";
-import { heartbeat, linkAll, startRoom, type TestRoom } from "../peer/harness.js";
+import { heartbeat, linkAll, startTestPeer, type TestPeer } from "../peer/harness.js";
 import { block, flag, frame, grpcFields, headers, RawConnection, type } from "./frames.js";
 
 const polling = { timeout: 10_000, interval: 5 };
 
-let a: TestRoom;
-let b: TestRoom;
+let a: TestPeer;
+let b: TestPeer;
 let round = 0;
 
 beforeAll(async () => {
-  a = await startRoom(1n);
-  b = await startRoom(2n);
+  a = await startTestPeer(1n);
+  b = await startTestPeer(2n);
   linkAll([a, b]);
-  await vi.waitFor(() => expect(a.room.connectedSinceMs(2n)).toBeDefined(), polling);
+  await vi.waitFor(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined(), polling);
 });
 
 afterAll(async () => {
-  await Promise.all([a.room.close(), b.room.close()]);
+  await Promise.all([a.transport.close(), b.transport.close()]);
 });
 
 /** Checks that a heartbeat from the other member is still delivered. */
-async function heard(): Promise<void> {
+async function expectHeartbeatDelivered(): Promise<void> {
   round += 1;
-  a.room.send([heartbeat(1n, 2n, round)]);
-  await expect.poll(() => b.ear.heard.at(-1), polling).toEqual(heartbeat(1n, 2n, round));
+  a.transport.send([heartbeat(1n, 2n, round)]);
+  await expect.poll(() => b.listener.received.at(-1), polling).toEqual(heartbeat(1n, 2n, round));
 }
 
 function attacker(): RawConnection {
@@ -42,18 +42,18 @@ describe("an unauthenticated client on the peer port", () => {
       headers(1, grpcFields(methods.ask.path), flag.endHeaders),
       frame({ type: type.data, stream: 1, payload: half }),
     );
-    await expect.poll(() => raw.resetOf(1), polling).toBe(constants.NGHTTP2_NO_ERROR); // after the status
-    expect(b.ear.questions).toEqual([]);
-    await heard();
+    await expect.poll(() => raw.resetCode(1), polling).toBe(constants.NGHTTP2_NO_ERROR); // after the status
+    expect(b.listener.requests).toEqual([]);
+    await expectHeartbeatDelivered();
   });
 
   it("cannot send headers that are small on the wire but large in memory", async () => {
     using raw = attacker();
-    const remembered = Buffer.concat([Buffer.of(0x40), block([["x-long", "y".repeat(3900)]]).subarray(1)]);
-    const payload = Buffer.concat([block(grpcFields(methods.ask.path)), remembered, Buffer.alloc(100, 0x80 | 62)]);
+    const indexed = Buffer.concat([Buffer.of(0x40), block([["x-long", "y".repeat(3900)]]).subarray(1)]);
+    const payload = Buffer.concat([block(grpcFields(methods.ask.path)), indexed, Buffer.alloc(100, 0x80 | 62)]);
     raw.send(frame({ type: type.headers, flags: flag.endHeaders, stream: 1, payload }));
-    await expect.poll(() => raw.resetOf(1), polling).toBe(constants.NGHTTP2_ENHANCE_YOUR_CALM);
-    await heard();
+    await expect.poll(() => raw.resetCode(1), polling).toBe(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+    await expectHeartbeatDelivered();
   });
 
   it("cannot keep more calls open than a member needs", async () => {
@@ -63,9 +63,9 @@ describe("an unauthenticated client on the peer port", () => {
         headers(1 + 2 * (10 * batch + at), grpcFields(methods.ask.path), flag.endHeaders),
       ),
     );
-    await expect.poll(() => raw.resetOf(513), polling).toBe(constants.NGHTTP2_REFUSED_STREAM);
-    expect(raw.resetOf(511)).toBeUndefined();
-    await heard();
+    await expect.poll(() => raw.resetCode(513), polling).toBe(constants.NGHTTP2_REFUSED_STREAM);
+    expect(raw.resetCode(511)).toBeUndefined();
+    await expectHeartbeatDelivered();
   });
 
   it("cannot disrupt members with CONTINUATION floods or rapid resets", async () => {
@@ -81,8 +81,8 @@ describe("an unauthenticated client on the peer port", () => {
         return Buffer.concat([headers(stream, grpcFields(methods.ask.path), flag.endHeaders), reset]);
       }),
     );
-    await heard();
+    await expectHeartbeatDelivered();
     expect(rapid.goaway).toBeUndefined();
-    await heard();
+    await expectHeartbeatDelivered();
   });
 });

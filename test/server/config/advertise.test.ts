@@ -22,8 +22,8 @@ describe("a member that listens on 0.0.0.0", () => {
 
   it("prefers an explicit URL, and falls back to localhost on a machine without a default route", () => {
     const listen = "--listen-peer-urls http://0.0.0.0:2380";
-    const told = configOn("10.0.0.7", `${listen} --initial-advertise-peer-urls http://m1:2380`);
-    expect(told.initialAdvertisePeerUrls).toEqual(["http://m1:2380"]);
+    const explicit = configOn("10.0.0.7", `${listen} --initial-advertise-peer-urls http://m1:2380`);
+    expect(explicit.initialAdvertisePeerUrls).toEqual(["http://m1:2380"]);
     expect(configOn(undefined, listen).initialAdvertisePeerUrls).toEqual(["http://localhost:2380"]);
     expect(configOn("10.0.0.7", "--listen-peer-urls http://127.0.0.1:2380").initialAdvertisePeerUrls).toEqual([
       "http://localhost:2380",

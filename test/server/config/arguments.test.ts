@@ -86,8 +86,8 @@ describe("a command line", () => {
       "--feature-gates=LeaseCheckpoint",
       'contains "LeaseCheckpoint", which does not have the form Gate=true or Gate=false',
     ],
-  ])("rejects %s with exit code 2 and a one-line message", (line, complaint) => {
-    expect(errorOf(line)).toBe(`2 ${line}: ${complaint}`);
+  ])("rejects %s with exit code 2 and a one-line message", (line, message) => {
+    expect(errorOf(line)).toBe(`2 ${line}: ${message}`);
   });
 
   it("exits with code 1 instead of 2 for values that etcd validates only after parsing all flags", () => {

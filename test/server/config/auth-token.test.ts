@@ -26,6 +26,6 @@ it.each([
   ["jwt,sign-method=RS256,kid=1", /unknown option kid/],
   ["jwt,sign-method=RS256,pub-key", /"pub-key" must have the form option=value/],
   ["jwt,sign-method=RS256,ttl=soon", /ttl/],
-])("rejects %s", (text, complaint) => {
-  expect(() => parseAuthToken(text)).toThrow(complaint);
+])("rejects %s", (text, message) => {
+  expect(() => parseAuthToken(text)).toThrow(message);
 });

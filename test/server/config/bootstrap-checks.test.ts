@@ -2,11 +2,11 @@
 import { describe, expect, it } from "vitest";
 import {
   type ClusterView,
-  foundingProblem,
+  computeMemberId,
+  findBootstrapHint,
   joiningIdentity,
-  memberIdOf,
+  newClusterProblem,
   otherPeerUrls,
-  remedyFor,
   type ViewedMember,
 } from "../../../src/server/config/bootstrap-checks.js";
 import { configOf } from "./parse.js";
@@ -16,14 +16,14 @@ const line = `--name c --initial-advertise-peer-urls ${url.c} --initial-cluster 
 const config = configOf(line);
 const ours = "3.7.0";
 
-function viewed(id: bigint, peerUrl: string, more: Partial<ViewedMember> = {}): ViewedMember {
+function viewedMember(id: bigint, peerUrl: string, more: Partial<ViewedMember> = {}): ViewedMember {
   return { id, peerUrls: [peerUrl], clientUrls: ["http://h:9"], learner: false, ...more };
 }
 
-const added = viewed(3n, url.c, { clientUrls: [] });
+const added = viewedMember(3n, url.c, { clientUrls: [] });
 
 function view(more: Partial<ClusterView> = {}): ClusterView {
-  const members = [viewed(1n, url.a), viewed(2n, url.b), added];
+  const members = [viewedMember(1n, url.a), viewedMember(2n, url.b), added];
   return { clusterId: 77n, members, clusterVersion: "3.7.0", removed: [], ...more };
 }
 
@@ -44,10 +44,14 @@ describe("a joining member", () => {
   });
 
   it.each<[string, Partial<ClusterView>, RegExp]>([
-    ["fewer members", { members: [viewed(1n, url.a), added] }, /member count is unequal \(3 in .*, 2 in the cluster\)/],
+    [
+      "fewer members",
+      { members: [viewedMember(1n, url.a), added] },
+      /member count is unequal \(3 in .*, 2 in the cluster\)/,
+    ],
     [
       "a different peer URL",
-      { members: [viewed(1n, url.a), viewed(2n, "http://x:2"), added] },
+      { members: [viewedMember(1n, url.a), viewedMember(2n, "http://x:2"), added] },
       /no match found .*\(2, http:\/\/x:2\)/,
     ],
     ["a newer version", { clusterVersion: "3.8.0" }, /incompatible with current running cluster.*3\.8\.0.*3\.7\.0/],
@@ -55,26 +59,26 @@ describe("a joining member", () => {
     ["another major version", { clusterVersion: "2.3.0" }, /incompatible/],
     [
       "this member already bootstrapped",
-      { members: [viewed(1n, url.a), viewed(2n, url.b), viewed(3n, url.c)] },
+      { members: [viewedMember(1n, url.a), viewedMember(2n, url.b), viewedMember(3n, url.c)] },
       /member 3 has already been bootstrapped/,
     ],
     ["this member's ID among the removed members", { removed: [3n] }, /member 3 has been permanently removed/],
     [
       "too many learners",
-      { members: [viewed(1n, url.a), viewed(2n, url.b, { learner: true }), { ...added, learner: true }] },
+      { members: [viewedMember(1n, url.a), viewedMember(2n, url.b, { learner: true }), { ...added, learner: true }] },
       /2 learners, but --max-learners is 1/,
     ],
   ])("rejects a cluster with %s, and suggests a remedy", (_what, more, text) => {
     const problem = joiningIdentity(config, [view(more)], ours);
     expect(problem).toMatch(text);
-    expect(remedyFor(problem as string)).toMatch(/litectl|upgrade/);
+    expect(findBootstrapHint(problem as string)).toMatch(/litectl|upgrade/);
   });
 });
 
 describe("a joining member whose peers have different views of the membership", () => {
-  const unaware = view({ members: [viewed(1n, url.a), viewed(2n, url.b)] });
-  const refusing = view({ members: [viewed(1n, url.a), viewed(2n, url.b), viewed(3n, url.c)] });
-  const removing = view({ members: [viewed(1n, url.a), viewed(2n, url.b)], removed: [3n] });
+  const unaware = view({ members: [viewedMember(1n, url.a), viewedMember(2n, url.b)] });
+  const refusing = view({ members: [viewedMember(1n, url.a), viewedMember(2n, url.b), viewedMember(3n, url.c)] });
+  const removing = view({ members: [viewedMember(1n, url.a), viewedMember(2n, url.b)], removed: [3n] });
 
   it("joins if at least one peer has applied its addition", () => {
     for (const views of [
@@ -101,7 +105,10 @@ describe("a joining member whose peers have different views of the membership", 
   });
 
   it("uses the ID of the member that replaced a removed member at the same URL", () => {
-    const readded = view({ members: [viewed(1n, url.a), viewed(2n, url.b), { ...added, id: 4n }], removed: [3n] });
+    const readded = view({
+      members: [viewedMember(1n, url.a), viewedMember(2n, url.b), { ...added, id: 4n }],
+      removed: [3n],
+    });
     for (const views of [
       [refusing, readded],
       [readded, view()],
@@ -113,18 +120,20 @@ describe("a joining member whose peers have different views of the membership", 
 });
 
 describe("an initial member", () => {
-  const memberId = memberIdOf([url.c], "etcd-cluster");
+  const memberId = computeMemberId([url.c], "etcd-cluster");
 
   it("bootstraps if the other members do not list it, or list it as never started", () => {
-    expect(foundingProblem(config, view())).toBeUndefined();
-    expect(foundingProblem(config, view({ members: [viewed(memberId, url.c, { clientUrls: [] })] }))).toBeUndefined();
+    expect(newClusterProblem(config, view())).toBeUndefined();
+    expect(
+      newClusterProblem(config, view({ members: [viewedMember(memberId, url.c, { clientUrls: [] })] })),
+    ).toBeUndefined();
   });
 
   it("does not bootstrap if it has lost its data or has been removed", () => {
-    const members = [viewed(1n, url.a), viewed(memberId, url.c)];
-    expect(foundingProblem(config, view({ members }))).toBe(
+    const members = [viewedMember(1n, url.a), viewedMember(memberId, url.c)];
+    expect(newClusterProblem(config, view({ members }))).toBe(
       `member ${memberId.toString(16)} has already been bootstrapped`,
     );
-    expect(foundingProblem(config, view({ removed: [memberId] }))).toMatch(/permanently removed/);
+    expect(newClusterProblem(config, view({ removed: [memberId] }))).toMatch(/permanently removed/);
   });
 });

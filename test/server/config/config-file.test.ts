@@ -58,8 +58,8 @@ describe("an unquoted string that YAML reads as another type", () => {
   });
 
   it("is redacted in the error if it is a password", () => {
-    const complaint = errorOf(line, file("discovery-config: {client: {auth: {password: 1e3}}}"));
-    expect(complaint).toMatch(/^1 discovery-config\.client\.auth\.password: \.\.\. .* must be a quoted string$/);
+    const message = errorOf(line, file("discovery-config: {client: {auth: {password: 1e3}}}"));
+    expect(message).toMatch(/^1 discovery-config\.client\.auth\.password: \.\.\. .* must be a quoted string$/);
   });
 
   it("is accepted if it converts back to the same string", () => {
@@ -86,14 +86,14 @@ describe("etcd's sample config file", () => {
       strictReconfigCheck: false,
       autoCompaction: { kind: "periodic", retentionMs: 3_600_000 },
     });
-    const without = "ignoring an obsolete key in the config file";
+    const obsolete = "ignoring an obsolete key in the config file";
     expect(warningsOf(line, file(etcdSample))).toEqual([
-      `${without}: proxy`,
-      `${without}: proxy-failure-wait`,
-      `${without}: proxy-refresh-interval`,
-      `${without}: proxy-dial-timeout`,
-      `${without}: proxy-write-timeout`,
-      `${without}: proxy-read-timeout`,
+      `${obsolete}: proxy`,
+      `${obsolete}: proxy-failure-wait`,
+      `${obsolete}: proxy-refresh-interval`,
+      `${obsolete}: proxy-dial-timeout`,
+      `${obsolete}: proxy-write-timeout`,
+      `${obsolete}: proxy-read-timeout`,
       "this flag does not apply to litecd and is ignored: --max-snapshots",
       "this flag does not apply to litecd and is ignored: --max-wals",
       "this flag does not apply to litecd and is ignored: --discovery-fallback",

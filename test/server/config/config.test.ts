@@ -4,8 +4,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { litecdVersion } from "../../../src/base/versions.js";
-import { bootstrapProblem, clusterIdOf, memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
-import { durationWithDays, hostOf, parseDurationMs } from "../../../src/server/config/flag-types.js";
+import { bootstrapProblem, computeClusterId, computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
+import { durationWithDays, parseDurationMs, parseHost } from "../../../src/server/config/flag-types.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
 import { realEtcdDirectory, startEtcd } from "../../support/real-etcd.js";
 import { configOf, errorOf, parse } from "./parse.js";
@@ -133,8 +133,8 @@ describe("the config", () => {
       "--tls-min-version=TLS1.3 cannot be used with --tls-max-version=TLS1.2 or with --cipher-suites",
     ],
     ["--auth-token paper", '--auth-token=paper: must be "simple", or "jwt" followed by options'],
-  ])("rejects %s with exit code 1", (line, complaint) => {
-    expect(errorOf(line)).toBe(`1 ${complaint}`);
+  ])("rejects %s with exit code 1", (line, message) => {
+    expect(errorOf(line)).toBe(`1 ${message}`);
   });
 
   it("accepts an election timeout of exactly five heartbeats and of exactly fifty seconds", () => {
@@ -173,7 +173,7 @@ describe("the host of a URL", () => {
     ["http://:1", ""],
     ["unix:///a", undefined],
   ])("%s is %s", (url, host) => {
-    expect(hostOf(url)).toBe(host);
+    expect(parseHost(url)).toBe(host);
   });
 });
 
@@ -199,8 +199,8 @@ describe("bootstrapping or joining a cluster", () => {
       "--name a --initial-cluster a=http://localhost:2380,b=http://localhost:2380",
       "the initial cluster has a duplicate url: http://localhost:2380",
     ],
-  ])("fails with %s", (line, complaint) => {
-    expect(problem(line)).toBe(complaint);
+  ])("fails with %s", (line, message) => {
+    expect(problem(line)).toBe(message);
   });
 
   it("ignores the order of URLs", () => {
@@ -212,17 +212,17 @@ describe("bootstrapping or joining a cluster", () => {
 
 describe("member and cluster IDs", () => {
   it("depend on URLs and token, not on the order of the URLs", () => {
-    const id = memberIdOf(["http://h:1", "http://h:2"], "t");
-    expect(memberIdOf(["http://h:2", "http://h:1"], "t")).toBe(id);
-    expect(memberIdOf(["http://h:1", "http://h:2"], "u")).not.toBe(id);
-    expect(memberIdOf(["http://h:1"], "t")).not.toBe(id);
+    const id = computeMemberId(["http://h:1", "http://h:2"], "t");
+    expect(computeMemberId(["http://h:2", "http://h:1"], "t")).toBe(id);
+    expect(computeMemberId(["http://h:1", "http://h:2"], "u")).not.toBe(id);
+    expect(computeMemberId(["http://h:1"], "t")).not.toBe(id);
   });
 
   it("match etcd's for the default flags", () => {
     // The member ID of an etcd that is started without flags.
-    expect(memberIdOf(["http://localhost:2380"], "etcd-cluster").toString(16)).toBe("8e9e05c52164694d");
-    const founders = [{ name: "default", peerUrls: ["http://localhost:2380"] }];
-    expect(clusterIdOf(founders, "etcd-cluster").toString(16)).toBe("cdf818194e3a8c32");
+    expect(computeMemberId(["http://localhost:2380"], "etcd-cluster").toString(16)).toBe("8e9e05c52164694d");
+    const initialMembers = [{ name: "default", peerUrls: ["http://localhost:2380"] }];
+    expect(computeClusterId(initialMembers, "etcd-cluster").toString(16)).toBe("cdf818194e3a8c32");
   });
 
   it("do not depend on the order of the initial members", () => {
@@ -230,7 +230,7 @@ describe("member and cluster IDs", () => {
       { name: "a", peerUrls: ["http://a:1"] },
       { name: "b", peerUrls: ["http://b:1"] },
     ];
-    expect(clusterIdOf([a, b], "t")).toBe(clusterIdOf([b, a], "t"));
+    expect(computeClusterId([a, b], "t")).toBe(computeClusterId([b, a], "t"));
   });
 });
 
@@ -245,16 +245,16 @@ describe("against a real etcd", () => {
   it("computes the same member and cluster IDs", async () => {
     await using member = await startEtcd();
     const body = { method: "POST", body: "{}" };
-    const answer = await fetch(`http://${member.endpoint}/v3/cluster/member/list`, body);
-    const { header, members } = (await answer.json()) as {
+    const response = await fetch(`http://${member.endpoint}/v3/cluster/member/list`, body);
+    const { header, members } = (await response.json()) as {
       header: { cluster_id: string };
       members: { ID: string; name: string; peerURLs: string[] }[];
     };
     const [self] = members;
     expect(self).toBeDefined();
-    expect(memberIdOf(self?.peerURLs ?? [], "etcd-cluster")).toBe(BigInt(self?.ID ?? 0));
-    const founders = [{ name: "m1", peerUrls: self?.peerURLs ?? [] }];
-    expect(clusterIdOf(founders, "etcd-cluster")).toBe(BigInt(header.cluster_id));
+    expect(computeMemberId(self?.peerURLs ?? [], "etcd-cluster")).toBe(BigInt(self?.ID ?? 0));
+    const initialMembers = [{ name: "m1", peerUrls: self?.peerURLs ?? [] }];
+    expect(computeClusterId(initialMembers, "etcd-cluster")).toBe(BigInt(header.cluster_id));
   });
 
   it("accepts every flag in etcd's help, except those that 3.7 removed", () => {

@@ -3,13 +3,13 @@ import { describe, expect, it } from "vitest";
 import { type DevConfig, memberEnvironment } from "../../../src/server/config/dev.js";
 import { configOf, errorOf, parse } from "./parse.js";
 
-function devOf(line: string, env: Readonly<Record<string, string>> = {}): DevConfig {
+function parseDev(line: string, env: Readonly<Record<string, string>> = {}): DevConfig {
   const parsed = parse(line, { env });
   if (parsed.kind !== "dev") throw new Error(`expected a development cluster, got ${JSON.stringify(parsed)}`);
   return parsed.dev;
 }
 
-const thrownAway = ["--log-level=error", "--unsafe-no-fsync"];
+const temporaryFlags = ["--log-level=error", "--unsafe-no-fsync"];
 
 describe("--dev", () => {
   it.each([
@@ -20,19 +20,19 @@ describe("--dev", () => {
     ["--max-txn-ops 7 --dev", 1],
     ["--dev --max-txn-ops 7", 1],
   ])("%s is a cluster of %i", (line, memberCount) => {
-    const memberFlags = [...thrownAway, ...(line.includes("txn") ? ["--max-txn-ops=7"] : [])];
-    expect(devOf(line)).toEqual({ memberCount, portBase: 0, dataDir: undefined, memberFlags });
+    const memberFlags = [...temporaryFlags, ...(line.includes("txn") ? ["--max-txn-ops=7"] : [])];
+    expect(parseDev(line)).toEqual({ memberCount, portBase: 0, dataDir: undefined, memberFlags });
   });
 
   it("uses the given data directory, and then keeps fsync on", () => {
-    expect(devOf("--dev 3 --data-dir d --dev-port 4000 --log-level=info")).toEqual({
+    expect(parseDev("--dev 3 --data-dir d --dev-port 4000 --log-level=info")).toEqual({
       memberCount: 3,
       portBase: 4000,
       dataDir: "d",
       memberFlags: ["--log-level=info"],
     });
-    expect(devOf("--dev", { ETCD_DATA_DIR: "d" }).dataDir).toBe("d");
-    expect(devOf("--dev --auto-tls=false").memberFlags).toContain("--auto-tls=false");
+    expect(parseDev("--dev", { ETCD_DATA_DIR: "d" }).dataDir).toBe("d");
+    expect(parseDev("--dev --auto-tls=false").memberFlags).toContain("--auto-tls=false");
   });
 
   it.each([
@@ -52,8 +52,8 @@ describe("--dev", () => {
     ["--dev --peer-auto-tls", "1 --peer-auto-tls cannot be used with --dev, which uses plaintext on loopback only"],
     ["--dev-port 4000", "1 --dev-port requires --dev"],
     ["--dev --election-timeout 100", /at least 5 times/],
-  ])("%s is rejected", (line, complaint) => {
-    expect(errorOf(line)).toMatch(complaint);
+  ])("%s is rejected", (line, message) => {
+    expect(errorOf(line)).toMatch(message);
   });
 
   it("is ignored in a config file, which describes a single member", () => {

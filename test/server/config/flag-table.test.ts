@@ -12,17 +12,17 @@ import { configOf } from "./parse.js";
 /** A command line that uses the flag, and the config fields that it changes. */
 type Row = readonly [line: string, changes: Partial<ServerConfig>];
 
-const usual = defaultConfig();
-const clients = (changes: Partial<TlsConfig>) => ({ clientTls: { ...usual.clientTls, ...changes } });
-const peers = (changes: Partial<TlsConfig>) => ({ peerTls: { ...usual.peerTls, ...changes } });
+const defaults = defaultConfig();
+const clients = (changes: Partial<TlsConfig>) => ({ clientTls: { ...defaults.clientTls, ...changes } });
+const peers = (changes: Partial<TlsConfig>) => ({ peerTls: { ...defaults.peerTls, ...changes } });
 const protocol = (changes: Partial<TlsConfig["protocol"]>) => {
-  const changed = { protocol: { ...usual.clientTls.protocol, ...changes } };
+  const changed = { protocol: { ...defaults.clientTls.protocol, ...changes } };
   return { ...clients(changed), ...peers(changed) };
 };
-const log = (changes: Partial<ServerConfig["log"]>) => ({ log: { ...usual.log, ...changes } });
+const log = (changes: Partial<ServerConfig["log"]>) => ({ log: { ...defaults.log, ...changes } });
 const files = { certFile: "/c", keyFile: "/k" };
 
-function discovering(flags: string, changes: Partial<DiscoveryService>): Row {
+function discoveryRow(flags: string, changes: Partial<DiscoveryService>): Row {
   const service = {
     endpoints: ["h:1"],
     token: "t",
@@ -49,7 +49,7 @@ const toFile = { outputs: [{ kind: "file", path: "/l" }] } as const;
 const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port">, Row>> = {
   name: [
     "--name=m --initial-cluster=m=http://localhost:2380",
-    { name: "m", dataDir: "m.etcd", initialCluster: [founder("m")] },
+    { name: "m", dataDir: "m.etcd", initialCluster: [initialMember("m")] },
   ],
   "data-dir": ["--data-dir=/d", { dataDir: "/d" }],
   "wal-dir": ["--wal-dir=/w", { walDir: "/w" }],
@@ -89,7 +89,7 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
     "--feature-gates=StopGRPCServiceOnDefrag=true",
     {
       stopGrpcServiceOnDefrag: true,
-      features: usual.features.map((one) => ({
+      features: defaults.features.map((one) => ({
         ...one,
         enabled: one.enabled || one.name === "StopGRPCServiceOnDefrag",
       })),
@@ -98,30 +98,32 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
 
   "initial-advertise-peer-urls": [
     "--initial-advertise-peer-urls=http://h:1 --initial-cluster=default=http://h:1",
-    { initialAdvertisePeerUrls: ["http://h:1"], initialCluster: [founder("default", "http://h:1")] },
+    { initialAdvertisePeerUrls: ["http://h:1"], initialCluster: [initialMember("default", "http://h:1")] },
   ],
   "initial-cluster": [
     "--initial-cluster=default=http://localhost:2380,b=http://b:1",
-    { initialCluster: [founder("default"), founder("b", "http://b:1")] },
+    { initialCluster: [initialMember("default"), initialMember("b", "http://b:1")] },
   ],
   "initial-cluster-state": ["--initial-cluster-state=existing", { initialClusterState: "existing" }],
   "initial-cluster-token": ["--initial-cluster-token=t", { initialClusterToken: "t" }],
   "advertise-client-urls": ["--advertise-client-urls=http://h:1", { advertiseClientUrls: ["http://h:1"] }],
-  "discovery-endpoints": discovering("", { endpoints: ["h:1"] }),
-  "discovery-token": discovering("", { token: "t" }),
-  "discovery-dial-timeout": discovering("--discovery-dial-timeout=9s", { dialTimeoutMs: 9000 }),
-  "discovery-request-timeout": discovering("--discovery-request-timeout=9s", { requestTimeoutMs: 9000 }),
-  "discovery-keepalive-time": discovering("--discovery-keepalive-time=9s", { keepaliveTimeMs: 9000 }),
-  "discovery-keepalive-timeout": discovering("--discovery-keepalive-timeout=9s", { keepaliveTimeoutMs: 9000 }),
-  "discovery-insecure-transport": discovering("--discovery-insecure-transport=false", { tls: discoveryTls }),
-  "discovery-insecure-skip-tls-verify": discovering("--discovery-insecure-skip-tls-verify", {
+  "discovery-endpoints": discoveryRow("", { endpoints: ["h:1"] }),
+  "discovery-token": discoveryRow("", { token: "t" }),
+  "discovery-dial-timeout": discoveryRow("--discovery-dial-timeout=9s", { dialTimeoutMs: 9000 }),
+  "discovery-request-timeout": discoveryRow("--discovery-request-timeout=9s", { requestTimeoutMs: 9000 }),
+  "discovery-keepalive-time": discoveryRow("--discovery-keepalive-time=9s", { keepaliveTimeMs: 9000 }),
+  "discovery-keepalive-timeout": discoveryRow("--discovery-keepalive-timeout=9s", { keepaliveTimeoutMs: 9000 }),
+  "discovery-insecure-transport": discoveryRow("--discovery-insecure-transport=false", { tls: discoveryTls }),
+  "discovery-insecure-skip-tls-verify": discoveryRow("--discovery-insecure-skip-tls-verify", {
     tls: { ...discoveryTls, skipVerify: true },
   }),
-  "discovery-cert": discovering("--discovery-cert=/c --discovery-key=/k", { tls: { ...discoveryTls, keyPair: files } }),
-  "discovery-key": discovering("--discovery-cert=/c --discovery-key=/k", { tls: { ...discoveryTls, keyPair: files } }),
-  "discovery-cacert": discovering("--discovery-cacert=/ca", { tls: { ...discoveryTls, caFile: "/ca" } }),
-  "discovery-user": discovering("--discovery-user=u:p", { user: { name: "u", password: "p" } }),
-  "discovery-password": discovering("--discovery-user=u --discovery-password=p", {
+  "discovery-cert": discoveryRow("--discovery-cert=/c --discovery-key=/k", {
+    tls: { ...discoveryTls, keyPair: files },
+  }),
+  "discovery-key": discoveryRow("--discovery-cert=/c --discovery-key=/k", { tls: { ...discoveryTls, keyPair: files } }),
+  "discovery-cacert": discoveryRow("--discovery-cacert=/ca", { tls: { ...discoveryTls, caFile: "/ca" } }),
+  "discovery-user": discoveryRow("--discovery-user=u:p", { user: { name: "u", password: "p" } }),
+  "discovery-password": discoveryRow("--discovery-user=u --discovery-password=p", {
     user: { name: "u", password: "p" },
   }),
   "discovery-srv": [
@@ -222,7 +224,7 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
     "--feature-gates=CompactHashCheck=true --compact-hash-check-time=9s",
     {
       compactHashCheckIntervalMs: 9000,
-      features: usual.features.map((one) => ({ ...one, enabled: one.enabled || one.name === "CompactHashCheck" })),
+      features: defaults.features.map((one) => ({ ...one, enabled: one.enabled || one.name === "CompactHashCheck" })),
     },
   ],
   "scrub-interval": ["--scrub-interval=9s", { scrubIntervalMs: 9000 }],
@@ -241,13 +243,13 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
   "unsafe-no-fsync": ["--unsafe-no-fsync", { unsafeNoFsync: true }],
 };
 
-function founder(name: string, url = "http://localhost:2380"): ServerConfig["initialCluster"][number] {
+function initialMember(name: string, url = "http://localhost:2380"): ServerConfig["initialCluster"][number] {
   return { name, peerUrls: [url] };
 }
 
 describe("a flag changes only its own config fields", () => {
   it.each(Object.entries(rows))("--%s", (name, [line, changes]) => {
     expect(line).toMatch(new RegExp(`--${name}(?:=|$| )`));
-    expect(configOf(line)).toEqual({ ...usual, ...changes });
+    expect(configOf(line)).toEqual({ ...defaults, ...changes });
   });
 });

@@ -9,7 +9,7 @@ import { configOf, file, warningsOf } from "./parse.js";
 
 const sample = sampleConfig();
 /** The sample with every option uncommented. */
-const whole = sample.replaceAll(/^#(?=\S| {2}.*:)/gm, "");
+const uncommented = sample.replaceAll(/^#(?=\S| {2}.*:)/gm, "");
 
 describe("the sample config file", () => {
   it("matches the copy in deploy/ that npm run man generates", () => {
@@ -18,7 +18,7 @@ describe("the sample config file", () => {
   });
 
   it("yields the default config, both as it is and with every option uncommented", () => {
-    for (const content of [sample, whole]) {
+    for (const content of [sample, uncommented]) {
       expect(configOf("--config-file c.yaml", file(content))).toEqual(defaultConfig());
       expect(warningsOf("--config-file c.yaml", file(content))).toEqual([]);
     }
@@ -26,7 +26,7 @@ describe("the sample config file", () => {
 
   it("lists every flag that has an effect and is allowed in a config file", () => {
     const effective = Object.values(flags).filter(({ effect }) => effect === "now");
-    expect(whole.match(/^ *[a-z-]+: \S.*# /gm)).toHaveLength(
+    expect(uncommented.match(/^ *[a-z-]+: \S.*# /gm)).toHaveLength(
       effective.length - ["config-file", "dev", "dev-port"].length,
     );
   });

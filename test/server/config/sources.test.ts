@@ -9,9 +9,9 @@ describe("the environment", () => {
   });
 
   it("must not set a flag that is also on the command line, even to an empty value", () => {
-    const complaint = "1 ETCD_NAME and --name are both set; the flag shadows the variable, so unset one";
-    expect(errorOf("--name b", { env: { ETCD_NAME: "a" } })).toBe(complaint);
-    expect(errorOf("--name b", { env: { ETCD_NAME: "" } })).toBe(complaint);
+    const message = "1 ETCD_NAME and --name are both set; the flag shadows the variable, so unset one";
+    expect(errorOf("--name b", { env: { ETCD_NAME: "a" } })).toBe(message);
+    expect(errorOf("--name b", { env: { ETCD_NAME: "" } })).toBe(message);
   });
 
   it("is ignored for empty variables", () => {
@@ -210,8 +210,8 @@ discovery-config:
     ["client-transport-security: 5", "client-transport-security must be a mapping of keys to values"],
     ["feature-gates: {}", 'feature-gates: {} in the config file must be a string such as "Gate=true"'],
     ["election-timeout: 200", "--election-timeout (200 ms) must be at least 5 times --heartbeat-interval (100 ms)"],
-  ])("causes exit code 1 for %j", (content, complaint) => {
-    expect(errorOf("--config-file c.yaml", file(content))).toBe(`1 ${complaint}`);
+  ])("causes exit code 1 for %j", (content, message) => {
+    expect(errorOf("--config-file c.yaml", file(content))).toBe(`1 ${message}`);
   });
 
   it("causes exit code 1 if it is invalid YAML or missing", () => {

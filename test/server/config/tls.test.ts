@@ -23,15 +23,15 @@ describe("TLS", () => {
     ["--trusted-ca-file ca", true, false],
     ["--client-cert-auth", true, true],
     ["--client-cert-auth --trusted-ca-file ca", true, true],
-  ])("with %j requires certificates: %s, and authenticates clients by them: %s", (line, demands, knows) => {
+  ])("with %j requires certificates: %s, and authenticates clients by them: %s", (line, isRequired, authenticates) => {
     const { clientTls, clientCertAuth } = configOf(`${files} ${https} ${line}`);
-    expect([clientTls.requireCertificate, clientCertAuth]).toEqual([demands, knows]);
+    expect([clientTls.requireCertificate, clientCertAuth]).toEqual([isRequired, authenticates]);
   });
 
   it("prefers certificate files to --auto-tls", () => {
     expect(configOf(`${files} ${https} --auto-tls`).clientTls.identity).toMatchObject({ kind: "files" });
-    const made = configOf(`${https} --auto-tls --self-signed-cert-validity 3`).clientTls.identity;
-    expect(made).toEqual({ kind: "selfSigned", validityYears: 3 });
+    const generated = configOf(`${https} --auto-tls --self-signed-cert-validity 3`).clientTls.identity;
+    expect(generated).toEqual({ kind: "selfSigned", validityYears: 3 });
   });
 
   it.each([
@@ -92,8 +92,8 @@ describe("TLS", () => {
       "--cipher-suites contains only TLS 1.3 suites, but --tls-max-version is TLS1.2",
     ],
     ["--tls-min-version TLS1.1", '--tls-min-version=TLS1.1: must be one of "TLS1.2", "TLS1.3"'],
-  ])("rejects %s", (line, complaint) => {
-    expect(errorOf(line)).toBe(`1 ${complaint}`);
+  ])("rejects %s", (line, message) => {
+    expect(errorOf(line)).toBe(`1 ${message}`);
   });
 
   const mixed =

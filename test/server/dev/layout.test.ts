@@ -25,7 +25,7 @@ it("gives each member its own ports and a data directory under a temporary direc
   const layout = await createLayout(config({ dataDir: undefined }));
   try {
     const { members } = layout;
-    expect(layout.kept).toBe(false);
+    expect(layout.persistent).toBe(false);
     expect(existsSync(layout.directory)).toBe(true);
     expect(new Set(members.flatMap(({ clientUrl, peerUrl }) => [clientUrl, peerUrl])).size).toBe(6);
     expect(members.map(({ name, dataDir }) => [name, dataDir])).toEqual(

@@ -14,7 +14,16 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import type { CallContext } from "../../../src/server/api/types.js";
-import { ask, askOn, frame, type Harness, putBytes, type SomeServices, startRpc, statusOf } from "./harness.js";
+import {
+  callOn,
+  callOnce,
+  frame,
+  type Harness,
+  type PartialServices,
+  putBytes,
+  startRpc,
+  statusOf,
+} from "./harness.js";
 
 const open: AsyncDisposable[] = [];
 
@@ -22,14 +31,14 @@ afterEach(async () => {
   for (const resource of open.splice(0).toReversed()) await resource[Symbol.asyncDispose]();
 });
 
-async function start(services: SomeServices, options: Parameters<typeof startRpc>[1] = {}): Promise<Harness> {
+async function start(services: PartialServices, options: Parameters<typeof startRpc>[1] = {}): Promise<Harness> {
   const server = await startRpc(services, options);
   open.push(server);
   return server;
 }
 
 /** Returns a client built on grpc-js, which most Node clients use. */
-function clientOf(server: Harness): Client {
+function connectClient(server: Harness): Client {
   const client = new Client(`127.0.0.1:${server.port}`, credentials.createInsecure());
   open.push({ [Symbol.asyncDispose]: async () => client.close() });
   return client;
@@ -63,7 +72,7 @@ function keepAlive(client: Client) {
 const blob = new Uint8Array(65_536);
 
 /** Headers of a raw bidirectional stream. */
-const toKeepAlive = {
+const keepAliveHeaders = {
   ":method": "POST",
   ":path": "/etcdserverpb.Lease/LeaseKeepAlive",
   "content-type": "application/grpc",
@@ -97,7 +106,7 @@ describe("a handler", () => {
     metadata.add("Token", "t1");
     metadata.add("x", "1");
     metadata.add("x", "2");
-    await put(clientOf(server), metadata, 60_000);
+    await put(connectClient(server), metadata, 60_000);
     expect(seen?.get("token")).toEqual(["t1"]);
     expect(seen?.get("x")?.join(",").replaceAll(" ", "")).toBe("1,2");
     expect([...(seen?.keys() ?? [])].filter((key) => /^:|^grpc-|^content-type$|^te$/.test(key))).toEqual([]);
@@ -110,7 +119,7 @@ describe("a handler", () => {
     });
     const metadata = new Metadata();
     metadata.set("x", " 1 ");
-    expect(await put(clientOf(server), metadata)).not.toBeInstanceOf(Error);
+    expect(await put(connectClient(server), metadata)).not.toBeInstanceOf(Error);
     expect(seen?.get("x")).toEqual([" 1 "]);
   });
 
@@ -119,7 +128,7 @@ describe("a handler", () => {
     const server = await start({
       kv: { put: async (_request, context) => ((seen = context), PutResponse.fromPartial({})) },
     });
-    await put(clientOf(server));
+    await put(connectClient(server));
     expect(seen?.remote).toMatch(/^127\.0\.0\.1:\d+$/);
     expect(seen?.certificateName).toBeUndefined();
   });
@@ -139,7 +148,7 @@ describe("a handler", () => {
       await once(session, "connect");
       sessions.push(session);
     }
-    for (const session of [...sessions, ...sessions]) await askOn(session, {});
+    for (const session of [...sessions, ...sessions]) await callOn(session, {});
     for (const session of sessions) session.close();
     expect(seen).toEqual([...names, ...names]);
   });
@@ -157,7 +166,7 @@ describe("a handler", () => {
     });
     const session = connect(server.url);
     session.on("error", () => undefined);
-    void askOn(session, {});
+    void callOn(session, {});
     await expect.poll(() => context).toBeDefined();
     context?.signal.addEventListener("abort", () => (reasons = [...reasons, context?.signal.reason]));
     session.destroy();
@@ -171,25 +180,25 @@ describe("a handler", () => {
 
   it("gets an already aborted signal if it first reads the signal after the deadline", async () => {
     let context: CallContext | undefined;
-    const answer = promiseWithResolvers<PutResponse>();
+    const result = promiseWithResolvers<PutResponse>();
     const server = await start({
       kv: {
         put: (_request, callContext) => {
           context = callContext;
-          return answer.promise;
+          return result.promise;
         },
       },
     });
-    const got = await ask(server.url, { headers: { "grpc-timeout": "20m" } });
+    const got = await callOnce(server.url, { headers: { "grpc-timeout": "20m" } });
     expect(statusOf(got)).toBe("4 context deadline exceeded");
     expect(context?.signal.aborted).toBe(true);
     expect(context?.signal.reason).toMatchObject({ code: Code.DEADLINE_EXCEEDED });
-    answer.resolve(PutResponse.fromPartial({})); // a late response is dropped
+    result.resolve(PutResponse.fromPartial({})); // a late response is dropped
   });
 
   it("is aborted at the deadline, and the caller gets DEADLINE_EXCEEDED", async () => {
     const server = await start({ kv: { put: async (_request, context) => untilAborted(context) } });
-    const error = await put(clientOf(server), new Metadata(), 30);
+    const error = await put(connectClient(server), new Metadata(), 30);
     expect(error).toMatchObject({ code: Code.DEADLINE_EXCEEDED });
   });
 
@@ -198,7 +207,7 @@ describe("a handler", () => {
     const times = await Promise.all(
       [1, 20.9, 33.3].map(async (ms) => {
         const startMs = performance.now();
-        const got = await ask(server.url, { headers: { "grpc-timeout": `${ms * 1000}u` } });
+        const got = await callOnce(server.url, { headers: { "grpc-timeout": `${ms * 1000}u` } });
         expect(statusOf(got)).toBe("4 context deadline exceeded");
         return performance.now() - startMs - ms;
       }),
@@ -209,7 +218,7 @@ describe("a handler", () => {
   it("is not aborted early by a deadline beyond the range of timers", async () => {
     const server = await start({ kv: { put: async () => PutResponse.fromPartial({}) } });
     for (const timeout of ["99999999H", "2147484S", "30S"]) {
-      expect(statusOf(await ask(server.url, { headers: { "grpc-timeout": timeout } }))).toBe("0");
+      expect(statusOf(await callOnce(server.url, { headers: { "grpc-timeout": timeout } }))).toBe("0");
     }
   });
 });
@@ -223,7 +232,7 @@ describe("a bidirectional stream", () => {
         },
       },
     });
-    const stream = keepAlive(clientOf(server));
+    const stream = keepAlive(connectClient(server));
     const got: bigint[] = [];
     stream.on("data", ({ ID }: LeaseKeepAliveResponse) => got.push(ID));
     for (let id = 1n; id <= 200n; id += 1n) stream.write(LeaseKeepAliveRequest.fromPartial({ ID: id }));
@@ -250,7 +259,7 @@ describe("a bidirectional stream", () => {
     // The client needs to buffer more than Node allows by default.
     const session = connect(server.url, { maxSessionMemory: 1000 });
     session.on("error", () => undefined);
-    const stream = session.request(toKeepAlive);
+    const stream = session.request(keepAliveHeaders);
     const padded = Buffer.concat([LeaseKeepAliveRequest.encode({ ID: 7n }).finish(), paddingField(60_000)]);
     const count = 300;
     for (let sent = 0; sent < count; sent += 1) stream.write(frame(padded));
@@ -284,8 +293,8 @@ describe("a bidirectional stream", () => {
     });
     const ids = Array.from({ length: 1000 }, (_, at) => BigInt(at + 1));
     const body = Buffer.concat(ids.map((ID) => frame(LeaseKeepAliveRequest.encode({ ID }).finish())));
-    const answer = await ask(server.url, { path: "/etcdserverpb.Lease/LeaseKeepAlive", body: [body] });
-    expect(statusOf(answer)).toBe("0");
+    const result = await callOnce(server.url, { path: "/etcdserverpb.Lease/LeaseKeepAlive", body: [body] });
+    expect(statusOf(result)).toBe("0");
     expect(seen).toEqual(ids);
   });
 
@@ -305,7 +314,7 @@ describe("a bidirectional stream", () => {
     });
     const session = connect(server.url);
     session.on("error", () => undefined);
-    const stream = session.request(toKeepAlive);
+    const stream = session.request(keepAliveHeaders);
     stream.on("error", () => undefined);
     stream.write(frame(LeaseKeepAliveRequest.encode({ ID: 1n }).finish()));
     await once(stream, "data");
@@ -322,7 +331,7 @@ describe("a bidirectional stream", () => {
         },
       },
     });
-    const stream = keepAlive(clientOf(server));
+    const stream = keepAlive(connectClient(server));
     const got: bigint[] = [];
     stream.on("data", ({ ID }: LeaseKeepAliveResponse) => got.push(ID));
     const [error] = (await once(stream, "error")) as [ServiceError];
@@ -338,9 +347,9 @@ describe("a bidirectional stream", () => {
         },
       },
     });
-    const answer = await ask(server.url, { path: "/etcdserverpb.Lease/LeaseKeepAlive", body: [], end: false });
-    expect(statusOf(answer)).toBe("0");
-    expect(answer.rstCode).toBe(0);
+    const result = await callOnce(server.url, { path: "/etcdserverpb.Lease/LeaseKeepAlive", body: [], end: false });
+    expect(statusOf(result)).toBe("0");
+    expect(result.rstCode).toBe(0);
   });
 });
 
@@ -355,11 +364,11 @@ describe("a server stream", () => {
       },
     });
     const session = connect(server.url);
-    const stream = session.request({ ...toKeepAlive, ":path": "/etcdserverpb.Maintenance/Snapshot" }).pause();
+    const stream = session.request({ ...keepAliveHeaders, ":path": "/etcdserverpb.Maintenance/Snapshot" }).pause();
     stream.end(frame(new Uint8Array()));
     await once(stream, "response");
     // Round trips on the same connection show that the server has had time to run.
-    for (let turns = 0; turns < 20; turns += 1) await askOn(session, { path: "/x/y" });
+    for (let roundTrips = 0; roundTrips < 20; roundTrips += 1) await callOn(session, { path: "/x/y" });
     expect(produced).toBeLessThan(30);
     let got = 0;
     stream.on("data", (chunk: Buffer) => (got += chunk.length)).resume();
@@ -382,7 +391,7 @@ describe("a server stream", () => {
         },
       },
     });
-    const stream = snapshot(clientOf(server));
+    const stream = snapshot(connectClient(server));
     stream.on("error", () => undefined);
     await once(stream, "data");
     stream.cancel();
@@ -397,7 +406,7 @@ describe("concurrent calls", () => {
         range: async ({ limit }) => ({ header: undefined, kvs: [], more: false, count: limit }),
       },
     });
-    const client = clientOf(server);
+    const client = connectClient(server);
     const counts = await Promise.all(
       Array.from({ length: 500 }, (_, at) => {
         return new Promise<number>((resolve, reject) => {
@@ -440,8 +449,10 @@ describe("concurrent calls", () => {
     );
     const session = connect(server.url);
     await once(session, "remoteSettings");
-    const answers = await Promise.all(Array.from({ length: 20 }, () => askOn(session, { body: [frame(putBytes())] })));
-    expect(answers.map(statusOf)).toEqual(Array.from({ length: 20 }, () => "0"));
+    const responses = await Promise.all(
+      Array.from({ length: 20 }, () => callOn(session, { body: [frame(putBytes())] })),
+    );
+    expect(responses.map(statusOf)).toEqual(Array.from({ length: 20 }, () => "0"));
     expect(most).toBeLessThanOrEqual(3);
     session.destroy();
   });

@@ -15,10 +15,10 @@ const empty = Buffer.alloc(5);
 const begin = (stream: number, path = "/etcdserverpb.KV/Put"): Buffer => headers(stream, grpcFields(path), endHeaders);
 const message = (stream: number): Buffer => frame({ type: type.data, flags: endStream, stream, payload: empty });
 const cancel = (stream: number): Buffer => frame({ type: type.reset, stream, payload: u32(8) });
-const ask = (stream: number): Buffer => Buffer.concat([begin(stream, "/etcdserverpb.KV/Range"), message(stream)]);
+const rangeCall = (stream: number): Buffer => Buffer.concat([begin(stream, "/etcdserverpb.KV/Range"), message(stream)]);
 
 /** The frames that each client sends for a call that is cancelled right after it starts. */
-const ways: readonly [client: string, frames: (stream: number) => readonly Buffer[]][] = [
+const cancelSequences: readonly [client: string, frames: (stream: number) => readonly Buffer[]][] = [
   ["Go", (stream) => [begin(stream), message(stream), cancel(stream)]],
   ["Java, which sends the message after the reset", (stream) => [begin(stream), cancel(stream), message(stream)]],
   ["Python, which resets a stream that it never opened", (stream) => [cancel(stream)]],
@@ -40,7 +40,7 @@ async function start() {
 }
 
 /** Returns the IDs of the streams whose responses are complete. */
-function answered({ frames }: RawConnection): ReadonlySet<number> {
+function completedStreams({ frames }: RawConnection): ReadonlySet<number> {
   const ends = frames.filter((each) => each.type === type.headers && (each.flags & endStream) !== 0);
   return new Set(ends.map(({ stream }) => stream));
 }
@@ -49,21 +49,21 @@ const callers = 50;
 const cancelledCalls = 10_000;
 
 describe("10 000 cancelled calls do not affect 50 other callers on the connection", () => {
-  it.each(ways)("when cancelled by a client in %s", async (_client, frames) => {
+  it.each(cancelSequences)("when cancelled by a client in %s", async (_client, frames) => {
     const { puts, client } = await start();
     using connection = client;
-    const asked: number[] = [];
+    const requested: number[] = [];
     const batch = cancelledCalls / callers;
     for (let caller = 0; caller < callers; caller += 1) {
       const first = 1 + 2 * caller * (batch + 1);
       const cancelled = Array.from({ length: batch }, (_, at) => frames(first + 2 * at));
       const last = first + 2 * batch;
-      asked.push(last);
-      connection.send(...cancelled.flat(), ask(last));
-      await expect.poll(() => answered(connection).has(last), polling).toBe(true);
+      requested.push(last);
+      connection.send(...cancelled.flat(), rangeCall(last));
+      await expect.poll(() => completedStreams(connection).has(last), polling).toBe(true);
     }
     for (const finish of puts) finish();
-    expect([...answered(connection)]).toEqual(asked);
+    expect([...completedStreams(connection)]).toEqual(requested);
     expect(connection.goaway).toBeUndefined();
   });
 
@@ -73,14 +73,14 @@ describe("10 000 cancelled calls do not affect 50 other callers on the connectio
     const streams = Array.from({ length: cancelledCalls }, (_, at) => 1 + 2 * at);
     for (const stream of streams) connection.send(begin(stream), message(stream));
     await expect.poll(() => puts.length, polling).toBe(cancelledCalls);
-    const asked = Array.from({ length: callers }, (_, at) => 1 + 2 * (cancelledCalls + at));
-    const [givenUp = 0, ...waiting] = asked;
-    connection.send(...streams.map(cancel), ...asked.map(ask), cancel(givenUp));
+    const requested = Array.from({ length: callers }, (_, at) => 1 + 2 * (cancelledCalls + at));
+    const [cancelledStream = 0, ...waiting] = requested;
+    connection.send(...streams.map(cancel), ...requested.map(rangeCall), cancel(cancelledStream));
     connection.send(frame({ type: type.ping, payload: Buffer.alloc(8) }));
     await expect.poll(() => connection.frames.some((each) => each.type === type.ping), polling).toBe(true);
-    expect(answered(connection).size).toBe(0);
+    expect(completedStreams(connection).size).toBe(0);
     for (const finish of puts) finish();
-    await expect.poll(() => [...answered(connection)], polling).toEqual(waiting);
+    await expect.poll(() => [...completedStreams(connection)], polling).toEqual(waiting);
     expect(connection.frames.filter((each) => each.type === type.reset || each.type === type.goaway)).toEqual([]);
   });
 });

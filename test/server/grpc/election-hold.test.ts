@@ -2,9 +2,9 @@
 import { connect } from "node:http2";
 import { describe, expect, it } from "vitest";
 import { LeaseKeepAliveResponse, PutResponse, SnapshotResponse } from "../../../proto/gen/etcd/rpc.js";
-import { startGateway } from "../gateway/harness.js";
-import { post } from "../gateway/requests.js";
-import { ask, askOn, frame, ManualClock, putPath, type SomeServices, statusOf } from "./harness.js";
+import { startGateway } from "../json-gateway/harness.js";
+import { post } from "../json-gateway/requests.js";
+import { callOn, callOnce, frame, ManualClock, type PartialServices, putPath, statusOf } from "./harness.js";
 
 const noLeader = "14 etcdserver: no leader";
 const headers = { hasleader: "true" };
@@ -13,13 +13,13 @@ const keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 const paths = [putPath, keepAlivePath, "/etcdserverpb.Maintenance/Snapshot"];
 
 /** Starts a server whose member is in an election. */
-async function electing() {
+async function startDuringElection() {
   const member = { hasLeader: false, isElecting: true, checks: 0, served: 0 };
   const served = <Response>(response: Response): Response => {
     member.served += 1;
     return response;
   };
-  const services: SomeServices = {
+  const services: PartialServices = {
     kv: { put: async () => served(PutResponse.fromPartial({})) },
     lease: {
       leaseKeepAlive: async function* (requests) {
@@ -57,8 +57,8 @@ async function electing() {
 
 describe("a call that requires a leader during an election", () => {
   it.each(paths)("is served once there is a leader: %s", async (path) => {
-    await using server = await electing();
-    const response = ask(server.url, { path, headers, body });
+    await using server = await startDuringElection();
+    const response = callOnce(server.url, { path, headers, body });
     await server.held();
     server.clock.advance(900);
     expect(server.member.served).toBe(0);
@@ -67,7 +67,7 @@ describe("a call that requires a leader during an election", () => {
   });
 
   it.each(["/v3/kv/put", "/v3/lease/keepalive"])("is served through the gateway: %s", async (path) => {
-    await using server = await electing();
+    await using server = await startDuringElection();
     const response = post(server.gateway.url, path, {}, { headers: { "Grpc-Metadata-hasleader": "true" } });
     await server.held();
     server.elect();
@@ -78,24 +78,24 @@ describe("a call that requires a leader during an election", () => {
     ["after an election timeout", {}, 1000],
     ["after half of its own timeout", { "grpc-timeout": "400m" }, 200],
   ])("is rejected %s", async (_, timeout, waitMs) => {
-    await using server = await electing();
-    const response = ask(server.url, { headers: { ...headers, ...timeout } });
+    await using server = await startDuringElection();
+    const response = callOnce(server.url, { headers: { ...headers, ...timeout } });
     await server.held();
     server.clock.advance(waitMs);
     expect([statusOf(await response), server.member.served]).toEqual([noLeader, 0]);
   });
 
   it("is rejected when the member stops waiting for the election, and immediately from then on", async () => {
-    await using server = await electing();
-    const response = ask(server.url, { headers });
+    await using server = await startDuringElection();
+    const response = callOnce(server.url, { headers });
     await server.held();
     server.member.isElecting = false;
     server.clock.advance(5);
-    expect([statusOf(await response), statusOf(await ask(server.url, { headers }))]).toEqual([noLeader, noLeader]);
+    expect([statusOf(await response), statusOf(await callOnce(server.url, { headers }))]).toEqual([noLeader, noLeader]);
   });
 
   it("is dropped when its caller cancels, and does not delay other calls", async () => {
-    await using server = await electing();
+    await using server = await startDuringElection();
     const session = connect(server.url);
     const request = { ":method": "POST", ":path": putPath, "content-type": "application/grpc", ...headers };
     const cancel = new AbortController();
@@ -104,16 +104,16 @@ describe("a call that requires a leader during an election", () => {
     await server.held();
     cancel.abort();
     await new Promise((resolve) => stream.once("close", resolve));
-    expect(statusOf(await askOn(session, { headers: { hasleader: "false" } }))).toBe("0");
+    expect(statusOf(await callOn(session, { headers: { hasleader: "false" } }))).toBe("0");
     server.elect();
-    expect(statusOf(await askOn(session, { headers }))).toBe("0");
+    expect(statusOf(await callOn(session, { headers }))).toBe("0");
     expect(server.member.served).toBe(2);
     session.destroy();
   });
 
   it("ends when the server stops", async () => {
-    await using server = await electing();
-    const response = ask(server.url, { path: keepAlivePath, headers, body, end: false });
+    await using server = await startDuringElection();
+    const response = callOnce(server.url, { path: keepAlivePath, headers, body, end: false });
     await server.held();
     const closed = server.gateway.rpc.rpc.close(1000);
     expect(statusOf(await response)).toBe("14 etcdserver: server stopped");

@@ -24,13 +24,13 @@ import {
   frame as rawFrame,
 } from "../attacks/frames.js";
 import {
-  ask,
-  askOn,
+  callOn,
+  callOnce,
   frame,
   type Harness,
   ManualClock,
-  type RawAnswer,
-  type SomeServices,
+  type PartialServices,
+  type RawResponse,
   startRpc,
   statusOf,
 } from "./harness.js";
@@ -41,7 +41,7 @@ afterEach(async () => {
   for (const resource of open.splice(0).toReversed()) await resource[Symbol.asyncDispose]();
 });
 
-async function start(services: SomeServices, options: Partial<RpcServerOptions> = {}): Promise<Harness> {
+async function start(services: PartialServices, options: Partial<RpcServerOptions> = {}): Promise<Harness> {
   const server = await startRpc(services, options);
   open.push(server);
   return server;
@@ -50,7 +50,7 @@ async function start(services: SomeServices, options: Partial<RpcServerOptions> 
 const keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 const keepAliveRequest = frame(LeaseKeepAliveRequest.encode({ ID: 1n }).finish());
 
-const echo: SomeServices = {
+const echo: PartialServices = {
   kv: { put: async () => PutResponse.fromPartial({}) },
   lease: {
     leaseKeepAlive: async function* (requests) {
@@ -66,7 +66,7 @@ function rangeBytes(serializable: boolean): Buffer {
 describe("a learner", () => {
   const refused = "9 etcdserver: rpc not supported for learner";
   const empty = frame(new Uint8Array());
-  const all: SomeServices = {
+  const all: PartialServices = {
     ...echo,
     kv: { ...echo.kv, range: async () => RangeResponse.fromPartial({}) },
     maintenance: {
@@ -88,22 +88,22 @@ describe("a learner", () => {
     ["rejects HashKV", "/etcdserverpb.Maintenance/HashKV", empty, refused],
     ["rejects a health check", "/grpc.health.v1.Health/Check", empty, refused],
     ["rejects a stream", keepAlivePath, keepAliveRequest, refused],
-  ])("%s", async (_what, path, request, answer) => {
+  ])("%s", async (_what, path, request, response) => {
     const server = await start(all, { isLearner: () => true });
-    expect(statusOf(await ask(server.url, { path, body: [request] }))).toBe(answer);
+    expect(statusOf(await callOnce(server.url, { path, body: [request] }))).toBe(response);
   });
 
   it("serves all calls once it is promoted", async () => {
     let learner = true;
     const server = await start(all, { isLearner: () => learner });
-    expect(statusOf(await ask(server.url))).toBe(refused);
+    expect(statusOf(await callOnce(server.url))).toBe(refused);
     learner = false;
-    expect(statusOf(await ask(server.url))).toBe("0");
+    expect(statusOf(await callOnce(server.url))).toBe("0");
   });
 
   it("returns the learner error before checking for a leader", async () => {
     const server = await start(all, { isLearner: () => true, hasLeader: () => false });
-    expect(statusOf(await ask(server.url, { headers: { hasleader: "true" } }))).toBe(refused);
+    expect(statusOf(await callOnce(server.url, { headers: { hasleader: "true" } }))).toBe(refused);
   });
 });
 
@@ -116,25 +116,25 @@ const limits = {
 describe("a call that requires a leader", () => {
   it("is rejected without a leader, only if hasleader is exactly `true`", async () => {
     const server = await start(echo, { hasLeader: () => false });
-    expect(statusOf(await ask(server.url, { headers: { hasleader: "true" } }))).toBe("14 etcdserver: no leader");
+    expect(statusOf(await callOnce(server.url, { headers: { hasleader: "true" } }))).toBe("14 etcdserver: no leader");
     for (const value of ["1", "TRUE", "false", ""]) {
-      expect(statusOf(await ask(server.url, { headers: { hasleader: value } }))).toBe("0");
+      expect(statusOf(await callOnce(server.url, { headers: { hasleader: value } }))).toBe("0");
     }
-    expect(statusOf(await ask(server.url))).toBe("0");
+    expect(statusOf(await callOnce(server.url))).toBe("0");
   });
 
   it("is recognized by the first of several hasleader values", async () => {
     const server = await start(echo, { hasLeader: () => false });
-    expect(statusOf(await ask(server.url, { headers: { hasleader: ["true", "false"] } }))).toBe(
+    expect(statusOf(await callOnce(server.url, { headers: { hasleader: ["true", "false"] } }))).toBe(
       "14 etcdserver: no leader",
     );
-    expect(statusOf(await ask(server.url, { headers: { hasleader: ["false", "true"] } }))).toBe("0");
+    expect(statusOf(await callOnce(server.url, { headers: { hasleader: ["false", "true"] } }))).toBe("0");
   });
 
   it("is rejected immediately if it is a stream", async () => {
     const server = await start(echo, { hasLeader: () => false });
     const request = { path: keepAlivePath, headers: { hasleader: "true" }, body: [], end: false };
-    expect(statusOf(await ask(server.url, request))).toBe("14 etcdserver: no leader");
+    expect(statusOf(await callOnce(server.url, request))).toBe("14 etcdserver: no leader");
   });
 
   it("ends as a stream after three consecutive checks without a leader, while other streams stay open", async () => {
@@ -179,10 +179,10 @@ function requestCount(type: string, version: string): string {
 describe("the client API version", () => {
   it("is counted by call type", async () => {
     const server = await start(echo);
-    await ask(server.url, { headers: { "client-api-version": "3.7" } });
-    await ask(server.url, { headers: { "client-api-version": "3.7" } });
-    await ask(server.url);
-    await ask(server.url, { path: keepAlivePath, body: [] });
+    await callOnce(server.url, { headers: { "client-api-version": "3.7" } });
+    await callOnce(server.url, { headers: { "client-api-version": "3.7" } });
+    await callOnce(server.url);
+    await callOnce(server.url, { path: keepAlivePath, body: [] });
     const text = await renderMetrics(server.metrics.all());
     expect(text).toContain(`${requestCount("unary", "3.7")} 2\n`);
     expect(text).toContain(`${requestCount("unary", "unknown")} 1\n`);
@@ -191,7 +191,7 @@ describe("the client API version", () => {
 
   it("must be valid UTF-8", async () => {
     const server = await start(echo);
-    expect(statusOf(await ask(server.url, { headers: { "client-api-version": "\u00ff" } }))).toBe(
+    expect(statusOf(await callOnce(server.url, { headers: { "client-api-version": "\u00ff" } }))).toBe(
       "3 etcdserver: invalid client api version",
     );
   });
@@ -199,7 +199,7 @@ describe("the client API version", () => {
   it("has a limited number of label values, so clients cannot exhaust memory", async () => {
     const server = await start(echo);
     const session = connect(server.url);
-    for (let made = 0; made < 150; made += 1) await askOn(session, { headers: { "client-api-version": `v${made}` } });
+    for (let made = 0; made < 150; made += 1) await callOn(session, { headers: { "client-api-version": `v${made}` } });
     session.destroy();
     const lines = (await renderMetrics(server.metrics.all())).split("\n");
     const counts = lines.filter((line) => line.startsWith("etcd_server_client_requests_total{"));
@@ -235,9 +235,9 @@ describe("call metrics", () => {
         range: async () => Promise.reject(new WireError(status.Compacted)),
       },
     });
-    await ask(server.url, { body: [frame(Buffer.from("0a0161120162", "hex"))] });
-    await ask(server.url, { path: "/etcdserverpb.KV/Range", body: [frame(new Uint8Array())] });
-    await ask(server.url, { path: keepAlivePath, body: [keepAliveRequest, keepAliveRequest, keepAliveRequest] });
+    await callOnce(server.url, { body: [frame(Buffer.from("0a0161120162", "hex"))] });
+    await callOnce(server.url, { path: "/etcdserverpb.KV/Range", body: [frame(new Uint8Array())] });
+    await callOnce(server.url, { path: keepAlivePath, body: [keepAliveRequest, keepAliveRequest, keepAliveRequest] });
     const text = await renderMetrics(server.metrics.all());
     const stream = 'grpc_method="LeaseKeepAlive",grpc_service="etcdserverpb.Lease",grpc_type="bidi_stream"';
     expect(text).toContain(`grpc_server_started_total{${put}} 1\n`);
@@ -262,7 +262,7 @@ describe("call metrics", () => {
       "content-type": "application/grpc",
     });
     stream.on("error", () => undefined).end(frame(new Uint8Array()));
-    await ask(server.url, { path: keepAlivePath, body: [frame(Buffer.from("08", "hex"))] });
+    await callOnce(server.url, { path: keepAlivePath, body: [frame(Buffer.from("08", "hex"))] });
     session.destroy();
     const seen = async (line: string): Promise<boolean> => (await renderMetrics(server.metrics.all())).includes(line);
     await expect.poll(() => seen(`grpc_server_handled_total{grpc_code="Canceled",${put}} 1\n`)).toBe(true);
@@ -273,7 +273,7 @@ describe("call metrics", () => {
 
   it("include durations when metrics are extensive", async () => {
     const server = await start(echo, { metricsLevel: "extensive" });
-    await ask(server.url);
+    await callOnce(server.url);
     const text = await renderMetrics(server.metrics.all());
     expect(text).toContain(`grpc_server_handling_seconds_count{${put}} 1\n`);
     expect(text).toContain(`grpc_server_handling_seconds_bucket{${put},le="10"} 1\n`);
@@ -305,7 +305,7 @@ describe("client pings", () => {
     });
     stream.end(rangeBytes(true));
     let received = 0;
-    let answered = 0;
+    let acknowledged = 0;
     // Keep one ping in flight for as long as data arrives.
     let asking = false;
     for await (const chunk of stream) {
@@ -314,11 +314,11 @@ describe("client pings", () => {
       asking = true;
       session.ping((error) => {
         asking = false;
-        if (error === null) answered += 1;
+        if (error === null) acknowledged += 1;
       });
     }
     expect(received).toBeGreaterThan(value.length);
-    expect(answered).toBeGreaterThan(4);
+    expect(acknowledged).toBeGreaterThan(4);
     session.destroy();
   });
 
@@ -352,9 +352,9 @@ describe("server pings", () => {
     clock.advance(1000);
     await pinged;
     // The ping ack is sent before this request, so the connection stays open.
-    expect(statusOf(await askOn(session, {}))).toBe("0");
+    expect(statusOf(await callOn(session, {}))).toBe("0");
     clock.advance(200);
-    expect(statusOf(await askOn(session, {}))).toBe("0");
+    expect(statusOf(await callOn(session, {}))).toBe("0");
     const closed = new Promise<void>((resolve) => session.on("close", resolve));
     clock.advance(1000);
     clock.advance(200); // before the client can acknowledge the ping
@@ -368,7 +368,7 @@ describe("server pings", () => {
     let pings = 0;
     session.on("ping", () => (pings += 1));
     for (let calls = 0; calls < 5; calls += 1) {
-      expect(statusOf(await askOn(session, {}))).toBe("0");
+      expect(statusOf(await callOn(session, {}))).toBe("0");
       clock.advance(600);
     }
     expect(pings).toBe(0);
@@ -376,25 +376,25 @@ describe("server pings", () => {
   });
 });
 
-function begin(server: Harness, path: string): { answer: Promise<RawAnswer>; session: ReturnType<typeof connect> } {
+function begin(server: Harness, path: string): { response: Promise<RawResponse>; session: ReturnType<typeof connect> } {
   const session = connect(server.url);
   session.on("error", () => undefined);
   const stream = path === keepAlivePath;
   return {
     session,
-    answer: askOn(session, { path, body: stream ? [keepAliveRequest] : [frame(new Uint8Array())], end: !stream }),
+    response: callOn(session, { path, body: stream ? [keepAliveRequest] : [frame(new Uint8Array())], end: !stream }),
   };
 }
 
 describe("closing", () => {
   it("lets unary calls finish, ends streams with an error, and resolves once all connections have closed", async () => {
-    let answer: (() => void) | undefined;
+    let response: (() => void) | undefined;
     let running = 0;
     const server = await start({
       kv: {
         put: () => {
           running += 1;
-          return new Promise((resolve) => (answer = () => resolve(PutResponse.fromPartial({}))));
+          return new Promise((resolve) => (response = () => resolve(PutResponse.fromPartial({}))));
         },
       },
       lease: {
@@ -407,9 +407,9 @@ describe("closing", () => {
     const [call, stream] = [begin(server, "/etcdserverpb.KV/Put"), begin(server, keepAlivePath)];
     await expect.poll(() => running).toBe(2);
     const closed = server.rpc.close(600_000);
-    expect(statusOf(await stream.answer)).toBe("14 etcdserver: server stopped");
-    answer?.();
-    expect(statusOf(await call.answer)).toBe("0");
+    expect(statusOf(await stream.response)).toBe("14 etcdserver: server stopped");
+    response?.();
+    expect(statusOf(await call.response)).toBe("0");
     await closed;
   });
 
@@ -436,12 +436,12 @@ describe("closing", () => {
     const call = begin(server, "/etcdserverpb.KV/Put");
     await expect.poll(() => running).toBe(true);
     await server.rpc.close(20);
-    expect((await call.answer).grpcStatus).toBeUndefined();
+    expect((await call.response).grpcStatus).toBeUndefined();
   });
 
   it("resolves immediately if there are no connections, and accepts no new ones", async () => {
     const server = await start(echo);
     await server.rpc.close(600_000);
-    expect((await ask(server.url)).grpcStatus).toBeUndefined();
+    expect((await callOnce(server.url)).grpcStatus).toBeUndefined();
   });
 });

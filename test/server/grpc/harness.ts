@@ -18,7 +18,7 @@ import { createMetrics, type Metrics } from "../../../src/server/metrics/definit
 import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 /** Handlers by service. A test supplies only those that it calls. */
-export type SomeServices = { readonly [Service in keyof Services]?: Partial<Services[Service]> };
+export type PartialServices = { readonly [Service in keyof Services]?: Partial<Services[Service]> };
 
 export interface Harness extends AsyncDisposable {
   readonly port: number;
@@ -31,7 +31,7 @@ export interface Harness extends AsyncDisposable {
 
 /** Starts the server. `names` are the certificate names to assign to its first connections, in order. */
 export async function startRpc(
-  services: SomeServices,
+  services: PartialServices,
   options: Partial<RpcServerOptions> = {},
   names: readonly (string | undefined)[] = [],
 ): Promise<Harness> {
@@ -39,7 +39,7 @@ export async function startRpc(
   const metrics = createMetrics();
   const fatal: unknown[] = [];
   const rpc = createRpcServer({
-    methods: methodTable(withHoles(services)),
+    methods: methodTable(withEmptyServices(services)),
     metrics,
     metricsLevel: "basic",
     logger: silentLogger,
@@ -72,7 +72,7 @@ export async function startRpc(
 
 const serviceNames = ["kv", "watch", "lease", "cluster", "maintenance", "auth", "lock", "election", "health", "times"];
 
-function withHoles(services: SomeServices): Services {
+function withEmptyServices(services: PartialServices): Services {
   // The cast is safe because a test calls only the handlers that it supplies.
   return { ...Object.fromEntries(serviceNames.map((name) => [name, {}])), ...services } as unknown as Services;
 }
@@ -101,7 +101,7 @@ export interface RawRequest {
 }
 
 /** A response. The status fields may come from its headers or its trailers. */
-export interface RawAnswer {
+export interface RawResponse {
   readonly httpStatus: number | undefined;
   readonly contentType: string | undefined;
   readonly grpcStatus: string | undefined;
@@ -111,26 +111,26 @@ export interface RawAnswer {
 }
 
 /** Sends one request on a new connection. Resolves when the stream has closed. */
-export async function ask(url: string, request: RawRequest = {}): Promise<RawAnswer> {
+export async function callOnce(url: string, request: RawRequest = {}): Promise<RawResponse> {
   const session = connect(url);
   session.on("error", () => undefined); // the stream reports the error
   try {
-    return await askOn(session, request);
+    return await callOn(session, request);
   } finally {
     session.destroy();
   }
 }
 
-export async function askOn(session: ClientHttp2Session, request: RawRequest): Promise<RawAnswer> {
+export async function callOn(session: ClientHttp2Session, request: RawRequest): Promise<RawResponse> {
   const { path = putPath, headers = {}, body = [frame(putBytes())], end = true } = request;
   const stream = session.request(
     { ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers", ...headers },
     { endStream: false },
   );
-  let answered: IncomingHttpHeaders & IncomingHttpStatusHeader = {};
+  let fields: IncomingHttpHeaders & IncomingHttpStatusHeader = {};
   const chunks: Buffer[] = [];
-  stream.on("response", (first) => (answered = { ...answered, ...first }));
-  stream.on("trailers", (last: IncomingHttpHeaders) => (answered = { ...answered, ...last }));
+  stream.on("response", (first) => (fields = { ...fields, ...first }));
+  stream.on("trailers", (last: IncomingHttpHeaders) => (fields = { ...fields, ...last }));
   stream.on("data", (chunk: Buffer) => chunks.push(chunk));
   stream.on("error", () => undefined); // "close" follows, with the code
   const closed = once(stream, "close");
@@ -138,22 +138,22 @@ export async function askOn(session: ClientHttp2Session, request: RawRequest): P
   if (end) stream.end();
   await closed;
   return {
-    httpStatus: answered[":status"],
-    contentType: answered["content-type"],
-    grpcStatus: answered["grpc-status"] as string | undefined,
-    grpcMessage: answered["grpc-message"] as string | undefined,
+    httpStatus: fields[":status"],
+    contentType: fields["content-type"],
+    grpcStatus: fields["grpc-status"] as string | undefined,
+    grpcMessage: fields["grpc-message"] as string | undefined,
     body: Buffer.concat(chunks),
     rstCode: stream.rstCode,
   };
 }
 
 /** Formats a response's status code and message as one line. */
-export function statusOf(answer: RawAnswer): string {
-  return `${answer.grpcStatus} ${answer.grpcMessage}`.trim();
+export function statusOf(response: RawResponse): string {
+  return `${response.grpcStatus} ${response.grpcMessage}`.trim();
 }
 
-export function putResponseOf(answer: RawAnswer): PutResponse {
-  return PutResponse.decode(new BinaryReader(answer.body.subarray(5)));
+export function decodePutResponse(response: RawResponse): PutResponse {
+  return PutResponse.decode(new BinaryReader(response.body.subarray(5)));
 }
 
 /** A fake clock that moves only when the test advances it. */

@@ -13,7 +13,7 @@ import { FrameTap } from "../../support/frame-tap.js";
 import { type RawClient, rawClient, type WatchStream } from "../../support/raw-client.js";
 import type { StreamReader } from "../../support/stream-reader.js";
 import { flag, type } from "../attacks/frames.js";
-import { askOn, frame, putBytes, putPath, type RawRequest, statusOf } from "./harness.js";
+import { callOn, frame, putBytes, putPath, type RawRequest, statusOf } from "./harness.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 const rangePath = "/etcdserverpb.KV/Range";
@@ -50,11 +50,11 @@ afterAll(async () => {
   await server?.close();
 });
 
-const rangeOf = (request: rpc.DeepPartial<rpc.RangeRequest>): Buffer =>
+const rangeFrame = (request: rpc.DeepPartial<rpc.RangeRequest>): Buffer =>
   frame(rpc.RangeRequest.encode(rpc.RangeRequest.fromPartial(request)).finish());
-const lockOf = (): Buffer =>
+const lockFrame = (): Buffer =>
   frame(LockRequest.encode(LockRequest.fromPartial({ name: bytes("door"), lease: waiterLease })).finish());
-const loginOf = (password: string): Buffer =>
+const loginFrame = (password: string): Buffer =>
   frame(rpc.AuthenticateRequest.encode({ name: "guest", password }).finish());
 
 /** Failing requests, each with its expected status. */
@@ -89,7 +89,7 @@ const failures: readonly [what: string, request: () => RawRequest, answer: strin
   ["an expired deadline", () => ({ headers: { "grpc-timeout": "0n" } }), "4 context deadline exceeded"],
   [
     "a deadline that expires during the call",
-    () => ({ path: "/v3lockpb.Lock/Lock", headers: { ...root, "grpc-timeout": "50m" }, body: [lockOf()] }),
+    () => ({ path: "/v3lockpb.Lock/Lock", headers: { ...root, "grpc-timeout": "50m" }, body: [lockFrame()] }),
     "4 context deadline exceeded",
   ],
   ["no message", () => ({ body: [] }), "2 EOF"],
@@ -116,17 +116,17 @@ const failures: readonly [what: string, request: () => RawRequest, answer: strin
   ],
   [
     "a request without a key",
-    () => ({ path: rangePath, headers: root, body: [rangeOf({})] }),
+    () => ({ path: rangePath, headers: root, body: [rangeFrame({})] }),
     "3 etcdserver: key is not provided",
   ],
   [
     "a compacted revision",
-    () => ({ path: rangePath, headers: root, body: [rangeOf({ key: bytes("k"), revision: 2n })] }),
+    () => ({ path: rangePath, headers: root, body: [rangeFrame({ key: bytes("k"), revision: 2n })] }),
     "11 etcdserver: mvcc: required revision has been compacted",
   ],
   [
     "a future revision",
-    () => ({ path: rangePath, headers: root, body: [rangeOf({ key: bytes("k"), revision: 999_999n })] }),
+    () => ({ path: rangePath, headers: root, body: [rangeFrame({ key: bytes("k"), revision: 999_999n })] }),
     "11 etcdserver: mvcc: required revision is a future revision",
   ],
   ["an anonymous caller", () => ({}), "3 etcdserver: user name is empty"],
@@ -134,7 +134,7 @@ const failures: readonly [what: string, request: () => RawRequest, answer: strin
   ["a caller without permission", () => ({ headers: guest }), "7 etcdserver: permission denied"],
   [
     "a wrong password",
-    () => ({ path: "/etcdserverpb.Auth/Authenticate", body: [loginOf("x")] }),
+    () => ({ path: "/etcdserverpb.Auth/Authenticate", body: [loginFrame("x")] }),
     "3 etcdserver: authentication failed, invalid user ID or password",
   ],
 ];
@@ -148,12 +148,12 @@ describe("a call that fails", () => {
   it("ends with its status, and no reset follows", async () => {
     await using tap = await FrameTap.open(server.endpoint);
     const session = connect(`http://${tap.endpoint}`);
-    const answers: [string, string][] = [];
-    for (const [what, request] of failures) answers.push([what, statusOf(await askOn(session, request()))]);
+    const statuses: [string, string][] = [];
+    for (const [what, request] of failures) statuses.push([what, statusOf(await callOn(session, request()))]);
     // All frames of the earlier calls arrive before this response.
-    expect(statusOf(await askOn(session, { path: putPath, headers: root }))).toBe("0");
+    expect(statusOf(await callOn(session, { path: putPath, headers: root }))).toBe("0");
     session.destroy();
-    expect(answers).toEqual(failures.map(([what, , answer]) => [what, answer]));
+    expect(statuses).toEqual(failures.map(([what, , expected]) => [what, expected]));
     const ends = tap.frames.filter((each) => each.type === type.headers && (each.flags & flag.endStream) !== 0);
     expect(ends).toHaveLength(failures.length + 1);
     expect(earlyEnds(tap)).toEqual([]);
@@ -162,7 +162,7 @@ describe("a call that fails", () => {
 });
 
 /** Runs `work` on a new client that has a watch on its only connection, and checks that the watch survives. */
-async function besideAWatch(work: (client: RawClient) => Promise<void>): Promise<void> {
+async function withOpenWatch(work: (client: RawClient) => Promise<void>): Promise<void> {
   await using tap = await FrameTap.open(server.endpoint);
   const own = rawClient(tap.endpoint);
   const asRoot = { metadata: root };
@@ -190,7 +190,7 @@ const inBatches = async (count: number, batch: (size: number) => Promise<void>):
 describe("a connection with a watch", () => {
   it("survives 1 500 failing calls, each of which gets its status", async () => {
     const asRoot = { metadata: root };
-    const ways: readonly [(own: RawClient) => Promise<unknown>, code: number, details: string][] = [
+    const variants: readonly [(own: RawClient) => Promise<unknown>, code: number, details: string][] = [
       [
         (own) => own.channel.callRaw("/etcdserverpb.KV/Nope", Buffer.alloc(0)),
         Code.UNIMPLEMENTED,
@@ -209,9 +209,9 @@ describe("a connection with a watch", () => {
         "etcdserver: mvcc: required revision has been compacted",
       ],
     ];
-    await besideAWatch((own) =>
+    await withOpenWatch((own) =>
       inBatches(1_500, async (size) => {
-        const calls = Array.from({ length: size }, (_, at) => ways[at % ways.length] ?? never());
+        const calls = Array.from({ length: size }, (_, at) => variants[at % variants.length] ?? never());
         const outcomes = await Promise.all(calls.map(([call]) => call(own).catch((error: unknown) => error)));
         expect(outcomes).toEqual(calls.map(([, code, details]) => expect.objectContaining({ code, details })));
       }),
@@ -221,14 +221,14 @@ describe("a connection with a watch", () => {
   it("survives 2 000 calls that are cancelled before sending a request or while waiting", async () => {
     const asRoot = { metadata: root };
     const lock = { name: bytes("door"), lease: waiterLease };
-    const ways: readonly ((own: RawClient) => StreamReader<unknown>)[] = [
+    const variants: readonly ((own: RawClient) => StreamReader<unknown>)[] = [
       (own) => own.leaseKeepAlive(asRoot),
       // On the wire, a unary call looks the same as a server stream.
       (own) => own.channel.read(methodsOf(LockDefinition).lock, lock, asRoot),
     ];
-    await besideAWatch((own) =>
+    await withOpenWatch((own) =>
       inBatches(2_000, async (size) => {
-        const calls = Array.from({ length: size }, (_, at) => (ways[at % ways.length] ?? never())(own));
+        const calls = Array.from({ length: size }, (_, at) => (variants[at % variants.length] ?? never())(own));
         // Once a later call completes, the server has received these calls.
         await own.authStatus({}, asRoot);
         for (const call of calls) call.cancel();

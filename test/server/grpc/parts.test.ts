@@ -5,12 +5,12 @@ import { percentEncode } from "../../../proto/percent-encoding.js";
 import {
   decodeMessage,
   encodeFrame,
+  frameChunks,
   frameHeaderBytes,
-  frameOfPieces,
   isText,
   MessageReader,
-  metadataOf,
-  timeoutMsOf,
+  parseMetadata,
+  parseTimeoutMs,
   writeFrameHeader,
 } from "../../../src/grpc/frames.js";
 import { PingGuard } from "../../../src/server/grpc/connection.js";
@@ -21,14 +21,14 @@ import { frame } from "./harness.js";
 
 describe("a response that was encoded in chunks", () => {
   it("is sent in one gRPC frame", () => {
-    const pieces = ["one", "", "three"].map((text) => Buffer.from(text));
-    expect(Buffer.concat(frameOfPieces(pieces))).toEqual(frame(Buffer.from("onethree")));
+    const chunks = ["one", "", "three"].map((text) => Buffer.from(text));
+    expect(Buffer.concat(frameChunks(chunks))).toEqual(frame(Buffer.from("onethree")));
   });
 
   it("is rejected if it exceeds the maximum message size", () => {
-    const piece = new Uint8Array(2 ** 20);
+    const chunk = new Uint8Array(2 ** 20);
     const refused = { code: 8, message: "grpc: trying to send message larger than max (2147483648 vs. 2147483647)" };
-    expect(() => frameOfPieces(Array.from({ length: 2048 }, () => piece))).toThrow(expect.objectContaining(refused));
+    expect(() => frameChunks(Array.from({ length: 2048 }, () => chunk))).toThrow(expect.objectContaining(refused));
   });
 });
 
@@ -42,11 +42,11 @@ describe("headers", () => {
     ["6n", 0.000006],
     ["99999999S", 99_999_999_000],
   ])("parse the timeout %s as %d ms", (header, ms) => {
-    expect(timeoutMsOf(header)).toBeCloseTo(ms, 9);
+    expect(parseTimeoutMs(header)).toBeCloseTo(ms, 9);
   });
 
   it.each(["", "1", "H", "1s", "-1S", "123456789S", "1 S", "1.5S"])("reject the malformed timeout %j", (header) => {
-    expect(timeoutMsOf(header)).toBeUndefined();
+    expect(parseTimeoutMs(header)).toBeUndefined();
   });
 
   it("percent-encode characters that a header cannot hold", () => {
@@ -56,7 +56,7 @@ describe("headers", () => {
 
   it("become metadata in order, without the protocol's own headers", () => {
     const raw = [":path", "/", "Token", "a", "content-type", "x", "te", "trailers", "token", "b", "grpc-timeout", "1S"];
-    expect([...metadataOf(raw)]).toEqual([["token", ["a", "b"]]]);
+    expect([...parseMetadata(raw)]).toEqual([["token", ["a", "b"]]]);
   });
 
   it("are checked for valid UTF-8", () => {
@@ -118,7 +118,7 @@ describe("the message reader", () => {
         for (let bytes = cut.next(); bytes !== undefined; bytes = cut.next()) found.push(Buffer.from(bytes).toString());
       }
       expect(found).toEqual(messages.map(String));
-      expect(cut.leftBytes).toBe(0);
+      expect(cut.bufferedBytes).toBe(0);
     }
   });
 

@@ -7,12 +7,12 @@ import { InvariantError } from "../../../src/base/invariant.js";
 import { startEtcd } from "../../support/real-etcd.js";
 import { flag, grpcFields, headers, frame as http2Frame, RawConnection, type } from "../attacks/frames.js";
 import {
-  ask,
+  callOnce,
+  decodePutResponse,
   frame,
   type Harness,
   putBytes,
   putPath,
-  putResponseOf,
   type RawRequest,
   startRpc,
   statusOf,
@@ -58,9 +58,9 @@ afterAll(async () => {
   await server[Symbol.asyncDispose]();
 });
 
-type Refusal = [what: string, request: RawRequest, httpStatus: number, answer: string];
+type BadRequest = [what: string, request: RawRequest, httpStatus: number, answer: string];
 
-const badTimeout = (timeout: string, why: string): Refusal => [
+const badTimeout = (timeout: string, why: string): BadRequest => [
   `a deadline of "${timeout}"`,
   { headers: { "grpc-timeout": timeout } },
   400,
@@ -68,7 +68,7 @@ const badTimeout = (timeout: string, why: string): Refusal => [
 ];
 
 /** Bad requests, with the HTTP status, gRPC status and message that both litecd and a real etcd return. */
-const refusals: readonly Refusal[] = [
+const badRequests: readonly BadRequest[] = [
   ["an unknown method", { path: "/etcdserverpb.KV/Nope" }, 200, "12 unknown method Nope for service etcdserverpb.KV"],
   ["an unknown service", { path: "/a.B/C" }, 200, "12 unknown service a.B"],
   ["a malformed path", { path: "/x" }, 200, '12 malformed method name: "/x"'],
@@ -159,9 +159,9 @@ const refusals: readonly Refusal[] = [
 ];
 
 describe("bad requests", () => {
-  it.each(refusals)("%s", async (_what, request, httpStatus, answer) => {
-    const got = await ask(server.url, request);
-    expect([got.httpStatus, statusOf(got)]).toEqual([httpStatus, answer]);
+  it.each(badRequests)("%s", async (_what, request, httpStatus, response) => {
+    const got = await callOnce(server.url, request);
+    expect([got.httpStatus, statusOf(got)]).toEqual([httpStatus, response]);
     expect(got.contentType).toBe("application/grpc");
     expect(got.rstCode).toBe(0);
   });
@@ -181,49 +181,49 @@ describe("bad requests", () => {
       200,
       "13 grpc: failed to decompress the message: ",
     ],
-  ])("%s", async (_what, request, httpStatus, answer) => {
-    const got = await ask(server.url, request);
+  ])("%s", async (_what, request, httpStatus, response) => {
+    const got = await callOnce(server.url, request);
     expect(got.httpStatus).toBe(httpStatus);
-    expect(statusOf(got).slice(0, answer.length)).toBe(answer);
+    expect(statusOf(got).slice(0, response.length)).toBe(response);
   });
 
   it("leave the server working", async () => {
-    expect(statusOf(await ask(server.url))).toBe("0");
+    expect(statusOf(await callOnce(server.url))).toBe("0");
   });
 });
 
 describe("a real etcd", () => {
   it("responds to bad requests with the same statuses and messages", async () => {
     await using etcd = await startEtcd();
-    for (const [what, request, httpStatus, answer] of refusals) {
-      const got = await ask(`http://${etcd.endpoint}`, request);
-      expect([what, got.httpStatus, statusOf(got)]).toEqual([what, httpStatus, answer]);
+    for (const [what, request, httpStatus, response] of badRequests) {
+      const got = await callOnce(`http://${etcd.endpoint}`, request);
+      expect([what, got.httpStatus, statusOf(got)]).toEqual([what, httpStatus, response]);
     }
   });
 });
 
 describe("a unary call", () => {
   it("gets headers, one message and trailers", async () => {
-    const answer = await ask(server.url);
-    expect(answer).toMatchObject({
+    const response = await callOnce(server.url);
+    expect(response).toMatchObject({
       httpStatus: 200,
       contentType: "application/grpc",
       grpcStatus: "0",
       grpcMessage: "",
     });
-    expect(putResponseOf(answer).header).toEqual(header);
+    expect(decodePutResponse(response).header).toEqual(header);
   });
 
   it("gets a response even if the caller never half-closes", async () => {
-    const answer = await ask(server.url, { end: false });
-    expect(statusOf(answer)).toBe("0");
-    expect(putResponseOf(answer).header?.revision).toBe(3n);
+    const response = await callOnce(server.url, { end: false });
+    expect(statusOf(response)).toBe("0");
+    expect(decodePutResponse(response).header?.revision).toBe(3n);
   });
 
   it("uses the first of several messages", async () => {
     received = [];
     const body = [frame(putBytes(Buffer.from("1"))), frame(putBytes(Buffer.from("2")))];
-    expect(statusOf(await ask(server.url, { body }))).toBe("0");
+    expect(statusOf(await callOnce(server.url, { body }))).toBe("0");
     expect(received.map((value) => Buffer.from(value).toString())).toEqual(["1"]);
   });
 
@@ -231,9 +231,9 @@ describe("a unary call", () => {
     received = [];
     const value = Buffer.alloc(300_000, "abc");
     const whole = frame(putBytes(value));
-    const pieces = [1, 4, 5, 6, 70_000, 299_999].map((end, at, ends) => whole.subarray(ends[at - 1] ?? 0, end));
-    const answer = await ask(server.url, { body: [...pieces, whole.subarray(299_999)] });
-    expect(statusOf(answer)).toBe("0");
+    const chunks = [1, 4, 5, 6, 70_000, 299_999].map((end, at, ends) => whole.subarray(ends[at - 1] ?? 0, end));
+    const response = await callOnce(server.url, { body: [...chunks, whole.subarray(299_999)] });
+    expect(statusOf(response)).toBe("0");
     expect(Buffer.compare(received[0] ?? new Uint8Array(), value)).toBe(0);
   });
 
@@ -242,21 +242,21 @@ describe("a unary call", () => {
     const bare = putBytes(Buffer.alloc(2_000_000)).length - 2_000_000;
     const body = [frame(putBytes(Buffer.alloc(2_097_152 - bare)))];
     expect(body[0]?.length).toBe(2_097_152 + 5);
-    expect(statusOf(await ask(server.url, { body }))).toBe("0");
+    expect(statusOf(await callOnce(server.url, { body }))).toBe("0");
     expect(received[0]?.length).toBe(2_097_152 - bare);
   });
 
   it("may be compressed", async () => {
     received = [];
     const body = [frame(gzipSync(putBytes(Buffer.from("small"))), 1)];
-    expect(statusOf(await ask(server.url, { body, headers: { "grpc-encoding": "gzip" } }))).toBe("0");
+    expect(statusOf(await callOnce(server.url, { body, headers: { "grpc-encoding": "gzip" } }))).toBe("0");
     expect(Buffer.from(received[0] ?? []).toString()).toBe("small");
   });
 
   it.each(["application/grpc+proto", "application/grpc;charset=utf-8", "Application/GRPC"])(
     "may have the content type %s",
     async (contentType) => {
-      expect(statusOf(await ask(server.url, { headers: { "content-type": contentType } }))).toBe("0");
+      expect(statusOf(await callOnce(server.url, { headers: { "content-type": contentType } }))).toBe("0");
     },
   );
 
@@ -268,29 +268,32 @@ describe("a unary call", () => {
       http2Frame({ type: type.data, flags: flag.endStream, stream: 1, payload: frame(putBytes()) }),
     );
     await expect.poll(() => raw.frames.some(({ stream }) => stream === 1)).toBe(true);
-    expect(raw.resetOf(1)).toBeUndefined();
+    expect(raw.resetCode(1)).toBeUndefined();
   });
 
   it("fails with the status that its handler throws", async () => {
-    const answer = await ask(server.url, { path: "/etcdserverpb.KV/Range", body: [frame(new Uint8Array())] });
-    expect(statusOf(answer)).toBe("11 etcdserver: mvcc: required revision is a future revision");
-    expect(answer.body.length).toBe(0);
+    const response = await callOnce(server.url, { path: "/etcdserverpb.KV/Range", body: [frame(new Uint8Array())] });
+    expect(statusOf(response)).toBe("11 etcdserver: mvcc: required revision is a future revision");
+    expect(response.body.length).toBe(0);
   });
 
   it("fails with UNKNOWN and the percent-encoded message of any other error", async () => {
-    const answer = await ask(server.url, { path: "/etcdserverpb.KV/DeleteRange", body: [frame(new Uint8Array())] });
-    expect(statusOf(answer)).toBe("2 %C3%BCnexpected: 100%25 wrong");
+    const response = await callOnce(server.url, {
+      path: "/etcdserverpb.KV/DeleteRange",
+      body: [frame(new Uint8Array())],
+    });
+    expect(statusOf(response)).toBe("2 %C3%BCnexpected: 100%25 wrong");
     expect(server.fatal).toEqual([]);
   });
 
   it("reports a violated invariant to onFatal", async () => {
-    const answer = await ask(server.url, { path: "/etcdserverpb.KV/Compact", body: [frame(new Uint8Array())] });
-    expect(answer.grpcStatus).toBe("2");
+    const response = await callOnce(server.url, { path: "/etcdserverpb.KV/Compact", body: [frame(new Uint8Array())] });
+    expect(response.grpcStatus).toBe("2");
     expect(server.fatal).toEqual([expect.any(InvariantError)]);
   });
 
   it("ignores unknown fields", async () => {
     const unknown = Buffer.concat([putBytes(), Buffer.from("a206021234", "hex")]);
-    expect(statusOf(await ask(server.url, { path: putPath, body: [frame(unknown)] }))).toBe("0");
+    expect(statusOf(await callOnce(server.url, { path: putPath, body: [frame(unknown)] }))).toBe("0");
   });
 });

@@ -2,13 +2,13 @@
 import { connect, type Socket } from "node:net";
 import { expect, it } from "vitest";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { flag, frame, framesIn, grpcFields, headers, settings, type, u32 } from "../attacks/frames.js";
+import { flag, frame, grpcFields, headers, parseFrames, settings, type, u32 } from "../attacks/frames.js";
 import { ManualClock, startRpc } from "./harness.js";
 
 const polling = { timeout: 15_000, interval: 1 };
 const { endHeaders, endStream } = flag;
 const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-const answerBytes = 1 << 20;
+const responseBytes = 1 << 20;
 /** Enough responses to exceed the kernel's socket buffers. */
 const calls = 12;
 
@@ -32,8 +32,8 @@ async function take(socket: Socket, bytes: number): Promise<Buffer> {
 
 it("a client that reads some data between stall checks gets everything, even if no write completes between checks", async () => {
   const clock = new ManualClock();
-  const answer = RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(answerBytes) }] });
-  await using server = await startRpc({ kv: { range: async () => answer } }, { clock });
+  const response = RangeResponse.fromPartial({ kvs: [{ value: Buffer.alloc(responseBytes) }] });
+  await using server = await startRpc({ kv: { range: async () => response } }, { clock });
   const socket = connect({ port: server.port, host: "127.0.0.1" });
   socket.on("error", () => undefined);
   const widest = frame({ type: type.window, payload: u32(1 << 30) });
@@ -42,13 +42,13 @@ it("a client that reads some data between stall checks gets everything, even if 
   // Read slowly from the start. After fast reads the kernel grows the receive buffer so much that the window takes long to reopen.
   const received: Buffer[] = [];
   // The window reopens only when a fraction of the receive buffer is free, which is a lot if the buffer can grow to 32 MB.
-  for (let looks = 0; looks < 12; looks += 1) {
+  for (let checks = 0; checks < 12; checks += 1) {
     clock.advance(15_000);
     received.push(await take(socket, 600_000));
   }
-  const whole = calls * answerBytes;
+  const whole = calls * responseBytes;
   received.push(await take(socket, whole - Buffer.concat(received).length));
   socket.destroy();
-  const data = framesIn(Buffer.concat(received)).filter((each) => each.type === type.data);
+  const data = parseFrames(Buffer.concat(received)).filter((each) => each.type === type.data);
   expect(data.reduce((sum, { payload }) => sum + payload.length, 0)).toBeGreaterThan(whole - (1 << 16));
 });

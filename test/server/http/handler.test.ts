@@ -4,14 +4,14 @@ import { Agent, request as send } from "node:http";
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, describe, expect, it } from "vitest";
 import { litecdVersion } from "../../../src/base/versions.js";
-import { createHttpHandler, type HttpHandlerOptions, withoutSecrets } from "../../../src/server/http/handler.js";
+import { createHttpHandler, type HttpHandlerOptions, redactSecrets } from "../../../src/server/http/handler.js";
 import type { HttpHealth } from "../../../src/server/http/health-checks.js";
 import { createHttpServer, type HttpServer, type HttpServerOptions } from "../../../src/server/http/server.js";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startEtcd } from "../../support/real-etcd.js";
 
-const well: HttpHealth = {
+const healthy: HttpHealth = {
   alarms: () => [],
   hasLeader: () => true,
   isLearner: () => false,
@@ -37,7 +37,7 @@ async function start(
   serverOptions: HttpServerOptions = {},
 ): Promise<Started> {
   const options: HttpHandlerOptions = {
-    health: { ...well, ...health },
+    health: { ...healthy, ...health },
     metrics: createMetrics(),
     versions: { server: "3.7.0", storage: () => "3.7.0", cluster: () => "3.7.0" },
     access: { corsOrigins: ["*"], hostWhitelist: ["*"] },
@@ -59,7 +59,7 @@ async function start(
   return { port: (listener.address() as { port: number }).port, http, options };
 }
 
-interface Asked {
+interface HttpResult {
   readonly status: number | undefined;
   readonly headers: Readonly<Record<string, unknown>>;
   readonly body: string;
@@ -71,23 +71,27 @@ interface Options {
   readonly agent?: Agent;
 }
 
-function ask(port: number, path: string, { method = "GET", headers = {}, agent }: Options = {}): Promise<Asked> {
+function fetchPath(
+  port: number,
+  path: string,
+  { method = "GET", headers = {}, agent }: Options = {},
+): Promise<HttpResult> {
   return new Promise((resolve, reject) => {
-    const asking = send({ host: "127.0.0.1", port, path, method, headers, agent: agent ?? false }, (response) => {
+    const outgoing = send({ host: "127.0.0.1", port, path, method, headers, agent: agent ?? false }, (response) => {
       let body = "";
       response.setEncoding("utf8").on("data", (chunk: string) => (body += chunk));
       response.on("end", () => resolve({ status: response.statusCode, headers: response.headers, body }));
     });
-    asking.on("error", reject).end();
+    outgoing.on("error", reject).end();
   });
 }
 
-const stopped = (): Promise<never> => Promise.reject(new Error("etcdserver: request timed out"));
+const timedOut = (): Promise<never> => Promise.reject(new Error("etcdserver: request timed out"));
 
 describe("/version", () => {
   it("reports the etcd versions and the litecd version", async () => {
     const { port } = await start();
-    const { status, headers, body } = await ask(port, "/version");
+    const { status, headers, body } = await fetchPath(port, "/version");
     expect(status).toBe(200);
     expect(headers["content-type"]).toBe("application/json");
     expect(JSON.parse(body)).toEqual({
@@ -103,14 +107,14 @@ describe("/version", () => {
       {},
       { versions: { server: "3.7.0", storage: () => "3.7.0", cluster: () => undefined } },
     );
-    expect((await ask(port, "/version")).body).toContain('"etcdcluster":"not_decided"');
+    expect((await fetchPath(port, "/version")).body).toContain('"etcdcluster":"not_decided"');
   });
 });
 
 describe("/health", () => {
   it("is true, in a body without a trailing newline", async () => {
     const { port, options } = await start();
-    expect(await ask(port, "/health")).toMatchObject({ status: 200, body: '{"health":"true","reason":""}' });
+    expect(await fetchPath(port, "/health")).toMatchObject({ status: 200, body: '{"health":"true","reason":""}' });
     expect(options.metrics.serverHealthSuccess.samples({})[0]?.value).toBe(1);
   });
 
@@ -131,16 +135,16 @@ describe("/health", () => {
       "ALARM CORRUPT",
     ],
     ["no leader", { hasLeader: () => false }, "", "RAFT NO LEADER"],
-    ["a failed linearizable read", { linearizableRead: stopped }, "", "RANGE ERROR:etcdserver: request timed out"],
+    ["a failed linearizable read", { linearizableRead: timedOut }, "", "RANGE ERROR:etcdserver: request timed out"],
     [
       "a failed serializable read",
-      { serializableRead: stopped },
+      { serializableRead: timedOut },
       "?serializable=true",
       "RANGE ERROR:etcdserver: request timed out",
     ],
   ])("is false for %s", async (_what, health, query, reason) => {
     const { port, options } = await start(health);
-    const { status, headers, body } = await ask(port, `/health${query}`);
+    const { status, headers, body } = await fetchPath(port, `/health${query}`);
     expect([status, body]).toEqual([503, `${JSON.stringify({ health: "false", reason })}\n`]);
     expect(headers["content-type"]).toBe("text/plain; charset=utf-8");
     expect(options.metrics.serverHealthFailures.samples({})[0]?.value).toBe(1);
@@ -148,12 +152,12 @@ describe("/health", () => {
 
   it("ignores excluded alarms", async () => {
     const { port } = await start({ alarms: () => ["NOSPACE", "CORRUPT"] });
-    expect((await ask(port, "/health?exclude=NOSPACE&exclude=CORRUPT")).status).toBe(200);
+    expect((await fetchPath(port, "/health?exclude=NOSPACE&exclude=CORRUPT")).status).toBe(200);
   });
 
   it("needs no leader for a serializable check", async () => {
-    const { port } = await start({ hasLeader: () => false, linearizableRead: stopped });
-    expect((await ask(port, "/health?serializable=true")).status).toBe(200);
+    const { port } = await start({ hasLeader: () => false, linearizableRead: timedOut });
+    expect((await fetchPath(port, "/health?serializable=true")).status).toBe(200);
   });
 
   it("cancels its read when the client disconnects", async () => {
@@ -172,10 +176,10 @@ describe("/livez and /readyz", () => {
   it("return ok, and list the checks with ?verbose", async () => {
     const { port } = await start();
     for (const path of ["/livez", "/readyz", "/livez/serializable_read", "/readyz/non_learner"]) {
-      expect(await ask(port, path)).toMatchObject({ status: 200, body: "ok\n" });
+      expect(await fetchPath(port, path)).toMatchObject({ status: 200, body: "ok\n" });
     }
-    expect((await ask(port, "/livez?verbose")).body).toBe("[+]serializable_read ok\nok\n");
-    expect((await ask(port, "/readyz?verbose")).body.split("\n").toSorted()).toEqual(
+    expect((await fetchPath(port, "/livez?verbose")).body).toBe("[+]serializable_read ok\nok\n");
+    expect((await fetchPath(port, "/readyz?verbose")).body.split("\n").toSorted()).toEqual(
       [
         "",
         "[+]data_corruption ok",
@@ -188,40 +192,40 @@ describe("/livez and /readyz", () => {
   });
 
   it("list every check when one fails, and end with an empty line", async () => {
-    const { port } = await start({ linearizableRead: stopped });
-    const { status, headers, body } = await ask(port, "/readyz");
+    const { port } = await start({ linearizableRead: timedOut });
+    const { status, headers, body } = await fetchPath(port, "/readyz");
     expect(status).toBe(503);
     expect(body).toContain("[-]linearizable_read failed: etcdserver: request timed out\n");
     expect(body).toContain("[+]serializable_read ok\n");
     expect(body.endsWith("\n\n")).toBe(true);
     expect(headers).toMatchObject({ "content-type": "text/plain; charset=utf-8", "x-content-type-options": "nosniff" });
-    expect((await ask(port, "/livez")).status).toBe(200);
+    expect((await fetchPath(port, "/livez")).status).toBe(200);
   });
 
   it.each<[string, Partial<HttpHealth>, number]>([
     ["a corrupt member", { alarms: () => ["CORRUPT"] }, 503],
     ["a member with a NOSPACE alarm", { alarms: () => ["NOSPACE"] }, 200],
     ["a learner", { isLearner: () => true }, 503],
-    ["a member whose serializable read fails", { serializableRead: stopped }, 503],
+    ["a member whose serializable read fails", { serializableRead: timedOut }, 503],
   ])("/readyz of %s", async (_what, health, status) => {
     const { port } = await start(health);
-    expect((await ask(port, "/readyz")).status).toBe(status);
+    expect((await fetchPath(port, "/readyz")).status).toBe(status);
   });
 
   it("skip excluded checks and ignore unknown names in exclude", async () => {
-    const { port } = await start({ linearizableRead: stopped });
-    expect((await ask(port, "/readyz?exclude=linearizable_read&exclude=nonsense&verbose")).body).not.toContain(
+    const { port } = await start({ linearizableRead: timedOut });
+    expect((await fetchPath(port, "/readyz?exclude=linearizable_read&exclude=nonsense&verbose")).body).not.toContain(
       "linear",
     );
-    expect((await ask(port, "/readyz/linearizable_read")).status).toBe(503);
-    expect((await ask(port, "/readyz/nonsense")).status).toBe(404);
-    expect((await ask(port, "/livez/linearizable_read")).status).toBe(404);
+    expect((await fetchPath(port, "/readyz/linearizable_read")).status).toBe(503);
+    expect((await fetchPath(port, "/readyz/nonsense")).status).toBe(404);
+    expect((await fetchPath(port, "/livez/linearizable_read")).status).toBe(404);
   });
 
   it("are counted in the metrics", async () => {
     const { port } = await start({ isLearner: () => true });
-    await ask(port, "/readyz");
-    const text = (await ask(port, "/metrics")).body;
+    await fetchPath(port, "/readyz");
+    const text = (await fetchPath(port, "/metrics")).body;
     expect(text).toContain('etcd_server_healthcheck{type="readyz",name="non_learner"} 0\n');
     expect(text).toContain('etcd_server_healthchecks_total{type="readyz",name="non_learner",status="error"} 1\n');
     expect(text).toContain('etcd_server_healthchecks_total{type="readyz",name="data_corruption",status="success"} 1\n');
@@ -236,7 +240,7 @@ describe("other paths and methods", () => {
   it.each(["POST", "PUT", "DELETE", "HEAD"])("reject %s on GET-only paths", async (method) => {
     const { port } = await start();
     for (const path of ["/version", "/health", "/livez", "/readyz"]) {
-      const { status, headers, body } = await ask(port, path, { method });
+      const { status, headers, body } = await fetchPath(port, path, { method });
       expect([status, headers["allow"]]).toEqual([405, "GET"]);
       expect(body).toBe(method === "HEAD" ? "" : "Method Not Allowed\n");
     }
@@ -244,7 +248,7 @@ describe("other paths and methods", () => {
 
   it("serve metrics to any method", async () => {
     const { port } = await start();
-    const { status, headers, body } = await ask(port, "/metrics", { method: "POST" });
+    const { status, headers, body } = await fetchPath(port, "/metrics", { method: "POST" });
     expect(status).toBe(200);
     expect(headers["content-type"]).toBe("text/plain; version=0.0.4; charset=utf-8");
     expect(body).toContain("# TYPE etcd_server_has_leader gauge\n");
@@ -253,49 +257,49 @@ describe("other paths and methods", () => {
   it("return 404 for unknown paths", async () => {
     const { port } = await start();
     for (const path of ["/", "/nope", "/v3alpha/kv/range", "/version/"]) {
-      expect(await ask(port, path)).toMatchObject({ status: 404, body: "404 page not found\n" });
+      expect(await fetchPath(port, path)).toMatchObject({ status: 404, body: "404 page not found\n" });
     }
   });
 
   it("under /debug/pprof/ are disabled by default", async () => {
     const { port } = await start();
     for (const path of ["/debug/pprof/", "/debug/pprof/profile", "/debug/pprof/heap"]) {
-      expect([path, (await ask(port, path)).status]).toEqual([path, 404]);
+      expect([path, (await fetchPath(port, path)).status]).toEqual([path, 404]);
     }
   });
 
   it("show /debug/vars as JSON, with secrets redacted", async () => {
     const { port } = await start();
-    expect(JSON.parse((await ask(port, "/debug/vars")).body)).toMatchObject({ cmdline: process.argv });
-    expect(withoutSecrets(["--auth-token", "jwt", "--initial-cluster-token=t"])).toEqual(
+    expect(JSON.parse((await fetchPath(port, "/debug/vars")).body)).toMatchObject({ cmdline: process.argv });
+    expect(redactSecrets(["--auth-token", "jwt", "--initial-cluster-token=t"])).toEqual(
       "--auth-token *** --initial-cluster-token=t".split(" "),
     );
-    expect(withoutSecrets(["--discovery-endpoints=http://u:p@a:1,http://b:2"])).toEqual([
+    expect(redactSecrets(["--discovery-endpoints=http://u:p@a:1,http://b:2"])).toEqual([
       "--discovery-endpoints=http://***@a:1,http://b:2",
     ]);
     const words = ["--name", "a", "--discovery-password=b", "--discovery-user", "root:c", "--debug"];
     const shown = ["--name", "a", "--discovery-password=***", "--discovery-user", "***", "--debug"];
-    expect(withoutSecrets(words)).toEqual(shown);
+    expect(redactSecrets(words)).toEqual(shown);
   });
 
   it("return profiles for Chrome's developer tools, one at a time", async () => {
     const { port } = await start({}, { debug: true });
-    const first = ask(port, "/debug/pprof/profile?seconds=0.3");
-    await expect.poll(async () => (await ask(port, "/debug/pprof/heap?seconds=0.01")).status).toBe(503);
+    const first = fetchPath(port, "/debug/pprof/profile?seconds=0.3");
+    await expect.poll(async () => (await fetchPath(port, "/debug/pprof/heap?seconds=0.01")).status).toBe(503);
     const cpu = await first;
     expect(cpu.headers["content-disposition"]).toContain(".cpuprofile");
     expect(JSON.parse(cpu.body)).toMatchObject({ nodes: expect.any(Array), samples: expect.any(Array) });
-    const heap = await ask(port, "/debug/pprof/heap?seconds=0.05");
+    const heap = await fetchPath(port, "/debug/pprof/heap?seconds=0.05");
     expect(JSON.parse(heap.body)).toMatchObject({ head: { children: expect.any(Array) } });
-    expect((await ask(port, "/debug/pprof/profile?seconds=0")).status).toBe(400);
-    expect((await ask(port, "/debug/pprof/profile?seconds=301")).status).toBe(400);
-    expect((await ask(port, "/debug/pprof/profile", { method: "POST" })).status).toBe(405);
+    expect((await fetchPath(port, "/debug/pprof/profile?seconds=0")).status).toBe(400);
+    expect((await fetchPath(port, "/debug/pprof/profile?seconds=301")).status).toBe(400);
+    expect((await fetchPath(port, "/debug/pprof/profile", { method: "POST" })).status).toBe(405);
   });
 
   it("return 500 for an unexpected error and keep serving", async () => {
     const { port } = await start({ alarms: broken });
-    expect(await ask(port, "/health")).toMatchObject({ status: 500, body: "Internal Server Error\n" });
-    expect((await ask(port, "/version")).status).toBe(200);
+    expect(await fetchPath(port, "/health")).toMatchObject({ status: 500, body: "Internal Server Error\n" });
+    expect((await fetchPath(port, "/version")).status).toBe(200);
   });
 });
 
@@ -303,11 +307,12 @@ describe("metrics URLs", () => {
   it("serve only metrics and health checks, without access rules", async () => {
     const access = { corsOrigins: ["*"], hostWhitelist: ["only.example"] };
     const { port } = await start({}, { paths: "metrics", access });
-    for (const path of ["/metrics", "/health", "/livez", "/readyz"]) expect((await ask(port, path)).status).toBe(200);
+    for (const path of ["/metrics", "/health", "/livez", "/readyz"])
+      expect((await fetchPath(port, path)).status).toBe(200);
     for (const path of ["/version", "/debug/vars", "/v3/kv/range"]) {
-      expect(await ask(port, path)).toMatchObject({ status: 404, body: "404 page not found\n" });
+      expect(await fetchPath(port, path)).toMatchObject({ status: 404, body: "404 page not found\n" });
     }
-    expect((await ask(port, "/health")).headers["access-control-allow-origin"]).toBeUndefined();
+    expect((await fetchPath(port, "/health")).headers["access-control-allow-origin"]).toBeUndefined();
   });
 });
 
@@ -320,9 +325,9 @@ describe("access", () => {
   it.each([[["*"]], [[]], [["http://a.example", "*"]]])("is open to every origin for %j", async (corsOrigins) => {
     const { port } = await start({}, { access: { corsOrigins, hostWhitelist: [] } });
     const expected = { ...cors, "access-control-allow-origin": "*" };
-    expect((await ask(port, "/version")).headers).toMatchObject(expected);
-    expect((await ask(port, "/nope")).headers).toMatchObject(expected);
-    expect(await ask(port, "/version", { method: "OPTIONS" })).toMatchObject({
+    expect((await fetchPath(port, "/version")).headers).toMatchObject(expected);
+    expect((await fetchPath(port, "/nope")).headers).toMatchObject(expected);
+    expect(await fetchPath(port, "/version", { method: "OPTIONS" })).toMatchObject({
       status: 200,
       body: "",
       headers: expected,
@@ -331,10 +336,10 @@ describe("access", () => {
 
   it("is open only to the listed origins", async () => {
     const { port } = await start({}, { access: { corsOrigins: ["http://a.example"], hostWhitelist: ["*"] } });
-    const allowed = await ask(port, "/version", { headers: { Origin: "http://a.example" } });
+    const allowed = await fetchPath(port, "/version", { headers: { Origin: "http://a.example" } });
     expect(allowed.headers).toMatchObject({ ...cors, "access-control-allow-origin": "http://a.example" });
     for (const headers of [{ Origin: "http://b.example" }, {}]) {
-      const other = await ask(port, "/version", { headers });
+      const other = await fetchPath(port, "/version", { headers });
       expect(other.status).toBe(200);
       expect(other.headers["access-control-allow-origin"]).toBeUndefined();
     }
@@ -349,7 +354,7 @@ describe("access", () => {
   ])("with the host name %s returns %d", async (host, expected) => {
     const access = { corsOrigins: ["*"], hostWhitelist: ["a.example", "::1"] };
     const { port } = await start({}, { access });
-    expect((await ask(port, "/version", { headers: { Host: host } })).status).toBe(expected);
+    expect((await fetchPath(port, "/version", { headers: { Host: host } })).status).toBe(expected);
   });
 });
 
@@ -363,9 +368,9 @@ describe("a slow client", () => {
     const second = connect(port, "127.0.0.1");
     second.write("GET /version HTTP/1.1\r\nHost: x\r\n\r\n");
     await once(second, "data");
-    let answers = "";
+    let received = "";
     for (const socket of [dripping, second]) {
-      socket.on("data", (chunk: Buffer) => (answers += chunk.toString()));
+      socket.on("data", (chunk: Buffer) => (received += chunk.toString()));
       socket.write("GET /version HTTP/1.1\r\nX-Long: ");
     }
     const drip = setInterval(() => [dripping, second].forEach((socket) => socket.write("x")), 20);
@@ -375,19 +380,19 @@ describe("a slow client", () => {
     });
     await Promise.all(ends);
     clearInterval(drip);
-    expect(answers).toBe("");
+    expect(received).toBe("");
   });
 
   it("timeout does not apply while the server is preparing the response", async () => {
     let finish: (() => void) | undefined;
     const linearizableRead = (): Promise<void> => new Promise((resolve) => (finish = resolve));
     const { port } = await start({ linearizableRead }, {}, shortLimit);
-    const answer = ask(port, "/health");
+    const response = fetchPath(port, "/health");
     const begunMs = performance.now();
     await expect.poll(() => performance.now() - begunMs).toBeGreaterThan(200);
     await expect.poll(() => finish).toBeDefined();
     finish?.();
-    expect((await answer).status).toBe(200);
+    expect((await response).status).toBe(200);
   });
 });
 
@@ -397,29 +402,29 @@ describe("closing", () => {
     const linearizableRead = (): Promise<void> => new Promise((resolve) => (finish = resolve));
     const { port, http } = await start({ linearizableRead });
     const agent = new Agent({ keepAlive: true });
-    await ask(port, "/version", { agent });
+    await fetchPath(port, "/version", { agent });
     const [idle] = Object.values(agent.freeSockets).flatMap((sockets) => sockets ?? []);
-    const busy = ask(port, "/health");
+    const busy = fetchPath(port, "/health");
     await expect.poll(() => finish).toBeDefined();
     if (idle === undefined) throw new Error("expected the agent to keep an idle connection");
     const gone = once(idle, "close");
     http.close();
     await gone;
     finish?.();
-    const answer = await busy;
-    expect([answer.status, answer.headers["connection"]]).toEqual([200, "close"]);
+    const response = await busy;
+    expect([response.status, response.headers["connection"]]).toEqual([200, "close"]);
     agent.destroy();
   });
 
   it("accepts no new connections", async () => {
     const { port, http } = await start();
     http.close();
-    await expect(ask(port, "/version")).rejects.toThrow();
+    await expect(fetchPath(port, "/version")).rejects.toThrow();
   });
 });
 
 async function versionKeys(port: number): Promise<string[]> {
-  return Object.keys(JSON.parse((await ask(port, "/version")).body) as object);
+  return Object.keys(JSON.parse((await fetchPath(port, "/version")).body) as object);
 }
 
 describe("compared with a real etcd", () => {
@@ -427,7 +432,7 @@ describe("compared with a real etcd", () => {
     await using etcd = await startEtcd();
     const theirPort = Number(etcd.endpoint.split(":").at(-1));
     const { port } = await start();
-    const asks: readonly [path: string, options: Options][] = [
+    const gets: readonly [path: string, options: Options][] = [
       "/health",
       "/health?serializable=true",
       "/livez",
@@ -443,12 +448,14 @@ describe("compared with a real etcd", () => {
       ["/version", "/health", "/livez", "/nope"].map((path): [string, Options] => [path, { method }]),
     );
     const compared = ["content-type", "allow", "x-content-type-options", "content-length"];
-    const shape = ({ status, headers, body }: Asked) => {
-      const kept = Object.entries(headers).filter(([name]) => compared.includes(name) || name.startsWith("access-"));
-      return { status, body, headers: Object.fromEntries(kept) };
+    const shape = ({ status, headers, body }: HttpResult) => {
+      const relevant = Object.entries(headers).filter(
+        ([name]) => compared.includes(name) || name.startsWith("access-"),
+      );
+      return { status, body, headers: Object.fromEntries(relevant) };
     };
-    for (const [path, options] of [...asks, ...methods]) {
-      const [ours, theirs] = [await ask(port, path, options), await ask(theirPort, path, options)];
+    for (const [path, options] of [...gets, ...methods]) {
+      const [ours, theirs] = [await fetchPath(port, path, options), await fetchPath(theirPort, path, options)];
       expect({ path, options, ...shape(ours) }).toEqual({ path, options, ...shape(theirs) });
     }
   });

@@ -13,7 +13,7 @@ import {
   type ListenRequest,
   openListeners,
 } from "../../../src/server/listen/listen.js";
-import { listenOptionsOf, protocolOf } from "../../../src/server/listen/port.js";
+import { parseListenUrl, sniffProtocol } from "../../../src/server/listen/port.js";
 
 let directory: string;
 const opened: Listeners[] = [];
@@ -33,7 +33,7 @@ async function open(requests: readonly ListenRequest[], firstBytesTimeoutMs = 60
   return listeners;
 }
 
-function portOf(listeners: Listeners, at = 0): number {
+function boundPort(listeners: Listeners, at = 0): number {
   return Number(/:(\d+)$/.exec(listeners.urls[at] ?? "")?.[1]);
 }
 
@@ -42,7 +42,7 @@ const http2Server = createHttp2((_request, response) => void response.end("two")
 const http1 = (socket: Socket): void => void http1Server.emit("connection", socket);
 const http2 = (socket: Socket): void => void http2Server.emit("connection", socket);
 
-function ask1(where: object): Promise<string> {
+function getHttp1(where: object): Promise<string> {
   return new Promise((resolve, reject) => {
     get({ ...where, agent: false }, (response) => {
       response.setEncoding("utf8").once("data", resolve);
@@ -50,7 +50,7 @@ function ask1(where: object): Promise<string> {
   });
 }
 
-function ask2(where: { port?: number; path?: string }): Promise<string> {
+function getHttp2(where: { port?: number; path?: string }): Promise<string> {
   return new Promise((resolve, reject) => {
     const session = connectHttp2("http://localhost", {
       createConnection: () => connect({ host: "127.0.0.1", ...where } as never),
@@ -67,13 +67,10 @@ function ask2(where: { port?: number; path?: string }): Promise<string> {
 
 describe("a port", () => {
   it("serves HTTP/1 and HTTP/2 side by side", async () => {
-    const port = portOf(await open([{ url: "http://127.0.0.1:0", http1, http2 }]));
-    expect(await Promise.all([ask1({ port }), ask2({ port }), ask1({ port }), ask2({ port })])).toEqual([
-      "one",
-      "two",
-      "one",
-      "two",
-    ]);
+    const port = boundPort(await open([{ url: "http://127.0.0.1:0", http1, http2 }]));
+    expect(await Promise.all([getHttp1({ port }), getHttp2({ port }), getHttp1({ port }), getHttp2({ port })])).toEqual(
+      ["one", "two", "one", "two"],
+    );
   });
 
   it("reports the port that was chosen, also for localhost", async () => {
@@ -82,16 +79,16 @@ describe("a port", () => {
       { url: "http://127.0.0.1:0", http1 },
     ]);
     expect(listeners.urls[0]).toMatch(/^http:\/\/localhost:[1-9]\d*$/);
-    expect(await ask1({ host: "127.0.0.1", port: portOf(listeners) })).toBe("one");
-    expect(await ask1({ port: portOf(listeners, 1) })).toBe("one");
+    expect(await getHttp1({ host: "127.0.0.1", port: boundPort(listeners) })).toBe("one");
+    expect(await getHttp1({ port: boundPort(listeners, 1) })).toBe("one");
   });
 
   it("serves both protocols on a Unix socket", async () => {
     const path = join(directory, "a.sock");
     const listeners = await open([{ url: `unix://${path}`, http1, http2 }]);
     expect(listeners.urls).toEqual([`unix://${path}`]);
-    expect(await ask1({ socketPath: path })).toBe("one");
-    expect(await ask2({ path })).toBe("two");
+    expect(await getHttp1({ socketPath: path })).toBe("one");
+    expect(await getHttp2({ path })).toBe("two");
   });
 
   it("removes a stale socket file at startup, and its own socket file on close", async () => {
@@ -102,7 +99,7 @@ describe("a port", () => {
     await new Promise<void>((resolve) => void killed.close(() => resolve()));
     expect(existsSync(path)).toBe(true);
     const listeners = await open([{ url: `unix://${path}`, http1 }]);
-    expect(await ask1({ socketPath: path })).toBe("one");
+    expect(await getHttp1({ socketPath: path })).toBe("one");
     await listeners.close(0);
     expect(existsSync(path)).toBe(false);
   });
@@ -114,7 +111,7 @@ describe("a port", () => {
       code: "EADDRINUSE",
       message: `listen ${path}: address already in use: another process is listening on it`,
     });
-    expect(await ask1({ socketPath: path })).toBe("one");
+    expect(await getHttp1({ socketPath: path })).toBe("one");
     const file = join(directory, "data");
     writeFileSync(file, "precious");
     await expect(open([{ url: `unix://${file}`, http1 }])).rejects.toThrow(/the path is a non-empty file/);
@@ -136,14 +133,14 @@ describe("a port", () => {
       taken += 1;
       http2(socket);
     };
-    const port = portOf(await open([{ url: "http://127.0.0.1:0", http2: counting }]));
+    const port = boundPort(await open([{ url: "http://127.0.0.1:0", http2: counting }]));
     const socket = connect({ port, noDelay: true });
     await once(socket, "connect");
     for (const byte of Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\u0004\0\0\0\0\0", "latin1")) {
       await new Promise((resolve) => socket.write(Buffer.from([byte]), resolve));
     }
-    const [answer] = (await once(socket, "data")) as [Buffer];
-    expect(answer[3]).toBe(4); // the type of the server's first frame: SETTINGS
+    const [response] = (await once(socket, "data")) as [Buffer];
+    expect(response[3]).toBe(4); // the type of the server's first frame: SETTINGS
     expect(taken).toBe(1);
     socket.destroy();
   });
@@ -153,19 +150,19 @@ describe("a port", () => {
       { url: "http://127.0.0.1:0", http2 },
       { url: "http://127.0.0.1:0", http1 },
     ]);
-    await expect(ask1({ port: portOf(listeners) })).rejects.toThrow(/ECONNRESET|socket hang up/);
-    await expect(ask2({ port: portOf(listeners, 1) })).rejects.toThrow();
+    await expect(getHttp1({ port: boundPort(listeners) })).rejects.toThrow(/ECONNRESET|socket hang up/);
+    await expect(getHttp2({ port: boundPort(listeners, 1) })).rejects.toThrow();
   });
 
   it("closes a connection that stays silent too long", async () => {
-    const port = portOf(await open([{ url: "http://127.0.0.1:0", http1 }], 30));
+    const port = boundPort(await open([{ url: "http://127.0.0.1:0", http1 }], 30));
     const socket = connect({ port }).resume();
     await once(socket, "close");
   });
 
   it("releases a connection that ends before its protocol is known", async () => {
     const listeners = await open([{ url: "http://127.0.0.1:0", http1 }]);
-    const socket = connect({ port: portOf(listeners) }).resume();
+    const socket = connect({ port: boundPort(listeners) }).resume();
     await once(socket, "connect");
     socket.end("PR");
     await once(socket, "close");
@@ -193,14 +190,14 @@ describe("opening", () => {
     ["unixs:///a", "no certificate and key are configured"],
     ["ftp://127.0.0.1:0", "the scheme must be http, https, unix or unixs"],
     ["http://127.0.0.1", "expected scheme://host:port"],
-  ])("rejects %s", async (url, complaint) => {
-    await expect(openListeners([{ url, http1 }])).rejects.toThrow(complaint);
+  ])("rejects %s", async (url, message) => {
+    await expect(openListeners([{ url, http1 }])).rejects.toThrow(message);
   });
 
   it("parses hosts and ports", () => {
-    expect(listenOptionsOf("http://[::1]:5")).toEqual({ host: "::1", port: 5 });
-    expect(listenOptionsOf("http://localhost:5")).toEqual({ host: "127.0.0.1", port: 5 });
-    expect(listenOptionsOf("unix:///run/x")).toEqual({ path: "/run/x" });
+    expect(parseListenUrl("http://[::1]:5")).toEqual({ host: "::1", port: 5 });
+    expect(parseListenUrl("http://localhost:5")).toEqual({ host: "127.0.0.1", port: 5 });
+    expect(parseListenUrl("unix:///run/x")).toEqual({ path: "/run/x" });
   });
 });
 
@@ -208,20 +205,20 @@ describe("closing", () => {
   it("stops accepting, closes connections of unknown protocol immediately, and closes others after the grace period", async () => {
     let served: Socket | undefined;
     const listeners = await open([{ url: "http://127.0.0.1:0", http1: (socket) => void (served = socket.resume()) }]);
-    const port = portOf(listeners);
+    const port = boundPort(listeners);
     const silent = connect({ port }).resume();
     const busy = connect({ port }).resume();
     busy.write("GET / HTTP/1.1\r\n");
     await Promise.all([once(silent, "connect"), expect.poll(() => served).toBeDefined()]);
     const closed = listeners.close(50);
     await Promise.all([once(silent, "close"), once(busy, "close"), closed]);
-    await expect(ask1({ port })).rejects.toThrow("ECONNREFUSED");
+    await expect(getHttp1({ port })).rejects.toThrow("ECONNREFUSED");
   });
 
   it("does not wait for the grace period if all connections close first", async () => {
     let served: Socket | undefined;
     const listeners = await open([{ url: "http://127.0.0.1:0", http1: (socket) => void (served = socket.resume()) }]);
-    const client = connect({ port: portOf(listeners) }).resume();
+    const client = connect({ port: boundPort(listeners) }).resume();
     client.write("GET / HTTP/1.1\r\n");
     await expect.poll(() => served).toBeDefined();
     const closed = listeners.close(600_000);
@@ -243,7 +240,7 @@ describe("the first bytes", () => {
     ["\u0016", "tls"],
     ["\u0016\u0003\u0001", "tls"],
   ])("%j are detected as %s", (text, protocol) => {
-    expect(protocolOf(Buffer.from(text, "latin1"))).toBe(protocol);
+    expect(sniffProtocol(Buffer.from(text, "latin1"))).toBe(protocol);
   });
 });
 
@@ -270,17 +267,17 @@ describe("held connections", () => {
   it("wait until serving starts, and then continue in their protocol", async () => {
     const listeners = await openListeners([{ url: "http://127.0.0.1:0", http1, http2, hold: true }]);
     opened.push(listeners);
-    const port = portOf(listeners);
-    const answers: string[] = [];
-    const early = [ask1({ port }), ask2({ port })].map(async (answer) => answers.push(await answer));
+    const port = boundPort(listeners);
+    const responses: string[] = [];
+    const early = [getHttp1({ port }), getHttp2({ port })].map(async (response) => responses.push(await response));
     const sockets = [connect(port, "127.0.0.1"), connect(port, "127.0.0.1")];
     await Promise.all(sockets.map((socket) => once(socket, "connect")));
     sockets[0]?.resetAndDestroy(); // disconnects while it is held
-    expect(answers).toEqual([]);
+    expect(responses).toEqual([]);
     listeners.serve();
     await Promise.all(early);
-    expect(answers.toSorted()).toEqual(["one", "two"]);
-    expect(await ask1({ port })).toBe("one");
+    expect(responses.toSorted()).toEqual(["one", "two"]);
+    expect(await getHttp1({ port })).toBe("one");
     sockets[1]?.destroy();
   });
 
@@ -289,15 +286,15 @@ describe("held connections", () => {
       { url: "http://127.0.0.1:0", http1, hold: true },
       { url: "http://127.0.0.1:0", http1 },
     ]);
-    expect(await ask1({ port: portOf(listeners, 1) })).toBe("one");
+    expect(await getHttp1({ port: boundPort(listeners, 1) })).toBe("one");
     listeners.serve();
-    expect(await ask1({ port: portOf(listeners, 0) })).toBe("one");
-    expect(await ask1({ port: portOf(listeners, 1) })).toBe("one");
+    expect(await getHttp1({ port: boundPort(listeners, 0) })).toBe("one");
+    expect(await getHttp1({ port: boundPort(listeners, 1) })).toBe("one");
   });
 
   it("are closed when the listeners close", async () => {
     const listeners = await openListeners([{ url: "http://127.0.0.1:0", http1, hold: true }]);
-    const socket = connect(portOf(listeners), "127.0.0.1");
+    const socket = connect(boundPort(listeners), "127.0.0.1");
     socket.on("error", () => undefined);
     await once(socket, "connect");
     const closed = new Promise((resolve) => socket.resume().once("close", resolve));

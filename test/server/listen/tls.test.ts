@@ -12,11 +12,11 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { type Listeners, type ListenRequest, openListeners } from "../../../src/server/listen/listen.js";
 import type { ClientIdentity, Secure } from "../../../src/server/listen/port.js";
 import { RefusalLog, TlsAcceptor } from "../../../src/server/tls/acceptor.js";
-import { Authority } from "../../support/certificates.js";
+import { TestCa } from "../../support/certificates.js";
 import { freePort } from "../../support/free-ports.js";
-import { logTo, mutualTls, opened } from "../tls/material.js";
+import { logTo, mutualTls, openTestTls } from "../tls/tls-fixtures.js";
 
-let ours: Authority;
+let ours: TestCa;
 let client: { readonly cert: string; readonly key: string; readonly ca: string };
 let secure: Secure;
 let directory: string;
@@ -26,14 +26,14 @@ const callers: ClientIdentity[] = [];
 const listening: Listeners[] = [];
 
 beforeAll(async () => {
-  ours = await Authority.create("ours");
+  ours = await TestCa.create("ours");
   directory = mkdtempSync(join(tmpdir(), "litecd-listen-tls-"));
   client = { ...(await ours.issue({ commonName: "alice" })), ca: ours.ca };
-  const { admission } = await opened(await mutualTls({ signedBy: ours }));
+  const { admission } = await openTestTls(await mutualTls({ signedBy: ours }));
   if (admission === undefined) throw new Error("expected a server certificate");
   const complaints = new RefusalLog(logTo(lines));
   secure = (protocols, onSecured) => {
-    const acceptor = new TlsAcceptor({ admission, protocols, endpoint: "client", complaints, onSecured });
+    const acceptor = new TlsAcceptor({ admission, protocols, endpoint: "client", refusalLog: complaints, onSecured });
     return (socket) => acceptor.accept(socket);
   };
 });
@@ -59,7 +59,7 @@ async function open(requests: readonly ListenRequest[], firstBytesTimeoutMs = 60
   return listeners;
 }
 
-function portOf({ urls }: Listeners, at = 0): number {
+function boundPort({ urls }: Listeners, at = 0): number {
   return Number(/:(\d+)$/.exec(urls[at] ?? "")?.[1]);
 }
 
@@ -75,14 +75,14 @@ const http2 = (socket: Socket, caller: ClientIdentity): void => {
 };
 const url = "https://127.0.0.1:0";
 
-function ask1(port: number, options: ConnectionOptions = {}): Promise<string> {
+function getHttp1(port: number, options: ConnectionOptions = {}): Promise<string> {
   return new Promise((resolve, reject) => {
     const where = { host: "127.0.0.1", port, ...client, ...options, agent: false };
     get(where, (response) => response.setEncoding("utf8").once("data", resolve)).on("error", reject);
   });
 }
 
-function ask2(make: () => Socket): Promise<string> {
+function getHttp2(make: () => Socket): Promise<string> {
   return new Promise((resolve, reject) => {
     const session = connectHttp2("https://localhost", { createConnection: make });
     session.on("error", reject);
@@ -106,12 +106,12 @@ function closed(socket: Socket): Promise<void> {
 
 describe("a port with TLS", () => {
   it("serves gRPC to clients that negotiate h2 and HTTP/1 to all others, and passes on the certificate name", async () => {
-    const port = portOf(await open([{ url, http1, http2 }]));
-    expect(await ask2(() => secured(port))).toBe("two");
-    expect(await ask2(() => secured(port, ["http/1.1", "h2"]))).toBe("two");
-    expect(await ask1(port)).toBe("one");
-    expect(await ask1(port, { ALPNProtocols: ["http/1.1"] })).toBe("one");
-    expect(await ask1(port, { maxVersion: "TLSv1.2" })).toBe("one");
+    const port = boundPort(await open([{ url, http1, http2 }]));
+    expect(await getHttp2(() => secured(port))).toBe("two");
+    expect(await getHttp2(() => secured(port, ["http/1.1", "h2"]))).toBe("two");
+    expect(await getHttp1(port)).toBe("one");
+    expect(await getHttp1(port, { ALPNProtocols: ["http/1.1"] })).toBe("one");
+    expect(await getHttp1(port, { maxVersion: "TLSv1.2" })).toBe("one");
     expect(callers).toEqual(Array.from({ length: 5 }, () => ({ certificateName: "alice" })));
   });
 
@@ -120,7 +120,7 @@ describe("a port with TLS", () => {
     await open([{ url: `unixs://${path}`, http1, http2 }]);
     const over = (ALPNProtocols: string[]) =>
       connect({ socket: connectTcp({ path }), host: "localhost", servername: "localhost", ...client, ALPNProtocols });
-    expect(await ask2(() => over(["h2"]))).toBe("two");
+    expect(await getHttp2(() => over(["h2"]))).toBe("two");
     expect(callers).toEqual([{ certificateName: "alice" }]);
   });
 
@@ -129,23 +129,23 @@ describe("a port with TLS", () => {
       { url, http1 },
       { url, http2 },
     ]);
-    expect(await ask1(portOf(listeners))).toBe("one");
-    expect(await ask2(() => secured(portOf(listeners, 1)))).toBe("two");
-    await expect(ask2(() => secured(portOf(listeners)))).rejects.toThrow(/no application protocol/i);
-    await expect(ask1(portOf(listeners, 1), { ALPNProtocols: ["http/1.1"] })).rejects.toThrow(
+    expect(await getHttp1(boundPort(listeners))).toBe("one");
+    expect(await getHttp2(() => secured(boundPort(listeners, 1)))).toBe("two");
+    await expect(getHttp2(() => secured(boundPort(listeners)))).rejects.toThrow(/no application protocol/i);
+    await expect(getHttp1(boundPort(listeners, 1), { ALPNProtocols: ["http/1.1"] })).rejects.toThrow(
       /no application protocol/i,
     );
-    await expect(ask1(portOf(listeners, 1))).rejects.toThrow();
+    await expect(getHttp1(boundPort(listeners, 1))).rejects.toThrow();
   });
 
   it("disconnects clients that negotiate h2 and then send something else, or nothing", async () => {
-    const port = portOf(await open([{ url, http1, http2 }], 400));
-    const liar = secured(port);
-    liar.on("error", () => undefined);
-    liar.write("GET / HTTP/1.1\r\n\r\n");
-    const mute = secured(port);
-    mute.on("error", () => undefined);
-    await Promise.all([liar, mute].map(closed));
+    const port = boundPort(await open([{ url, http1, http2 }], 400));
+    const wrongProtocol = secured(port);
+    wrongProtocol.on("error", () => undefined);
+    wrongProtocol.write("GET / HTTP/1.1\r\n\r\n");
+    const silent = secured(port);
+    silent.on("error", () => undefined);
+    await Promise.all([wrongProtocol, silent].map(closed));
     expect(callers).toEqual([]);
   });
 });
@@ -158,15 +158,15 @@ describe("plaintext and TLS on one port", () => {
       { url: `https://127.0.0.1:${port}`, http1, http2 },
     ]);
     expect(listeners.urls).toEqual([`http://127.0.0.1:${port}`, `https://127.0.0.1:${port}`]);
-    expect(await ask1(port)).toBe("one");
-    expect(await ask2(() => secured(port))).toBe("two");
-    expect(await ask2(() => connectTcp(port, "127.0.0.1"))).toBe("two");
-    const clear = new Promise<string>((resolve) => {
+    expect(await getHttp1(port)).toBe("one");
+    expect(await getHttp2(() => secured(port))).toBe("two");
+    expect(await getHttp2(() => connectTcp(port, "127.0.0.1"))).toBe("two");
+    const plaintext = new Promise<string>((resolve) => {
       getClear({ host: "127.0.0.1", port, agent: false }, (response) =>
         response.setEncoding("utf8").once("data", resolve),
       );
     });
-    expect(await clear).toBe("one");
+    expect(await plaintext).toBe("one");
     expect(callers.map(({ certificateName }) => certificateName)).toEqual(["alice", "alice", undefined, undefined]);
     expect(mismatches).toEqual([]);
   });
@@ -177,23 +177,23 @@ describe("a connection beyond the open file limit", () => {
     const port = await freePort();
     const requests = ["http", "https"].map((scheme) => ({ url: `${scheme}://127.0.0.1:${port}`, http1, http2 }));
     listening.push(await openListeners(requests, { secure, admit: () => "visits" }));
-    expect(await ask1(port, { ALPNProtocols: ["h2", "http/1.1"] })).toBe("one");
+    expect(await getHttp1(port, { ALPNProtocols: ["h2", "http/1.1"] })).toBe("one");
     expect(await (await fetch(`http://127.0.0.1:${port}`)).text()).toBe("one");
-    await expect(ask2(() => secured(port))).rejects.toThrow(/no application protocol/i);
-    await expect(ask2(() => connectTcp(port, "127.0.0.1"))).rejects.toThrow(/ECONNRESET|closed/);
+    await expect(getHttp2(() => secured(port))).rejects.toThrow(/no application protocol/i);
+    await expect(getHttp2(() => connectTcp(port, "127.0.0.1"))).rejects.toThrow(/ECONNRESET|closed/);
   });
 });
 
 describe("a client with the wrong TLS mode", () => {
   it("on a TLS port gets an HTTP 400 that asks for https, or is disconnected", async () => {
-    const port = portOf(await open([{ url, http1, http2 }]));
+    const port = boundPort(await open([{ url, http1, http2 }]));
     const socket = connectTcp(port, "127.0.0.1");
-    let answer = "";
-    socket.on("data", (chunk: Buffer) => (answer += chunk.toString()));
+    let response = "";
+    socket.on("data", (chunk: Buffer) => (response += chunk.toString()));
     socket.write("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
     await closed(socket);
-    expect(answer).toMatch(/^HTTP\/1\.0 400 Bad Request\r\n[^]*\r\n\r\nThis port requires TLS: use https\.\n$/);
-    await expect(ask2(() => connectTcp(port, "127.0.0.1"))).rejects.toThrow(/ECONNRESET|closed|canceled|hang up/);
+    expect(response).toMatch(/^HTTP\/1\.0 400 Bad Request\r\n[^]*\r\n\r\nThis port requires TLS: use https\.\n$/);
+    await expect(getHttp2(() => connectTcp(port, "127.0.0.1"))).rejects.toThrow(/ECONNRESET|closed|canceled|hang up/);
     expect(mismatches.map((line) => line.replace(/:\d+/, ""))).toEqual([
       "127.0.0.1 the client uses plaintext, but this port requires TLS",
       "127.0.0.1 the client uses plaintext, but this port requires TLS",
@@ -201,7 +201,7 @@ describe("a client with the wrong TLS mode", () => {
   });
 
   it("cannot keep the connection open by continuing to send", async () => {
-    const port = portOf(await open([{ url, http1, http2 }], 300));
+    const port = boundPort(await open([{ url, http1, http2 }], 300));
     const socket = connectTcp({ port, host: "127.0.0.1", allowHalfOpen: true });
     socket.on("error", () => undefined).resume();
     socket.write("POST / HTTP/1.1\r\n\r\n");
@@ -215,8 +215,8 @@ describe("a client with the wrong TLS mode", () => {
       { url: "http://127.0.0.1:0", http1, http2 },
       { url: "http://127.0.0.1:0", http2 },
     ]);
-    await expect(ask1(portOf(listeners))).rejects.toThrow(/wrong version number/);
-    await expect(ask1(portOf(listeners, 1))).rejects.toThrow(/disconnected|ECONNRESET|hang up/);
+    await expect(getHttp1(boundPort(listeners))).rejects.toThrow(/wrong version number/);
+    await expect(getHttp1(boundPort(listeners, 1))).rejects.toThrow(/disconnected|ECONNRESET|hang up/);
     expect(mismatches).toHaveLength(2);
     expect(mismatches[0]).toContain("the client uses TLS, but this port is plaintext");
   });
@@ -225,7 +225,7 @@ describe("a client with the wrong TLS mode", () => {
 describe("closing", () => {
   it("does not wait for handshakes, and closes established connections after the grace period", async () => {
     const listeners = await open([{ url, http1: (socket) => void socket.resume(), http2 }]);
-    const port = portOf(listeners);
+    const port = boundPort(listeners);
     const silent = connectTcp(port, "127.0.0.1").resume();
     const halfway = connectTcp(port, "127.0.0.1").resume();
     halfway.write(Buffer.of(22, 3, 1, 1, 0, 1));
@@ -251,13 +251,13 @@ describe("closing", () => {
 describe("held connections", () => {
   it("complete their handshake only once serving starts", async () => {
     const listeners = await open([{ url, http1, http2, hold: true }]);
-    const port = portOf(listeners);
-    const answer = ask1(port);
+    const port = boundPort(listeners);
+    const response = getHttp1(port);
     const early = secured(port, ["http/1.1"]);
     await once(early, "connect");
     expect(callers).toEqual([]);
     listeners.serve();
-    expect(await answer).toBe("one");
+    expect(await response).toBe("one");
     early.destroy();
   });
 });

@@ -4,13 +4,13 @@ import { type AddressInfo, connect, createServer, type ListenOptions, type Serve
 import { networkInterfaces } from "node:os";
 import { text } from "node:stream/consumers";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import { remoteOf } from "../../../src/base/sockets.js";
+import { formatRemoteAddress } from "../../../src/base/sockets.js";
 import { openListeners } from "../../../src/server/listen/listen.js";
 import { listenAt } from "../../../src/server/listen/port.js";
 import { onClusterTargets } from "../../support/cluster-targets.js";
 import { freePort } from "../../support/free-ports.js";
-import { Front } from "../../support/front.js";
 import { Member } from "../../support/member.js";
+import { ProxyProcess } from "../../support/proxy-process.js";
 
 const hasIpv6 = Object.values(networkInterfaces()).some((all) => all?.some(({ address }) => address === "::1"));
 
@@ -21,7 +21,7 @@ function newServer(): Server {
 }
 
 function echoAddress(socket: Socket): void {
-  socket.resume().end(remoteOf(socket));
+  socket.resume().end(formatRemoteAddress(socket));
 }
 
 /** Opens listeners that respond with the client's address, and returns the first port. */
@@ -32,8 +32,8 @@ async function openEcho(...urls: string[]): Promise<number> {
 }
 
 function addressesSeen(port: number): Promise<string[]> {
-  const ask = async (host: string) => (await text(connect(port, host).end("GET"))).replace(/:\d+$/, "");
-  return Promise.all(["127.0.0.1", "::1"].map(ask));
+  const seenFrom = async (host: string) => (await text(connect(port, host).end("GET"))).replace(/:\d+$/, "");
+  return Promise.all(["127.0.0.1", "::1"].map(seenFrom));
 }
 
 describe.runIf(hasIpv6)("a wildcard listener", () => {
@@ -80,9 +80,9 @@ onClusterTargets("0.0.0.0", ({ program, flags }) => {
     const endpoints = `--endpoints=${member.endpoint}`;
     const proxyFlags = [endpoints, `--listen-addr=${proxy}`, `--metrics-addr=http://${proxyMetrics}`];
     const advertised = `--advertise-client-url=127.0.0.1:${ports[3]}`;
-    const proxyProcess = await Front.start("grpc-proxy", [...proxyFlags, advertised], program);
+    const proxyProcess = await ProxyProcess.start("grpc-proxy", [...proxyFlags, advertised], program);
     onTestFinished(() => proxyProcess[Symbol.asyncDispose]());
-    const gatewayProcess = await Front.start("gateway", [endpoints, `--listen-addr=${gateway}`], program);
+    const gatewayProcess = await ProxyProcess.start("gateway", [endpoints, `--listen-addr=${gateway}`], program);
     onTestFinished(() => gatewayProcess[Symbol.asyncDispose]());
     for (const host of ["127.0.0.1", "::1"]) {
       for (const port of ports) {

@@ -4,16 +4,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import type { Answer, ClusterViewAnswer } from "../../../proto/gen/internal/peer.js";
-import { clusterIdOf, memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
-import { bootstrapMember, firstPeersOf, hasData } from "../../../src/server/member/bootstrap.js";
+import { computeClusterId, computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
+import { bootstrapMember, findFirstPeers, hasData } from "../../../src/server/member/bootstrap.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { configOf } from "../config/parse.js";
 
 const [a, b, c] = ["http://h:1", "http://h:2", "http://h:3"] as const;
-const founders = `--name c --initial-advertise-peer-urls ${c} --initial-cluster a=${a},b=${b},c=${c}`;
-const joiner = `${founders} --initial-cluster-state existing`;
+const initialMemberFlags = `--name c --initial-advertise-peer-urls ${c} --initial-cluster a=${a},b=${b},c=${c}`;
+const joinerFlags = `${initialMemberFlags} --initial-cluster-state existing`;
 
 type Member = ClusterViewAnswer["members"][number];
 
@@ -30,17 +30,17 @@ const never = new Promise<Answer>(() => undefined);
 const { signal } = new AbortController();
 
 /** Returns bootstrap options in which these peer URLs respond and all others refuse connections. */
-function asking(line: string, answers: Readonly<Record<string, Answer | Promise<Answer>>>) {
-  const ask = async (url: string): Promise<Answer> => {
-    const answer = answers[url];
-    if (answer === undefined) throw new Error("connection refused");
-    return answer;
+function optionsWith(line: string, responses: Readonly<Record<string, Answer | Promise<Answer>>>) {
+  const requestPeer = async (url: string): Promise<Answer> => {
+    const response = responses[url];
+    if (response === undefined) throw new Error("connection refused");
+    return response;
   };
-  return { config: configOf(line), logger: silentLogger, clock: systemClock, ask, signal };
+  return { config: configOf(line), logger: silentLogger, clock: systemClock, requestPeer, signal };
 }
 
 /** Returns a clock whose timers fire only when the test calls them. */
-function patience() {
+function manualTimers() {
   const timers: (() => void)[] = [];
   const after = (_delayMs: number, callback: () => void): (() => void) => {
     timers.push(callback);
@@ -54,25 +54,29 @@ const notYet = view(member(1n, a), member(2n, b));
 
 describe("an initial member", () => {
   it("derives the same initial state as every other initial member, even if no peer is running", async () => {
-    const { bootstrap, firstPeers } = await bootstrapMember(asking(founders, {}));
-    const { initialCluster } = configOf(founders);
-    const ids = initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, "etcd-cluster"));
+    const { bootstrap, firstPeers } = await bootstrapMember(optionsWith(initialMemberFlags, {}));
+    const { initialCluster } = configOf(initialMemberFlags);
+    const ids = initialCluster.map(({ peerUrls }) => computeMemberId(peerUrls, "etcd-cluster"));
     expect(bootstrap).toMatchObject({
       kind: "found",
-      identity: { clusterId: clusterIdOf(initialCluster, "etcd-cluster"), memberId: ids[2] },
+      identity: { clusterId: computeClusterId(initialCluster, "etcd-cluster"), memberId: ids[2] },
       membership: { voters: ids, learners: [] },
     });
-    expect(bootstrap.founders?.map(({ id, peerUrls }) => [id, peerUrls])).toEqual(
+    expect(bootstrap.initialMembers?.map(({ id, peerUrls }) => [id, peerUrls])).toEqual(
       ids.map((id, at) => [id, [[a, b, c][at]]]),
     );
     expect(firstPeers).toEqual([]);
   });
 
   it("refuses to bootstrap if it is not in --initial-cluster or has already been bootstrapped", async () => {
-    await expect(bootstrapMember(asking(`${founders} --name d`, {}))).rejects.toThrow(/couldn't find local name "d"/);
-    const self = memberIdOf([c], "etcd-cluster");
-    const back = bootstrapMember(asking(founders, { [b]: view(member(1n, a), member(2n, b), member(self, c)) }));
-    await expect(back).rejects.toMatchObject({
+    await expect(bootstrapMember(optionsWith(`${initialMemberFlags} --name d`, {}))).rejects.toThrow(
+      /couldn't find local name "d"/,
+    );
+    const self = computeMemberId([c], "etcd-cluster");
+    const restarted = bootstrapMember(
+      optionsWith(initialMemberFlags, { [b]: view(member(1n, a), member(2n, b), member(self, c)) }),
+    );
+    await expect(restarted).rejects.toMatchObject({
       name: "BootstrapRefused",
       message: expect.stringContaining("already been bootstrapped") as string,
     });
@@ -81,7 +85,7 @@ describe("an initial member", () => {
 
 describe("a joining member", () => {
   it("takes its identity from any peer that lists it", async () => {
-    const { bootstrap, firstPeers } = await bootstrapMember(asking(joiner, { [a]: notYet, [b]: known }));
+    const { bootstrap, firstPeers } = await bootstrapMember(optionsWith(joinerFlags, { [a]: notYet, [b]: known }));
     expect(bootstrap).toMatchObject({
       kind: "join",
       identity: { clusterId: 77n, memberId: 3n },
@@ -91,38 +95,44 @@ describe("a joining member", () => {
   });
 
   it("fails without a response that matches its flags", async () => {
-    await expect(bootstrapMember(asking(joiner, {}))).rejects.toThrow(/could not retrieve cluster information/);
+    await expect(bootstrapMember(optionsWith(joinerFlags, {}))).rejects.toThrow(
+      /could not retrieve cluster information/,
+    );
     const failure: Answer = { kind: { $case: "failure", value: { code: 14, message: "not now" } } };
-    await expect(bootstrapMember(asking(joiner, { [a]: failure }))).rejects.toThrow(/could not retrieve/);
-    await expect(bootstrapMember(asking(joiner, { [a]: notYet }))).rejects.toThrow(/member count is unequal/);
+    await expect(bootstrapMember(optionsWith(joinerFlags, { [a]: failure }))).rejects.toThrow(/could not retrieve/);
+    await expect(bootstrapMember(optionsWith(joinerFlags, { [a]: notYet }))).rejects.toThrow(/member count is unequal/);
   });
 
   it("waits for the other peers before trusting the first response, which may be stale", async () => {
     const lost = view(member(1n, a), member(2n, b), member(3n, c));
-    const back = bootstrapMember(asking(joiner, { [a]: known, [b]: Promise.resolve().then(() => lost) }));
-    await expect(back).rejects.toThrow(/member 3 has already been bootstrapped/);
+    const restarted = bootstrapMember(
+      optionsWith(joinerFlags, { [a]: known, [b]: Promise.resolve().then(() => lost) }),
+    );
+    await expect(restarted).rejects.toThrow(/member 3 has already been bootstrapped/);
   });
 
   it("waits only briefly for unresponsive peers once one has accepted it", async () => {
-    const { timers, clock } = patience();
-    const begun = bootstrapMember({ ...asking(joiner, { [a]: known, [b]: never }), clock });
+    const { timers, clock } = manualTimers();
+    const begun = bootstrapMember({ ...optionsWith(joinerFlags, { [a]: known, [b]: never }), clock });
     await expect.poll(() => timers.length).toBe(1);
     timers[0]?.();
     expect((await begun).bootstrap.identity.memberId).toBe(3n);
   });
 
   it("fails immediately with the abort reason if it is cancelled while querying peers", async () => {
-    for (const line of [joiner, founders]) {
+    for (const line of [joinerFlags, initialMemberFlags]) {
       const stopping = new AbortController();
-      const begun = bootstrapMember({ ...asking(line, { [a]: never, [b]: never }), signal: stopping.signal });
+      const begun = bootstrapMember({ ...optionsWith(line, { [a]: never, [b]: never }), signal: stopping.signal });
       stopping.abort(new Error("enough"));
       await expect(begun).rejects.toThrow("enough");
     }
   });
 
   it("that restarts without a stored member list gets it from its peers", async () => {
-    expect((await firstPeersOf(asking(joiner, { [a]: notYet, [b]: known }), 3n)).map(({ id }) => id)).toEqual([1n, 2n]);
-    expect(await firstPeersOf(asking(joiner, {}), 3n)).toEqual([]);
+    expect(
+      (await findFirstPeers(optionsWith(joinerFlags, { [a]: notYet, [b]: known }), 3n)).map(({ id }) => id),
+    ).toEqual([1n, 2n]);
+    expect(await findFirstPeers(optionsWith(joinerFlags, {}), 3n)).toEqual([]);
   });
 });
 

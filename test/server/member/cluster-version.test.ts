@@ -8,52 +8,52 @@ import {
   versionRefusal,
 } from "../../../src/server/member/cluster-version.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
-import { ClusterWorld, type Life, patient } from "../replica/cluster-world.js";
+import { InMemoryCluster, type MemberInstance, neverAborted } from "../replica/in-memory-cluster.js";
 
-let world = new ClusterWorld();
+let cluster = new InMemoryCluster();
 
-afterEach(() => world.close());
+afterEach(() => cluster.close());
 
 /** Starts the version monitor on a member. Its peer requests stay pending until the test calls the returned function. */
-function reviewAt({ replica }: Life) {
-  const answering = new AbortController();
-  const asked = new Promise((resolve) => answering.signal.addEventListener("abort", resolve));
+function startWithPendingPeers({ replica }: MemberInstance) {
+  const release = new AbortController();
+  const released = new Promise((resolve) => release.signal.addEventListener("abort", resolve));
   const versions = new ClusterVersion({
     replica,
-    peers: { ask: () => asked.then(() => ({ kind: undefined })) },
-    clock: world.clock,
+    peers: { ask: () => released.then(() => ({ kind: undefined })) },
+    clock: cluster.clock,
     logger: silentLogger,
     memberVersion: "3.7.0",
-    foundingMs: 1000,
+    bootstrapWaitMs: 1000,
     downgradeCheckMs: 500,
     onVersion: () => undefined,
   });
   versions.start();
-  return { versions, answer: () => answering.abort() };
+  return { versions, respond: () => release.abort() };
 }
 
 it("lets the leader decide the cluster version", async () => {
-  world = new ClusterWorld();
-  world.found(3);
-  const leader = await world.leader();
-  const { versions, answer } = reviewAt(leader);
-  answer();
+  cluster = new InMemoryCluster();
+  cluster.bootstrap(3);
+  const leader = await cluster.leader();
+  const { versions, respond } = startWithPendingPeers(leader);
+  respond();
   // No other member has reported its version, so they might run the previous release.
-  const decided = (): boolean => world.running().every(({ replica }) => replica.state.clusterVersion() === "3.6.0");
-  await world.until(decided, "all members have the cluster version");
+  const decided = (): boolean => cluster.running().every(({ replica }) => replica.state.clusterVersion() === "3.6.0");
+  await cluster.until(decided, "all members have the cluster version");
   versions.stop();
 });
 
 it("does not let a leader that was deposed while querying peers write the version through its successor", async () => {
-  world = new ClusterWorld();
-  world.found(3);
-  const leader = await world.leader();
-  const { versions, answer } = reviewAt(leader);
-  const successor = await world.follower();
-  await world.settle(leader.replica.members.transfer(successor.id, patient()));
-  answer();
-  await world.run(500);
-  expect(world.running().map(({ replica }) => replica.state.clusterVersion())).toEqual([
+  cluster = new InMemoryCluster();
+  cluster.bootstrap(3);
+  const leader = await cluster.leader();
+  const { versions, respond } = startWithPendingPeers(leader);
+  const successor = await cluster.follower();
+  await cluster.settle(leader.replica.members.transfer(successor.id, neverAborted()));
+  respond();
+  await cluster.run(500);
+  expect(cluster.running().map(({ replica }) => replica.state.clusterVersion())).toEqual([
     undefined,
     undefined,
     undefined,
@@ -62,8 +62,8 @@ it("does not let a leader that was deposed while querying peers write the versio
 });
 
 /** Starts the version monitor on a member whose peers report these versions or do not respond. Downgrades are checked every 500 ms. */
-function reviewing({ replica }: Life, all: { version: string; others?: string | undefined }) {
-  const answer = (): Answer => ({
+function startMonitor({ replica }: MemberInstance, all: { version: string; others?: string | undefined }) {
+  const respond = (): Answer => ({
     kind: {
       $case: "clusterView",
       value: { clusterId: 0n, members: [], removed: [], clusterVersion: "", serverVersion: all.others ?? all.version },
@@ -71,13 +71,13 @@ function reviewing({ replica }: Life, all: { version: string; others?: string | 
   });
   const versions = new ClusterVersion({
     replica,
-    peers: { ask: async () => ("others" in all && all.others === undefined ? { kind: undefined } : answer()) },
-    clock: world.clock,
+    peers: { ask: async () => ("others" in all && all.others === undefined ? { kind: undefined } : respond()) },
+    clock: cluster.clock,
     logger: silentLogger,
     get memberVersion() {
       return all.version;
     },
-    foundingMs: 1000,
+    bootstrapWaitMs: 1000,
     downgradeCheckMs: 500,
     onVersion: () => undefined,
   });
@@ -86,63 +86,63 @@ function reviewing({ replica }: Life, all: { version: string; others?: string | 
 }
 
 it("waits briefly for all initial members and then uses their version", async () => {
-  world = new ClusterWorld();
-  world.found(3);
-  const leader = await world.leader();
+  cluster = new InMemoryCluster();
+  cluster.bootstrap(3);
+  const leader = await cluster.leader();
   const { state } = leader.replica;
   const all: { version: string; others: string | undefined } = { version: "3.7.0", others: undefined };
-  const versions = reviewing(leader, all);
-  await world.run(400);
+  const versions = startMonitor(leader, all);
+  await cluster.run(400);
   expect(state.clusterVersion()).toBeUndefined();
   all.others = "3.7.0";
-  await world.until(() => state.clusterVersion() !== undefined, "the cluster version is set");
+  await cluster.until(() => state.clusterVersion() !== undefined, "the cluster version is set");
   expect(state.clusterVersion()).toBe("3.7.0");
   versions.stop();
 });
 
 it("allows for a late initial member with an older version, and raises the version soon after all are current", async () => {
-  world = new ClusterWorld();
-  world.found(3);
-  const leader = await world.leader();
+  cluster = new InMemoryCluster();
+  cluster.bootstrap(3);
+  const leader = await cluster.leader();
   const { state } = leader.replica;
   const all: { version: string; others: string | undefined } = { version: "3.7.0", others: undefined };
-  const versions = reviewing(leader, all);
-  await world.run(600);
+  const versions = startMonitor(leader, all);
+  await cluster.run(600);
   expect(state.clusterVersion()).toBe("3.6.0");
   all.others = "3.6.4";
-  await world.run(10_000);
+  await cluster.run(10_000);
   expect(state.clusterVersion()).toBe("3.6.0");
   all.others = "3.7.0";
-  await world.run(600);
+  await cluster.run(600);
   expect(state.clusterVersion()).toBe("3.7.0");
   versions.stop();
 });
 
 it("lowers the version at the second check of a downgrade, and ends the downgrade when all members run the target", async () => {
-  world = new ClusterWorld();
-  world.found(3);
-  const { replica } = await world.leader();
+  cluster = new InMemoryCluster();
+  cluster.bootstrap(3);
+  const { replica } = await cluster.leader();
   const { state } = replica;
   const all = { version: "3.7.2" };
-  const versions = reviewing({ replica } as Life, all);
-  await world.until(() => state.clusterVersion() === "3.7.0", "the cluster version is set");
+  const versions = startMonitor({ replica } as MemberInstance, all);
+  await cluster.until(() => state.clusterVersion() === "3.7.0", "the cluster version is set");
   const ask = (action: 1 | 2) => {
     const body = { $case: "downgrade", value: { action, version: action === 1 ? "3.6.0" : "" } } as const;
-    return world.settle(replica.propose(body, { ...patient(), caller: { kind: "server" } }));
+    return cluster.settle(replica.propose(body, { ...neverAborted(), caller: { kind: "server" } }));
   };
   await ask(1);
   await ask(2);
-  await world.run(2000);
+  await cluster.run(2000);
   expect(state.clusterVersion()).toBe("3.7.0");
   await ask(1);
-  await world.until(() => state.clusterVersion() === "3.6.0", "the cluster version is lowered");
-  await world.run(10_000);
+  await cluster.until(() => state.clusterVersion() === "3.6.0", "the cluster version is lowered");
+  await cluster.run(10_000);
   expect([state.clusterVersion(), state.downgradeTarget()]).toEqual(["3.6.0", "3.6.0"]);
   all.version = "3.6.9";
-  await world.until(() => state.downgradeTarget() === undefined, "the downgrade has ended");
+  await cluster.until(() => state.downgradeTarget() === undefined, "the downgrade has ended");
   expect(state.clusterVersion()).toBe("3.6.0");
   all.version = "3.7.2";
-  await world.until(() => state.clusterVersion() === "3.7.0", "the cluster version is raised again");
+  await cluster.until(() => state.clusterVersion() === "3.7.0", "the cluster version is raised again");
   versions.stop();
 });
 
@@ -186,8 +186,8 @@ it.each([
   ["3.6.9", "3.7.0", /^invalid downgrade; server version is lower than determined cluster version: .*3\.7\.0.*3\.6\.9/],
   ["3.9.0", "3.7.0", /^invalid upgrade; .*one minor version at a time/],
   ["4.0.0", "3.7.0", /^invalid upgrade/],
-])("checks whether a server at version %s may run in a cluster at version %s", (ours, cluster, refusal) => {
-  const message = versionRefusal(ours, cluster)?.message;
+])("checks whether a server at version %s may run in a cluster at version %s", (ours, clusterVersion, refusal) => {
+  const message = versionRefusal(ours, clusterVersion)?.message;
   if (refusal === undefined) expect(message).toBeUndefined();
   else expect(message).toMatch(refusal);
 });

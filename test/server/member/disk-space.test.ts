@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { emptyTablesBytes } from "../../../src/server/api/quota.js";
-import { SpaceWatch } from "../../../src/server/member/disk-space.js";
+import { SpaceMonitor } from "../../../src/server/member/disk-space.js";
 import { ballastFile, type DiskSpace, dropBallast, freeBytesMin } from "../../../src/server/replica/ballast.js";
 import type { LocalReplica } from "../../../src/server/replica/replica.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
@@ -20,7 +20,7 @@ let sizeBytes: number;
 let leader: bigint | undefined;
 let alarms: Alarm[];
 let raised: number;
-let watch: SpaceWatch | undefined;
+let watch: SpaceMonitor | undefined;
 let nowMs: number;
 let timers: (() => void)[];
 let defragmented: number;
@@ -72,9 +72,9 @@ function start(options: {
   readonly dirs?: readonly string[];
   readonly defragBytesMin?: number;
   readonly measure?: (dir: string) => Promise<DiskSpace>;
-}): SpaceWatch {
+}): SpaceMonitor {
   const clock = { monotonicMs: () => nowMs, wallMs: () => 0, after };
-  watch = new SpaceWatch({
+  watch = new SpaceMonitor({
     clock,
     logger: silentLogger,
     onFatal: (error) => fatal.push(error),
@@ -88,7 +88,7 @@ function start(options: {
 }
 
 /** Fires the pending timers and waits until `checks` checks have rescheduled themselves: 1 for the quota, 2 for the quota and the disks. */
-async function look(checks = 1): Promise<void> {
+async function runChecks(checks = 1): Promise<void> {
   for (const timer of timers.splice(0)) timer();
   await expect.poll(() => timers).toHaveLength(checks);
 }
@@ -102,11 +102,11 @@ describe("the quota", () => {
     const watched = start({ quotaBytes: 1000 });
     watched.applied(applied("put"));
     sizeBytes = 999;
-    await look();
+    await runChecks();
     expect(raised).toBe(0);
     sizeBytes = 1000;
     watched.applied(applied("put"));
-    await look();
+    await runChecks();
     expect(alarms).toEqual([{ memberId, type: "NOSPACE" }]);
   });
 
@@ -114,14 +114,14 @@ describe("the quota", () => {
     sizeBytes = 2000;
     const watched = start({ quotaBytes: 1000 });
     watched.applied(applied("put"));
-    await look();
-    await look();
+    await runChecks();
+    await runChecks();
     alarms = [];
     watched.applied(applied("delete"));
-    await look();
+    await runChecks();
     expect(raised).toBe(1);
     watched.applied(applied("put"));
-    await look();
+    await runChecks();
     expect(raised).toBe(2);
   });
 
@@ -129,16 +129,16 @@ describe("the quota", () => {
     sizeBytes = 2000;
     leader = undefined;
     start({ quotaBytes: 1000 }).restored();
-    await look();
+    await runChecks();
     expect(raised).toBe(0);
     leader = 1n;
-    await look();
+    await runChecks();
     expect(raised).toBe(1);
     await watch?.stop();
     timers = [];
     alarms = [];
     start({ quotaBytes: -1 }).restored();
-    await look();
+    await runChecks();
     expect(raised).toBe(1);
   });
 });
@@ -154,7 +154,7 @@ describe("the disk", () => {
     await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
     const lowAt = async (freeBytes: number) => {
       space = { ...space, freeBytes };
-      await look(2);
+      await runChecks(2);
       return low?.shortage;
     };
     expect(await lowAt(gibibyte)).toBeUndefined();
@@ -180,7 +180,7 @@ describe("the disk", () => {
     await start({ quotaBytes: -1, dirs: [dir], measure: () => measure() }).watchDisks(replica);
     expect([low, allowanceBytes]).toEqual([undefined, 512 * mebibyte]);
     measure = () => Promise.reject(Object.assign(new Error("ESTALE"), { errno: -116 }));
-    await look(2);
+    await runChecks(2);
     expect([low, allowanceBytes]).toEqual([undefined, undefined]);
   });
 
@@ -189,7 +189,7 @@ describe("the disk", () => {
     const errors = [Object.assign(new Error("ESTALE"), { errno: -116 }), bug];
     await start({ quotaBytes: -1, dirs: [dir], measure: () => Promise.reject(errors.shift()) }).watchDisks(replica);
     expect(fatal).toEqual([]);
-    await look(2);
+    await runChecks(2);
     expect(fatal).toEqual([bug]);
   });
 
@@ -199,7 +199,7 @@ describe("the disk", () => {
     await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
     expect(readdirSync(dir)).toEqual([ballastFile]);
     space = { ...space, freeBytes: 8 * mebibyte };
-    await look(2);
+    await runChecks(2);
     expect(readdirSync(dir)).toEqual([]);
     expect(low?.reserveBytes).toBe(0);
   });
@@ -209,17 +209,17 @@ describe("the disk", () => {
     space = { freeBytes: 5 * mebibyte, totalBytes: 20 * wanted };
     await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
     nowMs = 9999;
-    await look(2);
+    await runChecks(2);
     nowMs = 10_000;
-    await look(2);
+    await runChecks(2);
     expect(readdirSync(dir)).toEqual([]);
     space = { ...space, freeBytes: 6 * mebibyte };
-    await look(2);
+    await runChecks(2);
     const { size, mode } = statSync(join(dir, ballastFile));
     expect([size, mode & 0o777]).toEqual([wanted, 0o600]);
     expect(dropBallast(dir)).toBe(true);
     expect(dropBallast(dir)).toBe(false);
-    await look(2);
+    await runChecks(2);
     expect(statSync(join(dir, ballastFile)).size).toBe(wanted);
   });
 });

@@ -1,10 +1,10 @@
 /** The conditions under which a starting member campaigns before its election timeout. */
 import { describe, expect, it } from "vitest";
-import { hurryFirstElection } from "../../../src/server/member/assemble.js";
+import { startEarlyElection } from "../../../src/server/member/assemble.js";
 import type { StateReader } from "../../../src/server/state/types.js";
 
 /** A fake starting member. The test controls its peer connections, its leader and its clock. */
-class Starting {
+class StartingMember {
   connected: readonly bigint[] = [];
   leader: bigint | undefined;
   term = 1;
@@ -18,10 +18,10 @@ class Starting {
       return { id, name: "", peerUrls: [], clientUrls: [], learner: learners.includes(id) };
     });
     const { replica, peers, clock } = this.parts(memberId, members);
-    this.stop = hurryFirstElection({ replica: replica as never, peers, clock, heartbeatMs: 100, electionMs: 1000 });
+    this.stop = startEarlyElection({ replica: replica as never, peers, clock, heartbeatMs: 100, electionMs: 1000 });
   }
 
-  pass(ms: number): void {
+  advance(ms: number): void {
     const endMs = this.nowMs + ms;
     while (this.timer !== undefined && this.timer.atMs <= endMs) {
       const { atMs, callback } = this.timer;
@@ -55,55 +55,55 @@ class Starting {
 
 describe("an initial member", () => {
   it("campaigns as soon as a quorum is reachable, lowest ID first", () => {
-    const [first, second, third] = [new Starting(1n), new Starting(2n), new Starting(3n)];
-    for (const member of [first, second, third]) member.pass(500);
+    const [first, second, third] = [new StartingMember(1n), new StartingMember(2n), new StartingMember(3n)];
+    for (const member of [first, second, third]) member.advance(500);
     expect(first.campaigns).toBe(0);
     first.connected = [2n];
     second.connected = [1n];
     third.connected = [1n, 2n];
-    for (const member of [first, second, third]) member.pass(20);
+    for (const member of [first, second, third]) member.advance(20);
     expect([first.campaigns, second.campaigns, third.campaigns]).toEqual([1, 0, 0]);
-    for (const member of [first, second, third]) member.pass(100);
+    for (const member of [first, second, third]) member.advance(100);
     expect([first.campaigns, second.campaigns, third.campaigns]).toEqual([1, 1, 0]);
-    for (const member of [first, second, third]) member.pass(1000);
+    for (const member of [first, second, third]) member.advance(1000);
     expect([first.campaigns, second.campaigns, third.campaigns]).toEqual([1, 1, 1]);
   });
 
   it("does not campaign early if there is a leader, after it is stopped, or after its election timeout", () => {
-    const led = new Starting(1n);
+    const led = new StartingMember(1n);
     led.leader = 2n;
-    const stopped = new Starting(1n);
+    const stopped = new StartingMember(1n);
     stopped.stop();
-    const late = new Starting(1n);
-    late.pass(2000);
+    const late = new StartingMember(1n);
+    late.advance(2000);
     for (const member of [led, stopped, late]) {
       member.connected = [2n, 3n];
-      member.pass(5000);
+      member.advance(5000);
       expect(member.campaigns).toBe(0);
     }
   });
 });
 
 it("a restarted member first waits for a leader, and the wait restarts if it loses its quorum", () => {
-  const member = new Starting(1n);
+  const member = new StartingMember(1n);
   member.term = 7;
   member.connected = [2n];
-  member.pass(200);
+  member.advance(200);
   member.connected = [];
-  member.pass(50);
+  member.advance(50);
   member.connected = [2n];
-  member.pass(250);
+  member.advance(250);
   expect(member.campaigns).toBe(0);
-  member.pass(100);
+  member.advance(100);
   expect(member.campaigns).toBe(1);
 });
 
 it("a learner never campaigns, and learners do not count toward a quorum", () => {
-  const learner = new Starting(4n, { learners: [4n] });
-  const voter = new Starting(1n, { learners: [4n, 5n] });
+  const learner = new StartingMember(4n, { learners: [4n] });
+  const voter = new StartingMember(1n, { learners: [4n, 5n] });
   for (const member of [learner, voter]) {
     member.connected = [4n, 5n];
-    member.pass(3000);
+    member.advance(3000);
     expect(member.campaigns).toBe(0);
   }
 });

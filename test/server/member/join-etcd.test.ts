@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
-import { remedyFor } from "../../../src/server/config/bootstrap-checks.js";
+import { findBootstrapHint } from "../../../src/server/config/bootstrap-checks.js";
 import { startServer } from "../../../src/server/index.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
@@ -51,7 +51,7 @@ it.each([
   expect(message).toMatch(
     /^the member at \S+ runs etcd 3\.\d+\.\d+: litecd and etcd members cannot be in the same cluster$/,
   );
-  expect(remedyFor(message)).toContain("moving.md");
+  expect(findBootstrapHint(message)).toContain("moving.md");
   expect((await etcd.etcdctl(["endpoint", "health"])).code).toBe(0);
 });
 

@@ -2,13 +2,13 @@
 import { afterEach, expect, it } from "vitest";
 import { KeyCount } from "../../../src/server/member/metrics.js";
 import type { Applied, StateReader } from "../../../src/server/state/types.js";
+import { useFixtures } from "../api/fixture.js";
 import { del, op, put, txn } from "../api/wire.js";
-import { worlds } from "../api/world.js";
 
-const world = worlds(afterEach);
+const openFixture = useFixtures(afterEach);
 
 it("counts the keys once, tracks applied changes even if they are reported late, and recounts after a restore", async () => {
-  const { services, context, replica } = world();
+  const { services, context, replica } = openFixture();
   let counted = 0;
   const reader: Pick<StateReader, "range"> = {
     range: (...request) => {

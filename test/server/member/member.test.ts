@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, it } from "vitest";
 import type { ServerConfig } from "../../../src/server/config/config.js";
 import { type Member, openMember } from "../../../src/server/member/member.js";
 import { readMetricsFrom } from "../../../src/server/member/metrics.js";
-import { openSecurity } from "../../../src/server/member/security.js";
+import { openSecurity } from "../../../src/server/member/tls-setup.js";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
 import { renderMetrics } from "../../../src/server/metrics/text.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
@@ -16,7 +16,7 @@ import { encodeCommand } from "../../../src/server/state/command.js";
 import { StateStore } from "../../../src/server/state/store.js";
 import { memberVersionAt } from "../../support/versions.js";
 import { configOf } from "../config/parse.js";
-import { bootstrapOfOne, openStores } from "../replica/one-member.js";
+import { openStores, singleMemberBootstrap } from "../replica/one-member.js";
 
 let dataDir = "";
 
@@ -31,12 +31,12 @@ afterEach(() => {
 /**
  * Writes the data of an initial member that was removed from a two-member cluster. The removal is the last log entry and has been applied.
  */
-function leaveRemoved(): void {
+function writeRemovedMember(): void {
   const [self, other] = [1n, 2n];
-  const founders = [self, other].map((id) => {
+  const initialMembers = [self, other].map((id) => {
     return { id, name: `n${id}`, peerUrls: [`http://127.0.0.1:${id}`], clientUrls: [], learner: false };
   });
-  const bootstrap = { ...bootstrapOfOne, membership: { voters: [self, other], learners: [] }, founders };
+  const bootstrap = { ...singleMemberBootstrap, membership: { voters: [self, other], learners: [] }, initialMembers };
   const { log, state } = openStores(join(dataDir, "member"), bootstrap, (error) => {
     throw error;
   });
@@ -71,7 +71,7 @@ async function open(logger: Logger, metrics = createMetrics()): Promise<Member> 
 }
 
 it("starts a member that has applied its own removal, since the others may still need it", async () => {
-  leaveRemoved();
+  writeRemovedMember();
   const warnings: string[] = [];
   const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
   const member = await open(logger);

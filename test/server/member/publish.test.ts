@@ -13,11 +13,11 @@ const clientUrls = ["http://h:1"];
  * Creates a fake replica that records its calls and fails the first `failures` of them. Its state has this member as `knownName`, or not at
  * all if that is undefined.
  */
-function world(knownName: string | undefined, failures = 0) {
-  const asked: string[] = [];
+function setUp(knownName: string | undefined, failures = 0) {
+  const calls: string[] = [];
   const attempt = async (what: string): Promise<never> => {
-    asked.push(what);
-    if (asked.length <= failures) throw new WireError(status.Timeout);
+    calls.push(what);
+    if (calls.length <= failures) throw new WireError(status.Timeout);
     return undefined as never;
   };
   const replica = {
@@ -28,29 +28,29 @@ function world(knownName: string | undefined, failures = 0) {
   };
   const stopping = new AbortController();
   const options = { replica: replica as never, clock: systemClock, logger: silentLogger, name, clientUrls };
-  return { asked, stopping, publish: () => publish({ ...options, signal: stopping.signal }) };
+  return { asked: calls, stopping, publish: () => publish({ ...options, signal: stopping.signal }) };
 }
 
 it("proposes its name, and retries until the proposal succeeds", async () => {
-  const member = world("", 2);
+  const member = setUp("", 2);
   await member.publish();
   expect(member.asked).toEqual(Array.from({ length: 3 }, () => 'memberPublish "one"'));
 });
 
 it("only checks for a quorum if it has already been published", async () => {
-  const member = world(name);
+  const member = setUp(name);
   await member.publish();
   expect(member.asked).toEqual(["read"]);
 });
 
 it("waits for the state before publishing if it is joining", async () => {
-  const member = world(undefined);
+  const member = setUp(undefined);
   await member.publish();
   expect(member.asked).toEqual(["read", 'memberPublish "one"']);
 });
 
 it("fails with the abort reason when it is stopped", async () => {
-  const member = world("", Infinity);
+  const member = setUp("", Infinity);
   const published = member.publish();
   member.stopping.abort(new Error("enough"));
   await expect(published).rejects.toThrow("enough");

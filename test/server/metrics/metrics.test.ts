@@ -25,19 +25,19 @@ afterAll(async () => {
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
 /** Sends several kinds of requests, so that every metric family has samples. */
-async function touch(of: RawClient): Promise<void> {
-  await of.put({ key: bytes("a"), value: bytes("1") });
-  await of.put({ key: bytes("a"), value: bytes("2") });
-  await of.range({ key: bytes("a") });
-  await of.deleteRange({ key: bytes("a") });
-  await of.txn({ compare: [{ key: bytes("a"), result: Compare_CompareResult.EQUAL }] });
-  const { ID } = await of.leaseGrant({ TTL: 100n });
-  await of.leaseRevoke({ ID });
-  const { header } = await of.put({ key: bytes("a"), value: bytes("3") });
-  await of.compact({ revision: header?.revision ?? 0n, physical: true });
-  await of.alarm({ action: Action.GET, alarm: AlarmType.NONE });
-  await of.hashKv({});
-  await of.defragment({});
+async function exercise(target: RawClient): Promise<void> {
+  await target.put({ key: bytes("a"), value: bytes("1") });
+  await target.put({ key: bytes("a"), value: bytes("2") });
+  await target.range({ key: bytes("a") });
+  await target.deleteRange({ key: bytes("a") });
+  await target.txn({ compare: [{ key: bytes("a"), result: Compare_CompareResult.EQUAL }] });
+  const { ID } = await target.leaseGrant({ TTL: 100n });
+  await target.leaseRevoke({ ID });
+  const { header } = await target.put({ key: bytes("a"), value: bytes("3") });
+  await target.compact({ revision: header?.revision ?? 0n, physical: true });
+  await target.alarm({ action: Action.GET, alarm: AlarmType.NONE });
+  await target.hashKv({});
+  await target.defragment({});
 }
 
 describe("metrics", () => {
@@ -53,20 +53,20 @@ describe("metrics", () => {
     const during = scrape(member.endpoint);
     await Promise.all([...work, during]);
     const after = await scrape(member.endpoint);
-    const more = (sample: string, labels = {}): number => after.sum(sample, labels) - before.sum(sample, labels);
+    const increase = (sample: string, labels = {}): number => after.sum(sample, labels) - before.sum(sample, labels);
     const put = { grpc_service: "etcdserverpb.KV", grpc_method: "Put", grpc_type: "unary" };
     expect({
-      started: more("grpc_server_started_total", put),
-      ok: more("grpc_server_handled_total", { ...put, grpc_code: "OK" }),
-      notFound: more("grpc_server_handled_total", { ...put, grpc_code: "NotFound" }),
-      handled: more("grpc_server_handling_seconds_count", put),
-      applied: more("etcd_server_apply_duration_seconds_count", { op: "Put", success: "true" }),
-      refused: more("etcd_server_apply_duration_seconds_count", { op: "Put", success: "false" }),
-      asked: more("etcd_server_request_duration_seconds_count", { type: "Put", success: "true" }),
-      ranges: more("etcd_server_range_duration_seconds_count", { success: "true" }),
-      stored: more("etcd_mvcc_put_total"),
-      keys: more("etcd_debugging_mvcc_keys_total"),
-      revisions: more("etcd_debugging_mvcc_current_revision"),
+      started: increase("grpc_server_started_total", put),
+      ok: increase("grpc_server_handled_total", { ...put, grpc_code: "OK" }),
+      notFound: increase("grpc_server_handled_total", { ...put, grpc_code: "NotFound" }),
+      handled: increase("grpc_server_handling_seconds_count", put),
+      applied: increase("etcd_server_apply_duration_seconds_count", { op: "Put", success: "true" }),
+      refused: increase("etcd_server_apply_duration_seconds_count", { op: "Put", success: "false" }),
+      asked: increase("etcd_server_request_duration_seconds_count", { type: "Put", success: "true" }),
+      ranges: increase("etcd_server_range_duration_seconds_count", { success: "true" }),
+      stored: increase("etcd_mvcc_put_total"),
+      keys: increase("etcd_debugging_mvcc_keys_total"),
+      revisions: increase("etcd_debugging_mvcc_current_revision"),
       pending: after.value("etcd_server_proposals_pending"),
     }).toEqual({
       started: puts + failures,
@@ -82,14 +82,14 @@ describe("metrics", () => {
       revisions: puts,
       pending: 0,
     });
-    expect(more("etcd_disk_wal_write_bytes_total")).toBeGreaterThan(puts * 10);
-    expect(more("etcd_disk_wal_fsync_duration_seconds_count")).toBeGreaterThan(0);
-    expect(more("etcd_network_client_grpc_received_bytes_total")).toBeGreaterThan(puts * 10);
+    expect(increase("etcd_disk_wal_write_bytes_total")).toBeGreaterThan(puts * 10);
+    expect(increase("etcd_disk_wal_fsync_duration_seconds_count")).toBeGreaterThan(0);
+    expect(increase("etcd_network_client_grpc_received_bytes_total")).toBeGreaterThan(puts * 10);
   });
 
   it("track compactions, defragmentations, hashes, snapshots, alarms and auth changes", async () => {
     const before = await scrape(member.endpoint);
-    await touch(client);
+    await exercise(client);
     for (const action of [Action.ACTIVATE, Action.DEACTIVATE]) {
       await client.alarm({ action, memberID: 7n, alarm: AlarmType.NOSPACE });
       const alarm = { server_id: "7", alarm_type: "NOSPACE" };
@@ -99,8 +99,8 @@ describe("metrics", () => {
     await client.roleAdd({ name: "reader" });
     await client.snapshot().drain();
     const after = await scrape(member.endpoint);
-    const more = (sample: string): number => after.sum(sample) - before.sum(sample);
-    expect(more("etcd_debugging_mvcc_db_compaction_keys_total")).toBeGreaterThanOrEqual(2);
+    const increase = (sample: string): number => after.sum(sample) - before.sum(sample);
+    expect(increase("etcd_debugging_mvcc_db_compaction_keys_total")).toBeGreaterThanOrEqual(2);
     for (const once of [
       "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count",
       "etcd_disk_backend_defrag_duration_seconds_count",
@@ -108,7 +108,7 @@ describe("metrics", () => {
       "etcd_mvcc_hash_rev_duration_seconds_count",
       "etcd_debugging_auth_revision",
     ]) {
-      expect([once, more(once)]).toEqual([once, 1]);
+      expect([once, increase(once)]).toEqual([once, 1]);
     }
     expect(after.value("etcd_debugging_mvcc_db_compaction_last")).toBeGreaterThan(1.7e9);
     expect(after.value("etcd_disk_defrag_inflight")).toBe(0);
@@ -133,7 +133,7 @@ describe("metrics", () => {
 });
 
 /** Metrics of etcd that do not apply to litecd. The reasons are in docs/reference/differences-from-etcd.md. */
-const foreign: readonly RegExp[] = [
+const etcdOnly: readonly RegExp[] = [
   /^go_|^promhttp_|^process_(network_|virtual_memory_max)/,
   /^etcd_grpc_proxy_|^etcd_debugging_store_|^etcd_debugging_snap_save_/,
   /^etcd_debugging_disk_backend_commit_|^etcd_debugging_mvcc_index_compaction_/,
@@ -144,10 +144,10 @@ describe("metrics compared with a real etcd", () => {
     await using etcd = await startEtcd(["--metrics=extensive"]);
     const theirClient = rawClient(etcd.endpoint);
     try {
-      await Promise.all([touch(client), touch(theirClient)]);
+      await Promise.all([exercise(client), exercise(theirClient)]);
       for (const { endpoint } of [etcd, member]) await fetch(`http://${endpoint}/readyz`);
       const [theirs, ours] = [await scrape(etcd.endpoint), await scrape(member.endpoint)];
-      const common = [...theirs.shapes.keys()].filter((name) => !foreign.some((pattern) => pattern.test(name)));
+      const common = [...theirs.shapes.keys()].filter((name) => !etcdOnly.some((pattern) => pattern.test(name)));
       expect(Object.fromEntries(common.map((name) => [name, ours.shapes.get(name)]))).toEqual(
         Object.fromEntries(common.map((name) => [name, theirs.shapes.get(name)])),
       );

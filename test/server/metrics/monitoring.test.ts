@@ -15,7 +15,7 @@ import { renderMetrics } from "../../../src/server/metrics/text.js";
 import { litecd, Member } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
 import { rawClient } from "../../support/raw-client.js";
-import { read, scrape } from "./scrape.js";
+import { parseScrape, scrape } from "./scrape.js";
 
 const path = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 const rulesPath = path("../../../deploy/monitoring/alerts.yml");
@@ -108,7 +108,7 @@ describe("dashboard and rules", () => {
     // A single member has no peer metrics, so create them separately.
     const metrics = createMetrics();
     observePeers(metrics, 1n).roundTrip(2n, 0.001);
-    const linked = read(await renderMetrics(metrics.all())).shapes;
+    const linked = parseScrape(await renderMetrics(metrics.all())).shapes;
     const used = new Set([...panelQueries, ...alerts().map(({ expr }) => expr)].flatMap(metricsIn));
     const has = (name: string): boolean => shapes.has(name) || linked.has(name);
     const missing = [...used].filter((name) => !has(name) && !has(name.replace(/_(bucket|sum|count)$/, "")));

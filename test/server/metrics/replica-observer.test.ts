@@ -3,18 +3,18 @@ import { expect, it } from "vitest";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
 import { observeReplica } from "../../../src/server/metrics/replica.js";
 import { renderMetrics } from "../../../src/server/metrics/text.js";
-import { HeartbeatPace } from "../../../src/server/replica/leadership.js";
+import { HeartbeatMonitor } from "../../../src/server/replica/leadership.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
-import { read } from "./scrape.js";
+import { parseScrape } from "./scrape.js";
 
 it("counts a leader's heartbeats that are sent more than two intervals after the previous ones", async () => {
   const metrics = createMetrics();
   const core = { role: "leader" as "leader" | "follower", membership: { voters: [1n, 2n], learners: [] } };
   const observer = observeReplica({ metrics, logger: silentLogger, slowApplyMs: 100 });
-  const pace = new HeartbeatPace({ core, heartbeatMs: 100, logger: silentLogger, observer });
+  const pace = new HeartbeatMonitor({ core, heartbeatMs: 100, logger: silentLogger, observer });
   const lateAfter = async (...ticksMs: readonly number[]): Promise<number | undefined> => {
     for (const tickMs of ticksMs) pace.tick(tickMs);
-    return read(await renderMetrics(metrics.all())).value("etcd_server_heartbeat_send_failures_total");
+    return parseScrape(await renderMetrics(metrics.all())).value("etcd_server_heartbeat_send_failures_total");
   };
   expect(await lateAfter(0, 100, 300)).toBe(0);
   expect(await lateAfter(501, 601)).toBe(1);

@@ -15,10 +15,10 @@ interface Sample {
 }
 
 export async function scrape(endpoint: string): Promise<Scrape> {
-  return read(await (await fetch(`http://${endpoint}/metrics`)).text());
+  return parseScrape(await (await fetch(`http://${endpoint}/metrics`)).text());
 }
 
-export function read(text: string): Scrape {
+export function parseScrape(text: string): Scrape {
   const types = new Map(Array.from(text.matchAll(/^# TYPE (\S+) (\S+)$/gm), (found) => [found[1] ?? "", found[2]]));
   const samples = Array.from(
     text.matchAll(/^([a-zA-Z_:0-9]+)(?:\{(.*)\})? (\S+)$/gm),
@@ -33,14 +33,14 @@ export function read(text: string): Scrape {
       ({ name, labels: has }) => name === sample && Object.entries(labels).every(([key, of]) => has.get(key) === of),
     );
   return {
-    shapes: shapesOf(types, samples),
+    shapes: describeShapes(types, samples),
     value: (sample, labels = {}) =>
       having(sample, labels).find(({ labels: has }) => has.size === Object.keys(labels).length)?.value,
     sum: (sample, labels = {}) => having(sample, labels).reduce((sum, { value }) => sum + value, 0),
   };
 }
 
-function shapesOf(types: ReadonlyMap<string, string | undefined>, samples: readonly Sample[]) {
+function describeShapes(types: ReadonlyMap<string, string | undefined>, samples: readonly Sample[]) {
   const shapes = new Map<string, Set<string>>();
   for (const { name, labels } of samples) {
     const base = types.has(name) ? name : name.replace(/_(bucket|sum|count)$/, "");

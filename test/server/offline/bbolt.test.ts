@@ -8,18 +8,18 @@ const bucket = (key: string, value: Buffer): BboltPair => ({ key, value, isBucke
 
 type Content = { readonly [key: string]: string | Content };
 
-function contentOf(found: Bucket): Content {
+function readBucket(found: Bucket): Content {
   const entries = [...found.items()].map((item) => {
-    return [item.key.toString(), item.kind === "pair" ? item.value.toString() : contentOf(item.bucket)] as const;
+    return [item.key.toString(), item.kind === "pair" ? item.value.toString() : readBucket(item.bucket)] as const;
   });
   return Object.fromEntries(entries);
 }
 
 const open = (file: Buffer, limits = {}): BboltDatabase => new BboltDatabase(bytesInMemory(file), limits);
-const read = (file: Buffer): Content => contentOf(open(file).walk());
+const read = (file: Buffer): Content => readBucket(open(file).walk());
 
 /** Returns the message of the error that reading the file throws, or "none". */
-function complaint(file: Buffer): string {
+function readError(file: Buffer): string {
   try {
     read(file);
   } catch (error) {
@@ -50,30 +50,30 @@ describe("a bbolt file", () => {
 
   it("is read from its newest valid meta page", () => {
     const pages = new BboltPages();
-    const [old, young] = [pages.leaf([pair("old")]), pages.leaf([pair("young")])];
+    const [old, newer] = [pages.leaf([pair("old")]), pages.leaf([pair("young")])];
     const rest = pages.file(old).subarray(2 * pages.pageBytes);
-    const [first, second] = [pages.meta({ root: young, transaction: 10n }), pages.meta({ root: old, transaction: 9n })];
+    const [first, second] = [pages.meta({ root: newer, transaction: 10n }), pages.meta({ root: old, transaction: 9n })];
     expect(Object.keys(read(Buffer.concat([first, second, rest])))).toEqual(["young"]);
     expect(Object.keys(read(Buffer.concat([second, first, rest])))).toEqual(["young"]);
     const torn = Buffer.from(first).fill(0xff, 40, 44);
     expect(Object.keys(read(Buffer.concat([torn, second, rest])))).toEqual(["old"]);
     expect(Object.keys(read(Buffer.concat([second, torn, rest])))).toEqual(["old"]);
-    expect(complaint(Buffer.concat([torn, torn, rest]))).toBe("both meta pages are damaged");
+    expect(readError(Buffer.concat([torn, torn, rest]))).toBe("both meta pages are damaged");
   });
 
   it("is rejected if it is truncated at any offset", () => {
     const pages = new BboltPages();
     const file = pages.file(pages.leaf([pair("a", "x".repeat(2000))]));
     for (let length = 0; length < file.length; length += 100) {
-      expect(complaint(file.subarray(0, length))).toMatch(/truncated|damaged/);
+      expect(readError(file.subarray(0, length))).toMatch(/truncated|damaged/);
     }
   });
 
   it("is rejected if a page exceeds the size limit", () => {
     const pages = new BboltPages();
     const file = pages.file(pages.leaf([pair("a", "x".repeat(2000))]));
-    expect(Object.keys(contentOf(open(file, { runBytesMax: 2048 }).walk()))).toEqual(["a"]);
-    expect(() => contentOf(open(file, { runBytesMax: 2047 }).walk())).toThrow(
+    expect(Object.keys(readBucket(open(file, { runBytesMax: 2048 }).walk()))).toEqual(["a"]);
+    expect(() => readBucket(open(file, { runBytesMax: 2047 }).walk())).toThrow(
       "page 2 is 2048 bytes long; the limit is 2047",
     );
   });
@@ -82,12 +82,12 @@ describe("a bbolt file", () => {
 describe("a maliciously crafted bbolt file", () => {
   it("is rejected if pages form a cycle or a page is referenced twice", () => {
     const pages = new BboltPages();
-    const circle = pages.branch([{ key: "a", page: 2 }]);
-    expect(complaint(pages.file(circle))).toBe("page 2 is referenced twice");
+    const cycle = pages.branch([{ key: "a", page: 2 }]);
+    expect(readError(pages.file(cycle))).toBe("page 2 is referenced twice");
     const shared = new BboltPages();
     const leaf = shared.leaf([pair("a")]);
     const root = shared.leaf([bucket("one", bucketAt(leaf)), bucket("two", bucketAt(leaf))]);
-    expect(complaint(shared.file(root))).toBe("page 2 is referenced twice");
+    expect(readError(shared.file(root))).toBe("page 2 is referenced twice");
   });
 
   it("is rejected if a tree is too deep", () => {
@@ -95,7 +95,7 @@ describe("a maliciously crafted bbolt file", () => {
     let page = pages.leaf([pair("a")]);
     for (let height = 1; height < 64; height++) page = pages.branch([{ key: "a", page }]);
     expect(Object.keys(read(pages.file(page)))).toEqual(["a"]);
-    expect(complaint(pages.file(pages.branch([{ key: "a", page }])))).toBe("a tree has more than 64 levels");
+    expect(readError(pages.file(pages.branch([{ key: "a", page }])))).toBe("a tree has more than 64 levels");
   });
 
   it.each([
@@ -137,14 +137,14 @@ describe("a maliciously crafted bbolt file", () => {
       "is out of bounds",
     ],
     ["keys out of order", (file: Buffer) => file.write("z", 1536 + 48), "keys are out of order"],
-  ])("is rejected for %s", (_name, spoil, message) => {
+  ])("is rejected for %s", (_name, corrupt, message) => {
     const pages = new BboltPages();
     pages.branch([{ key: "a", page: 3 }]);
     pages.leaf([pair("a"), pair("b")]);
     const file = pages.file(2);
-    expect(complaint(file)).toBe("none");
-    spoil(file);
-    expect(complaint(file)).toContain(message);
+    expect(readError(file)).toBe("none");
+    corrupt(file);
+    expect(readError(file)).toContain(message);
   });
 
   it.each([
@@ -152,6 +152,6 @@ describe("a maliciously crafted bbolt file", () => {
     ["no page", Buffer.alloc(31), "an inline bucket has no page"],
   ])("is rejected if a bucket has %s", (_name, value, message) => {
     const pages = new BboltPages();
-    expect(complaint(pages.file(pages.leaf([bucket("b", value)])))).toBe(message);
+    expect(readError(pages.file(pages.leaf([bucket("b", value)])))).toBe(message);
   });
 });

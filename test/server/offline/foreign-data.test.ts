@@ -67,14 +67,14 @@ describe("an etcd data directory", () => {
 
   it("is reported with a shell-quoted restore command that has this member's flags", async () => {
     etcdDirectory("e");
-    const founders =
+    const clusterFlags =
       "--initial-cluster=a=http://h:1,a=http://h:2,b=http://i:1 --initial-advertise-peer-urls=http://h:1,http://h:2";
-    const flags = `--name=a ${founders} --initial-cluster-token=it's --wal-dir=${at("w")}`;
+    const flags = `--name=a ${clusterFlags} --initial-cluster-token=it's --wal-dir=${at("w")}`;
     const message = await refusal(`--data-dir=${at("e")} ${flags}`);
-    const places = `--data-dir ${at("e.litecd")} --wal-dir ${at("w.litecd")}`;
+    const directoryFlags = `--data-dir ${at("e.litecd")} --wal-dir ${at("w.litecd")}`;
     const identity =
       "--initial-cluster a=http://h:1,a=http://h:2,b=http://i:1 --initial-advertise-peer-urls http://h:1,http://h:2";
-    expect(message).toContain(`${places} --name a ${identity} --initial-cluster-token 'it'\\''s'; `);
+    expect(message).toContain(`${directoryFlags} --name a ${identity} --initial-cluster-token 'it'\\''s'; `);
     expect(message).toMatch(/Repeat for every member, using a copy of the same file\.$/);
   });
 
@@ -122,13 +122,13 @@ describe("a file", () => {
     await using client = createClient({ endpoints: server.clientUrls });
     await client.maintenance.snapshot().save(at("s.db"));
     await server.close();
-    const told = (name: string, check = ""): string =>
+    const expectedAdvice = (name: string, check = ""): string =>
       `${at(name)} is a snapshot, not a directory. To migrate its keys, run: ` +
       `litectl snapshot restore ${at(name)} ${check}--data-dir ${at(`${name}.litecd`)}`;
-    expect(await refusal(`--data-dir=${at("s.db")}`)).toContain(told("s.db"));
+    expect(await refusal(`--data-dir=${at("s.db")}`)).toContain(expectedAdvice("s.db"));
     etcdDirectory("e");
     expect(await refusal(`--data-dir=${at("e/member/snap/db")}`)).toContain(
-      told("e/member/snap/db", "--skip-hash-check "),
+      expectedAdvice("e/member/snap/db", "--skip-hash-check "),
     );
     expect(await refusal(`--data-dir=${at("d/member/raft.db")}`)).toMatch(/raft\.db is a file$/);
   });

@@ -1,6 +1,6 @@
 /** Tests the address book, which merges the peer URLs in the membership with those that inbound peers advertise. */
 import { beforeEach, describe, expect, it } from "vitest";
-import { AddressBook } from "../../../src/server/peer/peers.js";
+import { AddressBook } from "../../../src/server/peer/transport.js";
 
 describe("AddressBook", () => {
   let book: AddressBook;
@@ -19,16 +19,16 @@ describe("AddressBook", () => {
     expect(book.called(2n, ["http://two"])).toBe(false);
     expect(book.addresses()).toContainEqual({ id: 2n, peerUrls: ["http://two"] });
     expect(book.isMember(2n)).toBe(false);
-    expect(book.hungUp(2n)).toBe(true);
+    expect(book.removeCaller(2n)).toBe(true);
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
-    expect(book.hungUp(2n)).toBe(false);
+    expect(book.removeCaller(2n)).toBe(false);
   });
 
   it("lists both URLs of a member that moved, and drops the new URL when the member disconnects", () => {
     expect(book.called(1n, ["http://one"])).toBe(false);
     expect(book.called(1n, ["http://elsewhere"])).toBe(true);
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one", "http://elsewhere"] }]);
-    expect(book.hungUp(1n)).toBe(false);
+    expect(book.removeCaller(1n)).toBe(false);
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
   });
 
@@ -36,7 +36,7 @@ describe("AddressBook", () => {
     book.called(2n, ["http://two"]);
     book.setMembers([{ id: 2n, peerUrls: ["http://two"] }]);
     expect(book.addresses()).toEqual([{ id: 2n, peerUrls: ["http://two"] }]);
-    expect(book.hungUp(2n)).toBe(false);
+    expect(book.removeCaller(2n)).toBe(false);
     expect(book.addresses()).toHaveLength(1);
   });
 

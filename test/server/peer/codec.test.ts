@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from "vitest";
 import { EntryKind, Frame, ProposeRejectReason, type RaftMessage } from "../../../proto/gen/internal/raft.js";
-import { dataBytes, decodeFrame, encodeFramePieces, FrameError } from "../../../src/server/peer/frames.js";
+import { dataBytes, decodeFrame, encodeFrameChunks, FrameError } from "../../../src/server/peer/frames.js";
 import type { Message, RejectReason } from "../../../src/server/raft/types.js";
 import { fc } from "../../support/fast-check.js";
 import { encodeFrame } from "../../support/peer-frames.js";
@@ -50,10 +50,10 @@ const reply = fc.record({
   granted: fc.boolean(),
 });
 const committed = fc.record({ committed: fc.record({ index: number, term: number }) });
-const told = fc.oneof(fc.constant({}), committed);
+const optionalCommitted = fc.oneof(fc.constant({}), committed);
 const body = fc.oneof(
-  fc.tuple(voteRequest, told).map(([message, more]) => ({ ...message, ...more })),
-  fc.tuple(reply, told).map(([message, more]) => ({ ...message, ...more })),
+  fc.tuple(voteRequest, optionalCommitted).map(([message, more]) => ({ ...message, ...more })),
+  fc.tuple(reply, optionalCommitted).map(([message, more]) => ({ ...message, ...more })),
   fc.record({ kind: fc.constant("timeoutNow" as const), term: number }),
   append,
   fc.record({
@@ -182,9 +182,9 @@ describe("a frame", () => {
   it("carries a large proposal without copying it, unless it would keep a much larger buffer alive", () => {
     const data = new Uint8Array(1_000_000).fill(3);
     const ends = { from: 1n, to: 2n, term: 1, boot: 1, requestId: 1, sequence: 1 };
-    const pieces = encodeFramePieces({ to: 2n, messages: [{ kind: "proposeForward", ...ends, data }], pingMs: 0 }, 0);
-    expect(pieces[1] === data).toBe(true);
-    const frame = Buffer.concat(pieces);
+    const chunks = encodeFrameChunks({ to: 2n, messages: [{ kind: "proposeForward", ...ends, data }], pingMs: 0 }, 0);
+    expect(chunks[1] === data).toBe(true);
+    const frame = Buffer.concat(chunks);
     const inLargerBuffer = Buffer.concat([frame, data]).subarray(0, frame.length);
     const memory = [frame, inLargerBuffer].map((received) => {
       const [decoded] = decodeFrame(received, 1n).messages;

@@ -2,7 +2,7 @@
 import { Metadata } from "@grpc/grpc-js";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { helloHeaders } from "../../../src/server/peer/handshake.js";
-import { startPeers } from "../../../src/server/peer/peers.js";
+import { startPeers } from "../../../src/server/peer/transport.js";
 import type { PeerNetwork, PeerOptions } from "../../../src/server/peer/types.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import type { ForwardedProposal, PeerListener, SnapshotHead, SnapshotSink } from "../../../src/server/replica/types.js";
@@ -24,20 +24,20 @@ export function sameBytes(bytes: Buffer): Buffer {
 }
 
 /** A listener that records every callback and responds as the test configures. */
-export class Ear implements PeerListener {
-  readonly heard: Message[] = [];
+export class RecordingListener implements PeerListener {
+  readonly received: Message[] = [];
   readonly unreachableIds: MemberId[] = [];
   readonly unsentProposals: ForwardedProposal[] = [];
   readonly refusals: MemberId[] = [];
   removedCount = 0;
-  readonly questions: { readonly from: MemberId | undefined; readonly question: Question }[] = [];
+  readonly requests: { readonly from: MemberId | undefined; readonly question: Question }[] = [];
   sink: (head: SnapshotHead) => SnapshotSink = () => {
     throw new Error("unexpected snapshot");
   };
   reply: (question: Question) => Promise<Answer> = () => Promise.resolve({ kind: undefined });
 
   messages(messages: readonly Message[]): void {
-    this.heard.push(...messages);
+    this.received.push(...messages);
   }
 
   unreachable(id: MemberId): void {
@@ -60,15 +60,15 @@ export class Ear implements PeerListener {
     return this.sink(head);
   }
 
-  answer(from: MemberId | undefined, question: Question): Promise<Answer> {
-    this.questions.push({ from, question });
+  handleRequest(from: MemberId | undefined, question: Question): Promise<Answer> {
+    this.requests.push({ from, question });
     return this.reply(question);
   }
 }
 
-export interface TestRoom extends AsyncDisposable {
-  readonly room: PeerNetwork;
-  readonly ear: Ear;
+export interface TestPeer extends AsyncDisposable {
+  readonly transport: PeerNetwork;
+  readonly listener: RecordingListener;
   readonly id: MemberId;
   readonly url: string;
   /** Log lines, as JSON. */
@@ -76,30 +76,32 @@ export interface TestRoom extends AsyncDisposable {
 }
 
 /** Starts a transport on a free port with an election timeout of 200 ms. The caller must dispose it. */
-export async function startRoom(id: MemberId, options: Partial<PeerOptions> = {}): Promise<TestRoom> {
-  const ear = new Ear();
+export async function startTestPeer(id: MemberId, options: Partial<PeerOptions> = {}): Promise<TestPeer> {
+  const listener = new RecordingListener();
   const lines: string[] = [];
-  const room: PeerNetwork = await startPeers({
+  const transport: PeerNetwork = await startPeers({
     clusterId,
     memberId: id,
     listenUrls: ["http://127.0.0.1:0"],
-    ownUrls: () => room.urls,
+    ownUrls: () => transport.urls,
     clock: systemClock,
     random: systemRandom,
     logger: logTo(lines),
     electionMs: 200,
     isRemoved: () => false,
-    listener: ear,
+    listener,
     ...options,
   });
-  const [url = ""] = room.urls;
-  return { room, ear, id, url, lines, [Symbol.asyncDispose]: () => room.close() };
+  const [url = ""] = transport.urls;
+  return { transport, listener, id, url, lines, [Symbol.asyncDispose]: () => transport.close() };
 }
 
 /** Links every peer to all others. */
-export function linkAll(rooms: readonly TestRoom[]): void {
-  for (const { id, room } of rooms) {
-    room.setMembers(rooms.filter((other) => other.id !== id).map((other) => ({ id: other.id, peerUrls: [other.url] })));
+export function linkAll(peers: readonly TestPeer[]): void {
+  for (const { id, transport } of peers) {
+    transport.setMembers(
+      peers.filter((other) => other.id !== id).map((other) => ({ id: other.id, peerUrls: [other.url] })),
+    );
   }
 }
 

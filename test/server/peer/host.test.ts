@@ -8,7 +8,7 @@ import { frameHeaderBytes } from "../../../src/grpc/frames.js";
 import { flowControlWindowBytes, methods } from "../../../src/server/peer/connection.js";
 import type { PeerObserver } from "../../../src/server/peer/types.js";
 import { encodeFrame } from "../../support/peer-frames.js";
-import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startRoom, type TestRoom } from "./harness.js";
+import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startTestPeer, type TestPeer } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };
 
@@ -18,7 +18,7 @@ class RawStream implements Disposable {
   readonly ended: Promise<StatusObject>;
   private readonly client: Client;
 
-  constructor(to: TestRoom, metadata: Metadata = helloMetadata({ clusterId, from: 1n, to: to.id, peerUrls: [] })) {
+  constructor(to: TestPeer, metadata: Metadata = helloMetadata({ clusterId, from: 1n, to: to.id, peerUrls: [] })) {
     this.client = new Client(to.url.replace("http://", ""), credentials.createInsecure());
     this.call = this.client.makeBidiStreamRequest(methods.raft.path, sameBytes, sameBytes, metadata);
     this.call.on("error", () => undefined);
@@ -36,28 +36,28 @@ class RawStream implements Disposable {
   }
 }
 
-const fine = encodeFrame({ to: 2n, messages: [heartbeat(1n, 2n, 1)], pingMs: 0 });
+const validFrame = encodeFrame({ to: 2n, messages: [heartbeat(1n, 2n, 1)], pingMs: 0 });
 
 describe("a caller", () => {
   it.each<[string, Uint8Array]>([
     ["noise", new Uint8Array([255, 254, 253])],
     ["a frame addressed to another member", encodeFrame({ to: 3n, messages: [heartbeat(1n, 3n, 1)], pingMs: 0 })],
   ])("that sends %s is disconnected, and the member keeps serving", async (_what, bytes) => {
-    await using b = await startRoom(2n);
+    await using b = await startTestPeer(2n);
     using raw = new RawStream(b);
-    raw.write(fine);
-    await expect.poll(() => b.ear.heard.length, polling).toBe(1);
+    raw.write(validFrame);
+    await expect.poll(() => b.listener.received.length, polling).toBe(1);
     raw.write(bytes);
-    raw.write(fine);
+    raw.write(validFrame);
     expect(await raw.ended).toMatchObject({ code: 3, details: expect.stringContaining("invalid frame") as string });
-    expect(b.ear.heard).toHaveLength(1);
+    expect(b.listener.received).toHaveLength(1);
     using next = new RawStream(b);
-    next.write(fine);
-    await expect.poll(() => b.ear.heard.length, polling).toBe(2);
+    next.write(validFrame);
+    await expect.poll(() => b.listener.received.length, polling).toBe(2);
   });
 
   it("that sends a frame over the size limit is disconnected", async () => {
-    await using b = await startRoom(2n, { frameBytesMax: 1_000 });
+    await using b = await startTestPeer(2n, { frameBytesMax: 1_000 });
     using raw = new RawStream(b);
     raw.write(new Uint8Array(1_001));
     expect(await raw.ended).toMatchObject({ code: 8 });
@@ -65,40 +65,40 @@ describe("a caller", () => {
 
   it.each<[string, string, Metadata]>([
     ["sends no identity", "cluster id mismatch: the caller has none", helloMetadata()],
-    ["is two protocol versions ahead", "peer protocol version 3", strange("litecd-protocol", "3")],
-    ["sends an invalid protocol version", "peer protocol version undefined", strange("litecd-protocol", "x")],
-    ["sends an invalid cluster id", "cluster id mismatch: the caller has none", strange("litecd-cluster", "xyz")],
+    ["is two protocol versions ahead", "peer protocol version 3", helloWith("litecd-protocol", "3")],
+    ["sends an invalid protocol version", "peer protocol version undefined", helloWith("litecd-protocol", "x")],
+    ["sends an invalid cluster id", "cluster id mismatch: the caller has none", helloWith("litecd-cluster", "xyz")],
     [
       "sends an invalid member id",
       "the sender or recipient id is missing",
-      strange("litecd-from", "12345678123456781"),
+      helloWith("litecd-from", "12345678123456781"),
     ],
   ])("that %s is rejected", async (_what, reason, metadata) => {
-    await using b = await startRoom(2n);
+    await using b = await startTestPeer(2n);
     using raw = new RawStream(b, metadata);
     expect(await raw.ended).toMatchObject({ code: 9, details: expect.stringContaining(reason) as string });
     expect(b.lines.some((line) => line.includes(reason))).toBe(true);
   });
 
   it("that is one protocol version ahead is accepted", async () => {
-    await using b = await startRoom(2n);
-    using raw = new RawStream(b, strange("litecd-protocol", "2"));
-    raw.write(fine);
-    await expect.poll(() => b.ear.heard.length, polling).toBe(1);
+    await using b = await startTestPeer(2n);
+    using raw = new RawStream(b, helloWith("litecd-protocol", "2"));
+    raw.write(validFrame);
+    await expect.poll(() => b.listener.received.length, polling).toBe(1);
   });
 
   it("that sends a ping gets a receipt with the same timestamp", async () => {
-    await using b = await startRoom(2n);
+    await using b = await startTestPeer(2n);
     using raw = new RawStream(b);
     const receipts: Receipt[] = [];
     raw.call.on("data", (bytes: Buffer) => receipts.push(Receipt.decode(bytes)));
-    raw.write(fine);
+    raw.write(validFrame);
     raw.write(encodeFrame({ to: 2n, messages: [], pingMs: 123.5 }));
     await expect.poll(() => receipts, polling).toEqual([{ pingMs: 123.5 }]);
   });
 
   it("that does not use HTTP/2 does not affect other callers", async () => {
-    await using b = await startRoom(2n);
+    await using b = await startTestPeer(2n);
     for (const text of ["GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\u0016\u0003\u0001", ""]) {
       const socket = connect(Number(new URL(b.url).port), "127.0.0.1");
       socket.on("error", () => undefined).resume();
@@ -107,12 +107,12 @@ describe("a caller", () => {
       await closed;
     }
     using raw = new RawStream(b);
-    raw.write(fine);
-    await expect.poll(() => b.ear.heard.length, polling).toBe(1);
+    raw.write(validFrame);
+    await expect.poll(() => b.listener.received.length, polling).toBe(1);
   });
 
   it("gets a large flow-control window, so that it can fill a high-latency link", async () => {
-    await using b = await startRoom(2n);
+    await using b = await startTestPeer(2n);
     const session = connectHttp2(b.url);
     try {
       await new Promise<void>((resolve) => void session.once("remoteSettings", () => resolve()));
@@ -124,7 +124,7 @@ describe("a caller", () => {
   });
 });
 
-function strange(key: string, value: string): Metadata {
+function helloWith(key: string, value: string): Metadata {
   const metadata = helloMetadata({ clusterId, from: 1n, to: 2n, peerUrls: [] });
   metadata.set(key, value);
   return metadata;
@@ -144,21 +144,21 @@ describe("the observer", () => {
       roundTrip: (_to, seconds) => counts.trips.push(seconds),
       linked: (to, state) => counts.links.push(`${to} ${state}`),
     };
-    await using a = await startRoom(1n, { observer, electionMs: 2_000 });
-    const b = await startRoom(2n, { electionMs: 2_000 });
+    await using a = await startTestPeer(1n, { observer, electionMs: 2_000 });
+    const b = await startTestPeer(2n, { electionMs: 2_000 });
     linkAll([a, b]);
-    await expect.poll(() => a.room.connectedSinceMs(2n), polling).toBeDefined();
+    await expect.poll(() => a.transport.connectedSinceMs(2n), polling).toBeDefined();
     expect(counts.links).toEqual(["2 up"]);
     expect(counts.trips.length).toBeGreaterThan(0);
     expect(Math.max(...counts.trips)).toBeLessThan(1);
     const { sent, received } = counts;
     expect(received).toBeGreaterThan(0);
-    a.room.send([heartbeat(1n, 2n, 1)]);
-    expect(counts.sent).toBe(sent + frameHeaderBytes + fine.length);
-    await b.room.close();
+    a.transport.send([heartbeat(1n, 2n, 1)]);
+    expect(counts.sent).toBe(sent + frameHeaderBytes + validFrame.length);
+    await b.transport.close();
     await expect.poll(() => counts.links, polling).toEqual(["2 up", "2 down"]);
     const { failed } = counts;
-    a.room.send([heartbeat(1n, 2n, 1)]);
+    a.transport.send([heartbeat(1n, 2n, 1)]);
     expect(counts.failed).toBe(failed + 1);
   });
 });

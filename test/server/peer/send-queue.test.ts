@@ -1,7 +1,7 @@
 /** Tests a lane's send queue, and the liveness tracker that reports since when a link has been alive. */
 import { describe, expect, it } from "vitest";
-import { Pulse } from "../../../src/server/peer/link.js";
-import { SendQueue } from "../../../src/server/peer/stream.js";
+import { SendQueue } from "../../../src/server/peer/lane.js";
+import { LivenessTracker } from "../../../src/server/peer/link.js";
 import { append, heartbeat } from "./harness.js";
 
 describe("the send queue", () => {
@@ -51,24 +51,24 @@ describe("the send queue", () => {
 
 describe("the liveness tracker", () => {
   it("reports the time of the first beat as long as the beats continue", () => {
-    const pulse = new Pulse(100);
-    expect(pulse.sinceMs(0)).toBeUndefined();
-    pulse.beat(10);
-    pulse.beat(110);
-    pulse.beat(200);
-    expect(pulse.sinceMs(300)).toBe(10);
+    const tracker = new LivenessTracker(100);
+    expect(tracker.sinceMs(0)).toBeUndefined();
+    tracker.beat(10);
+    tracker.beat(110);
+    tracker.beat(200);
+    expect(tracker.sinceMs(300)).toBe(10);
   });
 
   it("restarts after a timeout and after a stop", () => {
-    const pulse = new Pulse(100);
-    pulse.beat(10);
-    expect(pulse.sinceMs(110)).toBe(10);
-    expect(pulse.sinceMs(111)).toBeUndefined();
-    pulse.beat(120);
-    expect(pulse.sinceMs(130)).toBe(120);
-    pulse.stop();
-    expect(pulse.sinceMs(130)).toBeUndefined();
-    pulse.beat(131);
-    expect(pulse.sinceMs(131)).toBe(131);
+    const tracker = new LivenessTracker(100);
+    tracker.beat(10);
+    expect(tracker.sinceMs(110)).toBe(10);
+    expect(tracker.sinceMs(111)).toBeUndefined();
+    tracker.beat(120);
+    expect(tracker.sinceMs(130)).toBe(120);
+    tracker.stop();
+    expect(tracker.sinceMs(130)).toBeUndefined();
+    tracker.beat(131);
+    expect(tracker.sinceMs(131)).toBe(131);
   });
 });

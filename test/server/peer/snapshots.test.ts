@@ -10,8 +10,8 @@ import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
 import { methods } from "../../../src/server/peer/connection.js";
 import type { OutgoingSnapshot, SnapshotHead, SnapshotSink } from "../../../src/server/replica/types.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { streamOf } from "../../support/snapshot-stream.js";
-import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startRoom, type TestRoom } from "./harness.js";
+import { memorySnapshot } from "../../support/snapshot-stream.js";
+import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startTestPeer, type TestPeer } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };
 const sizeBytes = 3 * 1024 * 1024 + 17;
@@ -32,13 +32,13 @@ afterAll(() => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-function snapshotOf(from: bigint, file = path): OutgoingSnapshot {
-  const content = streamOf(readFileSync(file));
+function createSnapshot(from: bigint, file = path): OutgoingSnapshot {
+  const content = memorySnapshot(readFileSync(file));
   return { from, senderTerm: 3, index: 1_000, term: 2, sizeBytes: content.sizeBytes, content };
 }
 
 /** A snapshot sink that records the bytes and the outcome of a transfer. */
-class Basin implements SnapshotSink {
+class RecordingSink implements SnapshotSink {
   readonly heads: SnapshotHead[] = [];
   readonly hash = createHash("sha256");
   bytes = 0;
@@ -46,7 +46,7 @@ class Basin implements SnapshotSink {
   readonly aborts: unknown[] = [];
   /** Awaited before each write, so that a test can block the sink. */
   gate: () => Promise<void> = () => Promise.resolve();
-  last: () => Promise<void> = () => Promise.resolve();
+  beforeFinish: () => Promise<void> = () => Promise.resolve();
 
   open(head: SnapshotHead): SnapshotSink {
     this.heads.push(head);
@@ -60,7 +60,7 @@ class Basin implements SnapshotSink {
   }
 
   async finish(): Promise<void> {
-    await this.last();
+    await this.beforeFinish();
     this.finished += 1;
   }
 
@@ -85,19 +85,19 @@ class Latch {
   }
 }
 
-async function startPair(): Promise<AsyncDisposable & { a: TestRoom; b: TestRoom; basin: Basin }> {
-  const a = await startRoom(1n);
-  const b = await startRoom(2n);
-  const basin = new Basin();
-  b.ear.sink = (head) => basin.open(head);
+async function startPair(): Promise<AsyncDisposable & { a: TestPeer; b: TestPeer; sink: RecordingSink }> {
+  const a = await startTestPeer(1n);
+  const b = await startTestPeer(2n);
+  const sink = new RecordingSink();
+  b.listener.sink = (head) => sink.open(head);
   linkAll([a, b]);
-  await expect.poll(() => a.room.connectedSinceMs(2n), polling).toBeDefined();
+  await expect.poll(() => a.transport.connectedSinceMs(2n), polling).toBeDefined();
   return {
     a,
     b,
-    basin,
+    sink,
     async [Symbol.asyncDispose]() {
-      await Promise.all([a.room.close(), b.room.close()]);
+      await Promise.all([a.transport.close(), b.transport.close()]);
     },
   };
 }
@@ -106,26 +106,26 @@ describe("a snapshot", () => {
   it("is delivered intact after its header, and completes only when the receiver has finished", async () => {
     await using pair = await startPair();
     const finish = new Latch();
-    pair.basin.last = () => finish.opened;
-    const sent = pair.a.room.sendSnapshot(2n, snapshotOf(1n)).then(() => "through");
-    await expect.poll(() => pair.basin.bytes, polling).toBe(sizeBytes);
+    pair.sink.beforeFinish = () => finish.opened;
+    const sent = pair.a.transport.sendSnapshot(2n, createSnapshot(1n)).then(() => "through");
+    await expect.poll(() => pair.sink.bytes, polling).toBe(sizeBytes);
     expect(await Promise.race([sent, new Promise((resolve) => setImmediate(() => resolve("not yet")))])).toBe(
       "not yet",
     );
     finish.open();
     expect(await sent).toBe("through");
-    expect(pair.basin.heads).toEqual([{ from: 1n, senderTerm: 3, index: 1_000, term: 2, sizeBytes }]);
-    expect(pair.basin.hash.digest("hex")).toBe(sha256);
-    expect(pair.basin.finished).toBe(1);
-    expect(pair.basin.aborts).toEqual([]);
+    expect(pair.sink.heads).toEqual([{ from: 1n, senderTerm: 3, index: 1_000, term: 2, sizeBytes }]);
+    expect(pair.sink.hash.digest("hex")).toBe(sha256);
+    expect(pair.sink.finished).toBe(1);
+    expect(pair.sink.aborts).toEqual([]);
   });
 
   it("may be empty", async () => {
     await using pair = await startPair();
     const empty = join(folder, "empty");
     writeFileSync(empty, "");
-    await pair.a.room.sendSnapshot(2n, snapshotOf(1n, empty));
-    expect([pair.basin.bytes, pair.basin.finished]).toEqual([0, 1]);
+    await pair.a.transport.sendSnapshot(2n, createSnapshot(1n, empty));
+    expect([pair.sink.bytes, pair.sink.finished]).toEqual([0, 1]);
   });
 
   it("applies backpressure when the receiver is slow", async () => {
@@ -133,9 +133,9 @@ describe("a snapshot", () => {
     const large = join(folder, "large");
     writeFileSync(large, Buffer.alloc(64 * 1024 * 1024));
     const gate = new Latch();
-    pair.basin.gate = () => gate.opened;
+    pair.sink.gate = () => gate.opened;
     let sentBytes = 0;
-    await using counting = await startRoom(3n, {
+    await using counting = await startTestPeer(3n, {
       observer: {
         sent: (_to, bytes) => (sentBytes += bytes),
         received: () => undefined,
@@ -144,10 +144,10 @@ describe("a snapshot", () => {
         linked: () => undefined,
       },
     });
-    counting.room.setMembers([{ id: 2n, peerUrls: [pair.b.url] }]);
+    counting.transport.setMembers([{ id: 2n, peerUrls: [pair.b.url] }]);
     await expect.poll(() => sentBytes, polling).toBeGreaterThan(0);
-    const sending = counting.room.sendSnapshot(2n, snapshotOf(3n, large));
-    await expect.poll(() => pair.basin.heads.length, polling).toBe(1);
+    const sending = counting.transport.sendSnapshot(2n, createSnapshot(3n, large));
+    await expect.poll(() => pair.sink.heads.length, polling).toBe(1);
     let before = -1;
     // Wait until the transfer stalls. Pings continue, but they are small.
     await expect
@@ -163,7 +163,7 @@ describe("a snapshot", () => {
     expect(sentBytes).toBeLessThan(32 * 1024 * 1024);
     gate.open();
     await sending;
-    expect(pair.basin.bytes).toBe(64 * 1024 * 1024);
+    expect(pair.sink.bytes).toBe(64 * 1024 * 1024);
   });
 
   it("is rate-limited to 160 MiB/s", async () => {
@@ -171,10 +171,10 @@ describe("a snapshot", () => {
     const large = join(folder, "thirty-two");
     writeFileSync(large, Buffer.alloc(32 * 1024 * 1024));
     const startedMs = performance.now();
-    await pair.a.room.sendSnapshot(2n, snapshotOf(1n, large));
+    await pair.a.transport.sendSnapshot(2n, createSnapshot(1n, large));
     // The time for all bytes except the last chunk and the allowed burst.
     expect(performance.now() - startedMs).toBeGreaterThan(180);
-    expect(pair.basin.bytes).toBe(32 * 1024 * 1024);
+    expect(pair.sink.bytes).toBe(32 * 1024 * 1024);
   });
 
   it("is intact at lengths around the message size and the read size", async () => {
@@ -185,10 +185,10 @@ describe("a snapshot", () => {
       const file = join(folder, `of-${length}`);
       const content = randomBytes(length);
       writeFileSync(file, content);
-      const basin = new Basin();
-      pair.b.ear.sink = (head) => basin.open(head);
-      await pair.a.room.sendSnapshot(2n, snapshotOf(1n, file));
-      expect(basin.hash.digest("hex")).toBe(createHash("sha256").update(content).digest("hex"));
+      const sink = new RecordingSink();
+      pair.b.listener.sink = (head) => sink.open(head);
+      await pair.a.transport.sendSnapshot(2n, createSnapshot(1n, file));
+      expect(sink.hash.digest("hex")).toBe(createHash("sha256").update(content).digest("hex"));
     }
   });
 
@@ -198,129 +198,132 @@ describe("a snapshot", () => {
     const file = await open(large, "w");
     for (let part = 0; part < 100; part += 1) await file.write(Buffer.alloc(1024 * 1024, part));
     await file.close();
-    const snapshot = snapshotOf(1n, large);
+    const snapshot = createSnapshot(1n, large);
     const read = vi.spyOn(snapshot.content, "read");
     // The transfer cannot end before five heartbeats have arrived.
     const gate = new Latch();
-    pair.basin.gate = () => gate.opened;
+    pair.sink.gate = () => gate.opened;
     const transfer = { state: "in flight" };
-    const sent = pair.a.room.sendSnapshot(2n, snapshot).finally(() => (transfer.state = "over"));
+    const sent = pair.a.transport.sendSnapshot(2n, snapshot).finally(() => (transfer.state = "over"));
     let beats = 0;
     while (transfer.state === "in flight") {
       beats += 1;
-      pair.a.room.send([heartbeat(1n, 2n, beats)]);
+      pair.a.transport.send([heartbeat(1n, 2n, beats)]);
       const beat = beats;
-      await expect.poll(() => pair.b.ear.heard.length, polling).toBe(beat);
+      await expect.poll(() => pair.b.listener.received.length, polling).toBe(beat);
       if (beat === 5) gate.open();
     }
     await sent;
-    expect(pair.basin.bytes).toBe(100 * 1024 * 1024);
+    expect(pair.sink.bytes).toBe(100 * 1024 * 1024);
     expect(Math.max(...read.mock.calls.map(([buffer]) => buffer.length))).toBeLessThanOrEqual(512 * 1024);
   });
 
   it("is limited to one at a time per peer", async () => {
     await using pair = await startPair();
     const finish = new Latch();
-    pair.basin.last = () => finish.opened;
-    const first = pair.a.room.sendSnapshot(2n, snapshotOf(1n));
-    await expect(pair.a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow(
+    pair.sink.beforeFinish = () => finish.opened;
+    const first = pair.a.transport.sendSnapshot(2n, createSnapshot(1n));
+    await expect(pair.a.transport.sendSnapshot(2n, createSnapshot(1n))).rejects.toThrow(
       "another snapshot is already being sent",
     );
-    await expect.poll(() => pair.basin.bytes, polling).toBe(sizeBytes);
+    await expect.poll(() => pair.sink.bytes, polling).toBe(sizeBytes);
     // Simulates the sender after a restart.
-    await using twin = await startRoom(1n);
-    twin.room.setMembers([{ id: 2n, peerUrls: [pair.b.url] }]);
+    await using restarted = await startTestPeer(1n);
+    restarted.transport.setMembers([{ id: 2n, peerUrls: [pair.b.url] }]);
     await expect
-      .poll(() => twin.room.sendSnapshot(2n, snapshotOf(1n)).catch((error: unknown) => String(error)), polling)
+      .poll(
+        () => restarted.transport.sendSnapshot(2n, createSnapshot(1n)).catch((error: unknown) => String(error)),
+        polling,
+      )
       .toContain("already receiving a snapshot from this member");
     finish.open();
     await first;
-    pair.basin.last = () => Promise.resolve();
-    await pair.a.room.sendSnapshot(2n, snapshotOf(1n));
-    expect(pair.basin.finished).toBe(2);
+    pair.sink.beforeFinish = () => Promise.resolve();
+    await pair.a.transport.sendSnapshot(2n, createSnapshot(1n));
+    expect(pair.sink.finished).toBe(2);
   });
 });
 
 describe("a snapshot transfer fails if", () => {
   it("the receiver refuses it, and the sender gets the reason", async () => {
     await using pair = await startPair();
-    pair.b.ear.sink = () => {
+    pair.b.listener.sink = () => {
       throw new Error("this member is further than index 1000");
     };
-    await expect(pair.a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow("further than index 1000");
+    await expect(pair.a.transport.sendSnapshot(2n, createSnapshot(1n))).rejects.toThrow("further than index 1000");
   });
 
   it("the receiver cannot write it", async () => {
     await using pair = await startPair();
-    pair.basin.gate = () => Promise.reject(new Error("the disk is full"));
-    await expect(pair.a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow("the disk is full");
-    expect(pair.basin.aborts).toMatchObject([{ message: "the disk is full" }]);
-    expect(pair.basin.finished).toBe(0);
+    pair.sink.gate = () => Promise.reject(new Error("the disk is full"));
+    await expect(pair.a.transport.sendSnapshot(2n, createSnapshot(1n))).rejects.toThrow("the disk is full");
+    expect(pair.sink.aborts).toMatchObject([{ message: "the disk is full" }]);
+    expect(pair.sink.finished).toBe(0);
   });
 
   it("the receiver cannot install it", async () => {
     await using pair = await startPair();
-    pair.basin.last = () => Promise.reject(new Error("another cluster's state"));
-    await expect(pair.a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow("another cluster's state");
-    expect(pair.basin.aborts).toHaveLength(1);
+    pair.sink.beforeFinish = () => Promise.reject(new Error("another cluster's state"));
+    await expect(pair.a.transport.sendSnapshot(2n, createSnapshot(1n))).rejects.toThrow("another cluster's state");
+    expect(pair.sink.aborts).toHaveLength(1);
   });
 
   it("the file is shorter than the size in the header", async () => {
     await using pair = await startPair();
-    const head = { ...snapshotOf(1n), sizeBytes: sizeBytes + 1 };
-    await expect(pair.a.room.sendSnapshot(2n, head)).rejects.toThrow(`the snapshot ended after ${sizeBytes}`);
-    await expect.poll(() => pair.basin.aborts.length, polling).toBe(1);
-    expect(pair.basin.finished).toBe(0);
+    const head = { ...createSnapshot(1n), sizeBytes: sizeBytes + 1 };
+    await expect(pair.a.transport.sendSnapshot(2n, head)).rejects.toThrow(`the snapshot ended after ${sizeBytes}`);
+    await expect.poll(() => pair.sink.aborts.length, polling).toBe(1);
+    expect(pair.sink.finished).toBe(0);
   });
 
   it("there is no link", async () => {
     await using pair = await startPair();
-    await expect(pair.a.room.sendSnapshot(9n, snapshotOf(1n))).rejects.toThrow("no link to this peer");
+    await expect(pair.a.transport.sendSnapshot(9n, createSnapshot(1n))).rejects.toThrow("no link to this peer");
   });
 
   it("the sender cancels it while the receiver is not reading, and the next transfer succeeds", async () => {
     await using pair = await startPair();
     const gate = new Latch();
-    pair.basin.gate = () => gate.opened;
-    const content = streamOf(Buffer.alloc(64 * 1024 * 1024));
-    const sent = pair.a.room.sendSnapshot(2n, { ...snapshotOf(1n), sizeBytes: content.sizeBytes, content });
-    await expect.poll(() => pair.basin.heads.length, polling).toBe(1);
+    pair.sink.gate = () => gate.opened;
+    const content = memorySnapshot(Buffer.alloc(64 * 1024 * 1024));
+    const sent = pair.a.transport.sendSnapshot(2n, { ...createSnapshot(1n), sizeBytes: content.sizeBytes, content });
+    await expect.poll(() => pair.sink.heads.length, polling).toBe(1);
     content.cancel(new Error("stalled"));
     await expect(sent).rejects.toThrow("stalled");
     gate.open();
-    await expect.poll(() => pair.basin.aborts.length, polling).toBe(1);
-    await pair.a.room.sendSnapshot(2n, snapshotOf(1n));
-    expect(pair.basin.finished).toBe(1);
+    await expect.poll(() => pair.sink.aborts.length, polling).toBe(1);
+    await pair.a.transport.sendSnapshot(2n, createSnapshot(1n));
+    expect(pair.sink.finished).toBe(1);
   });
 
   it("the connection breaks during the transfer", async () => {
-    await using a = await startRoom(1n);
-    await using b = await startRoom(2n);
+    await using a = await startTestPeer(1n);
+    await using b = await startTestPeer(2n);
     await using proxy = await startTcpProxy(b.url);
-    const basin = new Basin();
-    b.ear.sink = (head) => basin.open(head);
-    a.room.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
+    const sink = new RecordingSink();
+    b.listener.sink = (head) => sink.open(head);
+    a.transport.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
     await expect
       .poll(() => {
-        a.room.send([heartbeat(1n, 2n, 1)]);
-        return b.ear.heard.length;
+        a.transport.send([heartbeat(1n, 2n, 1)]);
+        return b.listener.received.length;
       }, polling)
       .toBeGreaterThan(0);
-    basin.gate = async () => {
-      if (basin.bytes > 1_000_000) proxy.cut();
+    sink.gate = async () => {
+      if (sink.bytes > 1_000_000) proxy.cut();
     };
-    await expect(a.room.sendSnapshot(2n, snapshotOf(1n))).rejects.toThrow(/connection lost|ECONNRESET/);
-    await expect.poll(() => basin.aborts.length, polling).toBe(1);
-    expect(basin.finished).toBe(0);
+    await expect(a.transport.sendSnapshot(2n, createSnapshot(1n))).rejects.toThrow(/connection lost|ECONNRESET/);
+    await expect.poll(() => sink.aborts.length, polling).toBe(1);
+    expect(sink.finished).toBe(0);
   });
 
   it("the sender is closed during the transfer", async () => {
     await using pair = await startPair();
-    pair.basin.gate = () => new Promise(() => undefined);
-    const sent = pair.a.room.sendSnapshot(2n, snapshotOf(1n));
+    pair.sink.gate = () => new Promise(() => undefined);
+    const sent = pair.a.transport.sendSnapshot(2n, createSnapshot(1n));
     const failed = expect(sent).rejects.toThrow("closed");
-    await expect.poll(() => pair.basin.heads.length, polling).toBe(1);
-    await pair.a.room.close();
+    await expect.poll(() => pair.sink.heads.length, polling).toBe(1);
+    await pair.a.transport.close();
     await failed;
   });
 });
@@ -328,7 +331,7 @@ describe("a snapshot transfer fails if", () => {
 type Part = NonNullable<SnapshotPart["kind"]>;
 
 /** Sends arbitrary parts as member 1. Resolves to the receiver's error text, or "taken" on success. */
-function sendForged(to: TestRoom, parts: readonly (Part | Uint8Array)[]): Promise<string> {
+function sendForged(to: TestPeer, parts: readonly (Part | Uint8Array)[]): Promise<string> {
   const client = new Client(to.url.replace("http://", ""), credentials.createInsecure());
   const metadata = helloMetadata({ clusterId, from: 1n, to: to.id, peerUrls: [] });
   return new Promise<string>((resolve) => {
@@ -351,35 +354,35 @@ describe("snapshot stream validation", () => {
   const data: Part = { $case: "data", value: content };
   const end: Part = { $case: "end", value: { sizeBytes: 1_000n, sha256: digest } };
   const flipped: Part = { $case: "data", value: content.with(500, 4) };
-  const endOf = (value: { sizeBytes?: bigint; sha256?: Uint8Array }): Part => {
+  const endPart = (value: { sizeBytes?: bigint; sha256?: Uint8Array }): Part => {
     return { $case: "end", value: { sizeBytes: 1_000n, sha256: digest, ...value } };
   };
 
   it("accepts the valid stream that the invalid cases are derived from", async () => {
-    await using b = await startRoom(2n);
-    const basin = new Basin();
-    b.ear.sink = (head) => basin.open(head);
+    await using b = await startTestPeer(2n);
+    const sink = new RecordingSink();
+    b.listener.sink = (head) => sink.open(head);
     expect(await sendForged(b, [start, data, end])).toBe("taken");
-    expect(basin.finished).toBe(1);
+    expect(sink.finished).toBe(1);
   });
 
   it.each<[string, string, readonly (Part | Uint8Array)[]]>([
     ["a flipped bit", "SHA-256 mismatch", [start, flipped, end]],
-    ["a wrong hash", "SHA-256 mismatch", [start, data, endOf({ sha256: new Uint8Array(32) })]],
-    ["a missing hash", "SHA-256 mismatch", [start, data, endOf({ sha256: new Uint8Array(0) })]],
+    ["a wrong hash", "SHA-256 mismatch", [start, data, endPart({ sha256: new Uint8Array(32) })]],
+    ["a missing hash", "SHA-256 mismatch", [start, data, endPart({ sha256: new Uint8Array(0) })]],
     ["too few bytes", "received 500 of 1000 bytes", [start, { $case: "data", value: content.subarray(500) }, end]],
     ["too many bytes", "the snapshot is longer than the announced 1000 bytes", [start, data, data, end]],
-    ["a wrong size in the end message", "received 1000 of 1000 bytes", [start, data, endOf({ sizeBytes: 999n })]],
+    ["a wrong size in the end message", "received 1000 of 1000 bytes", [start, data, endPart({ sizeBytes: 999n })]],
     ["a missing end message", "unexpected end of the snapshot stream", [start, data]],
     ["a second header", "unexpected message in the snapshot stream", [start, start]],
     ["garbage bytes", "failed to decode a snapshot message", [start, new Uint8Array([255, 255, 255])]],
   ])("rejects %s", async (_why, reason, parts) => {
-    await using b = await startRoom(2n);
-    const basin = new Basin();
-    b.ear.sink = (head) => basin.open(head);
+    await using b = await startTestPeer(2n);
+    const sink = new RecordingSink();
+    b.listener.sink = (head) => sink.open(head);
     expect(await sendForged(b, parts)).toContain(reason);
-    expect(basin.finished).toBe(0);
-    expect(basin.aborts).toHaveLength(1);
+    expect(sink.finished).toBe(0);
+    expect(sink.aborts).toHaveLength(1);
   });
 
   it.each<[string, string, readonly (Part | Uint8Array)[]]>([
@@ -396,10 +399,10 @@ describe("snapshot stream validation", () => {
       [{ $case: "start", value: { from: 1n, ...numbers, sizeBytes: 2n ** 63n } }],
     ],
   ])("rejects %s before opening a sink", async (_why, reason, parts) => {
-    await using b = await startRoom(2n);
-    const basin = new Basin();
-    b.ear.sink = (head) => basin.open(head);
+    await using b = await startTestPeer(2n);
+    const sink = new RecordingSink();
+    b.listener.sink = (head) => sink.open(head);
     expect(await sendForged(b, parts)).toContain(reason);
-    expect(basin.heads).toEqual([]);
+    expect(sink.heads).toEqual([]);
   });
 });

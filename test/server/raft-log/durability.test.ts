@@ -76,7 +76,7 @@ describe("the durable index", () => {
     const store = open();
     store.write(entryAt(1));
     vi.mocked(fs.fdatasync).mockImplementationOnce((_descriptor, done) => done(systemError("EIO")));
-    expect(await new Promise((resolve) => store.syncAside(resolve))).toMatchObject({ reason: "io" });
+    expect(await new Promise((resolve) => store.syncAsync(resolve))).toMatchObject({ reason: "io" });
     expect(store.durableIndex).toBe(0);
     store.close();
   });
@@ -84,7 +84,7 @@ describe("the durable index", () => {
   it("does not decrease when an earlier asynchronous sync completes last", async () => {
     const store = open();
     store.write(entryAt(1));
-    const earlier = new Promise((resolve) => store.syncAside(resolve));
+    const earlier = new Promise((resolve) => store.syncAsync(resolve));
     store.write(entryAt(2));
     store.sync();
     await earlier;

@@ -9,14 +9,14 @@ import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { Sentinel } from "../../../src/server/raft-log/sentinel.js";
 import type { InitialState, LogBatch, LogStore } from "../../../src/server/raft-log/types.js";
 
-const nothing: LogBatch = {
+const emptyBatch: LogBatch = {
   hardState: undefined,
   truncateFrom: undefined,
   entries: [],
   compact: undefined,
   install: undefined,
 };
-const founders = { voters: [1n, 2n, 3n], learners: [] };
+const initialMembership = { voters: [1n, 2n, 3n], learners: [] };
 const installed = { voters: [1n, 2n, 3n, 2n ** 64n - 1n], learners: [5n] };
 
 function entry(index: number, term = 1): Entry {
@@ -58,7 +58,7 @@ function restart(at: string): InitialState {
   return restarted.initial;
 }
 
-function joined(): void {
+function joinCluster(): void {
   store = openLogStore({
     dir,
     bootstrap: {
@@ -70,23 +70,23 @@ function joined(): void {
 }
 
 /** Bootstraps a log with entries 2 to 10 of term 1 and commit index 5. */
-function founded(): void {
+function bootstrapLog(): void {
   store = openLogStore({
     dir,
-    bootstrap: { kind: "found", identity: { clusterId: 7n, memberId: 1n }, membership: founders },
+    bootstrap: { kind: "found", identity: { clusterId: 7n, memberId: 1n }, membership: initialMembership },
   });
   const entries = Array.from({ length: 9 }, (_, at) => entry(at + 2));
-  store.append({ ...nothing, entries, hardState: { term: 1, vote: undefined, commit: 5 } });
+  store.append({ ...emptyBatch, entries, hardState: { term: 1, vote: undefined, commit: 5 } });
 }
 
 function install(meta: SnapshotMeta): void {
   const hardState = { term: Math.max(meta.term, 4), vote: undefined, commit: meta.index };
-  store.append({ ...nothing, hardState, install: meta });
+  store.append({ ...emptyBatch, hardState, install: meta });
 }
 
 describe("installing a snapshot", () => {
   it("leaves an empty log that starts after the snapshot, with its membership, its state file and the hard state", () => {
-    founded();
+    bootstrapLog();
     install(snapshot(40, 3));
     expect(restart(crashed())).toMatchObject({
       firstIndex: 41,
@@ -99,52 +99,52 @@ describe("installing a snapshot", () => {
   });
 
   it("initializes the log of a joining member", () => {
-    joined();
+    joinCluster();
     expect(store.initial).toMatchObject({ firstIndex: 1, previousTerm: 0, hardState: { term: 0, commit: 0 } });
     install(snapshot(12, 2));
     expect(restart(crashed())).toMatchObject({ firstIndex: 13, previousTerm: 2, membership: installed });
   });
 
   it("can be followed by entries, compactions and further snapshots", () => {
-    founded();
+    bootstrapLog();
     install(snapshot(40, 3));
-    store.append({ ...nothing, entries: [entry(41, 3), entry(42, 4)] });
+    store.append({ ...emptyBatch, entries: [entry(41, 3), entry(42, 4)] });
     expect(restart(crashed()).entries.map(({ index, term }) => [index, term])).toEqual([
       [41, 3],
       [42, 4],
     ]);
-    store.append({ ...nothing, compact: { to: 41, membership: founders } });
-    expect(restart(crashed())).toMatchObject({ firstIndex: 42, previousTerm: 3, membership: founders });
-    store.append({ ...nothing, install: { ...snapshot(50, 6), file: "state-3.db" } });
+    store.append({ ...emptyBatch, compact: { to: 41, membership: initialMembership } });
+    expect(restart(crashed())).toMatchObject({ firstIndex: 42, previousTerm: 3, membership: initialMembership });
+    store.append({ ...emptyBatch, install: { ...snapshot(50, 6), file: "state-3.db" } });
     expect(restart(crashed())).toMatchObject({ firstIndex: 51, previousTerm: 6, stateFile: "state-3.db" });
   });
 
   it("requires a snapshot that is newer than the start of the log, is alone in its batch, and names a state file", () => {
-    founded();
-    store.append({ ...nothing, compact: { to: 4, membership: founders } });
+    bootstrapLog();
+    store.append({ ...emptyBatch, compact: { to: 4, membership: initialMembership } });
     const refused = (more: Partial<LogBatch>): void => {
-      expect(() => store.append({ ...nothing, install: snapshot(40, 3), ...more })).toThrow(InvariantError);
+      expect(() => store.append({ ...emptyBatch, install: snapshot(40, 3), ...more })).toThrow(InvariantError);
     };
     refused({ install: snapshot(4, 1) });
     refused({ entries: [entry(41, 3)] });
     refused({ truncateFrom: 6 });
-    refused({ compact: { to: 6, membership: founders } });
+    refused({ compact: { to: 6, membership: initialMembership } });
     refused({ install: { ...snapshot(40, 3), file: "../elsewhere.db" } });
     // None of the rejected batches reached the disk.
-    expect(restart(crashed())).toMatchObject({ firstIndex: 5, membership: founders, stateFile: "state-1.db" });
+    expect(restart(crashed())).toMatchObject({ firstIndex: 5, membership: initialMembership, stateFile: "state-1.db" });
   });
 });
 
 /** Positions of a snapshot relative to the log that it replaces. Each conflicts with the entries after the commit index. */
-const places: readonly (readonly [what: string, meta: SnapshotMeta])[] = [
+const positions: readonly (readonly [what: string, meta: SnapshotMeta])[] = [
   ["after the end of the log", snapshot(40, 3)],
   ["at the last entry of the log, with a different term", snapshot(10, 3)],
   ["in the middle of the log", snapshot(7, 3)],
 ];
 
-describe.each(places)("a crash around the installation of a snapshot %s", (_what, meta) => {
+describe.each(positions)("a crash around the installation of a snapshot %s", (_what, meta) => {
   it("leaves the old log before the installation and the new log after it", () => {
-    founded();
+    bootstrapLog();
     const before = crashed();
     install(meta);
     expect(restart(before)).toMatchObject({ firstIndex: 2, entries: { length: 9 }, stateFile: "state-1.db" });
@@ -152,7 +152,7 @@ describe.each(places)("a crash around the installation of a snapshot %s", (_what
   });
 
   it("leaves either the complete old log or the complete new log, wherever the transaction is torn", () => {
-    founded();
+    bootstrapLog();
     const start = readFileSync(wal(dir)).length;
     const template = crashed();
     install(meta);
@@ -178,7 +178,7 @@ describe.each(places)("a crash around the installation of a snapshot %s", (_what
   });
 
   it("leaves the new log if it happens after the transaction but before the sentinel is updated", () => {
-    founded();
+    bootstrapLog();
     const template = crashed();
     install(meta);
     const late = crashed();
@@ -198,12 +198,12 @@ describe.each(places)("a crash around the installation of a snapshot %s", (_what
 
 describe("the sentinel during snapshot installation", () => {
   it("is lowered to the start of the old log before the transaction", () => {
-    founded();
-    store.append({ ...nothing, compact: { to: 4, membership: founders } });
+    bootstrapLog();
+    store.append({ ...emptyBatch, compact: { to: 4, membership: initialMembership } });
     const before = readFileSync(join(dir, "raft.sentinel"));
     // A hard state that violates a column constraint aborts the transaction midway.
     const hardState = { term: 4.5, vote: undefined, commit: 40 };
-    expect(() => store.append({ ...nothing, hardState, install: snapshot(40, 3) })).toThrow("SQLITE_CONSTRAINT");
+    expect(() => store.append({ ...emptyBatch, hardState, install: snapshot(40, 3) })).toThrow("SQLITE_CONSTRAINT");
     const sentinel = new Sentinel(join(dir, "raft.sentinel"));
     expect(sentinel.read()).toMatchObject({ index: 4, term: 1 });
     sentinel.close();
@@ -214,15 +214,15 @@ describe("the sentinel during snapshot installation", () => {
   });
 
   it("tracks the log afterwards, so that a lost entry is detected", () => {
-    founded();
+    bootstrapLog();
     install(snapshot(40, 3));
-    store.append({ ...nothing, entries: [entry(41, 4)] });
+    store.append({ ...emptyBatch, entries: [entry(41, 4)] });
     store.close();
-    const kept = readFileSync(join(dir, "raft.sentinel"));
+    const savedSentinel = readFileSync(join(dir, "raft.sentinel"));
     store = openLogStore({ dir });
-    store.append({ ...nothing, truncateFrom: 41 });
+    store.append({ ...emptyBatch, truncateFrom: 41 });
     store.close();
-    writeFileSync(join(dir, "raft.sentinel"), kept);
+    writeFileSync(join(dir, "raft.sentinel"), savedSentinel);
     expect(() => restart(dir)).toThrow("ends at entry 40 of term 3, but entry 41 of term 4 was written");
     rmSync(join(dir, "raft.sentinel"));
     store = openLogStore({ dir });

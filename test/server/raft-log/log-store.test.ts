@@ -19,14 +19,14 @@ const bootstrap: Bootstrap = {
   createdSeconds: 1_700_000_000,
 };
 
-const nothing: LogBatch = {
+const emptyBatch: LogBatch = {
   hardState: undefined,
   truncateFrom: undefined,
   entries: [],
   compact: undefined,
   install: undefined,
 };
-const alone = bootstrap.membership;
+const singleMember = bootstrap.membership;
 
 function entry(index: number, term = 1, data = `entry ${index}`): Entry {
   return { index, term, kind: "command", data: Buffer.from(data) };
@@ -61,7 +61,7 @@ function reopen(): PipelinedLogStore {
 /** Opens a store with entries 1 to 5: two of term 1 and three of term 2. */
 function filled(): PipelinedLogStore {
   const store = openStore();
-  store.append({ ...nothing, entries: [entry(1), entry(2), entry(3, 2), entry(4, 2), entry(5, 2)] });
+  store.append({ ...emptyBatch, entries: [entry(1), entry(2), entry(3, 2), entry(4, 2), entry(5, 2)] });
   return store;
 }
 
@@ -85,25 +85,25 @@ describe("a new log store", () => {
       firstIndex: 1,
       previousTerm: 0,
       entries: [],
-      founders: [],
+      initialMembers: [],
       stateFile: "state-1.db",
       bootCount: 1,
     });
   });
 
   it("of an initial member starts after the bootstrap entry and records the initial members", () => {
-    const founders = [
+    const initialMembers = [
       { id: 2n ** 64n - 1n, name: "", peerUrls: ["http://a:2380", "http://b:2380"], clientUrls: [], learner: false },
       { id: 1n, name: "", peerUrls: ["http://c:2380"], clientUrls: [], learner: false },
     ];
     const membership = { voters: [2n ** 64n - 1n, 1n], learners: [] };
-    openLogStore({ dir, bootstrap: { ...bootstrap, kind: "found", membership, founders } }).close();
+    openLogStore({ dir, bootstrap: { ...bootstrap, kind: "found", membership, initialMembers } }).close();
     expect(openStore().initial).toMatchObject({
       firstIndex: 2,
       previousTerm: 1,
       hardState: { term: 1, vote: undefined, commit: 1 },
       membership,
-      founders,
+      initialMembers,
       entries: [],
       bootCount: 2,
     });
@@ -148,7 +148,7 @@ describe("a log store", () => {
   it("returns the entries and hard state after a reopen", () => {
     const hardState = { term: 2, vote: undefined, commit: 2 };
     openStore().append({
-      ...nothing,
+      ...emptyBatch,
       hardState,
       entries: [entry(1), entry(2, 2), { ...entry(3, 2, ""), kind: "noop" }],
     });
@@ -170,25 +170,25 @@ describe("a log store", () => {
   });
 
   it("replaces the tail of the log", () => {
-    filled().append({ ...nothing, truncateFrom: 3, entries: [entry(3, 4)] });
+    filled().append({ ...emptyBatch, truncateFrom: 3, entries: [entry(3, 4)] });
     expect(positions(reopen())).toEqual(["1@1", "2@1", "3@4"]);
   });
 
   it("truncates the tail of the log without appending", () => {
-    filled().append({ ...nothing, truncateFrom: 2 });
+    filled().append({ ...emptyBatch, truncateFrom: 2 });
     expect(positions(reopen())).toEqual(["1@1"]);
   });
 
   it("treats a truncation beyond the last entry as a no-op", () => {
-    filled().append({ ...nothing, truncateFrom: 6, entries: [entry(6, 2)] });
+    filled().append({ ...emptyBatch, truncateFrom: 6, entries: [entry(6, 2)] });
     expect(positions(reopen())).toHaveLength(6);
   });
 
   it("compacts the start of the log and records the term of the last compacted entry", () => {
     const store = filled();
-    store.append({ ...nothing, compact: { to: 2, membership: alone } });
-    store.append({ ...nothing, compact: { to: 1, membership: alone } });
-    store.append({ ...nothing, entries: [entry(6, 3)], compact: { to: 3, membership: alone } });
+    store.append({ ...emptyBatch, compact: { to: 2, membership: singleMember } });
+    store.append({ ...emptyBatch, compact: { to: 1, membership: singleMember } });
+    store.append({ ...emptyBatch, entries: [entry(6, 3)], compact: { to: 3, membership: singleMember } });
     const { initial } = reopen();
     expect([initial.firstIndex, initial.previousTerm, initial.entries.map(({ index }) => index)]).toEqual([
       4,
@@ -200,30 +200,30 @@ describe("a log store", () => {
   it("records the membership as of the last compacted entry", () => {
     const store = filled();
     const later = { voters: [1n, 2n ** 64n - 1n], learners: [3n] };
-    store.append({ ...nothing, compact: { to: 2, membership: later } });
+    store.append({ ...emptyBatch, compact: { to: 2, membership: later } });
     expect(reopen().initial.membership).toEqual(later);
     // Compacting to an index that is already compacted changes nothing.
-    open[0]?.append({ ...nothing, compact: { to: 2, membership: alone } });
+    open[0]?.append({ ...emptyBatch, compact: { to: 2, membership: singleMember } });
     expect(reopen().initial).toMatchObject({ firstIndex: 3, membership: later });
   });
 
   it("stores membership changes as a separate entry kind", () => {
-    openStore().append({ ...nothing, entries: [{ ...entry(1), kind: "change" }] });
+    openStore().append({ ...emptyBatch, entries: [{ ...entry(1), kind: "change" }] });
     expect(reopen().initial.entries[0]).toMatchObject({ kind: "change", data: Buffer.from("entry 1") });
   });
 
   it("accepts appends after the whole log was compacted", () => {
-    filled().append({ ...nothing, compact: { to: 5, membership: alone } });
+    filled().append({ ...emptyBatch, compact: { to: 5, membership: singleMember } });
     const store = reopen();
     expect([store.initial.firstIndex, store.initial.previousTerm, store.initial.entries]).toEqual([6, 2, []]);
-    store.append({ ...nothing, entries: [entry(6, 3)] });
+    store.append({ ...emptyBatch, entries: [entry(6, 3)] });
     expect(positions(reopen())).toEqual(["6@3"]);
   });
 
   it("persists a switch to another state file", () => {
     const store = filled();
     store.switchStateFile("state-2.db");
-    store.append({ ...nothing, compact: { to: 1, membership: alone } });
+    store.append({ ...emptyBatch, compact: { to: 1, membership: singleMember } });
     expect(reopen().initial.stateFile).toBe("state-2.db");
   });
 
@@ -232,8 +232,8 @@ describe("a log store", () => {
     store.switchStateFile("state-3.db");
     for (const file of ["state-2.db", "state-3.db", "elsewhere.db"]) {
       expect(() => store.switchStateFile(file)).toThrow(InvariantError);
-      const install = { index: 9, term: 2, membership: alone, file };
-      expect(() => store.append({ ...nothing, install })).toThrow(InvariantError);
+      const install = { index: 9, term: 2, membership: singleMember, file };
+      expect(() => store.append({ ...emptyBatch, install })).toThrow(InvariantError);
     }
     expect(reopen().initial).toMatchObject({ stateFile: "state-3.db", firstIndex: 1 });
   });
@@ -250,7 +250,7 @@ describe("a log store", () => {
 
   it("works with unsafeNoFsync", () => {
     const store = openLogStore({ dir, bootstrap, unsafeNoFsync: true });
-    store.append({ ...nothing, entries: [entry(1)] });
+    store.append({ ...emptyBatch, entries: [entry(1)] });
     store.close();
     expect(positions(openStore())).toEqual(["1@1"]);
   });
@@ -269,22 +269,22 @@ describe("a log store", () => {
     ["a gap inside the batch", [entry(6, 2), entry(8, 2)]],
   ])("throws an invariant error for %s", (_what, entries) => {
     const store = filled();
-    expect(() => store.append({ ...nothing, entries })).toThrow(InvariantError);
+    expect(() => store.append({ ...emptyBatch, entries })).toThrow(InvariantError);
     // The store then rejects further writes, because the outcome of the failed write is unknown.
-    expect(() => store.append({ ...nothing, entries: [entry(6, 2)] })).toThrow(StorageFailure);
+    expect(() => store.append({ ...emptyBatch, entries: [entry(6, 2)] })).toThrow(StorageFailure);
   });
 
   it("throws an invariant error for a truncation of compacted entries and for a compaction beyond the last entry", () => {
     const store = filled();
-    store.append({ ...nothing, compact: { to: 3, membership: alone } });
-    expect(() => store.append({ ...nothing, truncateFrom: 3 })).toThrow(InvariantError);
-    expect(() => store.append({ ...nothing, compact: { to: 6, membership: alone } })).toThrow(InvariantError);
+    store.append({ ...emptyBatch, compact: { to: 3, membership: singleMember } });
+    expect(() => store.append({ ...emptyBatch, truncateFrom: 3 })).toThrow(InvariantError);
+    expect(() => store.append({ ...emptyBatch, compact: { to: 6, membership: singleMember } })).toThrow(InvariantError);
   });
 });
 
 describe("corruption", () => {
   beforeEach(() => {
-    filled().append({ ...nothing, hardState: { term: 2, vote: 5n, commit: 4 } });
+    filled().append({ ...emptyBatch, hardState: { term: 2, vote: 5n, commit: 4 } });
     close();
   });
 
@@ -330,7 +330,7 @@ describe("corruption", () => {
 
 function synced(store: PipelinedLogStore): Promise<void> {
   return new Promise((resolve, reject) => {
-    store.syncAside((failure) => (failure === undefined ? resolve() : reject(failure)));
+    store.syncAsync((failure) => (failure === undefined ? resolve() : reject(failure)));
   });
 }
 
@@ -345,10 +345,10 @@ function recorded(): SentinelRecord | undefined {
 describe("a write without a sync", () => {
   it("is durable after the next sync, and only then is recorded in the sentinel", async () => {
     const store = filled();
-    store.write({ ...nothing, entries: [entry(6, 2)], hardState: { term: 3, vote: 7n, commit: 5 } });
+    store.write({ ...emptyBatch, entries: [entry(6, 2)], hardState: { term: 3, vote: 7n, commit: 5 } });
     expect([store.durableIndex, recorded()?.index, recorded()?.ballot?.vote]).toEqual([5, 5, undefined]);
     const done = synced(store);
-    store.write({ ...nothing, entries: [entry(7, 2)] });
+    store.write({ ...emptyBatch, entries: [entry(7, 2)] });
     await done;
     expect([store.durableIndex, recorded()?.index, recorded()?.ballot?.vote]).toEqual([6, 6, 7n]);
     await synced(store);
@@ -358,9 +358,9 @@ describe("a write without a sync", () => {
 
   it("is also durable after the next append, and an earlier sync that completes afterwards has no effect", async () => {
     const store = filled();
-    store.write({ ...nothing, entries: [entry(6, 2)] });
+    store.write({ ...emptyBatch, entries: [entry(6, 2)] });
     const done = synced(store);
-    store.append({ ...nothing, truncateFrom: 3, entries: [entry(3, 4)] });
+    store.append({ ...emptyBatch, truncateFrom: 3, entries: [entry(3, 4)] });
     expect([store.durableIndex, recorded()?.index]).toEqual([3, 3]);
     await done;
     expect([store.durableIndex, recorded()?.index]).toEqual([3, 3]);
@@ -368,7 +368,7 @@ describe("a write without a sync", () => {
   });
 
   it("cannot replace entries", () => {
-    expect(() => filled().write({ ...nothing, truncateFrom: 3 })).toThrow(InvariantError);
+    expect(() => filled().write({ ...emptyBatch, truncateFrom: 3 })).toThrow(InvariantError);
   });
 });
 
@@ -376,7 +376,7 @@ describe("the sentinel", () => {
   it("detects entries that a corrupt WAL has silently lost", () => {
     filled();
     const copy = mkdtempSync(join(tmpdir(), "litecd-log-copy-"));
-    open[0]?.append({ ...nothing, entries: [entry(6, 2, "the last one")] });
+    open[0]?.append({ ...emptyBatch, entries: [entry(6, 2, "the last one")] });
     cpSync(dir, copy, { recursive: true });
     const wal = readFileSync(join(copy, "raft.db-wal"));
     const at = wal.lastIndexOf("the last one");
@@ -390,7 +390,7 @@ describe("the sentinel", () => {
     filled();
     close();
     cpSync(join(dir, "raft.db"), join(dir, "copy"));
-    openStore().append({ ...nothing, truncateFrom: 5, entries: [entry(5, 3)] });
+    openStore().append({ ...emptyBatch, truncateFrom: 5, entries: [entry(5, 3)] });
     close();
     cpSync(join(dir, "copy"), join(dir, "raft.db"));
     expect(() => openStore()).toThrow("entry 5 of term 3 was written");
@@ -398,7 +398,7 @@ describe("the sentinel", () => {
 
   it("detects a lost entry even if all entries before it are compacted", () => {
     const store = filled();
-    store.append({ ...nothing, entries: [entry(6, 3)], compact: { to: 5, membership: alone } });
+    store.append({ ...emptyBatch, entries: [entry(6, 3)], compact: { to: 5, membership: singleMember } });
     close();
     tamper("DELETE FROM log WHERE idx = 6");
     expect(() => openStore()).toThrow("ends at entry 5 of term 2, but entry 6 of term 3 was written");
@@ -408,16 +408,16 @@ describe("the sentinel", () => {
     const before = join(dir, "before");
     const store = filled();
     cpSync(join(dir, "raft.sentinel"), before);
-    store.append({ ...nothing, entries: [entry(6, 2)] });
+    store.append({ ...emptyBatch, entries: [entry(6, 2)] });
     close();
     cpSync(before, join(dir, "raft.sentinel"));
-    openStore().append({ ...nothing, truncateFrom: 2, entries: [entry(2, 3)] });
+    openStore().append({ ...emptyBatch, truncateFrom: 2, entries: [entry(2, 3)] });
     expect(positions(reopen())).toEqual(["1@1", "2@3"]);
   });
 
   it("is lowered before the log is truncated, so that a crash in between is not mistaken for corruption", () => {
     const store = filled();
-    expect(() => store.append({ ...nothing, truncateFrom: 2, entries: [entry(9, 3)] })).toThrow(InvariantError);
+    expect(() => store.append({ ...emptyBatch, truncateFrom: 2, entries: [entry(9, 3)] })).toThrow(InvariantError);
     const sentinel = new Sentinel(join(dir, "raft.sentinel"));
     expect(sentinel.read()).toMatchObject({ index: 1, term: 1 });
     sentinel.close();

@@ -14,7 +14,7 @@ import type {
   RaftEvent,
   SnapshotMeta,
 } from "../../../src/server/raft/types.js";
-import { type Shared, TestMember } from "./member.js";
+import { type SharedState, TestMember } from "./member.js";
 
 /** Observes every event, and throws to fail the run. */
 export interface Observer {
@@ -25,7 +25,7 @@ export interface Observer {
 }
 
 /** A snapshot in flight. */
-export interface TravellingSnapshot {
+export interface InFlightSnapshot {
   readonly from: MemberId;
   readonly to: MemberId;
   /** The sender's term and boot count when the snapshot was requested. */
@@ -38,15 +38,15 @@ export class TestCluster {
   readonly members = new Map<MemberId, TestMember>();
   /** Messages in flight, oldest first. */
   network: Message[] = [];
-  snapshots: TravellingSnapshot[] = [];
+  snapshots: InFlightSnapshot[] = [];
   /** Directed links that drop all traffic, as "from>to". */
   readonly cuts = new Set<string>();
   readonly #observers: readonly Partial<Observer>[];
-  readonly shared: Shared;
+  readonly shared: SharedState;
 
   constructor(configs: readonly RaftConfig[], membership: Membership, observers: readonly Partial<Observer>[] = []) {
     this.#observers = observers;
-    this.shared = { founders: membership, files: new Map() };
+    this.shared = { initialMembers: membership, files: new Map() };
     for (const config of configs) this.members.set(config.id, new TestMember(config, membership, this.shared));
   }
 
@@ -135,9 +135,9 @@ export class TestCluster {
   }
 
   /** Delivers a snapshot unless it is lost, and reports the outcome to the sender. */
-  deliverSnapshot({ from, to, term, boot, snapshot }: TravellingSnapshot, fate: "arrives" | "lost" = "arrives"): void {
-    const whole = !this.cuts.has(`${from}>${to}`) && this.members.get(to)?.core !== undefined;
-    const ok = whole && fate === "arrives";
+  deliverSnapshot({ from, to, term, boot, snapshot }: InFlightSnapshot, fate: "arrives" | "lost" = "arrives"): void {
+    const reachable = !this.cuts.has(`${from}>${to}`) && this.members.get(to)?.core !== undefined;
+    const ok = reachable && fate === "arrives";
     if (ok) this.step(to, { kind: "snapshotReceived", from, term, snapshot });
     const sender = this.members.get(from);
     if (sender?.core !== undefined && sender.bootCount === boot)

@@ -10,10 +10,10 @@ import {
   leading,
   messages,
   restored,
+  stepAndTake,
   terms,
   threeMembers,
   ticks,
-  turn,
 } from "./support.js";
 
 function draws(seed: number): number[] {
@@ -56,7 +56,7 @@ describe("thesis 3.4, elections", () => {
 
   it("a candidate increments its term, votes for itself and requests votes from all voters", () => {
     const core = threeMembers({}, withoutPreVote);
-    const effects = turn(core, { kind: "campaign" });
+    const effects = stepAndTake(core, { kind: "campaign" });
     expect(effects.role).toEqual({ role: "candidate", term: 1, leader: undefined });
     expect(effects.append?.hardState).toEqual({ term: 1, vote: 1n, commit: 0 });
     expect(messages(effects)).toMatchObject([
@@ -77,7 +77,7 @@ describe("thesis 3.4, elections", () => {
 
   it("a candidate that a majority rejects becomes a follower", () => {
     const core = threeMembers({}, withoutPreVote);
-    const vote = turn(core, { kind: "campaign" });
+    const vote = stepAndTake(core, { kind: "campaign" });
     core.step(durable(vote));
     core.step(from(2n, "voteReply", { term: 1, granted: false }));
     expect(core.role).toBe("candidate");
@@ -87,7 +87,7 @@ describe("thesis 3.4, elections", () => {
 
   it("a candidate follows a leader of its own term", () => {
     const core = threeMembers({}, withoutPreVote);
-    turn(core, { kind: "campaign" });
+    stepAndTake(core, { kind: "campaign" });
     core.step(from(3n, "heartbeat", { term: 1, commit: 0, readRound: 0 }));
     expect(core).toMatchObject({ role: "follower", term: 1, leader: 3n });
   });
@@ -101,20 +101,20 @@ describe("thesis 3.4, elections", () => {
 
   it("a member votes once per term, and repeats its vote if the same candidate asks again", () => {
     const core = threeMembers();
-    const first = turn(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
+    const first = stepAndTake(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(messages(first)).toMatchObject([{ kind: "voteReply", to: 2n, granted: true }]);
     core.step(durable(first));
-    expect(messages(turn(core, from(3n, "vote", { term: 1, lastIndex: 9, lastTerm: 1, forced: false })))).toMatchObject(
-      [{ kind: "voteReply", to: 3n, granted: false }],
-    );
-    expect(messages(turn(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false })))).toMatchObject(
-      [{ kind: "voteReply", to: 2n, granted: true }],
-    );
+    expect(
+      messages(stepAndTake(core, from(3n, "vote", { term: 1, lastIndex: 9, lastTerm: 1, forced: false }))),
+    ).toMatchObject([{ kind: "voteReply", to: 3n, granted: false }]);
+    expect(
+      messages(stepAndTake(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }))),
+    ).toMatchObject([{ kind: "voteReply", to: 2n, granted: true }]);
   });
 
   it("a vote from a non-voter and a voter's second response are ignored", () => {
     const core = threeMembers({}, withoutPreVote);
-    core.step(durable(turn(core, { kind: "campaign" })));
+    core.step(durable(stepAndTake(core, { kind: "campaign" })));
     core.step(from(9n, "voteReply", { term: 1, granted: true }));
     core.step(from(3n, "voteReply", { term: 1, granted: false }));
     core.step(from(3n, "voteReply", { term: 1, granted: true }));
@@ -123,8 +123,8 @@ describe("thesis 3.4, elections", () => {
 
   it("a delayed vote from an older term is ignored", () => {
     const core = threeMembers({}, withoutPreVote);
-    core.step(durable(turn(core, { kind: "campaign" })));
-    core.step(durable(turn(core, { kind: "campaign" })));
+    core.step(durable(stepAndTake(core, { kind: "campaign" })));
+    core.step(durable(stepAndTake(core, { kind: "campaign" })));
     core.step(from(2n, "voteReply", { term: 1, granted: true }));
     expect(core).toMatchObject({ role: "candidate", term: 2 });
   });
@@ -140,7 +140,7 @@ describe("thesis 3.6.1, election restriction", () => {
     ["a shorter log that ends in a later term", { lastIndex: 1, lastTerm: 3 }, true],
   ])("%s", (_name, ends, granted) => {
     for (const kind of ["vote", "preVote"] as const) {
-      const effects = turn(threeMembers(log), from(2n, kind, { term: 4, forced: false, ...ends }));
+      const effects = stepAndTake(threeMembers(log), from(2n, kind, { term: 4, forced: false, ...ends }));
       expect(messages(effects)).toMatchObject([{ kind: `${kind}Reply`, granted }]);
     }
   });
@@ -149,7 +149,7 @@ describe("thesis 3.6.1, election restriction", () => {
 describe("thesis 3.8, state that must be durable before a message is sent", () => {
   it("a granted vote is sent only after it is written", () => {
     const core = threeMembers();
-    const effects = turn(core, from(2n, "vote", { term: 5, lastIndex: 0, lastTerm: 0, forced: false }));
+    const effects = stepAndTake(core, from(2n, "vote", { term: 5, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects.send).toEqual([]);
     expect(effects.append).toMatchObject({
       hardState: { term: 5, vote: 2n, commit: 0 },
@@ -159,13 +159,13 @@ describe("thesis 3.8, state that must be durable before a message is sent", () =
 
   it("a vote is written even if its term is already durable", () => {
     const core = threeMembers({ hardState: { term: 5, vote: undefined, commit: 0 } });
-    const effects = turn(core, from(2n, "vote", { term: 5, lastIndex: 0, lastTerm: 0, forced: false }));
+    const effects = stepAndTake(core, from(2n, "vote", { term: 5, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects.append?.hardState).toEqual({ term: 5, vote: 2n, commit: 0 });
   });
 
   it("a candidate counts its own vote and requests votes only after its vote is durable", () => {
     const core = threeMembers({}, withoutPreVote);
-    const vote = turn(core, { kind: "campaign" });
+    const vote = stepAndTake(core, { kind: "campaign" });
     expect(vote.send).toEqual([]);
     expect(vote.append?.sendAfter.map(({ kind }) => kind)).toEqual(["vote", "vote"]);
     core.step(from(2n, "voteReply", { term: 1, granted: true }));
@@ -177,11 +177,11 @@ describe("thesis 3.8, state that must be durable before a message is sent", () =
   it("a reply that waits for a write is dropped when the term changes", () => {
     const core = threeMembers();
     // The first write is in flight, so the reply to the append of term 1 waits for the next write.
-    turn(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
+    stepAndTake(core, from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     core.step(from(2n, "append", { term: 1, previousIndex: 0, previousTerm: 0, entries: terms(1), commit: 0 }));
     expect(core.take()?.append).toBeUndefined();
     core.step(from(3n, "append", { term: 2, previousIndex: 0, previousTerm: 0, entries: terms(2), commit: 0 }));
-    const second = turn(core, { kind: "durable", appendId: 1 });
+    const second = stepAndTake(core, { kind: "durable", appendId: 1 });
     expect(second.append).toMatchObject({
       entries: [{ term: 2 }],
       sendAfter: [{ kind: "appendReply", to: 3n, term: 2 }],
@@ -190,7 +190,7 @@ describe("thesis 3.8, state that must be durable before a message is sent", () =
 
   it("a restarted member remembers its term and vote", () => {
     const core = threeMembers({ hardState: { term: 5, vote: 3n, commit: 0 } });
-    const effects = turn(core, from(2n, "vote", { term: 5, lastIndex: 9, lastTerm: 5, forced: false }));
+    const effects = stepAndTake(core, from(2n, "vote", { term: 5, lastIndex: 9, lastTerm: 5, forced: false }));
     expect(effects.send).toMatchObject([{ kind: "voteReply", term: 5, granted: false }]);
   });
 });
@@ -198,7 +198,7 @@ describe("thesis 3.8, state that must be durable before a message is sent", () =
 describe("thesis 9.6, pre-vote", () => {
   it("requests votes for the next term without entering it, and writes nothing", () => {
     const core = threeMembers({ hardState: { term: 4, vote: undefined, commit: 0 } });
-    const effects = turn(core, { kind: "campaign" });
+    const effects = stepAndTake(core, { kind: "campaign" });
     expect(core).toMatchObject({ role: "preCandidate", term: 4 });
     expect(effects.append).toBeUndefined();
     expect(effects.send).toMatchObject([
@@ -209,7 +209,7 @@ describe("thesis 9.6, pre-vote", () => {
 
   it("a grant carries the requested term and changes neither the voter's term nor its vote", () => {
     const core = threeMembers({ hardState: { term: 4, vote: 3n, commit: 0 } });
-    const effects = turn(core, from(2n, "preVote", { term: 7, lastIndex: 0, lastTerm: 0, forced: false }));
+    const effects = stepAndTake(core, from(2n, "preVote", { term: 7, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects).toMatchObject({ append: undefined, role: undefined });
     expect(effects.send).toMatchObject([{ kind: "preVoteReply", term: 7, granted: true }]);
     expect(core.term).toBe(4);
@@ -218,13 +218,13 @@ describe("thesis 9.6, pre-vote", () => {
   it("a voter can grant pre-votes to several members in the same term", () => {
     const core = threeMembers();
     core.step(from(2n, "preVote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
-    const effects = turn(core, from(3n, "preVote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
+    const effects = stepAndTake(core, from(3n, "preVote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(effects.send.map((message) => "granted" in message && message.granted)).toEqual([true, true]);
   });
 
   it("a rejection carries the voter's term, so that a lagging member adopts it", () => {
     const core = threeMembers({ hardState: { term: 4, vote: undefined, commit: 0 }, entries: terms(4) });
-    const late = turn(core, from(2n, "preVote", { term: 3, lastIndex: 0, lastTerm: 0, forced: false }));
+    const late = stepAndTake(core, from(2n, "preVote", { term: 3, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(late.send).toMatchObject([{ kind: "preVoteReply", term: 4, granted: false }]);
 
     const behind = threeMembers({ hardState: { term: 2, vote: undefined, commit: 0 } });
@@ -250,11 +250,11 @@ describe("thesis 9.6, pre-vote", () => {
 });
 
 describe("thesis 4.2.3 and 6.2, leader stickiness and check-quorum", () => {
-  const heard = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
+  const heartbeat = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
 
   it("a follower with an active leader ignores vote and pre-vote requests, and does not adopt their term", () => {
     const core = threeMembers();
-    turn(core, heard);
+    stepAndTake(core, heartbeat);
     core.step(from(3n, "vote", { term: 9, lastIndex: 9, lastTerm: 8, forced: false }));
     core.step(from(3n, "preVote", { term: 9, lastIndex: 9, lastTerm: 8, forced: false }));
     expect(core).toMatchObject({ term: 1, leader: 2n });
@@ -263,7 +263,7 @@ describe("thesis 4.2.3 and 6.2, leader stickiness and check-quorum", () => {
 
   it("a follower ignores vote requests for only one election timeout after the last heartbeat", () => {
     const core = threeMembers({ seed: 3 });
-    core.step(heard);
+    core.step(heartbeat);
     ticks(core, 9);
     core.step(from(3n, "vote", { term: 9, lastIndex: 9, lastTerm: 8, forced: false }));
     expect(core.term).toBe(1);
@@ -280,7 +280,7 @@ describe("thesis 4.2.3 and 6.2, leader stickiness and check-quorum", () => {
 
   it("a member in a later term replies to a stale leader, which then steps down", () => {
     const ahead = threeMembers({ hardState: { term: 3, vote: 1n, commit: 0 } });
-    const effects = turn(ahead, from(2n, "heartbeat", { term: 2, commit: 0, readRound: 0 }));
+    const effects = stepAndTake(ahead, from(2n, "heartbeat", { term: 2, commit: 0, readRound: 0 }));
     expect(effects.send).toMatchObject([{ kind: "appendReply", to: 2n, term: 3 }]);
 
     const leader = leading(threeMembers());
@@ -327,7 +327,7 @@ describe("thesis 4.2.1, learners", () => {
   });
 
   it("grant votes, because they may not have seen their own promotion yet", () => {
-    const effects = turn(learner(), from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
+    const effects = stepAndTake(learner(), from(2n, "vote", { term: 1, lastIndex: 0, lastTerm: 0, forced: false }));
     expect(messages(effects)).toMatchObject([{ kind: "voteReply", granted: true }]);
   });
 });
@@ -335,8 +335,8 @@ describe("thesis 4.2.1, learners", () => {
 describe("the leaderUnreachable event", () => {
   it("makes a follower forget its leader and grant pre-votes immediately", () => {
     const core = threeMembers({ hardState: { term: 1, vote: 2n, commit: 0 } });
-    turn(core, from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 }));
-    const hint = turn(
+    stepAndTake(core, from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 }));
+    const hint = stepAndTake(
       core,
       { kind: "leaderUnreachable" },
       from(3n, "preVote", { term: 2, lastIndex: 0, lastTerm: 0, forced: false }),

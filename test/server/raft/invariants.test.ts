@@ -85,7 +85,7 @@ function lead(state: RaftState, membership: Membership): void {
 
 describe("after every step", () => {
   const voters = [1n, 2n, 3n];
-  const spoil: readonly (readonly [string, (state: RaftState) => void])[] = [
+  const corruptions: readonly (readonly [string, (state: RaftState) => void])[] = [
     ["a decreasing term", (state) => void (state.term = 1)],
     [
       "a log entry from a future term",
@@ -97,7 +97,7 @@ describe("after every step", () => {
     ["a candidate with a leader", (state) => Object.assign(state, { role: "preCandidate", leader: 2n })],
     ["a candidate that voted for another member", (state) => Object.assign(state, { role: "candidate", vote: 2n })],
   ];
-  it.each(spoil)("%s stops the member", (_name, change) => {
+  it.each(corruptions)("%s stops the member", (_name, change) => {
     const hardState = { term: 2, vote: undefined, commit: 1 };
     const state = new RaftState(config(1n), restored(voters, { hardState, entries: terms(1, 2) }));
     const check = new StepCheck(state);

@@ -23,13 +23,13 @@ export interface DiskImage {
 }
 
 /** State shared by all members: the initial configuration, and state files by name, each a list of applied entries. */
-export interface Shared {
-  readonly founders: Membership;
+export interface SharedState {
+  readonly initialMembers: Membership;
   readonly files: Map<string, readonly Entry[]>;
 }
 
 /** Represents the cluster bootstrap, which every initial member has applied first. */
-const foundingEntry: Entry = { index: 1, term: 1, kind: "noop", data: new Uint8Array(0) };
+const bootstrapEntry: Entry = { index: 1, term: 1, kind: "noop", data: new Uint8Array(0) };
 
 /** Returns the disk after a write. This is a minimal version of the log store. */
 export function perform(image: DiskImage, append: Append): DiskImage {
@@ -71,7 +71,7 @@ export function membershipAfterAll(membership: Membership, entries: readonly Ent
 
 export class TestMember {
   readonly config: RaftConfig;
-  readonly #shared: Shared;
+  readonly #shared: SharedState;
   core: RaftCore | undefined;
   disk: DiskImage;
   writes: Append[] = [];
@@ -82,7 +82,7 @@ export class TestMember {
   bootCount = 0;
 
   /** An initial member starts with the initial configuration, and a joining member with an empty one. */
-  constructor(config: RaftConfig, membership: Membership, shared: Shared) {
+  constructor(config: RaftConfig, membership: Membership, shared: SharedState) {
     this.config = config;
     this.#shared = shared;
     const hardState = { term: 0, vote: undefined, commit: 0 };
@@ -94,9 +94,9 @@ export class TestMember {
   }
 
   /** Bootstraps an initial member: the bootstrap is entry 1, and is already compacted. */
-  found(): void {
+  bootstrap(): void {
     this.disk = { ...this.disk, hardState: { term: 1, vote: undefined, commit: 1 }, firstIndex: 2, previousTerm: 1 };
-    this.applied = [foundingEntry];
+    this.applied = [bootstrapEntry];
     this.stateDurable = 1;
   }
 
@@ -123,7 +123,7 @@ export class TestMember {
     if (last === undefined) throw new Error("cannot take a snapshot of an empty state");
     const file = `state-${this.#shared.files.size + 1}`;
     this.#shared.files.set(file, [...this.applied]);
-    const membership = membershipAfterAll(this.#shared.founders, this.applied);
+    const membership = membershipAfterAll(this.#shared.initialMembers, this.applied);
     return { index: last.index, term: last.term, membership, file };
   }
 
@@ -131,9 +131,9 @@ export class TestMember {
    * Loses everything that is not durable, except the first `surviving.writes` writes in flight and the first `surviving.applied` applied
    * entries.
    */
-  crash(kept: { readonly writes: number; readonly applied: number }): void {
-    this.applied = this.applied.slice(0, Math.max(this.stateDurable, kept.applied));
-    for (const append of this.writes.slice(0, kept.writes)) this.perform(append);
+  crash(surviving: { readonly writes: number; readonly applied: number }): void {
+    this.applied = this.applied.slice(0, Math.max(this.stateDurable, surviving.applied));
+    for (const append of this.writes.slice(0, surviving.writes)) this.perform(append);
     this.writes = [];
     this.applying = undefined;
     this.core = undefined;

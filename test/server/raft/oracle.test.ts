@@ -6,7 +6,7 @@ import type { TestMember } from "./member.js";
 import { Oracle } from "./oracle.js";
 import { bytes, changeEntry, config, entry, terms } from "./support.js";
 
-const nothing: Effects = {
+const noEffects: Effects = {
   send: [],
   append: undefined,
   apply: undefined,
@@ -16,7 +16,7 @@ const nothing: Effects = {
   needSnapshot: [],
   membership: undefined,
 };
-const leads: Effects = { ...nothing, role: { role: "leader", term: 5, leader: 1n } };
+const leads: Effects = { ...noEffects, role: { role: "leader", term: 5, leader: 1n } };
 
 function writing(entries: readonly Entry[], vote?: bigint): Append {
   const hardState = { term: 5, vote, commit: 0 };
@@ -94,11 +94,11 @@ describe("the oracle detects", () => {
   it("different entries with the same index and term, and equal entries with different predecessors", () => {
     const { oracle, members } = watched([1, 1], [1, 2], [1]);
     const [first, second] = pair(members);
-    oracle.onEffects(first, { ...nothing, append: writing([entry(3, 3)]) });
-    expect(() => oracle.onEffects(first, { ...nothing, append: writing([entry(3, 3, "other")]) })).toThrow(
+    oracle.onEffects(first, { ...noEffects, append: writing([entry(3, 3)]) });
+    expect(() => oracle.onEffects(first, { ...noEffects, append: writing([entry(3, 3, "other")]) })).toThrow(
       "do not match",
     );
-    expect(() => oracle.onEffects(second, { ...nothing, append: writing([entry(3, 3)]) })).toThrow("do not match");
+    expect(() => oracle.onEffects(second, { ...noEffects, append: writing([entry(3, 3)]) })).toThrow("do not match");
   });
 
   it("a committed entry that is not durable on a majority", () => {
@@ -128,9 +128,9 @@ describe("the oracle detects", () => {
 
   it("a leader that is not a voter", () => {
     const { oracle } = watched([1], [1]);
-    const stranger = oracle.cluster?.join(config(9n));
-    stranger?.start(1);
-    expect(() => stranger && oracle.onEffects(stranger, leads)).toThrow("a leader is not a voter");
+    const nonMember = oracle.cluster?.join(config(9n));
+    nonMember?.start(1);
+    expect(() => nonMember && oracle.onEffects(nonMember, leads)).toThrow("a leader is not a voter");
   });
 
   it("a member whose configuration differs from the committed one", () => {
@@ -184,15 +184,17 @@ describe("the oracle detects", () => {
     commit(first, 1);
     oracle.onStep(first, { kind: "read", requestId: 3 });
     oracle.onStep(first, { kind: "read", requestId: 4 });
-    oracle.onEffects(first, { ...nothing, reads: [{ requestId: 4, index: 1 }] });
-    expect(() => oracle.onEffects(first, { ...nothing, reads: [{ requestId: 4, index: 0 }] })).toThrow("a read missed");
+    oracle.onEffects(first, { ...noEffects, reads: [{ requestId: 4, index: 1 }] });
+    expect(() => oracle.onEffects(first, { ...noEffects, reads: [{ requestId: 4, index: 0 }] })).toThrow(
+      "a read missed",
+    );
   });
 
   it("a rejected proposal that is applied anyway", () => {
     const { oracle, members } = watched([1], [1], [1]);
     const [first] = pair(members);
     oracle.onStep(first, { kind: "propose", requestId: 3, data: bytes("1.1") });
-    oracle.onEffects(first, { ...nothing, rejected: [{ requestId: 3, reason: "noLeader" }] });
+    oracle.onEffects(first, { ...noEffects, rejected: [{ requestId: 3, reason: "noLeader" }] });
     commit(first, 1);
     oracle.onStep(first, tick);
     expect(() => oracle.onApply(first, { first: 1, last: 1, entries: terms(1) })).toThrow("a rejected proposal");

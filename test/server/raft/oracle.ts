@@ -52,11 +52,11 @@ export class Oracle implements Observer {
   }
 
   /** Records the cluster's bootstrap as entry 1. */
-  found(cluster: TestCluster): void {
+  bootstrap(cluster: TestCluster): void {
     this.cluster = cluster;
-    const { founders } = cluster.shared;
-    this.#committed.push({ term: 1, committedIn: 1, membership: founders, applied: undefined });
-    for (const id of [...founders.voters, ...founders.learners]) this.#everMember.add(id);
+    const { initialMembers } = cluster.shared;
+    this.#committed.push({ term: 1, committedIn: 1, membership: initialMembers, applied: undefined });
+    for (const id of [...initialMembers.voters, ...initialMembers.learners]) this.#everMember.add(id);
   }
 
   onStep(member: TestMember, event: RaftEvent): void {
@@ -200,7 +200,9 @@ export class Oracle implements Observer {
 
   /** Returns the cluster's configuration after the entry at `index`. */
   #membershipAt(index: number): Membership {
-    return this.#committed[index - 1]?.membership ?? this.cluster?.shared.founders ?? { voters: [], learners: [] };
+    return (
+      this.#committed[index - 1]?.membership ?? this.cluster?.shared.initialMembers ?? { voters: [], learners: [] }
+    );
   }
 
   /** A change takes effect when it is committed, so entries committed together with it need a majority of the previous configuration. */

@@ -38,7 +38,7 @@ describe("any order of responses", () => {
             peer.rejected(index, Math.floor(index / 2), 1);
           } else if (each.kind === "unreachable") peer.probe(peer.match + 1);
           else if (each.kind === "heartbeat") peer.repairDue = true;
-          else if (each.kind === "echo") peer.echoed(lastIndex);
+          else if (each.kind === "echo") peer.heartbeatAcked(lastIndex);
           expect(peer.match).toBe(acknowledged);
           expect(peer.next).toBeGreaterThan(peer.match);
           expect(peer.window.count).toBeLessThanOrEqual(4);

@@ -38,9 +38,9 @@ describe("a tally", () => {
   it("is won or lost as soon as the missing votes cannot change it", () => {
     const votes = fc.array(fc.constantFrom(true, false, undefined), { minLength: 1, maxLength: 9 });
     fc.assert(
-      fc.property(votes, fc.boolean(), (cast, stranger) => {
+      fc.property(votes, fc.boolean(), (cast, nonVoterVote) => {
         const voters = cast.map((_vote, offset) => BigInt(offset + 1));
-        const map = new Map<bigint, boolean>([[99n, stranger]]);
+        const map = new Map<bigint, boolean>([[99n, nonVoterVote]]);
         for (const [offset, vote] of cast.entries()) if (vote !== undefined) map.set(BigInt(offset + 1), vote);
         const granted = cast.filter((vote) => vote === true).length;
         const open = cast.filter((vote) => vote === undefined).length;

@@ -12,16 +12,19 @@ import {
   leading,
   messages,
   restored,
+  stepAndTake,
   terms,
   threeMembers,
   ticks,
-  turn,
 } from "./support.js";
 
 const followerLog = { hardState: { term: 2, vote: undefined, commit: 1 }, entries: terms(1, 1, 2), applied: 1 };
 
-function propose(core: RaftCore, ...values: string[]): ReturnType<typeof turn> {
-  return turn(core, ...values.map((value, requestId) => ({ kind: "propose" as const, requestId, data: bytes(value) })));
+function propose(core: RaftCore, ...values: string[]): ReturnType<typeof stepAndTake> {
+  return stepAndTake(
+    core,
+    ...values.map((value, requestId) => ({ kind: "propose" as const, requestId, data: bytes(value) })),
+  );
 }
 
 /** Has member 3 acknowledge the no-op entry too, so that both peers are in the replicate state. */
@@ -34,7 +37,7 @@ function bothReplicating(core: RaftCore): RaftCore {
 describe("thesis 3.5, a follower's log", () => {
   it("accepts entries that follow a matching entry, and acknowledges them once they are durable", () => {
     const core = threeMembers(followerLog);
-    const effects = turn(
+    const effects = stepAndTake(
       core,
       from(2n, "append", { term: 2, previousIndex: 3, previousTerm: 2, entries: [entry(4, 2)], commit: 1 }),
     );
@@ -49,7 +52,7 @@ describe("thesis 3.5, a follower's log", () => {
       { previousIndex: 3, previousTerm: 1 },
     ]) {
       const core = threeMembers(followerLog);
-      const effects = turn(core, from(2n, "append", { term: 3, ...previous, entries: [], commit: 1 }));
+      const effects = stepAndTake(core, from(2n, "append", { term: 3, ...previous, entries: [], commit: 1 }));
       expect(messages(effects)).toMatchObject([{ kind: "appendReply", rejected: true, index: previous.previousIndex }]);
       expect(core.lastIndex).toBe(3);
     }
@@ -57,7 +60,7 @@ describe("thesis 3.5, a follower's log", () => {
 
   it("truncates conflicting entries, in memory and on disk", () => {
     const core = threeMembers(followerLog);
-    const effects = turn(
+    const effects = stepAndTake(
       core,
       from(2n, "append", { term: 3, previousIndex: 1, previousTerm: 1, entries: [entry(2, 3)], commit: 1 }),
     );
@@ -67,7 +70,7 @@ describe("thesis 3.5, a follower's log", () => {
 
   it("is not truncated by a delayed append that contains only existing entries", () => {
     const core = threeMembers(followerLog);
-    const effects = turn(
+    const effects = stepAndTake(
       core,
       from(2n, "append", { term: 2, previousIndex: 1, previousTerm: 1, entries: [entry(2, 1)], commit: 1 }),
     );
@@ -79,7 +82,7 @@ describe("thesis 3.5, a follower's log", () => {
   it("responds to an append below the commit index with the commit index", () => {
     const core = threeMembers({ ...followerLog, hardState: { term: 2, vote: undefined, commit: 3 } });
     core.take();
-    const effects = turn(
+    const effects = stepAndTake(
       core,
       from(2n, "append", { term: 2, previousIndex: 0, previousTerm: 0, entries: terms(1), commit: 1 }),
     );
@@ -106,7 +109,7 @@ describe("thesis 3.5, a leader", () => {
   it("commits an entry that a majority has stored, and notifies the followers immediately", () => {
     const core = bothReplicating(leading(threeMembers()));
     core.step(durable(propose(core, "a")));
-    const effects = turn(core, accepted(3n, 1, 2));
+    const effects = stepAndTake(core, accepted(3n, 1, 2));
     expect(effects.apply).toMatchObject({ first: 2, last: 2 });
     expect(effects.send).toMatchObject([
       { kind: "append", to: 2n, previousIndex: 2, entries: [], commit: 2 },
@@ -166,17 +169,17 @@ describe("thesis 10.2.1, writing and replicating in parallel", () => {
   it("a majority of followers can commit an entry before the leader's write, and the leader applies it after that write", () => {
     const core = bothReplicating(leading(threeMembers()));
     const write = propose(core, "a");
-    const effects = turn(core, accepted(2n, 1, 2), accepted(3n, 1, 2));
+    const effects = stepAndTake(core, accepted(2n, 1, 2), accepted(3n, 1, 2));
     expect(core.commitIndex).toBe(2);
     expect(effects.apply).toBeUndefined();
-    expect(turn(core, durable(write)).apply).toMatchObject({ first: 2, last: 2 });
+    expect(stepAndTake(core, durable(write)).apply).toMatchObject({ first: 2, last: 2 });
   });
 });
 
 describe("the commit index", () => {
   it("is written with every batch of entries on a follower", () => {
     const core = threeMembers(followerLog);
-    const effects = turn(
+    const effects = stepAndTake(
       core,
       from(2n, "append", { term: 2, previousIndex: 3, previousTerm: 2, entries: [entry(4, 2)], commit: 4 }),
     );
@@ -185,7 +188,7 @@ describe("the commit index", () => {
 
   it("does not trigger a write by itself", () => {
     const core = threeMembers(followerLog);
-    const effects = turn(core, from(2n, "heartbeat", { term: 2, commit: 3, readRound: 0 }));
+    const effects = stepAndTake(core, from(2n, "heartbeat", { term: 2, commit: 3, readRound: 0 }));
     expect(effects.append).toBeUndefined();
     expect(effects.apply).toMatchObject({ first: 2, last: 3 });
   });
@@ -199,7 +202,10 @@ describe("a follower whose state machine lags", () => {
   function behind(): RaftCore {
     const core = threeMembers({ hardState: { term: 2, vote: undefined, commit: 0 } }, { limits });
     const entries = [entry(1, 2), entry(2, 2), entry(3, 2)];
-    const first = turn(core, from(2n, "append", { ...head, previousIndex: 0, previousTerm: 0, entries, commit: 3 }));
+    const first = stepAndTake(
+      core,
+      from(2n, "append", { ...head, previousIndex: 0, previousTerm: 0, entries, commit: 3 }),
+    );
     expect(first.append?.sendAfter).toMatchObject([{ kind: "appendReply", rejected: false, index: 3 }]);
     core.step(durable(first));
     core.take();
@@ -216,13 +222,13 @@ describe("a follower whose state machine lags", () => {
     core.step(append(3, 1, 4));
     expect([core.lastIndex, core.commitIndex, core.take()]).toEqual([3, 3, undefined]);
     // The next append is rejected because of the gap, so the leader stops pipelining.
-    expect(turn(core, append(4, 1)).send).toMatchObject([{ kind: "appendReply", rejected: true, index: 4 }]);
+    expect(stepAndTake(core, append(4, 1)).send).toMatchObject([{ kind: "appendReply", rejected: true, index: 4 }]);
   });
 
   it("replies to an append without new entries", () => {
     const core = behind();
-    expect(turn(core, append(2, 1)).send).toMatchObject([{ kind: "appendReply", rejected: false, index: 3 }]);
-    expect(turn(core, append(3, 0)).send).toMatchObject([{ kind: "appendReply", rejected: false, index: 3 }]);
+    expect(stepAndTake(core, append(2, 1)).send).toMatchObject([{ kind: "appendReply", rejected: false, index: 3 }]);
+    expect(stepAndTake(core, append(3, 0)).send).toMatchObject([{ kind: "appendReply", rejected: false, index: 3 }]);
   });
 
   it("does not campaign, because dropped appends still reset the election timer", () => {
@@ -232,7 +238,7 @@ describe("a follower whose state machine lags", () => {
       core.step(append(3, 1));
     }
     expect(core).toMatchObject({ role: "follower", leader: 2n, term: 2 });
-    expect(turn(core, from(2n, "heartbeat", { term: 2, commit: 3, readRound: 5 })).send).toMatchObject([
+    expect(stepAndTake(core, from(2n, "heartbeat", { term: 2, commit: 3, readRound: 5 })).send).toMatchObject([
       { kind: "heartbeatReply", readRound: 5 },
     ]);
   });
@@ -240,7 +246,7 @@ describe("a follower whose state machine lags", () => {
   it("accepts entries again once it has applied enough", () => {
     const core = behind();
     core.step({ kind: "applied", index: 3 });
-    const effects = turn(core, append(3, 1));
+    const effects = stepAndTake(core, append(3, 1));
     expect(effects.append).toMatchObject({ entries: [{ index: 4 }], sendAfter: [{ kind: "appendReply", index: 4 }] });
   });
 
@@ -288,7 +294,7 @@ describe("flow control", () => {
     const core = bothReplicating(leading(threeMembers({}, small)));
     const sent = propose(core, "123456", "123456", "123456", "123456").send.filter(({ to }) => to === 3n);
     expect(sent).toMatchObject([{ entries: [{ index: 2 }] }, { entries: [{ index: 3 }] }]);
-    const more = turn(core, accepted(3n, 1, 2)).send;
+    const more = stepAndTake(core, accepted(3n, 1, 2)).send;
     expect(more).toMatchObject([{ to: 3n, previousIndex: 3, entries: [{ index: 4 }] }]);
   });
 
@@ -309,7 +315,7 @@ describe("flow control", () => {
     propose(core, "123456", "123456", "123456");
     core.step({ kind: "tick" });
     core.take();
-    const effects = turn(core, from(3n, "heartbeatReply", { term: 1, readRound: 0 }));
+    const effects = stepAndTake(core, from(3n, "heartbeatReply", { term: 1, readRound: 0 }));
     expect(effects.send).toMatchObject([{ kind: "append", to: 3n, previousIndex: 3, entries: [] }]);
   });
 
@@ -317,7 +323,7 @@ describe("flow control", () => {
     const core = bothReplicating(leading(threeMembers()));
     propose(core, "a", "b");
     const lost = { term: 1, rejected: true, index: 3, hintIndex: 1, hintTerm: 1 };
-    const effects = turn(core, from(3n, "appendReply", lost));
+    const effects = stepAndTake(core, from(3n, "appendReply", lost));
     expect(effects.send).toMatchObject([
       { kind: "append", to: 3n, previousIndex: 1, entries: [{ index: 2 }, { index: 3 }] },
     ]);
@@ -334,10 +340,10 @@ describe("flow control", () => {
   it("a peer that lacks compacted entries is probed once at the start of the log, then waits for a snapshot", () => {
     const core = leading(threeMembers());
     core.step(durable(propose(core, "a", "b", "c")));
-    const commit = turn(core, accepted(2n, 1, 4));
+    const commit = stepAndTake(core, accepted(2n, 1, 4));
     core.step({ kind: "applied", index: commit.apply?.last ?? 0 });
-    const asked = turn(core, { kind: "compact", index: 3 });
-    expect(asked.send).toMatchObject([{ to: 3n, previousIndex: 3, entries: [{ index: 4 }] }]);
+    const compacted = stepAndTake(core, { kind: "compact", index: 3 });
+    expect(compacted.send).toMatchObject([{ to: 3n, previousIndex: 3, entries: [{ index: 4 }] }]);
     core.step(from(3n, "appendReply", { term: 1, rejected: true, index: 3, hintIndex: 0, hintTerm: 0 }));
     expect(core.peer(3n)?.state).toBe("snapshot");
     expect(propose(core, "d").send.filter(({ to }) => to === 3n)).toEqual([]);
@@ -352,7 +358,7 @@ describe("conflict backtracking", () => {
       hardState: { term: 3, vote: undefined, commit: 0 },
       entries: terms(1, 1, 1, 2, 2, 2, 3, 3, 3),
     });
-    const effects = turn(
+    const effects = stepAndTake(
       follower,
       from(2n, "append", { term: 7, previousIndex: 9, previousTerm: 1, entries: [], commit: 0 }),
     );
@@ -362,7 +368,7 @@ describe("conflict backtracking", () => {
   it("the leader backtracks to its last entry whose term is not newer than the hint", () => {
     const core = threeMembers({ hardState: { term: 6, vote: undefined, commit: 0 }, entries: terms(1, 1, 4, 4, 5, 6) });
     elected(core);
-    const effects = turn(
+    const effects = stepAndTake(
       core,
       from(3n, "appendReply", { term: 7, rejected: true, index: 6, hintIndex: 6, hintTerm: 3 }),
     );

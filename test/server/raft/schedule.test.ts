@@ -19,9 +19,9 @@ function run(churn: boolean): Outcome[] {
   return seeds(runs).map((seed) => {
     const chosen = scenario(seed, churn);
     try {
-      const world = runScenario(chosen);
-      world.heal();
-      return world.outcome;
+      const simulation = runScenario(chosen);
+      simulation.heal();
+      return simulation.outcome;
     } catch (cause) {
       const command = `LITECD_TEST_SEED=${chosen.seed} npm test -- raft/schedule -t "${name(churn)}"`;
       const message = cause instanceof Error ? cause.message : String(cause);

@@ -34,17 +34,17 @@ export interface Outcome {
 }
 
 /** Runs the scenario. Throws at the first safety violation. */
-export function runScenario(scenario: Scenario): World {
-  const world = new World(scenario);
-  for (let step = 0; step < scenario.steps; step += 1) world.step();
-  return world;
+export function runScenario(scenario: Scenario): Simulation {
+  const simulation = new Simulation(scenario);
+  for (let step = 0; step < scenario.steps; step += 1) simulation.step();
+  return simulation;
 }
 
 type Action = (member: TestMember) => void;
 
 const membersMax = 7;
 
-export class World {
+export class Simulation {
   readonly #scenario: Scenario;
   readonly #prng: Prng;
   readonly #oracle = new Oracle();
@@ -63,10 +63,10 @@ export class World {
     this.#ids = ids;
     const configs = ids.map((id) => this.#configure(id));
     this.#cluster = new TestCluster(configs, membership, [this.#oracle]);
-    this.#oracle.found(this.#cluster);
+    this.#oracle.bootstrap(this.#cluster);
     this.#actions = this.#weighted();
     for (const member of this.#cluster.members.values()) {
-      member.found();
+      member.bootstrap();
       this.#start(member);
     }
   }
@@ -96,7 +96,7 @@ export class World {
       this.#cluster.settle();
       const leader = this.#leader();
       if (leader !== undefined && tick % 5 === 0) this.#propose(leader);
-      if (this.#isWhole(goal)) return;
+      if (this.#hasConverged(goal)) return;
     }
     const members = [...this.#cluster.members.values()].map(
       (member) =>
@@ -105,7 +105,7 @@ export class World {
     throw new Error(`the healed cluster did not converge on index ${goal}:\n${members.join("\n")}`);
   }
 
-  #isWhole(goal: number): boolean {
+  #hasConverged(goal: number): boolean {
     const { voters, learners } = this.#oracle.membership;
     const through = Math.max(goal, this.#oracle.commitIndex);
     const members = [...voters, ...learners].map((id) => this.#cluster.member(id));
@@ -224,7 +224,7 @@ export class World {
     if (proposer?.core === undefined) return;
     const op = this.#pick(["addVoter", "addLearner", "promote", "promote", "remove", "update"] as const);
     const isAdd = op === "addVoter" || op === "addLearner";
-    const member = isAdd ? this.#newcomer() : this.#pickMember(proposer, op);
+    const member = isAdd ? this.#newMemberId() : this.#pickMember(proposer, op);
     if (member === undefined) return;
     this.#requestId += 1;
     const data = bytes(`change ${this.#requestId}`);
@@ -241,7 +241,7 @@ export class World {
   }
 
   /** Returns an id that was never a member, since ids are not reused. Undefined if the cluster is at its maximum size. */
-  #newcomer(): MemberId | undefined {
+  #newMemberId(): MemberId | undefined {
     const waiting = this.#ids.find((id) => !this.#oracle.wasMember(id) && !this.#gone.has(id));
     if (waiting !== undefined) return waiting;
     const { voters, learners } = this.#oracle.membership;

@@ -69,7 +69,7 @@ export function proposeChange(op: MembershipChange["op"], member: MemberId, requ
 }
 
 /** Builds a heartbeat reply. */
-export function echo(sender: MemberId, term: number, readRound = 0): RaftEvent {
+export function heartbeatReply(sender: MemberId, term: number, readRound = 0): RaftEvent {
   return from(sender, "heartbeatReply", { term, readRound });
 }
 
@@ -78,7 +78,7 @@ export function bytes(text: string): Uint8Array {
 }
 
 /** Runs one Ready loop iteration: steps the events and takes the effects. Throws if there are none. */
-export function turn(core: RaftCore, ...events: RaftEvent[]): Effects {
+export function stepAndTake(core: RaftCore, ...events: RaftEvent[]): Effects {
   for (const event of events) core.step(event);
   const effects = core.take();
   if (effects === undefined) throw new Error("the iteration had no effects");
@@ -86,11 +86,11 @@ export function turn(core: RaftCore, ...events: RaftEvent[]): Effects {
 }
 
 /** Returns a single voter that is leader, with its no-op entry committed and applied. */
-export function aloneAndLeading(changes: Parameters<typeof config>[1] = {}): RaftCore {
+export function singleVoterLeader(changes: Parameters<typeof config>[1] = {}): RaftCore {
   const core = new RaftCore(config(1n, changes), restored([1n]));
-  const vote = turn(core, { kind: "campaign" });
-  const noop = turn(core, durable(vote));
-  const apply = turn(core, durable(noop));
+  const vote = stepAndTake(core, { kind: "campaign" });
+  const noop = stepAndTake(core, durable(vote));
+  const apply = stepAndTake(core, durable(noop));
   core.step({ kind: "applied", index: apply.apply?.last ?? 0 });
   return core;
 }
@@ -125,21 +125,21 @@ export function messages(effects: Effects): readonly Message[] {
 
 /** Elects member 1 with member 2's vote. Returns the effects that start the write of its no-op entry. */
 export function elected(core: RaftCore): Effects {
-  const vote = turn(core, { kind: "campaign" });
+  const vote = stepAndTake(core, { kind: "campaign" });
   if (core.role === "preCandidate") {
-    const candidacy = turn(core, from(2n, "preVoteReply", { term: core.term + 1, granted: true }));
+    const candidacy = stepAndTake(core, from(2n, "preVoteReply", { term: core.term + 1, granted: true }));
     core.step(durable(candidacy));
   } else {
     core.step(durable(vote));
   }
-  return turn(core, from(2n, "voteReply", { term: core.term, granted: true }));
+  return stepAndTake(core, from(2n, "voteReply", { term: core.term, granted: true }));
 }
 
 /** Makes the core leader, with its no-op entry durable locally and on member 2, committed and applied. */
 export function leading(core: RaftCore): RaftCore {
   const noop = elected(core);
   core.step(durable(noop));
-  const done = turn(core, accepted(2n, core.term, core.lastIndex));
+  const done = stepAndTake(core, accepted(2n, core.term, core.lastIndex));
   core.step({ kind: "applied", index: done.apply?.last ?? core.appliedIndex });
   core.take();
   return core;

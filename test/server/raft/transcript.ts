@@ -37,7 +37,7 @@ class Player {
     return quiet ? [] : this.#lines;
   }
 
-  get #here(): TestCluster {
+  get #activeCluster(): TestCluster {
     if (this.#cluster === undefined) throw new Error("a transcript must begin with: > cluster");
     return this.#cluster;
   }
@@ -49,62 +49,63 @@ class Player {
     // log 1 1 1 2 [commit=2] [term=3]: fills member 1's disk before it starts, with entries of the terms 1 1 2.
     log: (words) => this.#fillDisk(words),
     // join 4: creates a member with an empty configuration, without starting it.
-    join: (words) => each(words, (id) => void this.#here.join(config(id, this.#changes))),
+    join: (words) => each(words, (id) => void this.#activeCluster.join(config(id, this.#changes))),
     start: (words) => each(words, (id) => this.#start(id)),
     // crash 1: power loss. No write in flight reaches the disk.
-    crash: (words) => each(words, (id) => this.#here.member(id).crash({ writes: 0, applied: 0 })),
+    crash: (words) => each(words, (id) => this.#activeCluster.member(id).crash({ writes: 0, applied: 0 })),
     tick: ([id, count = "1"]) => {
-      for (let left = Number(count); left > 0; left -= 1) this.#here.step(BigInt(id ?? ""), { kind: "tick" });
+      for (let left = Number(count); left > 0; left -= 1) this.#activeCluster.step(BigInt(id ?? ""), { kind: "tick" });
     },
-    campaign: (words) => each(words, (id) => this.#here.step(id, { kind: "campaign" })),
+    campaign: (words) => each(words, (id) => this.#activeCluster.step(id, { kind: "campaign" })),
     // propose 1 a b c: proposes the values in one iteration.
     propose: ([id, ...values]) => this.#propose(BigInt(id ?? ""), values),
     // change 1 addLearner 4
     change: ([id, op, member]) => this.#change(BigInt(id ?? ""), op as MembershipChange["op"], BigInt(member ?? "")),
-    transfer: ([id, to]) => this.#here.step(BigInt(id ?? ""), { kind: "transfer", to: BigInt(to ?? "") }),
+    transfer: ([id, to]) => this.#activeCluster.step(BigInt(id ?? ""), { kind: "transfer", to: BigInt(to ?? "") }),
     // snapshot 1>3 [newest|lost|late]: delivers the oldest (or newest) snapshot on this link. `lost` drops it, and `late` reports it as
     // lost but keeps it in flight.
     snapshot: ([link, fate]) => this.#snapshot(link ?? "", fate),
     read: ([id, count = "1"]) => {
       for (let left = Number(count); left > 0; left -= 1) {
-        this.#here.stepOnly(BigInt(id ?? ""), { kind: "read", requestId: this.#nextId() });
+        this.#activeCluster.stepOnly(BigInt(id ?? ""), { kind: "read", requestId: this.#nextId() });
       }
-      this.#here.take(BigInt(id ?? ""));
+      this.#activeCluster.take(BigInt(id ?? ""));
     },
-    compact: ([id, index]) => this.#here.step(BigInt(id ?? ""), { kind: "compact", index: Number(index) }),
+    compact: ([id, index]) => this.#activeCluster.step(BigInt(id ?? ""), { kind: "compact", index: Number(index) }),
     unreachable: ([id, peer]) =>
-      this.#here.step(BigInt(id ?? ""), { kind: "peerUnreachable", peer: BigInt(peer ?? "") }),
-    leaderUnreachable: (words) => each(words, (id) => this.#here.step(id, { kind: "leaderUnreachable" })),
+      this.#activeCluster.step(BigInt(id ?? ""), { kind: "peerUnreachable", peer: BigInt(peer ?? "") }),
+    leaderUnreachable: (words) => each(words, (id) => this.#activeCluster.step(id, { kind: "leaderUnreachable" })),
     // write 1: makes the oldest write durable. apply 1: completes the pending apply.
-    write: (words) => each(words, (id) => this.#expect(this.#here.completeWrite(id), "nothing to write")),
-    apply: (words) => each(words, (id) => this.#expect(this.#here.completeApply(id), "nothing to apply")),
+    write: (words) => each(words, (id) => this.#expect(this.#activeCluster.completeWrite(id), "nothing to write")),
+    apply: (words) => each(words, (id) => this.#expect(this.#activeCluster.completeApply(id), "nothing to apply")),
     // deliver [1>2] [kind]: delivers the messages in flight, optionally only those of one link or kind. `drop` and `duplicate` take the
     // same filters.
     deliver: (words) => {
-      for (const message of this.#pick(words)) this.#here.deliver(message);
+      for (const message of this.#pick(words)) this.#activeCluster.deliver(message);
     },
     drop: (words) => {
       for (const message of this.#pick(words)) this.#lines.push(`lost: ${describeMessage(message)}`);
     },
     duplicate: (words) => {
       const picked = this.#pick(words);
-      this.#here.network.push(...picked, ...picked);
+      this.#activeCluster.network.push(...picked, ...picked);
     },
     cut: ([from, to]) => this.#cut(from ?? "", to),
-    heal: () => this.#here.cuts.clear(),
+    heal: () => this.#activeCluster.cuts.clear(),
     freeze: (words) => each(words, (id) => this.#frozenDisks.add(id)),
     thaw: (words) => each(words, (id) => this.#frozenDisks.delete(id)),
     // members: prints each member's configuration, and whether its removal is complete.
     members: () => {
-      for (const { id, core } of this.#here.running) {
+      for (const { id, core } of this.#activeCluster.running) {
         const ending = core?.removed === true ? ", removed" : "";
         this.#lines.push(`${id} has ${core === undefined ? "" : describeMembership(core.membership)}${ending}`);
       }
     },
     // settle: runs the cluster until it is idle, without ticks.
-    settle: () => this.#here.settle({ frozenDisks: this.#frozenDisks }),
-    status: () => this.#lines.push(...[...this.#here.members.values()].map(describeMember)),
-    disk: (words) => each(words, (id) => this.#lines.push(describeEntries(this.#here.member(id).disk.entries))),
+    settle: () => this.#activeCluster.settle({ frozenDisks: this.#frozenDisks }),
+    status: () => this.#lines.push(...[...this.#activeCluster.members.values()].map(describeMember)),
+    disk: (words) =>
+      each(words, (id) => this.#lines.push(describeEntries(this.#activeCluster.member(id).disk.entries))),
   };
 
   #create(words: readonly string[]): void {
@@ -123,27 +124,27 @@ class Player {
     this.#cluster = new TestCluster(configs, { voters: ids, learners }, [
       { onEffects: (member, effects) => void this.#lines.push(...describeEffects(member, effects)) },
     ]);
-    if (words.includes("bootstrapped")) for (const member of this.#cluster.members.values()) member.found();
+    if (words.includes("bootstrapped")) for (const member of this.#cluster.members.values()) member.bootstrap();
   }
 
   #change(id: MemberId, op: MembershipChange["op"], member: MemberId): void {
     const data = bytes(`${op} ${member}`);
-    this.#here.step(id, { kind: "proposeChange", requestId: this.#nextId(), change: { op, member }, data });
+    this.#activeCluster.step(id, { kind: "proposeChange", requestId: this.#nextId(), change: { op, member }, data });
   }
 
   #snapshot(link: string, fate: string | undefined): void {
-    const { snapshots } = this.#here;
-    const isMeant = ({ from, to }: (typeof snapshots)[number]): boolean => `${from}>${to}` === link;
-    const position = fate === "newest" ? snapshots.findLastIndex(isMeant) : snapshots.findIndex(isMeant);
+    const { snapshots } = this.#activeCluster;
+    const isOnLink = ({ from, to }: (typeof snapshots)[number]): boolean => `${from}>${to}` === link;
+    const position = fate === "newest" ? snapshots.findLastIndex(isOnLink) : snapshots.findIndex(isOnLink);
     const [snapshot] = position < 0 ? [] : snapshots.splice(position, 1);
     this.#expect(snapshot !== undefined, "no such snapshot");
     if (snapshot === undefined) return;
-    this.#here.deliverSnapshot(snapshot, fate === "lost" || fate === "late" ? "lost" : "arrives");
+    this.#activeCluster.deliverSnapshot(snapshot, fate === "lost" || fate === "late" ? "lost" : "arrives");
     if (fate === "late") snapshots.push(snapshot);
   }
 
   #fillDisk([id, ...words]: readonly string[]): void {
-    const { disk } = this.#here.member(BigInt(id ?? ""));
+    const { disk } = this.#activeCluster.member(BigInt(id ?? ""));
     const entries: Entry[] = words
       .filter((word) => !word.includes("="))
       .map((term, offset) => entry(offset + 1, Number(term)));
@@ -155,29 +156,29 @@ class Player {
 
   #start(id: MemberId): void {
     // Each member's PRNG is seeded with its id, so a transcript can rely on the timeouts.
-    this.#here.member(id).start(Number(id));
-    this.#here.take(id);
+    this.#activeCluster.member(id).start(Number(id));
+    this.#activeCluster.take(id);
   }
 
   #propose(id: MemberId, values: readonly string[]): void {
     for (const value of values) {
-      this.#here.stepOnly(id, { kind: "propose", requestId: this.#nextId(), data: bytes(value) });
+      this.#activeCluster.stepOnly(id, { kind: "propose", requestId: this.#nextId(), data: bytes(value) });
     }
-    this.#here.take(id);
+    this.#activeCluster.take(id);
   }
 
   #cut(from: string, to: string | undefined): void {
-    for (const { id } of this.#here.members.values()) {
+    for (const { id } of this.#activeCluster.members.values()) {
       if (`${id}` === from || (to !== undefined && `${id}` !== to)) continue;
-      this.#here.cuts.add(`${from}>${id}`).add(`${id}>${from}`);
+      this.#activeCluster.cuts.add(`${from}>${id}`).add(`${id}>${from}`);
     }
   }
 
   #pick(words: readonly string[]): ReturnType<TestCluster["network"]["splice"]> {
     const wanted = (message: TestCluster["network"][number]): boolean =>
       words.every((word) => word === message.kind || word === `${message.from}>${message.to}`);
-    const picked = this.#here.network.filter(wanted);
-    this.#here.network = this.#here.network.filter((message) => !picked.includes(message));
+    const picked = this.#activeCluster.network.filter(wanted);
+    this.#activeCluster.network = this.#activeCluster.network.filter((message) => !picked.includes(message));
     return picked;
   }
 

@@ -7,21 +7,21 @@ import {
   bytes,
   config,
   durable,
-  echo,
   from,
+  heartbeatReply,
   leading,
   messages,
   proposeChange,
   restored,
+  stepAndTake,
   threeMembers,
   ticks,
-  turn,
 } from "./support.js";
 
 const transfer = (to: bigint): RaftEvent => ({ kind: "transfer", to });
 const propose: RaftEvent = { kind: "propose", requestId: 7, data: bytes("a") };
 
-function orders(core: RaftCore): readonly Message[] {
+function takeTimeoutNows(core: RaftCore): readonly Message[] {
   return (core.take()?.send ?? []).filter(({ kind }) => kind === "timeoutNow");
 }
 
@@ -30,29 +30,29 @@ describe("a leadership transfer", () => {
     const core = leading(threeMembers());
     core.step(transfer(2n));
     expect(core).toMatchObject({ transferring: true, transferTarget: 2n, role: "leader" });
-    expect(orders(core)).toEqual([{ kind: "timeoutNow", from: 1n, to: 2n, term: 1 }]);
-    expect(orders(core)).toEqual([]);
+    expect(takeTimeoutNows(core)).toEqual([{ kind: "timeoutNow", from: 1n, to: 2n, term: 1 }]);
+    expect(takeTimeoutNows(core)).toEqual([]);
   });
 
   it("brings the target up to date first", () => {
     const core = leading(threeMembers());
-    turn(core, propose);
+    stepAndTake(core, propose);
     core.step(transfer(2n));
-    expect(orders(core)).toEqual([]);
+    expect(takeTimeoutNows(core)).toEqual([]);
     core.step(accepted(2n, 1, 2));
-    expect(orders(core)).toHaveLength(1);
+    expect(takeTimeoutNows(core)).toHaveLength(1);
   });
 
   it("rejects all proposals while in progress, including forwarded ones", () => {
     const core = leading(threeMembers());
     core.step(transfer(3n));
-    const refused = turn(core, propose, proposeChange("remove", 2n, 8));
+    const refused = stepAndTake(core, propose, proposeChange("remove", 2n, 8));
     expect(refused.rejected).toEqual([
       { requestId: 7, reason: "transferring" },
       { requestId: 8, reason: "transferring" },
     ]);
     const forward = { term: 1, boot: 1, sequence: 1, requestId: 9, data: bytes("a") };
-    expect(turn(core, from(2n, "proposeForward", forward)).send).toContainEqual(
+    expect(stepAndTake(core, from(2n, "proposeForward", forward)).send).toContainEqual(
       expect.objectContaining({ kind: "proposeRejected", to: 2n, requestId: 9, reason: "transferring" }),
     );
     expect(core.lastIndex).toBe(1);
@@ -61,16 +61,16 @@ describe("a leadership transfer", () => {
   it("does not block reads", () => {
     const core = leading(threeMembers());
     core.step(transfer(3n));
-    turn(core, { kind: "read", requestId: 5 });
-    expect(turn(core, echo(2n, 1, 1)).reads).toEqual([{ requestId: 5, index: 1 }]);
+    stepAndTake(core, { kind: "read", requestId: 5 });
+    expect(stepAndTake(core, heartbeatReply(2n, 1, 1)).reads).toEqual([{ requestId: 5, index: 1 }]);
   });
 
   it("resends timeoutNow with each heartbeat, in case it was lost", () => {
     const core = leading(threeMembers());
     core.step(transfer(2n));
-    orders(core);
+    takeTimeoutNows(core);
     core.step({ kind: "tick" });
-    expect(orders(core)).toHaveLength(1);
+    expect(takeTimeoutNows(core)).toHaveLength(1);
   });
 
   it("is aborted after an election timeout, and the leader accepts proposals again", () => {
@@ -78,10 +78,10 @@ describe("a leadership transfer", () => {
     core.step(transfer(3n));
     ticks(core, 9);
     expect(core.transferring).toBe(true);
-    core.step(echo(2n, 1));
+    core.step(heartbeatReply(2n, 1));
     ticks(core, 1);
     expect(core).toMatchObject({ transferring: false, role: "leader" });
-    expect(turn(core, propose).rejected).toEqual([]);
+    expect(stepAndTake(core, propose).rejected).toEqual([]);
   });
 
   it("restarts with a full timeout when the target changes", () => {
@@ -91,14 +91,14 @@ describe("a leadership transfer", () => {
     core.step(transfer(3n));
     core.step(transfer(2n));
     expect(core.transferTarget).toBe(2n);
-    core.step(echo(2n, 1));
+    core.step(heartbeatReply(2n, 1));
     ticks(core, 9);
     expect(core.transferring).toBe(true);
   });
 
   it("is aborted when the target is removed", () => {
     const core = leading(threeMembers());
-    core.step(durable(turn(core, proposeChange("remove", 3n))));
+    core.step(durable(stepAndTake(core, proposeChange("remove", 3n))));
     core.step(transfer(3n));
     core.step(accepted(2n, 1, 2));
     expect(core.transferring).toBe(false);
@@ -127,25 +127,25 @@ describe("a leadership transfer", () => {
   it("suggests the active voter with the longest log as the target", () => {
     const core = leading(threeMembers());
     expect(core.transferCandidate).toBe(2n);
-    turn(core, propose);
+    stepAndTake(core, propose);
     core.step(accepted(3n, 1, 2));
     expect(core.transferCandidate).toBe(3n);
-    core.step(echo(2n, 1));
+    core.step(heartbeatReply(2n, 1));
     ticks(core, 10);
-    core.step(echo(2n, 1));
+    core.step(heartbeatReply(2n, 1));
     expect(core.transferCandidate).toBe(2n);
     expect(threeMembers().transferCandidate).toBeUndefined();
   });
 });
 
 describe("a member that receives timeoutNow", () => {
-  const order = from(2n, "timeoutNow", { term: 1 });
-  const heard = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
+  const timeoutNow = from(2n, "timeoutNow", { term: 1 });
+  const heartbeat = from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 });
 
   it("campaigns in the next term with forced vote requests and no pre-vote", () => {
     const core = threeMembers();
-    core.step(durable(turn(core, heard)));
-    const effects = turn(core, order);
+    core.step(durable(stepAndTake(core, heartbeat)));
+    const effects = stepAndTake(core, timeoutNow);
     expect(effects.role).toEqual({ role: "candidate", term: 2, leader: undefined });
     expect(messages(effects)).toMatchObject([
       { kind: "vote", to: 2n, term: 2, forced: true },
@@ -155,7 +155,7 @@ describe("a member that receives timeoutNow", () => {
 
   it("campaigns only if the message is from its leader in the current term", () => {
     const core = threeMembers();
-    core.step(heard);
+    core.step(heartbeat);
     core.step(from(3n, "timeoutNow", { term: 1 }));
     core.step(from(2n, "timeoutNow", { term: 0 }));
     expect(core).toMatchObject({ role: "follower", leader: 2n, term: 1 });
@@ -165,16 +165,16 @@ describe("a member that receives timeoutNow", () => {
 
   it("does not campaign if it is a learner", () => {
     const core = new RaftCore(config(1n), restored([], { membership: { voters: [2n, 3n], learners: [1n] } }));
-    core.step(heard);
-    core.step(order);
+    core.step(heartbeat);
+    core.step(timeoutNow);
     expect(core).toMatchObject({ role: "follower", term: 1 });
   });
 
   it("campaigns once even if the message is duplicated", () => {
     const core = threeMembers();
-    core.step(heard);
-    core.step(order);
-    core.step(order);
+    core.step(heartbeat);
+    core.step(timeoutNow);
+    core.step(timeoutNow);
     expect(core.term).toBe(2);
   });
 });
@@ -182,17 +182,17 @@ describe("a member that receives timeoutNow", () => {
 describe("thesis 4.2.3, a forced vote request", () => {
   it("is processed by members that have an active leader", () => {
     const core = threeMembers();
-    core.step(durable(turn(core, from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 }))));
+    core.step(durable(stepAndTake(core, from(2n, "heartbeat", { term: 1, commit: 0, readRound: 0 }))));
     const request = { term: 2, lastIndex: 0, lastTerm: 0 };
     core.step(from(3n, "vote", { ...request, forced: false }));
     expect(core.term).toBe(1);
-    const effects = turn(core, from(3n, "vote", { ...request, forced: true }));
+    const effects = stepAndTake(core, from(3n, "vote", { ...request, forced: true }));
     expect(messages(effects)).toMatchObject([{ kind: "voteReply", to: 3n, term: 2, granted: true }]);
   });
 
   it("still requires an up-to-date log", () => {
     const core = leading(threeMembers());
-    const effects = turn(core, from(3n, "vote", { term: 2, lastIndex: 0, lastTerm: 0, forced: true }));
+    const effects = stepAndTake(core, from(3n, "vote", { term: 2, lastIndex: 0, lastTerm: 0, forced: true }));
     expect(messages(effects)).toMatchObject([{ kind: "voteReply", term: 2, granted: false }]);
   });
 });

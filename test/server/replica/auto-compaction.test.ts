@@ -48,11 +48,11 @@ describe("automatic compaction", () => {
 
   it("retries a failed compaction after a tenth of the interval", () => {
     const compaction = createAutoCompaction({ kind: "periodic", retentionMs: hourMs }, 0);
-    const asked: number[] = [];
+    const attempts: number[] = [];
     for (let nowMs = 0; nowMs <= 72 * minuteMs; nowMs += minuteMs) {
-      if (compaction.due(nowMs, nowMs) !== undefined) asked.push(nowMs / minuteMs);
+      if (compaction.due(nowMs, nowMs) !== undefined) attempts.push(nowMs / minuteMs);
     }
-    expect(asked).toEqual([60, 66, 72]);
+    expect(attempts).toEqual([60, 66, 72]);
   });
 
   it("skips a periodic run when nothing was written since the previous run", () => {
@@ -115,7 +115,7 @@ describe("AutoCompactor", () => {
     return new AutoCompactor(options);
   }
 
-  async function live(member: AutoCompactor, minutes: number): Promise<void> {
+  async function runMinutes(member: AutoCompactor, minutes: number): Promise<void> {
     for (let minute = 0; minute < minutes; minute += 1) {
       member.tick(nowMs);
       // Let the proposal settle before the next minute.
@@ -128,31 +128,31 @@ describe("AutoCompactor", () => {
   it("does not compact as a follower, and uses its own samples once it becomes leader", async () => {
     role = "follower";
     const member = compactor();
-    await live(member, 200);
+    await runMinutes(member, 200);
     expect(compactions).toEqual([]);
     role = "leader";
-    await live(member, 10);
+    await runMinutes(member, 10);
     expect(compactions).toHaveLength(1);
   });
 
   it("treats an already-compacted error as success, and retries after any other failure", async () => {
     const member = compactor();
     failure = new WireError(status.Timeout);
-    await live(member, 185);
+    await runMinutes(member, 185);
     failure = undefined;
-    await live(member, 6);
+    await runMinutes(member, 6);
     expect(compactions).toEqual([1006n]);
     failure = new WireError(status.Compacted);
-    await live(member, 60);
+    await runMinutes(member, 60);
     failure = undefined;
-    await live(member, 30);
+    await runMinutes(member, 30);
     expect(compactions).toHaveLength(1);
   });
 
   it("persists the age of revisions across restarts", async () => {
-    for (let life = 0; life < 4; life += 1) {
+    for (let boot = 0; boot < 4; boot += 1) {
       const history = new RevisionHistoryFile(dir, silentLogger);
-      await live(compactor(history), 60);
+      await runMinutes(compactor(history), 60);
       await history.settled();
       // The next process starts ten minutes later, with a new monotonic clock.
       nowMs = 5;

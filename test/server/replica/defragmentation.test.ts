@@ -4,13 +4,13 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../../proto/status.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/maintenance.js";
-import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshots.js";
+import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { ExportFailed } from "../../../src/server/sqlite/failure.js";
 import type { Durable } from "../../../src/server/workers/threaded.js";
 import type { StateRunner } from "../../../src/server/workers/types.js";
-import { apply, close, modes, newDirectory, openDurable, puts } from "../workers/threads-world.js";
+import { apply, close, modes, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
 
 let directory: ReturnType<typeof newDirectory>;
 let fatal: unknown[];
@@ -43,7 +43,7 @@ async function write(durable: Durable, count: number): Promise<void> {
   log.push(...entries);
 }
 
-function rewriter(durable: Durable, more: Partial<DefragmentationOptions> = {}): Defragmentation {
+function createDefragmentation(durable: Durable, more: Partial<DefragmentationOptions> = {}): Defragmentation {
   return new Defragmentation({
     ...durable,
     core: {
@@ -71,14 +71,14 @@ function rewriter(durable: Durable, more: Partial<DefragmentationOptions> = {}):
 }
 
 /** Wraps the state runner so that `happens` runs after the copy is written but before its completion is reported. */
-function meanwhile({ state }: Durable, happens: () => Promise<void>): StateRunner {
+function withExportHook({ state }: Durable, happens: () => Promise<void>): StateRunner {
   return new Proxy(state, {
     get: (target, name) => {
       const value: unknown = Reflect.get(target, name, target);
       if (name === "exportTo") {
-        const report = async (told: () => void): Promise<void> => {
+        const report = async (notify: () => void): Promise<void> => {
           await happens();
-          told();
+          notify();
         };
         const exportTo: StateRunner["exportTo"] = (path, done) =>
           target.exportTo(path, (result) => void report(() => done(result)));
@@ -93,7 +93,9 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
   it("includes entries applied during the copy in the new file", async () => {
     const durable = await start(mode);
     await write(durable, 10);
-    const defragmentation = rewriter(durable, { state: meanwhile(durable, () => write(durable, 2500)) });
+    const defragmentation = createDefragmentation(durable, {
+      state: withExportHook(durable, () => write(durable, 2500)),
+    });
     await defragmentation.run();
     expect(pauses).toBe(1);
     expect(durable.state.file).toBe("state-2.db");
@@ -108,11 +110,11 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
     const durable = await start(mode);
     await write(durable, 10);
     const pinned: (number | undefined)[] = [];
-    const state = meanwhile(durable, async () => {
+    const state = withExportHook(durable, async () => {
       pinned.push(defragmentation.pinned());
       await write(durable, 5);
     });
-    const defragmentation = rewriter(durable, { state });
+    const defragmentation = createDefragmentation(durable, { state });
     await defragmentation.run();
     expect([...pinned, defragmentation.pinned()]).toEqual([11, undefined]);
   });
@@ -120,29 +122,34 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
   it("fails with an explanation when the log entries that the copy needs are compacted", async () => {
     const durable = await start(mode);
     await write(durable, 10);
-    const state = meanwhile(durable, async () => {
+    const state = withExportHook(durable, async () => {
       await write(durable, 100);
       firstIndex = 50;
     });
     const message = expect.stringContaining("retry under a lower write load") as string;
-    await expect(rewriter(durable, { state }).run()).rejects.toMatchObject({ code: Code.UNAVAILABLE, message });
+    await expect(createDefragmentation(durable, { state }).run()).rejects.toMatchObject({
+      code: Code.UNAVAILABLE,
+      message,
+    });
     expect(durable.state.file).toBe("state-1.db");
     expect(readdirSync(directory.dir)).not.toContain("state-2.db");
     firstIndex = 2;
-    await rewriter(durable).run();
+    await createDefragmentation(durable).run();
     expect(durable.state.file).toBe("state-2.db");
   });
 
   it("deletes the copy when it runs out of disk space", async () => {
     const durable = await start(mode);
     await write(durable, 10);
-    const state = meanwhile(durable, () => write(durable, 10));
+    const state = withExportHook(durable, () => write(durable, 10));
     const full: StateRunner["applyToCopy"] = (step, done) =>
       durable.state.applyToCopy(step, () => done(new ExportFailed("no space for state-2.db")));
     const failing = new Proxy(state, {
       get: (target, name) => (name === "applyToCopy" ? full : (Reflect.get(target, name, target) as unknown)),
     });
-    await expect(rewriter(durable, { state: failing }).run()).rejects.toMatchObject({ code: Code.UNAVAILABLE });
+    await expect(createDefragmentation(durable, { state: failing }).run()).rejects.toMatchObject({
+      code: Code.UNAVAILABLE,
+    });
     expect(readdirSync(directory.dir).filter((name) => name.startsWith("state-2"))).toEqual([]);
     await write(durable, 1);
     expect(fatal).toEqual([]);
@@ -163,7 +170,7 @@ describe("defragmentation", () => {
       get: (target, name) => (name === "applyToCopy" ? slow : (Reflect.get(target, name, target) as unknown)),
     });
     let resumed = 0;
-    const defragmentation = rewriter(durable, {
+    const defragmentation = createDefragmentation(durable, {
       state,
       clock: { monotonicMs: () => nowMs },
       pauseApply: async () => {
@@ -187,7 +194,9 @@ describe("defragmentation", () => {
     const mebibyte = 1024 * 1024;
     // For a small store, the margin is its size again plus an eighth of 5% of the disk.
     let freeBytes = 2 * inUseBytes + mebibyte / 8 - 1;
-    const defragmentation = rewriter(durable, { diskSpace: async () => ({ freeBytes, totalBytes: 20 * mebibyte }) });
+    const defragmentation = createDefragmentation(durable, {
+      diskSpace: async () => ({ freeBytes, totalBytes: 20 * mebibyte }),
+    });
     const message =
       "not enough disk space to defragment: it needs 1 MiB in addition to the old file, but 0 MiB are free";
     await expect(defragmentation.run()).rejects.toMatchObject({ code: Code.UNAVAILABLE, message });
@@ -200,7 +209,7 @@ describe("defragmentation", () => {
     const durable = await start("inline");
     const [lock, reports] = [new FileLock(), new Reports()];
     const release = lock.tryTake();
-    const running = rewriter(durable, { lock, reports }).run();
+    const running = createDefragmentation(durable, { lock, reports }).run();
     reports.close();
     release?.();
     await expect(running).rejects.toMatchObject(status.Stopped);

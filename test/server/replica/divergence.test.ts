@@ -1,13 +1,13 @@
 /** Tests that the leader detects members whose states differ after the same entries, and raises the alarm for the minority. */
 import { afterEach, describe, expect, it } from "vitest";
-import { differing } from "../../../src/server/replica/corruption.js";
-import { ClusterWorld } from "./cluster-world.js";
+import { findDivergent } from "../../../src/server/replica/corruption.js";
+import { InMemoryCluster } from "./in-memory-cluster.js";
 
-let world = new ClusterWorld();
+let cluster = new InMemoryCluster();
 
 afterEach(async () => {
-  const { fatal } = world;
-  await world.close();
+  const { fatal } = cluster;
+  await cluster.close();
   expect(fatal).toEqual([]);
 });
 
@@ -16,7 +16,7 @@ function marks(id: bigint, ...pairs: (readonly [index: number, hash: number])[])
 }
 
 function blamed(...members: ReturnType<typeof marks>[]): bigint[] {
-  return differing(members).map(({ id }) => id);
+  return findDivergent(members).map(({ id }) => id);
 }
 
 describe("comparing state marks", () => {
@@ -44,64 +44,64 @@ describe("comparing state marks", () => {
 
 describe("divergence detection", () => {
   it("raises the CORRUPT alarm for a divergent member within seconds of the next mark", async () => {
-    world = new ClusterWorld({ markIntervalEntries: 8 });
-    world.found(3);
-    const leader = await world.leader();
-    const victim = await world.follower();
-    await world.put(leader.id, "a");
-    world.spoilMarks = victim.id;
-    for (let n = 0; n < 20; n += 1) await world.put(leader.id, `k${n}`);
-    await world.until(() => leader.replica.state.alarms().length > 0, "an alarm", 15_000);
+    cluster = new InMemoryCluster({ markIntervalEntries: 8 });
+    cluster.bootstrap(3);
+    const leader = await cluster.leader();
+    const victim = await cluster.follower();
+    await cluster.put(leader.id, "a");
+    cluster.corruptMarks = victim.id;
+    for (let n = 0; n < 20; n += 1) await cluster.put(leader.id, `k${n}`);
+    await cluster.until(() => leader.replica.state.alarms().length > 0, "an alarm", 15_000);
     expect(leader.replica.state.alarms()).toEqual([{ memberId: victim.id, type: "CORRUPT" }]);
   });
 
   it("raises the alarm for different stored data at the next periodic check, if that check is enabled", async () => {
     for (const corruptCheckIntervalMs of [0, 20_000]) {
-      await world.close();
-      world = new ClusterWorld({ corruptCheckIntervalMs });
-      world.found(3);
-      const leader = await world.leader();
-      const victim = await world.follower();
-      await world.put(leader.id, "a");
-      world.spoilHashes = victim.id;
-      await world.run(15_000);
+      await cluster.close();
+      cluster = new InMemoryCluster({ corruptCheckIntervalMs });
+      cluster.bootstrap(3);
+      const leader = await cluster.leader();
+      const victim = await cluster.follower();
+      await cluster.put(leader.id, "a");
+      cluster.corruptHashes = victim.id;
+      await cluster.run(15_000);
       expect(leader.replica.state.alarms()).toEqual([]);
-      await world.run(10_000);
+      await cluster.run(10_000);
       const expected = corruptCheckIntervalMs === 0 ? [] : [{ memberId: victim.id, type: "CORRUPT" }];
       expect(leader.replica.state.alarms()).toEqual(expected);
     }
   });
 
   it("raises no false alarm when checks run during writes and compactions", async () => {
-    world = new ClusterWorld({ corruptCheckIntervalMs: 200 });
-    world.found(3);
-    const leader = await world.leader();
-    const lagging = await world.follower();
-    let asked = 0;
+    cluster = new InMemoryCluster({ corruptCheckIntervalMs: 200 });
+    cluster.bootstrap(3);
+    const leader = await cluster.leader();
+    const lagging = await cluster.follower();
+    let hashRequests = 0;
     const { listener } = lagging;
-    const answer = listener.answer.bind(listener);
-    listener.answer = (from, question) => {
-      if (question.kind?.$case === "hashKv") asked += 1;
-      return answer(from, question);
+    const handle = listener.handleRequest.bind(listener);
+    listener.handleRequest = (from, request) => {
+      if (request.kind?.$case === "hashKv") hashRequests += 1;
+      return handle(from, request);
     };
     for (let n = 0; n < 40; n += 1) {
-      if (n === 20) world.isolate(lagging.id);
-      if (n === 30) world.heal();
-      const revision = BigInt(await world.put(leader.id, `k${n % 5}`));
+      if (n === 20) cluster.isolate(lagging.id);
+      if (n === 30) cluster.heal();
+      const revision = BigInt(await cluster.put(leader.id, `k${n % 5}`));
       if (n % 10 === 9)
-        await world.settle(leader.replica.propose({ $case: "compact", value: { revision, physical: false } }));
-      await world.run(100);
+        await cluster.settle(leader.replica.propose({ $case: "compact", value: { revision, physical: false } }));
+      await cluster.run(100);
     }
-    expect(asked).toBeGreaterThan(10);
+    expect(hashRequests).toBeGreaterThan(10);
     expect(leader.replica.state.alarms()).toEqual([]);
   });
 
   it("raises no alarm while all members agree", async () => {
-    world = new ClusterWorld({ markIntervalEntries: 8 });
-    world.found(3);
-    const leader = await world.leader();
-    for (let n = 0; n < 20; n += 1) await world.put(leader.id, `k${n}`);
-    await world.run(15_000);
+    cluster = new InMemoryCluster({ markIntervalEntries: 8 });
+    cluster.bootstrap(3);
+    const leader = await cluster.leader();
+    for (let n = 0; n < 20; n += 1) await cluster.put(leader.id, `k${n}`);
+    await cluster.run(15_000);
     expect(leader.replica.state.alarms()).toEqual([]);
     expect(leader.replica.state.stateMarks().length).toBeGreaterThan(1);
   });

@@ -96,14 +96,14 @@ describe("lease expiry", () => {
       { id: 2n, ttlSeconds: 2 },
     ]);
     advance(2900);
-    const [inTime, given] = [expiry.arrive(1n), expiry.arrive(2n)];
+    const [inTime, given] = [expiry.beginRenewal(1n), expiry.beginRenewal(2n)];
     advance(2000);
     expiry.scan();
     expect(ids()).toEqual([]);
     expect(await expiry.renew(1n)).toBe(2);
     inTime();
     given();
-    expiry.arrive(2n);
+    expiry.beginRenewal(2n);
     advance(500);
     expiry.scan();
     expect(ids()).toEqual([2n]);
@@ -187,14 +187,14 @@ describe("lease expiry", () => {
     ]);
     advance(1500);
     expect(expiry.checkpoint(300)).toEqual([{ id: 1n, remainingSeconds: 599 }]);
-    expect(expiry.standingCheckpoints(1n)).toBe(1);
-    expect(expiry.standingCheckpoints(2n)).toBeUndefined();
+    expect(expiry.activeCheckpoints(1n)).toBe(1);
+    expect(expiry.activeCheckpoints(2n)).toBeUndefined();
     // A second checkpoint is proposed while the first is being cleared, so the second stays active.
     expiry.checkpoint(300);
-    expiry.tookBack(1n, 1);
-    expect(expiry.standingCheckpoints(1n)).toBe(2);
-    expiry.tookBack(1n, 2);
-    expect(expiry.standingCheckpoints(1n)).toBeUndefined();
+    expiry.checkpointsCleared(1n, 1);
+    expect(expiry.activeCheckpoints(1n)).toBe(2);
+    expiry.checkpointsCleared(1n, 2);
+    expect(expiry.activeCheckpoints(1n)).toBeUndefined();
   });
 
   it("lists leases in order of remaining time", () => {

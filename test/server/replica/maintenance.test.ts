@@ -11,15 +11,15 @@ import {
   Maintenance,
   type MaintenanceOptions,
 } from "../../../src/server/replica/maintenance.js";
+import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
-import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshots.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { inspectStateFile } from "../../../src/server/state/inspect.js";
 import type { Compaction, HashResult } from "../../../src/server/state/types.js";
 import type { Durable } from "../../../src/server/workers/threaded.js";
 import type { StateRunner } from "../../../src/server/workers/types.js";
-import { apply, close, command, modes, newDirectory, openDurable, puts } from "../workers/threads-world.js";
+import { apply, close, command, modes, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
 
 let directory: ReturnType<typeof newDirectory>;
 let fatal: unknown[];
@@ -45,10 +45,10 @@ async function start(mode: (typeof modes)[number]): Promise<Durable> {
 
 type Options = MaintenanceOptions & DefragmentationOptions & SnapshotSourceOptions;
 
-const waits = { signal: new AbortController().signal };
+const neverAborted = { signal: new AbortController().signal };
 
 /** Creates a `Maintenance`; `more` overrides its options. These tests apply entries directly, so the core's log is empty. */
-function maintain(durable: Durable, more: Partial<Options> = {}): Maintenance {
+function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maintenance {
   const appliedIndex = () => durable.state.reader.appliedIndex();
   const shared = {
     ...durable,
@@ -91,9 +91,9 @@ async function overwrite(durable: Durable, first: number, count: number): Promis
     value: { revision: BigInt(revision), physical: true },
   });
   const applied = await apply(durable, [...same, compaction]);
-  const told = applied.at(-1)?.compaction;
-  expect(told).toMatchObject({ revision });
-  return told ?? { revision, previous: -1 };
+  const reported = applied.at(-1)?.compaction;
+  expect(reported).toMatchObject({ revision });
+  return reported ?? { revision, previous: -1 };
 }
 
 function changesLeft({ state }: Durable): number {
@@ -103,7 +103,7 @@ function changesLeft({ state }: Durable): number {
 describe.each(modes)("maintenance of a state %s", (mode) => {
   it("deletes compacted revisions in steps, and reports when it has finished", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable);
+    const maintenance = createMaintenance(durable);
     await maintenance.compactionFinished();
     maintenance.compactionStarted(await overwrite(durable, 2, 2500));
     await maintenance.compactionFinished();
@@ -117,7 +117,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 
   it("serves HashKV at a compaction revision from the hash taken before that compaction, until the member stops", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable);
+    const maintenance = createMaintenance(durable);
     await apply(durable, puts(2, 20));
     const { reader } = durable.state;
     const before: HashResult[] = [];
@@ -139,7 +139,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     expect(stored).toMatchObject({ compactRevision: 3021 });
     expect(stored.hash).not.toBe(before.at(-1)?.hash);
     maintenance.close();
-    const next = maintain(durable);
+    const next = createMaintenance(durable);
     expect(await next.hashKv(3021)).toEqual(stored);
     await expect(next.hashKv(2021)).rejects.toMatchObject(status.Compacted);
     next.close();
@@ -151,7 +151,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
       .spyOn(durable.state.reader, "size")
       .mockReturnValue({ allocatedBytes: 2 ** 32, inUseBytes: 2 ** 32 });
     const hashing = vi.spyOn(durable.state, "hashCompaction");
-    const maintenance = maintain(durable);
+    const maintenance = createMaintenance(durable);
     const { revision } = await overwrite(durable, 2, 1000);
     maintenance.compactionStarted({ revision, previous: -1 });
     expect(await maintenance.hashKv(revision)).toMatchObject({ compactRevision: revision, hashRevision: revision });
@@ -169,7 +169,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     await close(first);
     open.length = 0;
     const second = await start(mode);
-    const maintenance = maintain(second);
+    const maintenance = createMaintenance(second);
     await maintenance.compactionFinished();
     expect(second.state.reader.size().inUseBytes).toBeLessThan(size / 2);
     maintenance.close();
@@ -177,8 +177,10 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 
   it("takes a snapshot only after applying what a quorum has acknowledged", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable, { linearizableRead: async () => void (await apply(durable, puts(2, 100))) });
-    const snapshot = await maintenance.openSnapshot(waits);
+    const maintenance = createMaintenance(durable, {
+      linearizableRead: async () => void (await apply(durable, puts(2, 100))),
+    });
+    const snapshot = await maintenance.openSnapshot(neverAborted);
     expect(snapshot).toMatchObject({ index: 101, term: 1 });
     snapshot.close();
     maintenance.close();
@@ -188,17 +190,17 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     const durable = await start(mode);
     const warn = vi.fn();
     const linearizableRead = vi.fn<() => Promise<void>>().mockRejectedValue(new WireError(status.Timeout));
-    const maintenance = maintain(durable, { linearizableRead, logger: { ...silentLogger, warn } });
-    (await maintenance.openSnapshot(waits)).close();
+    const maintenance = createMaintenance(durable, { linearizableRead, logger: { ...silentLogger, warn } });
+    (await maintenance.openSnapshot(neverAborted)).close();
     expect(warn).toHaveBeenCalledWith(expect.stringContaining("may lack the latest writes"), { revision: 1 });
     maintenance.close();
   });
 
   it("finishes a snapshot whose state file a defragmentation has replaced", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable);
+    const maintenance = createMaintenance(durable);
     await apply(durable, puts(2, 100, 5000));
-    const snapshot = await maintenance.openSnapshot(waits);
+    const snapshot = await maintenance.openSnapshot(neverAborted);
     await apply(durable, puts(102, 100, 5000));
     await maintenance.defragment();
     await apply(durable, puts(202, 100, 5000));
@@ -215,7 +217,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     const durable = await start(mode);
     const late = puts(2, 10);
     let durableIndex: unknown;
-    const maintenance = maintain(durable, {
+    const maintenance = createMaintenance(durable, {
       core: {
         get appliedIndex() {
           return durable.state.reader.appliedIndex();
@@ -245,7 +247,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 
   it("rewrites the state file without its free pages, and pauses applying only at the end", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable);
+    const maintenance = createMaintenance(durable);
     maintenance.compactionStarted(await overwrite(durable, 2, 2000));
     await maintenance.compactionFinished();
     const before = durable.state.reader.size().allocatedBytes;
@@ -263,7 +265,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 
   it("serializes two concurrent defragmentations", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable);
+    const maintenance = createMaintenance(durable);
     await apply(durable, puts(2, 10));
     await Promise.all([maintenance.defragment(), maintenance.defragment()]);
     expect(pauses).toEqual(["pause", "resume", "pause", "resume"]);
@@ -275,7 +277,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
   it("finishes a compaction in the new file if a defragmentation interrupts it", async () => {
     const durable = await start(mode);
     await overwrite(durable, 2, 5000);
-    const maintenance = maintain(durable);
+    const maintenance = createMaintenance(durable);
     await maintenance.defragment();
     await maintenance.compactionFinished();
     await maintenance.defragment();
@@ -285,7 +287,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
 
   it("keeps the old file and does not pause if the new file cannot be created", async () => {
     const durable = await start(mode);
-    const maintenance = maintain(durable, {
+    const maintenance = createMaintenance(durable, {
       files: { ...snapshotFilesIn(directory.dir, silentLogger), remove: never },
     });
     await apply(durable, puts(2, 10));
@@ -309,7 +311,7 @@ describe("maintenance", () => {
     const durable = await start("inline");
     const leftovers = ["snapshot-1.db.tmp", "snapshot-12.db.tmp-journal", "outgoing-3.db.tmp"];
     for (const name of [...leftovers, "snapshot-mine.db"]) writeFileSync(join(directory.dir, name), "");
-    maintain(durable).close();
+    createMaintenance(durable).close();
     const names = readdirSync(directory.dir);
     expect(names).toContain("snapshot-mine.db");
     for (const name of leftovers) expect(names).not.toContain(name);
@@ -317,7 +319,7 @@ describe("maintenance", () => {
 
   it("records the new state file in the log before the state machine opens it", async () => {
     const durable = await start("inline");
-    const maintenance = maintain(durable, {
+    const maintenance = createMaintenance(durable, {
       state: {
         ...durable.state,
         file: durable.state.file,
@@ -339,31 +341,35 @@ describe("maintenance", () => {
 
   it("adapts the size of compaction steps to their measured duration", async () => {
     const durable = await start("inline");
-    const asked: number[] = [];
+    const requested: number[] = [];
     const msPerRow = 0.05;
     const compactStep: StateRunner["compactStep"] = ({ rowsMax }, done) => {
-      asked.push(rowsMax);
-      done({ more: asked.length < 6, durationMs: rowsMax * (asked.length < 4 ? msPerRow : msPerRow / 10) });
+      requested.push(rowsMax);
+      done({ more: requested.length < 6, durationMs: rowsMax * (requested.length < 4 ? msPerRow : msPerRow / 10) });
     };
-    const maintenance = maintain(durable, { state: { ...durable.state, file: "state-1.db", compactStep } });
+    const maintenance = createMaintenance(durable, { state: { ...durable.state, file: "state-1.db", compactStep } });
     await maintenance.compactionFinished();
-    expect(asked).toEqual([1000, 100, 100, 100, 200, 400]);
+    expect(requested).toEqual([1000, 100, 100, 100, 200, 400]);
     maintenance.close();
   });
 
   it("rejects pending and later calls when the member stops", async () => {
     const durable = await start("inline");
-    const asked: string[] = [];
-    const exportTo = (path: string): void => void asked.push(path);
+    const requested: string[] = [];
+    const exportTo = (path: string): void => void requested.push(path);
     const silent = { ...durable.state, file: "state-1.db", compactStep: never, exportTo };
-    const maintenance = maintain(durable, { state: silent });
-    const waiting = [maintenance.compactionFinished(), maintenance.openSnapshot(waits), maintenance.defragment()];
-    await expect.poll(() => asked).toHaveLength(2);
+    const maintenance = createMaintenance(durable, { state: silent });
+    const waiting = [
+      maintenance.compactionFinished(),
+      maintenance.openSnapshot(neverAborted),
+      maintenance.defragment(),
+    ];
+    await expect.poll(() => requested).toHaveLength(2);
     maintenance.close();
     for (const call of waiting) await expect(call).rejects.toMatchObject(status.Stopped);
     expect(pauses).toEqual([]);
     await expect(maintenance.compactionFinished()).rejects.toMatchObject(status.Stopped);
-    await expect(maintenance.openSnapshot(waits)).rejects.toMatchObject(status.Stopped);
+    await expect(maintenance.openSnapshot(neverAborted)).rejects.toMatchObject(status.Stopped);
     await expect(maintenance.defragment()).rejects.toMatchObject(status.Stopped);
   });
 });

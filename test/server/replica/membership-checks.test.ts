@@ -100,7 +100,7 @@ const allowed: readonly (readonly [string, ChangeRequest, Shape])[] = [
   ["promoting a learner that has caught up", promote(4n), { voters: 3, learners: 1 }],
 ];
 
-function idOf(peerUrls: readonly string[], nowSeconds: number): bigint {
+function newMemberId(peerUrls: readonly string[], nowSeconds: number): bigint {
   return prepareChange({ ...voter, peerUrls }, { ...facts({ voters: 1 }), nowSeconds }).change.member;
 }
 
@@ -135,8 +135,8 @@ describe("a membership change", () => {
 
   it("derives a new member's id from its sorted URLs and the time in seconds", () => {
     const urls = ["http://b:1", "http://a:1"];
-    expect(idOf(urls, 1)).toBe(idOf(urls.toReversed(), 1));
-    expect(idOf(urls, 1)).not.toBe(idOf(urls, 2));
+    expect(newMemberId(urls, 1)).toBe(newMemberId(urls.toReversed(), 1));
+    expect(newMemberId(urls, 1)).not.toBe(newMemberId(urls, 2));
   });
 
   it("never reuses the id of a removed member", () => {

@@ -5,16 +5,16 @@ import {
   type AssembledMember,
   assembleMember,
   createCore,
-  type MemberWorld,
+  type MemberDependencies,
 } from "../../../src/server/member/assemble.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../../../src/server/raft-log/types.js";
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
-import { snapshotFilesIn } from "../../../src/server/replica/snapshots.js";
+import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import type { Peers } from "../../../src/server/replica/types.js";
 import { systemClock, systemRandom } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
-import { openState, stateBootstrapOf } from "../../../src/server/state/state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
 import type { State } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
 
@@ -50,12 +50,12 @@ const noPeers: Peers = {
   activeSinceMs: () => undefined,
 };
 
-const founder = { id: 1n, name: "n1", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false };
-export const bootstrapOfOne: Bootstrap = {
+const initialMember = { id: 1n, name: "n1", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false };
+export const singleMemberBootstrap: Bootstrap = {
   kind: "found",
   identity: { clusterId: 77n, memberId: 1n },
   membership: { voters: [1n], learners: [] },
-  founders: [founder],
+  initialMembers: [initialMember],
 };
 
 export interface Stores {
@@ -74,7 +74,7 @@ export function openStores(
   try {
     const { initial } = log;
     const { clusterId } = initial.identity;
-    const file = { dir, file: initial.stateFile, clusterId, bootstrap: stateBootstrapOf(initial) };
+    const file = { dir, file: initial.stateFile, clusterId, bootstrap: stateBootstrapFromLog(initial) };
     return { log, state: openState({ ...file, onFailure, markIntervalEntries }) };
   } catch (error) {
     log.close();
@@ -83,7 +83,7 @@ export function openStores(
 }
 
 /** Options that all test members share. */
-export const sameForAll = {
+export const sharedOptions = {
   random: systemRandom,
   firstPeers: [],
   logger: silentLogger,
@@ -93,15 +93,15 @@ export const sameForAll = {
   corruptCheckIntervalMs: 0,
   watch: { progressNotifyIntervalMs: 600_000 },
   observer: undefined,
-} as const satisfies Partial<MemberWorld>;
+} as const satisfies Partial<MemberDependencies>;
 
 export function openOneMember({ dataDir, limits, onFatal }: OneMemberOptions): OpenedMember {
   const dir = join(dataDir, "member");
-  const { log, state } = openStores(dir, bootstrapOfOne, onFatal);
+  const { log, state } = openStores(dir, singleMemberBootstrap, onFatal);
   const { initial } = log;
   const inline = { clock: systemClock, observer: undefined, onFatal, dataDir: dir, order: new SerialWork() };
   const member = assembleMember({
-    ...sameForAll,
+    ...sharedOptions,
     core: createCore({
       initial,
       appliedIndex: state.reader.appliedIndex(),

@@ -84,14 +84,16 @@ describe("after a power loss", () => {
     const live = join(scratch, "live");
     const member = await startIn(live);
     const writes: Acknowledged[] = [];
-    const moments = 8;
-    for (let moment = 0; moment < moments; moment += 1) {
-      copyFiles(live, join(scratch, `earlier-${moment}`), stateFiles);
-      writes.push(...(await write(member, moment * 25, 25)));
+    const imageCount = 8;
+    for (let imageNumber = 0; imageNumber < imageCount; imageNumber += 1) {
+      copyFiles(live, join(scratch, `earlier-${imageNumber}`), stateFiles);
+      writes.push(...(await write(member, imageNumber * 25, 25)));
     }
-    for (let moment = 0; moment < moments; moment += 1) copyFiles(live, join(scratch, `earlier-${moment}`), logFiles);
+    for (let imageNumber = 0; imageNumber < imageCount; imageNumber += 1)
+      copyFiles(live, join(scratch, `earlier-${imageNumber}`), logFiles);
     await member.close();
-    for (let moment = 0; moment < moments; moment += 1) await expectAll(join(scratch, `earlier-${moment}`), writes);
+    for (let imageNumber = 0; imageNumber < imageCount; imageNumber += 1)
+      await expectAll(join(scratch, `earlier-${imageNumber}`), writes);
   });
 
   it("a state file that lost any tail of its write-ahead log catches up from the log", async () => {
@@ -106,11 +108,11 @@ describe("after a power loss", () => {
     const walBytes = statSync(join(image, "member", wal)).size;
     expect(walBytes).toBeGreaterThan(0);
     let run = 0;
-    const lost = fc.asyncProperty(fc.integer({ min: 0, max: walBytes }), async (keptBytes) => {
+    const lost = fc.asyncProperty(fc.integer({ min: 0, max: walBytes }), async (survivingBytes) => {
       run += 1;
       const torn = join(scratch, `torn-${run}`);
       copyFiles(image, torn, /./);
-      truncateSync(join(torn, "member", wal), keptBytes);
+      truncateSync(join(torn, "member", wal), survivingBytes);
       rmSync(join(torn, "member", "state-1.db-shm"), { force: true });
       await expectAll(torn, writes);
     });

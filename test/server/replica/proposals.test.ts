@@ -11,10 +11,10 @@ function applied(result: CommandResult): Applied {
   return { index: 9, term: 2, request: undefined, result, changes: undefined, leases: [] };
 }
 
-function world(heldBytesMax = 1000) {
-  const given: number[] = [];
+function createFixture(heldBytesMax = 1000) {
+  const proposed: number[] = [];
   const core = { term: 2 };
-  const give = (requestId: number): void => void given.push(requestId);
+  const give = (requestId: number): void => void proposed.push(requestId);
   const proposals = new Proposals({ timeoutMs, heldBytesMax, windowBytes: 20_000, term: () => core.term, give });
   const submit = (more: Partial<Submission> = {}, leaderKnown = true) => {
     const sequence = proposals.nextSequence();
@@ -25,19 +25,19 @@ function world(heldBytesMax = 1000) {
       where: "anywhere",
       ...more,
     } as const;
-    return { sequence, answer: proposals.submit(sequence, submission, leaderKnown) };
+    return { sequence, result: proposals.submit(sequence, submission, leaderKnown) };
   };
-  return { proposals, given, submit, core };
+  return { proposals, given: proposed, submit, core };
 }
 
 describe("proposals", () => {
   it("resolve with the response and revision of their own entry", async () => {
-    const { proposals, submit } = world();
+    const { proposals, submit } = createFixture();
     const [first, second] = [submit(), submit()];
     const previous = undefined;
     proposals.settle(second.sequence, applied({ kind: "ok", revision: 3, response: { kind: "put", previous } }));
     proposals.settle(first.sequence, applied({ kind: "ok", revision: 2, response: { kind: "compact" } }));
-    expect(await Promise.all([first.answer, second.answer])).toEqual([
+    expect(await Promise.all([first.result, second.result])).toEqual([
       { revision: 2, response: { kind: "compact" } },
       { revision: 3, response: { kind: "put", previous } },
     ]);
@@ -45,38 +45,38 @@ describe("proposals", () => {
   });
 
   it("reject with the error status from applying their entry", async () => {
-    const { proposals, submit } = world();
-    const { sequence, answer } = submit();
+    const { proposals, submit } = createFixture();
+    const { sequence, result } = submit();
     proposals.settle(sequence, applied({ kind: "failed", revision: 2, status: status.LeaseNotFound }));
-    await expect(answer).rejects.toMatchObject(status.LeaseNotFound);
+    await expect(result).rejects.toMatchObject(status.LeaseNotFound);
   });
 
   it("time out in the order they started, not a millisecond early", async () => {
-    const { proposals, submit } = world();
+    const { proposals, submit } = createFixture();
     const first = submit({ startedMs: 100 });
     const second = submit({ startedMs: 101 });
     proposals.expire({ nowMs: 7100, ...healthy });
-    await expect(first.answer).rejects.toMatchObject(status.Timeout);
+    await expect(first.result).rejects.toMatchObject(status.Timeout);
     expect(proposals.pendingCount).toBe(1);
     proposals.fail(second.sequence, status.Stopped);
-    await expect(second.answer).rejects.toMatchObject(status.Stopped);
+    await expect(second.result).rejects.toMatchObject(status.Stopped);
   });
 
   it("are canceled when the caller aborts", async () => {
-    const { proposals, submit } = world();
+    const { proposals, submit } = createFixture();
     const controller = new AbortController();
-    const { answer } = submit({ options: controller });
+    const { result } = submit({ options: controller });
     controller.abort();
     proposals.expire({ nowMs: 1, ...healthy });
-    await expect(answer).rejects.toMatchObject(status.Canceled);
+    await expect(result).rejects.toMatchObject(status.Canceled);
   });
 
   it("fail with ContextDeadlineExceeded if they never left this member", async () => {
-    const { proposals, submit, given } = world();
-    const { answer } = submit({}, false);
+    const { proposals, submit, given: proposed } = createFixture();
+    const { result } = submit({}, false);
     proposals.expire({ nowMs: 7000, ...healthy });
-    await expect(answer).rejects.toMatchObject(status.ContextDeadlineExceeded);
-    expect(given).toEqual([]);
+    await expect(result).rejects.toMatchObject(status.ContextDeadlineExceeded);
+    expect(proposed).toEqual([]);
   });
 
   it.each([
@@ -84,119 +84,119 @@ describe("proposals", () => {
     ["started more than two election timeouts before the election", 7999, status.Timeout],
     ["started under the current leader", 10_000, status.Timeout],
   ])("report whether a leader failure caused their timeout when they %s", async (_when, startedMs, expected) => {
-    const { proposals, submit } = world();
-    const { answer } = submit({ startedMs });
+    const { proposals, submit } = createFixture();
+    const { result } = submit({ startedMs });
     proposals.expire({ ...healthy, nowMs: 20_000, leaderElectedMs: 10_000 });
-    await expect(answer).rejects.toMatchObject(expected);
+    await expect(result).rejects.toMatchObject(expected);
   });
 
   it("report a connection that was lost since they started", async () => {
-    const { proposals, submit } = world();
+    const { proposals, submit } = createFixture();
     const early = submit({ startedMs: 100 });
     const late = submit({ startedMs: 200 });
     proposals.expire({ ...healthy, nowMs: 8000, connectionLost: (startedMs) => startedMs < 150 });
-    await expect(early.answer).rejects.toMatchObject(status.TimeoutDueToConnectionLost);
-    await expect(late.answer).rejects.toMatchObject(status.Timeout);
+    await expect(early.result).rejects.toMatchObject(status.TimeoutDueToConnectionLost);
+    await expect(late.result).rejects.toMatchObject(status.Timeout);
   });
 });
 
 describe("proposals that were not appended", () => {
   it("are proposed again with a new request id when a leader is known", () => {
-    const { proposals, submit, given } = world();
+    const { proposals, submit, given: proposed } = createFixture();
     void submit();
     void submit();
     expect(proposals.notAppended(2)).toBe(true);
-    proposals.giveHeld();
-    expect(given).toEqual([1, 2, 3]);
-    proposals.giveHeld();
-    expect(given).toEqual([1, 2, 3]);
+    proposals.proposeHeld();
+    expect(proposed).toEqual([1, 2, 3]);
+    proposals.proposeHeld();
+    expect(proposed).toEqual([1, 2, 3]);
   });
 
   it("are not proposed again because of a duplicated old rejection", () => {
-    const { proposals, submit, given } = world();
+    const { proposals, submit, given: proposed } = createFixture();
     void submit();
     proposals.notAppended(1);
-    proposals.giveHeld();
+    proposals.proposeHeld();
     // A duplicate of the first rejection. Attempt 2 may have been appended by now.
     expect(proposals.notAppended(1)).toBe(true);
-    proposals.giveHeld();
-    expect(given).toEqual([1, 2]);
+    proposals.proposeHeld();
+    expect(proposed).toEqual([1, 2]);
   });
 
   it("are settled by their entry, whichever attempt appended it", async () => {
-    const { proposals, submit } = world();
-    const { sequence, answer } = submit();
+    const { proposals, submit } = createFixture();
+    const { sequence, result } = submit();
     proposals.notAppended(sequence);
-    proposals.giveHeld();
+    proposals.proposeHeld();
     proposals.settle(sequence, applied({ kind: "ok", revision: 2, response: { kind: "compact" } }));
-    expect((await answer).revision).toBe(2);
+    expect((await result).revision).toBe(2);
     expect(proposals.notAppended(2)).toBe(false);
   });
 
   it("are rejected above the limit of held bytes", async () => {
-    const { submit, proposals } = world(250);
+    const { submit, proposals } = createFixture(250);
     void submit({}, false);
     void submit({}, false);
-    await expect(submit({}, false).answer).rejects.toMatchObject(status.TooManyRequests);
-    proposals.giveHeld();
+    await expect(submit({}, false).result).rejects.toMatchObject(status.TooManyRequests);
+    proposals.proposeHeld();
     void submit({}, false);
     expect(proposals.pendingCount).toBe(3);
   });
 
   it("are dropped if they require this member to be the leader", async () => {
-    const { proposals, submit } = world();
-    const { sequence, answer } = submit({ where: "here" });
+    const { proposals, submit } = createFixture();
+    const { sequence, result } = submit({ where: "here" });
     proposals.notAppended(sequence);
-    await expect(answer).rejects.toMatchObject(status.RaftProposalDropped);
+    await expect(result).rejects.toMatchObject(status.RaftProposalDropped);
   });
 
   it("ignore a request id that does not belong to a proposal", () => {
-    const { proposals } = world();
+    const { proposals } = createFixture();
     expect(proposals.notAppended(proposals.nextSequence())).toBe(false);
   });
 });
 
 describe("after a leader change", () => {
   it("proposals that were not applied before the new term began are proposed again", async () => {
-    const { proposals, given, submit, core } = world();
+    const { proposals, given: proposed, submit, core } = createFixture();
     const [applies, lost] = [submit(), submit()];
     proposals.settle(applies.sequence, applied({ kind: "ok", revision: 2, response: { kind: "compact" } }));
     core.term = 3;
     const later = submit();
     proposals.termBegan(3);
-    proposals.giveHeld();
-    expect(given).toEqual([applies.sequence, lost.sequence, later.sequence, 4]);
+    proposals.proposeHeld();
+    expect(proposed).toEqual([applies.sequence, lost.sequence, later.sequence, 4]);
     proposals.settle(lost.sequence, applied({ kind: "ok", revision: 3, response: { kind: "compact" } }));
-    expect(await lost.answer).toMatchObject({ revision: 3 });
+    expect(await lost.result).toMatchObject({ revision: 3 });
     // The leader of term 3 loses a proposal too.
     core.term = 4;
     proposals.termBegan(4);
-    proposals.giveHeld();
-    expect(given).toHaveLength(5);
+    proposals.proposeHeld();
+    expect(proposed).toHaveLength(5);
     proposals.fail(later.sequence, status.Stopped);
-    await expect(later.answer).rejects.toMatchObject(status.Stopped);
+    await expect(later.result).rejects.toMatchObject(status.Stopped);
     expect(proposals.pendingCount).toBe(0);
   });
 
   it("proposals that a snapshot may contain are not proposed again, and time out", async () => {
-    const { proposals, given, submit, core } = world();
+    const { proposals, given: proposed, submit, core } = createFixture();
     const doubtful = submit();
     const held = submit({}, false);
     proposals.stateReplaced();
     core.term = 3;
     proposals.termBegan(3);
-    proposals.giveHeld();
-    expect(given).toEqual([doubtful.sequence, 3]);
+    proposals.proposeHeld();
+    expect(proposed).toEqual([doubtful.sequence, 3]);
     proposals.expire({ nowMs: timeoutMs, ...healthy });
-    await expect(doubtful.answer).rejects.toMatchObject(status.Timeout);
-    await expect(held.answer).rejects.toMatchObject(status.Timeout);
+    await expect(doubtful.result).rejects.toMatchObject(status.Timeout);
+    await expect(held.result).rejects.toMatchObject(status.Timeout);
   });
 
   it("proposals that only the old leader could append fail", async () => {
-    const { proposals, submit } = world();
-    const { answer } = submit({ where: "here" });
+    const { proposals, submit } = createFixture();
+    const { result } = submit({ where: "here" });
     proposals.termBegan(3);
-    await expect(answer).rejects.toMatchObject(status.RaftProposalDropped);
+    await expect(result).rejects.toMatchObject(status.RaftProposalDropped);
   });
 });
 
@@ -205,45 +205,45 @@ const large = { data: new Uint8Array(10_000) };
 const done = applied({ kind: "ok", revision: 2, response: { kind: "none" } });
 
 function burst(count: number, heldBytesMax = 100_000) {
-  const { proposals, given, submit, core } = world(heldBytesMax);
-  const outcomes = Array.from({ length: count }, () => submit(large).answer.catch((error: unknown) => error));
-  return { proposals, given, submit, core, outcomes };
+  const { proposals, given: proposed, submit, core } = createFixture(heldBytesMax);
+  const outcomes = Array.from({ length: count }, () => submit(large).result.catch((error: unknown) => error));
+  return { proposals, given: proposed, submit, core, outcomes };
 }
 
 describe("large proposals", () => {
   it("wait in order for earlier ones to be applied, while small ones pass", () => {
-    const { proposals, given, submit } = burst(4);
+    const { proposals, given: proposed, submit } = burst(4);
     submit();
-    proposals.giveHeld();
-    expect(given).toEqual([1, 2, 5]);
+    proposals.proposeHeld();
+    expect(proposed).toEqual([1, 2, 5]);
     proposals.settle(1, done);
     submit(large);
-    proposals.giveQueued();
-    expect(given).toEqual([1, 2, 5, 3]);
+    proposals.proposeQueued();
+    expect(proposed).toEqual([1, 2, 5, 3]);
   });
 
   it("are refused when the queue is full, and accepted when it has drained", async () => {
-    const { proposals, given, submit, outcomes } = burst(4, 10_000);
+    const { proposals, given: proposed, submit, outcomes } = burst(4, 10_000);
     expect(await outcomes[3]).toMatchObject(status.TooManyRequests);
     proposals.settle(1, done);
-    proposals.giveQueued();
+    proposals.proposeQueued();
     submit(large);
-    expect([given, proposals.pendingCount]).toEqual([[1, 2, 3], 3]);
+    expect([proposed, proposals.pendingCount]).toEqual([[1, 2, 3], 3]);
   });
 
   it("that time out in the queue are reported as refused and never sent", async () => {
-    const { proposals, given, outcomes } = burst(3);
+    const { proposals, given: proposed, outcomes } = burst(3);
     proposals.expire({ nowMs: timeoutMs, ...healthy });
-    proposals.giveHeld();
+    proposals.proposeHeld();
     expect(await Promise.all(outcomes)).toMatchObject([status.Timeout, status.Timeout, status.TooManyRequests]);
-    expect(given).toEqual([1, 2]);
+    expect(proposed).toEqual([1, 2]);
   });
 
   it("get a full timeout when they leave the queue", async () => {
     const { proposals, outcomes } = burst(3);
     proposals.expire({ nowMs: 6900, ...healthy });
     for (const sequence of [1, 2]) proposals.settle(sequence, done);
-    proposals.giveQueued();
+    proposals.proposeQueued();
     proposals.expire({ nowMs: 6899 + timeoutMs, ...healthy });
     expect(proposals.pendingCount).toBe(1);
     proposals.expire({ nowMs: 6900 + timeoutMs, ...healthy });
@@ -251,23 +251,23 @@ describe("large proposals", () => {
   });
 
   it("that were lost stop blocking the queue, and are not sent again", () => {
-    const { proposals, given } = burst(5);
+    const { proposals, given: proposed } = burst(5);
     const tick = (nowMs: number): number[] => {
       proposals.expire({ nowMs, ...healthy });
-      proposals.giveHeld();
-      return [...given];
+      proposals.proposeHeld();
+      return [...proposed];
     };
     expect([tick(100), tick(2000)].flat()).toEqual([1, 2, 1, 2]);
     expect([tick(2100), tick(2200)].flat()).toEqual([1, 2, 3, 4, 1, 2, 3, 4]);
   });
 
   it("belong to the term in which they leave the queue, so a new term does not repeat them", () => {
-    const { proposals, given, core } = burst(3);
+    const { proposals, given: proposed, core } = burst(3);
     core.term = 3;
     for (const sequence of [1, 2]) proposals.settle(sequence, done);
-    proposals.giveQueued();
+    proposals.proposeQueued();
     proposals.termBegan(3);
-    proposals.giveHeld();
-    expect(given).toEqual([1, 2, 3]);
+    proposals.proposeHeld();
+    expect(proposed).toEqual([1, 2, 3]);
   });
 });

@@ -6,12 +6,12 @@ import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { status } from "../../../proto/status.js";
 import { workBytes } from "../../../src/server/replica/ballast.js";
+import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotReceiver } from "../../../src/server/replica/snapshot-receiver.js";
 import { SnapshotSource } from "../../../src/server/replica/snapshot-source.js";
-import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshots.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { StateReader } from "../../../src/server/state/types.js";
-import type { StateFacts, StateImage } from "../../../src/server/workers/types.js";
+import type { StateImage, StateSummary } from "../../../src/server/workers/types.js";
 import { systemError } from "../../support/system-error.js";
 import { ManualClock } from "../grpc/harness.js";
 
@@ -55,7 +55,7 @@ function createSource(kind: "live" | "copy") {
       reader: { size: () => ({ allocatedBytes: 100, inUseBytes: 100 }) } as StateReader,
       walBytes: () => 0,
       holdReadPoint: (done) => done(kind === "live" ? (image satisfies StateImage) : undefined),
-      exportTo: (_path, done) => done({ appliedIndex: 1, appliedTerm: 1, sizeBytes: 100 } as StateFacts),
+      exportTo: (_path, done) => done({ appliedIndex: 1, appliedTerm: 1, sizeBytes: 100 } as StateSummary),
     },
     reports: new Reports(),
     observer: undefined,

@@ -2,8 +2,8 @@
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
+import { Reports } from "../../../src/server/replica/snapshot-files.js";
 import { longWalBytes, SnapshotSource, stallMs } from "../../../src/server/replica/snapshot-source.js";
-import { Reports } from "../../../src/server/replica/snapshots.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { StateReader } from "../../../src/server/state/types.js";
 import { ManualClock } from "../grpc/harness.js";
@@ -13,119 +13,119 @@ const mebibyte = 1024 * 1024;
 /** Simulates a store of 100 MiB on a disk of 400 MiB with a reserve of 20 MiB. */
 function setUp(needsCopy = false) {
   const clock = new ManualClock();
-  const world = { appliedIndex: 1, walBytes: 0, stateBytes: 100 * mebibyte, freeBytes: 80 * mebibyte, held: 0 };
+  const fake = { appliedIndex: 1, walBytes: 0, stateBytes: 100 * mebibyte, freeBytes: 80 * mebibyte, held: 0 };
   const exportTo = vi.fn();
-  const size = () => ({ allocatedBytes: world.stateBytes, inUseBytes: world.stateBytes });
+  const size = () => ({ allocatedBytes: fake.stateBytes, inUseBytes: fake.stateBytes });
   const source = new SnapshotSource({
-    core: world,
+    core: fake,
     state: {
       reader: { size } as StateReader,
-      walBytes: () => world.walBytes,
+      walBytes: () => fake.walBytes,
       exportTo,
       holdReadPoint: (done) => {
         if (needsCopy) return done(undefined);
-        world.held += 1;
+        fake.held += 1;
         const close = async () => {
-          world.held -= 1;
-          if (world.held === 0) world.walBytes = 0;
+          fake.held -= 1;
+          if (fake.held === 0) fake.walBytes = 0;
         };
-        done({ index: world.appliedIndex, term: 1, sizeBytes: 100, read: async () => undefined, close });
+        done({ index: fake.appliedIndex, term: 1, sizeBytes: 100, read: async () => undefined, close });
       },
     },
     clock,
     logger: silentLogger,
     dataDir: "/data",
     files: { names: () => [], remove: vi.fn(), open: vi.fn() },
-    diskSpace: async () => ({ freeBytes: world.freeBytes, totalBytes: 400 * mebibyte }),
+    diskSpace: async () => ({ freeBytes: fake.freeBytes, totalBytes: 400 * mebibyte }),
     reports: new Reports(),
     observer: undefined,
   });
-  const pass = async (ms: number) => {
+  const advance = async (ms: number) => {
     for (let passed = 0; passed < ms; passed += 50) clock.advance(50);
     await setImmediate();
   };
   const growWal = async (mebibytes: number) => {
-    world.walBytes += mebibytes * mebibyte;
-    world.freeBytes -= mebibytes * mebibyte;
-    await pass(50);
+    fake.walBytes += mebibytes * mebibyte;
+    fake.freeBytes -= mebibytes * mebibyte;
+    await advance(50);
   };
-  return { source, world, clock, exportTo, pass, growWal };
+  return { source, world: fake, clock, exportTo, pass: advance, growWal };
 }
 
 const refusal = (text: string) => ({ code: Code.FAILED_PRECONDITION, message: expect.stringContaining(text) });
 
 describe("snapshots", () => {
   it("share a read point unless something was applied in between", async () => {
-    const { source, world, clock } = setUp();
+    const { source, world: fake, clock } = setUp();
     const streams = [await source.open(), await source.open()];
-    expect(world.held).toBe(1);
-    world.appliedIndex = 2;
+    expect(fake.held).toBe(1);
+    fake.appliedIndex = 2;
     streams.push(await source.open());
     expect(streams.map(({ index }) => index)).toEqual([1, 1, 2]);
     streams[0]?.close();
-    expect(world.held).toBe(2);
+    expect(fake.held).toBe(2);
     for (const stream of streams) stream.close();
-    expect([world.held, clock.waiting]).toEqual([0, 0]);
+    expect([fake.held, clock.waiting]).toEqual([0, 0]);
   });
 
   it("release their read point with the last byte", async () => {
-    const { source, world } = setUp();
+    const { source, world: fake } = setUp();
     const stream = await source.open();
     expect(await stream.read(new Uint8Array(60))).toBe(60);
-    expect(world.held).toBe(1);
+    expect(fake.held).toBe(1);
     expect(await stream.read(new Uint8Array(60))).toBe(40);
-    expect([world.held, await stream.read(new Uint8Array(60))]).toEqual([0, 0]);
+    expect([fake.held, await stream.read(new Uint8Array(60))]).toEqual([0, 0]);
   });
 
   it("queue behind a read point that holds a long WAL, and then share the next one", async () => {
-    const { source, world, pass } = setUp();
-    world.freeBytes = 4 * longWalBytes;
+    const { source, world: fake, pass: advance } = setUp();
+    fake.freeBytes = 4 * longWalBytes;
     const first = await source.open();
-    world.walBytes = longWalBytes + 1;
-    world.appliedIndex = 2;
+    fake.walBytes = longWalBytes + 1;
+    fake.appliedIndex = 2;
     const queued = Promise.all([source.open(), source.open()]);
-    await pass(1000);
-    expect(world.held).toBe(1);
+    await advance(1000);
+    expect(fake.held).toBe(1);
     first.close();
-    for (let round = 0; round < 3; round += 1) await pass(50);
+    for (let round = 0; round < 3; round += 1) await advance(50);
     expect((await queued).map(({ index }) => index)).toEqual([2, 2]);
-    expect(world.held).toBe(1);
+    expect(fake.held).toBe(1);
   });
 
   it("cancel a stalled reader, but not a slow one", async () => {
-    const { source, world, pass } = setUp();
+    const { source, world: fake, pass: advance } = setUp();
     const [stalled, slow] = [await source.open(), await source.open()];
     for (let round = 0; round < 3; round += 1) {
-      await pass(stallMs - 1000);
+      await advance(stallMs - 1000);
       expect(await slow.read(new Uint8Array(1))).toBe(1);
     }
     await expect(stalled.read(new Uint8Array(1))).rejects.toMatchObject(refusal("read nothing for 60 s"));
-    await pass(stallMs);
-    expect([slow.signal.aborted, world.held]).toEqual([true, 0]);
+    await advance(stallMs);
+    expect([slow.signal.aborted, fake.held]).toEqual([true, 0]);
   });
 
   it("are cancelled before the WAL reaches the member's reserve", async () => {
-    const { source, world, growWal } = setUp();
+    const { source, world: fake, growWal } = setUp();
     const stream = await source.open();
     await growWal(40);
     expect(stream.signal.aborted).toBe(false);
     await growWal(10);
     expect(stream.signal.reason).toMatchObject(refusal("grew by 50 MiB, /data has 30 MiB free"));
-    expect(world.held).toBe(0);
+    expect(fake.held).toBe(0);
   });
 
   it("count new pages twice, since the next checkpoint copies them", async () => {
-    const { source, world, growWal } = setUp();
+    const { source, world: fake, growWal } = setUp();
     const stream = await source.open();
-    world.stateBytes += 25 * mebibyte;
+    fake.stateBytes += 25 * mebibyte;
     await growWal(25);
     expect(stream.signal.aborted).toBe(true);
   });
 
   it("continue when the disk is nearly full for other reasons", async () => {
-    const { source, world, growWal } = setUp();
+    const { source, world: fake, growWal } = setUp();
     const stream = await source.open();
-    world.freeBytes = 8 * mebibyte;
+    fake.freeBytes = 8 * mebibyte;
     await growWal(1);
     expect(stream.signal.aborted).toBe(false);
   });
@@ -137,11 +137,11 @@ describe("snapshots", () => {
   });
 
   it("fail when the member stops", async () => {
-    const { source, world } = setUp();
+    const { source, world: fake } = setUp();
     const stream = await source.open();
     await source.close();
     await expect(stream.read(new Uint8Array(1))).rejects.toMatchObject(status.Stopped);
     await expect(source.open()).rejects.toMatchObject(status.Stopped);
-    expect(world.held).toBe(0);
+    expect(fake.held).toBe(0);
   });
 });

@@ -28,7 +28,7 @@ beforeEach(() => {
   marks = new TimeMarks({
     core,
     clock: { wallMs: () => nowMs + errorMs, monotonicMs: () => nowMs },
-    state: { reader: { clusterVersion: () => version, sureSeconds: () => sureSeconds } },
+    state: { reader: { clusterVersion: () => version, reliableSeconds: () => sureSeconds } },
     identity: { memberId: 1n },
     bootCount: 1,
     step,

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
-import { tellServiceManager } from "../../../src/server/runtime/process.js";
+import { notifySystemd } from "../../../src/server/runtime/process.js";
 import { isInstalled } from "../../support/programs.js";
 
 let directory: string;
@@ -35,18 +35,18 @@ describe("systemd", () => {
     const socket = join(directory, "notify");
     const python = spawn("/usr/bin/python3", ["-c", listener, socket], { stdio: ["ignore", "pipe", "inherit"] });
     try {
-      let heard = "";
-      python.stdout.on("data", (chunk: Buffer) => (heard += chunk.toString()));
+      let received = "";
+      python.stdout.on("data", (chunk: Buffer) => (received += chunk.toString()));
       await once(python.stdout, "data");
       const env = { PATH: process.env["PATH"], NOTIFY_SOCKET: socket };
-      const told: string[] = [];
-      const logger: Logger = { ...silentLogger, info: (message) => void told.push(message) };
-      await tellServiceManager("ready", { env, logger });
+      const messages: string[] = [];
+      const logger: Logger = { ...silentLogger, info: (message) => void messages.push(message) };
+      await notifySystemd("ready", { env, logger });
       // systemd may silently ignore notifications that do not come from the main process.
-      expect(told).toEqual([expect.stringContaining("NotifyAccess=all")]);
-      await expect.poll(() => heard).toMatch(/READY=1\nSTATUS=serving clients/);
-      await tellServiceManager("stopping", { env, logger: silentLogger });
-      await expect.poll(() => heard).toContain("STOPPING=1");
+      expect(messages).toEqual([expect.stringContaining("NotifyAccess=all")]);
+      await expect.poll(() => received).toMatch(/READY=1\nSTATUS=serving clients/);
+      await notifySystemd("stopping", { env, logger: silentLogger });
+      await expect.poll(() => received).toContain("STOPPING=1");
     } finally {
       python.kill();
     }
@@ -55,9 +55,9 @@ describe("systemd", () => {
   it("is not notified without NOTIFY_SOCKET, and a missing systemd-notify causes a warning", async () => {
     const warnings: string[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
-    await tellServiceManager("ready", { env: { PATH: directory }, logger });
+    await notifySystemd("ready", { env: { PATH: directory }, logger });
     expect(warnings).toEqual([]);
-    await tellServiceManager("ready", { env: { PATH: directory, NOTIFY_SOCKET: "/nowhere" }, logger });
+    await notifySystemd("ready", { env: { PATH: directory, NOTIFY_SOCKET: "/nowhere" }, logger });
     expect(warnings).toEqual(["failed to notify systemd"]);
   });
 });

@@ -179,11 +179,11 @@ describe("failures", () => {
     const failure = asFailure(error, "a.db");
     expect(failure).toBeInstanceOf(StorageFailure);
     expect(failure).toMatchObject({ reason, exitCode: 70, cause: error });
-    const advices: Partial<Record<FailureReason, string>> = {
+    const adviceByReason: Partial<Record<FailureReason, string>> = {
       corrupt: "; replace this member",
       full: "; free up space on this disk, then restart the member",
     };
-    const advice = advices[reason] ?? "";
+    const advice = adviceByReason[reason] ?? "";
     expect(failure).toHaveProperty("message", `a.db: it broke (${code})${advice}`);
   });
 

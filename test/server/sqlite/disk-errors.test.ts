@@ -5,8 +5,8 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Database, type DatabaseOptions } from "../../../src/server/sqlite/database.js";
-import { createScratchDirectory, holdFreeSpace } from "../../../src/server/sqlite/files.js";
-import { inWords } from "../../../src/server/sqlite/system-errors.js";
+import { createScratchDirectory, reserveFreeSpace } from "../../../src/server/sqlite/files.js";
+import { describeSystemError } from "../../../src/server/sqlite/system-errors.js";
 import { systemError, throwing } from "../../support/system-error.js";
 
 vi.mock("node:fs", { spy: true });
@@ -78,7 +78,7 @@ describe("a WAL sync", () => {
   it("that fails asynchronously prevents further writes", async () => {
     const database = open();
     vi.mocked(fs.fdatasync).mockImplementationOnce((_descriptor, done) => done(systemError("EIO")));
-    expect(await new Promise((resolve) => database.syncWalAside(resolve))).toEqual(failure("io", "test.db-wal"));
+    expect(await new Promise((resolve) => database.syncWalAsync(resolve))).toEqual(failure("io", "test.db-wal"));
     expect(() => database.write(() => undefined)).toThrow("used after a failure");
   });
 });
@@ -126,7 +126,7 @@ describe("reserveFreeSpace", () => {
     vi.mocked(fs.writeFileSync)
       .mockReturnValueOnce()
       .mockImplementationOnce(throwing(systemError("ENOSPC")));
-    const held = holdFreeSpace(join(dir, "test.db"));
+    const held = reserveFreeSpace(join(dir, "test.db"));
     expect(fs.readdirSync(dir)).toEqual([]);
     expect(fs.writeFileSync).toHaveBeenCalledTimes(2);
     expect(fs.closeSync).not.toHaveBeenCalled();
@@ -135,7 +135,7 @@ describe("reserveFreeSpace", () => {
   });
 
   it("throws errors other than a full disk", () => {
-    expect(() => holdFreeSpace(join(dir, "missing", "test.db"))).toThrow("ENOENT");
+    expect(() => reserveFreeSpace(join(dir, "missing", "test.db"))).toThrow("ENOENT");
   });
 });
 
@@ -150,12 +150,12 @@ it("creates a scratch directory if the temporary directory may not be listed, an
 describe("the message for a system error", () => {
   it("names the mode of the nearest existing directory for EACCES", () => {
     fs.chmodSync(dir, 0o500);
-    const message = inWords(systemError("EACCES", join(dir, "member", "raft.db")));
+    const message = describeSystemError(systemError("EACCES", join(dir, "member", "raft.db")));
     fs.chmodSync(dir, 0o700);
     expect(message).toBe(`permission denied: ${dir} has mode 500`);
   });
 
   it("suggests the immutable attribute for EPERM", () => {
-    expect(inWords(systemError("EPERM", dir))).toContain(`${dir} may be immutable`);
+    expect(describeSystemError(systemError("EPERM", dir))).toContain(`${dir} may be immutable`);
   });
 });

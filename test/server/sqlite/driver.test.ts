@@ -22,7 +22,7 @@ function failing(message: string, code: string): () => never {
 }
 
 /** Imports the loader with a driver that can be required but whose constructor fails. */
-function loaderWithout(fail: () => never): ReturnType<typeof loaderWith> {
+function loaderWithBrokenAddon(fail: () => never): ReturnType<typeof loaderWith> {
   function driver(): void {
     fail();
   }
@@ -45,14 +45,14 @@ describe("the driver", () => {
   });
 
   it("fails in the standalone binary: the error has the binary's advice and does not mention npm", async () => {
-    const { openSqlite } = await loaderWithout(failing("mount /proc", "ERR_EMBEDDED_SQLITE"));
+    const { openSqlite } = await loaderWithBrokenAddon(failing("mount /proc", "ERR_EMBEDDED_SQLITE"));
     expect(() => openSqlite("x.db")).toThrow(
       expect.objectContaining({ reason: "missingDriver", message: "mount /proc" }),
     );
   });
 
   it("has no native addon: the error says to rebuild it", async () => {
-    const { openSqlite } = await loaderWithout(() => {
+    const { openSqlite } = await loaderWithBrokenAddon(() => {
       throw new Error("Could not locate the bindings file. Tried:\n → /app/build/better_sqlite3.node");
     });
     expect(() => openSqlite("x.db")).toThrow(/was not built.*`npm rebuild better-sqlite3`/);
@@ -61,16 +61,16 @@ describe("the driver", () => {
   it.each([
     {
       built: "another Node version",
-      said: forOtherNode,
+      loadError: forOtherNode,
       reason: /NODE_MODULE_VERSION 115\..* NODE_MODULE_VERSION 137\.\)$/,
     },
     {
       built: "another platform",
-      said: "/app/x.node: invalid ELF header",
+      loadError: "/app/x.node: invalid ELF header",
       reason: /\(\/app\/x\.node: invalid ELF header\)$/,
     },
-  ])("was built for $built: the error says to rebuild it", async ({ said, reason }) => {
-    const { openSqlite } = await loaderWithout(failing(said, "ERR_DLOPEN_FAILED"));
+  ])("was built for $built: the error says to rebuild it", async ({ loadError, reason }) => {
+    const { openSqlite } = await loaderWithBrokenAddon(failing(loadError, "ERR_DLOPEN_FAILED"));
     expect(() => openSqlite("x.db")).toThrow(/`npm rebuild better-sqlite3`/);
     expect(() => openSqlite("x.db")).toThrow(reason);
     expect(() => openSqlite("x.db")).not.toThrow(/npm install/);

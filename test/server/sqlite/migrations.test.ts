@@ -9,12 +9,12 @@ import { hashKvAt, snapshotStatus } from "../../../src/server/offline/read.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { logSchema } from "../../../src/server/raft-log/schema.js";
 import { Database } from "../../../src/server/sqlite/database.js";
-import { type Migrating, type Schema, versionOf } from "../../../src/server/sqlite/migrations.js";
-import { bringFileUpToDate, leaveFileTo } from "../../../src/server/sqlite/older-files.js";
+import { downgradeFile, upgradeFile } from "../../../src/server/sqlite/migrate-file.js";
+import { latestSchemaVersion, type MigrationConnection, type Schema } from "../../../src/server/sqlite/migrations.js";
 import { inspectStateFile, receiveStateFile } from "../../../src/server/state/inspect.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
-import { openState, stateBootstrapOf } from "../../../src/server/state/state.js";
-import { World } from "../state/world.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
+import { StateFixture } from "../state/state-fixture.js";
 
 /** Data written by the first litecd: both files at schema version 1, keys `greeting` and `leased`, compacted at revision 3. */
 const firstMember = new URL("first-member/", import.meta.url);
@@ -48,7 +48,7 @@ function inFile<T>(path: string, work: (database: BetterSqlite3.Database) => T):
 }
 
 /** Returns the tables with their columns, kinds and indexes, ignoring the CREATE TABLE text and the column order. */
-function tablesOf(path: string): unknown {
+function describeTables(path: string): unknown {
   return inFile(path, (database) => {
     const rows = (sql: string): unknown[] => database.prepare(sql).all();
     const columns = `SELECT t.name AS "table", c.name, c.type, c."notnull", c.pk FROM pragma_table_list t, pragma_table_xinfo(t.name) c
@@ -65,23 +65,23 @@ describe.each([
   it("has the same tables whether it is new or migrated from the first version", () => {
     const [old, fresh] = [join(dir, name), join(dir, "new.db")];
     expect(versionIn(old)).toBe(1);
-    bringFileUpToDate(old, schema);
+    upgradeFile(old, schema);
     open(fresh, schema).close();
-    expect(versionIn(old)).toBe(versionOf(schema));
-    expect(versionIn(fresh)).toBe(versionOf(schema));
-    expect(tablesOf(old)).toEqual(tablesOf(fresh));
+    expect(versionIn(old)).toBe(latestSchemaVersion(schema));
+    expect(versionIn(fresh)).toBe(latestSchemaVersion(schema));
+    expect(describeTables(old)).toEqual(describeTables(fresh));
   });
 
   it("is refused if it is newer, with both versions and advice in the error", () => {
     const path = join(dir, name);
-    const known = versionOf(schema);
+    const known = latestSchemaVersion(schema);
     inFile(path, (database) => database.pragma(`user_version = ${known + 3}`));
     const before = readFileSync(path);
-    const sentence =
+    const expectedMessage =
       `${path} has schema version ${known + 3}, but this litecd supports only versions up to ${known}: ` +
       "upgrade litecd, or prepare a downgrade with the newer version (litectl downgrade enable)";
     expect(() => open(path, schema)).toThrow(
-      expect.objectContaining({ name: "StorageRefused", reason: "unsupportedVersion", message: sentence }),
+      expect.objectContaining({ name: "StorageRefused", reason: "unsupportedVersion", message: expectedMessage }),
     );
     expect(readFileSync(path).equals(before)).toBe(true);
   });
@@ -102,22 +102,28 @@ describe("a migration", () => {
 
   it("that is interrupted by a power loss at any step leaves the old version", () => {
     const path = join(dir, "state-1.db");
-    const cuts: string[] = [];
+    const crashCopies: string[] = [];
     /** Copies the files as a power loss at this point would leave them. */
-    const cut = (): void => {
-      const copy = join(dir, `cut-${cuts.length}.db`);
+    const copyAsCrashed = (): void => {
+      const copy = join(dir, `cut-${crashCopies.length}.db`);
       for (const companion of ["", "-wal"])
         if (existsSync(path + companion)) copyFileSync(path + companion, copy + companion);
-      cuts.push(copy);
+      crashCopies.push(copy);
     };
     const rows = "WITH RECURSIVE many(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM many WHERE n < 3000)";
     // Write more than the cache holds, so that pages are spilled before the commit.
-    const fill = (database: Migrating): unknown =>
+    const fill = (database: MigrationConnection): unknown =>
       database.exec(`${rows} INSERT INTO second SELECT randomblob(1000) FROM many`);
-    const steps = [{ forward: cut }, ...two.steps, { forward: cut }, { forward: fill }, { forward: cut }];
+    const steps = [
+      { forward: copyAsCrashed },
+      ...two.steps,
+      { forward: copyAsCrashed },
+      { forward: fill },
+      { forward: copyAsCrashed },
+    ];
     open(path, { create: "", steps }).close();
-    cut();
-    expect(cuts.map(versionIn)).toEqual([1, 1, 1, steps.length + 1]);
+    copyAsCrashed();
+    expect(crashCopies.map(versionIn)).toEqual([1, 1, 1, steps.length + 1]);
   });
 });
 
@@ -129,33 +135,33 @@ function keysIn(database: BetterSqlite3.Database): unknown {
 
 describe("keys in the staging table", () => {
   it("are moved to the main table by a downgrade, and are intact after upgrading again", () => {
-    const world = new World({ youngKeys: { fromPages: 0, keysMax: 5, movedKeys: 2 } });
-    const path = join(world.dir, "state-1.db");
-    world.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
-    world.grant(5n);
-    for (let n = 0; n < 20; n += 1) world.put(`k${(n * 7) % 20}`, `${n}`, { lease: n % 2 === 0 ? 5n : 0n });
-    const before = [world.list("k", "l"), world.reader.leaseKeys(5n), world.reader.hashAll()];
-    expect(world.rows("SELECT count(*) FROM young")).toEqual([[4]]);
-    world.state.close();
-    leaveFileTo("3.7", path, stateSchema);
+    const fixture = new StateFixture({ stagingLimits: { fromPages: 0, keysMax: 5, movedKeys: 2 } });
+    const path = join(fixture.dir, "state-1.db");
+    fixture.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
+    fixture.grant(5n);
+    for (let n = 0; n < 20; n += 1) fixture.put(`k${(n * 7) % 20}`, `${n}`, { lease: n % 2 === 0 ? 5n : 0n });
+    const before = [fixture.list("k", "l"), fixture.reader.leaseKeys(5n), fixture.reader.hashAll()];
+    expect(fixture.rows("SELECT count(*) FROM young")).toEqual([[4]]);
+    fixture.state.close();
+    downgradeFile("3.7", path, stateSchema);
     expect(versionIn(path)).toBe(3);
     expect(inFile(path, keysIn)).toEqual([20, 50, 0]);
-    world.reopen();
-    expect([world.list("k", "l"), world.reader.leaseKeys(5n), world.reader.hashAll()]).toEqual(before);
-    world.close();
+    fixture.reopen();
+    expect([fixture.list("k", "l"), fixture.reader.leaseKeys(5n), fixture.reader.hashAll()]).toEqual(before);
+    fixture.close();
   });
 });
 
 describe("the data of the first litecd version", () => {
   it("can be opened, with its log and state intact", () => {
     const log = openLogStore({ dir });
-    const { stateFile, identity, entries, founders } = log.initial;
-    expect([entries.length, founders]).toEqual([10, []]);
+    const { stateFile, identity, entries, initialMembers } = log.initial;
+    expect([entries.length, initialMembers]).toEqual([10, []]);
     const state = openState({
       dir,
       file: stateFile,
       clusterId: identity.clusterId,
-      bootstrap: stateBootstrapOf(log.initial),
+      bootstrap: stateBootstrapFromLog(log.initial),
     });
     expect([state.reader.revision(), state.reader.compactRevision(), state.reader.leases().length]).toEqual([6, 3, 1]);
     state.close();
@@ -184,12 +190,12 @@ describe("the data of the first litecd version", () => {
   it("is migrated when it is received as a snapshot, and refused if it is damaged or newer", () => {
     const path = join(dir, "state-1.db");
     expect(() => inspectStateFile(path)).toThrow(
-      `has schema version 1 and has not been upgraded to ${versionOf(stateSchema)} yet`,
+      `has schema version 1 and has not been upgraded to ${latestSchemaVersion(stateSchema)} yet`,
     );
     const damaged = readFileSync(path);
     damaged.fill(0xff, 4096 * 2, 4096 * 2 + 100);
     expect(receiveStateFile(path)).toMatchObject({ kind: "sound", facts: { revision: 6 } });
-    expect(versionIn(path)).toBe(versionOf(stateSchema));
+    expect(versionIn(path)).toBe(latestSchemaVersion(stateSchema));
     inFile(path, (database) => database.pragma("user_version = 99"));
     expect(receiveStateFile(path)).toMatchObject({
       kind: "refused",

@@ -3,14 +3,14 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { AlarmRequest, AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { Alarm, CommandBody } from "../../../src/server/state/types.js";
-import { del, failure, memberId, op, put, txn, World } from "./world.js";
+import { del, failure, memberId, op, put, StateFixture, txn } from "./state-fixture.js";
 
-let world: World;
+let fixture: StateFixture;
 beforeEach(() => {
-  world = new World();
+  fixture = new StateFixture();
 });
 afterEach(() => {
-  world.close();
+  fixture.close();
 });
 
 const action = { get: 0, activate: 1, deactivate: 2 } as const;
@@ -18,7 +18,7 @@ const type = { NONE: 0, NOSPACE: 1, CORRUPT: 2 } as const;
 
 function alarm(name: keyof typeof action, memberID: bigint, alarmType: AlarmType): readonly Alarm[] {
   const value = { action: action[name], memberID, alarm: alarmType };
-  return world.ok<"alarm">({ $case: "alarm", value }).alarms;
+  return fixture.ok<"alarm">({ $case: "alarm", value }).alarms;
 }
 
 const noSpace: Alarm = { memberId: 5n, type: "NOSPACE" };
@@ -34,24 +34,24 @@ describe("alarms", () => {
     expect(alarm("deactivate", 0n, type.NOSPACE)).toEqual([]);
     expect(alarm("deactivate", 5n, type.NONE)).toEqual([]);
     expect(alarm("deactivate", 5n, type.NOSPACE)).toEqual([noSpace]);
-    expect(world.reader.alarms()).toEqual([corrupt]);
+    expect(fixture.reader.alarms()).toEqual([corrupt]);
   });
 
   it("of type NONE are not raised", () => {
     expect(alarm("activate", 5n, type.NONE)).toEqual([]);
-    expect(world.reader.alarms()).toEqual([]);
+    expect(fixture.reader.alarms()).toEqual([]);
   });
 
   it("survive a restart", () => {
     alarm("activate", 5n, type.NOSPACE);
-    world.reopen();
-    expect(world.reader.alarms()).toEqual([noSpace]);
-    expect(failure(world.apply({ $case: "put", value: put("a", "1") }))).toBe(status.NoSpace.message);
+    fixture.reopen();
+    expect(fixture.reader.alarms()).toEqual([noSpace]);
+    expect(failure(fixture.apply({ $case: "put", value: put("a", "1") }))).toBe(status.NoSpace.message);
   });
 
   it("with an unknown action fail instead of crashing the process", () => {
     const value = { action: 9, memberID: 0n, alarm: 0 } as unknown as AlarmRequest;
-    expect(failure(world.apply({ $case: "alarm", value }))).toBe(status.UnknownMethod.message);
+    expect(failure(fixture.apply({ $case: "alarm", value }))).toBe(status.UnknownMethod.message);
   });
 });
 
@@ -73,8 +73,8 @@ const bodies: Readonly<Record<string, CommandBody>> = {
 
 describe("while an alarm is active", () => {
   beforeEach(() => {
-    world.put("a", "1");
-    world.grant(7n);
+    fixture.put("a", "1");
+    fixture.grant(7n);
   });
 
   it.each([
@@ -92,9 +92,9 @@ describe("while an alarm is active", () => {
     const body = bodies[name] as CommandBody;
     alarm("activate", memberId, type.CORRUPT);
     alarm("activate", memberId, type.NOSPACE);
-    expect(failure(world.apply(body))).toBe(byCorrupt ? status.Corrupt.message : undefined);
+    expect(failure(fixture.apply(body))).toBe(byCorrupt ? status.Corrupt.message : undefined);
     alarm("deactivate", memberId, type.CORRUPT);
-    const applied = world.apply(body);
+    const applied = fixture.apply(body);
     if (byNoSpace) expect(failure(applied)).toBe(status.NoSpace.message);
     else expect(failure(applied)).not.toBe(status.NoSpace.message);
   });
@@ -103,9 +103,9 @@ describe("while an alarm is active", () => {
 describe("the cluster", () => {
   it("starts with the members of its bootstrap, which publish their names and client URLs", () => {
     const value = { id: memberId, name: "infra1", clientUrls: ["http://localhost:2379"] };
-    world.ok({ $case: "memberPublish", value });
-    world.reopen({ bootstrap: undefined });
-    expect(world.reader.members()).toEqual([
+    fixture.ok({ $case: "memberPublish", value });
+    fixture.reopen({ bootstrap: undefined });
+    expect(fixture.reader.members()).toEqual([
       {
         id: memberId,
         name: "infra1",
@@ -118,24 +118,24 @@ describe("the cluster", () => {
 
   it("rejects a publish request for an unknown member ID", () => {
     const value = { id: 1n, name: "x", clientUrls: [] };
-    expect(failure(world.apply({ $case: "memberPublish", value }))).toBe(status.MemberNotFound.message);
+    expect(failure(fixture.apply({ $case: "memberPublish", value }))).toBe(status.MemberNotFound.message);
   });
 
   it("persists its version", () => {
-    expect(world.reader.clusterVersion()).toBeUndefined();
-    world.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
-    world.reopen();
-    expect(world.reader.clusterVersion()).toBe("3.7.0");
+    expect(fixture.reader.clusterVersion()).toBeUndefined();
+    fixture.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
+    fixture.reopen();
+    expect(fixture.reader.clusterVersion()).toBe("3.7.0");
   });
 
   it("records a downgrade until it is canceled, and allows only one at a time", () => {
     const downgrade = (name: 0 | 1 | 2, version: string): string | undefined =>
-      failure(world.apply({ $case: "downgrade", value: { action: name, version } }));
+      failure(fixture.apply({ $case: "downgrade", value: { action: name, version } }));
     expect(downgrade(1, "3.6.0")).toBeUndefined();
-    expect(world.reader.downgradeTarget()).toBe("3.6.0");
+    expect(fixture.reader.downgradeTarget()).toBe("3.6.0");
     expect(downgrade(1, "3.6.0")).toBe(status.DowngradeInProcess.message);
     expect(downgrade(2, "")).toBeUndefined();
     expect(downgrade(0, "3.6.0")).toBeUndefined();
-    expect(world.reader.downgradeTarget()).toBeUndefined();
+    expect(fixture.reader.downgradeTarget()).toBeUndefined();
   });
 });

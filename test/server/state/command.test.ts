@@ -13,8 +13,8 @@ type Named<Body extends { readonly $case: string; readonly value: unknown }> = {
   readonly [Case in Body["$case"]]: Extract<Body, { readonly $case: Case }>["value"];
 };
 
-const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
-const [key, rangeEnd, value] = [bytesOf("key"), bytesOf("kez"), bytesOf("value")];
+const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
+const [key, rangeEnd, value] = [utf8("key"), utf8("kez"), utf8("value")];
 const put = { key, value, lease: 7n, prevKv: true, ignoreValue: true, ignoreLease: true };
 const deletion = { key, rangeEnd, prevKv: true };
 const permission = { permType: 2, key, rangeEnd } as const;
@@ -117,7 +117,7 @@ it("keeps the encoding of every command stable, since a log outlives the version
 const upgrade = /unknown command or field, written by a newer litecd; upgrade this member/;
 
 it("stops a member that encounters an unknown command", () => {
-  const bytes = around(77, value);
+  const bytes = wrapInField(77, value);
   expect(() => decodeCommand(Buffer.concat([encodeCommand(request, samples()[0]?.[1] as CommandBody), bytes]))).toThrow(
     upgrade,
   );
@@ -126,14 +126,14 @@ it("stops a member that encounters an unknown command", () => {
 });
 
 /** Encodes a message whose only field is `message`. */
-function around(field: number, message: Uint8Array): Uint8Array {
+function wrapInField(field: number, message: Uint8Array): Uint8Array {
   const writer = new BinaryWriter().uint32((field << 3) | 2);
   return writer.bytes(message).finish();
 }
 
 /** A transaction with one put. */
 function txnWith(putRequest: Uint8Array): Uint8Array {
-  return around(12, around(2, around(2, putRequest)));
+  return wrapInField(12, wrapInField(2, wrapInField(2, putRequest)));
 }
 
 it("stops a member that encounters an unknown field nested in a command", () => {
@@ -142,5 +142,5 @@ it("stops a member that encounters an unknown field nested in a command", () => 
     $case: "txn",
     value: { success: [{ request: { value: put } }] },
   });
-  expect(() => decodeCommand(txnWith(Buffer.concat([known, around(99, value)])))).toThrow(upgrade);
+  expect(() => decodeCommand(txnWith(Buffer.concat([known, wrapInField(99, value)])))).toThrow(upgrade);
 });

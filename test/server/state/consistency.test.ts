@@ -3,30 +3,30 @@ import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { SelfCheck } from "../../../src/server/state/check.js";
 import { checkStateFile } from "../../../src/server/state/inspect.js";
 import { restoreState, StateLoader } from "../../../src/server/state/restore.js";
+import { SelfCheck } from "../../../src/server/state/self-check.js";
 import { StateStore } from "../../../src/server/state/store.js";
-import { bytes, World } from "./world.js";
+import { bytes, StateFixture } from "./state-fixture.js";
 
-let world: World;
+let fixture: StateFixture;
 beforeEach(() => {
-  world = new World({ youngKeys: { fromPages: 0, keysMax: 3, movedKeys: 2 }, markIntervalEntries: 4 });
-  world.grant(5n);
-  for (const key of ["a", "b", "c", "d", "e", "f"]) world.put(key, "old", { lease: key === "c" ? 5n : 0n });
-  world.del("b");
-  world.put("a", "second");
+  fixture = new StateFixture({ stagingLimits: { fromPages: 0, keysMax: 3, movedKeys: 2 }, markIntervalEntries: 4 });
+  fixture.grant(5n);
+  for (const key of ["a", "b", "c", "d", "e", "f"]) fixture.put(key, "old", { lease: key === "c" ? 5n : 0n });
+  fixture.del("b");
+  fixture.put("a", "second");
 });
-afterEach(() => world.close());
+afterEach(() => fixture.close());
 
-const at = (name: string): string => join(world.dir, name);
+const at = (name: string): string => join(fixture.dir, name);
 
 /** Copies the state file, preserving its page layout. */
 function save(name: string): void {
-  const database = new BetterSqlite3(at(world.state.file));
+  const database = new BetterSqlite3(at(fixture.state.file));
   database.pragma("wal_checkpoint(TRUNCATE)");
   database.close();
-  copyFileSync(at(world.state.file), at(name));
+  copyFileSync(at(fixture.state.file), at(name));
 }
 
 /** Writes torn.db: the state after `write`, with the pages of some tables or indexes from before it. */
@@ -43,7 +43,7 @@ function tear(write: () => void, stale: readonly string[]): void {
 }
 
 function scrub(file: string): void {
-  const store = new StateStore({ dir: world.dir, file, mode: "beside" });
+  const store = new StateStore({ dir: fixture.dir, file, mode: "beside" });
   try {
     const check = new SelfCheck(store);
     while (!store.readSnapshot(() => check.step(3)).done);
@@ -52,26 +52,26 @@ function scrub(file: string): void {
   }
 }
 
-function expectSound(file: string): void {
+function expectConsistent(file: string): void {
   expect(checkStateFile(at(file))).toMatchObject({ kind: "sound" });
   scrub(file);
 }
 
-const overwrite = (): void => void world.put("a", "new");
+const overwrite = (): void => void fixture.put("a", "new");
 const keyTables = ["cur", "young"];
 
 function leaseNewKey(): void {
-  world.grant(6n);
-  world.put("a", "leased", { lease: 6n });
+  fixture.grant(6n);
+  fixture.put("a", "leased", { lease: 6n });
 }
 
 function compactAll(): void {
-  world.compact(world.reader.revision());
-  world.sweep();
+  fixture.compact(fixture.reader.revision());
+  fixture.sweep();
 }
 
 function grantSeveral(): void {
-  for (const id of [10n, 11n, 12n, 13n]) world.grant(id);
+  for (const id of [10n, 11n, 12n, 13n]) fixture.grant(id);
 }
 
 describe("a torn file", () => {
@@ -106,7 +106,7 @@ describe("a torn file", () => {
 
   it("with authentication enabled and no root user is refused", () => {
     save("torn.db");
-    const store = new StateStore({ dir: world.dir, file: "torn.db", mode: "existing" });
+    const store = new StateStore({ dir: fixture.dir, file: "torn.db", mode: "existing" });
     store.writeDurably(() => store.tables.meta.putNumber("auth_enabled", 1));
     store.close();
     expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("the user root is missing") });
@@ -114,39 +114,39 @@ describe("a torn file", () => {
 
   it("is refused as a member's state at startup", () => {
     tear(overwrite, ["meta"]);
-    expect(() => world.reopen({ file: "torn.db" })).toThrow("torn.db is inconsistent");
+    expect(() => fixture.reopen({ file: "torn.db" })).toThrow("torn.db is inconsistent");
   });
 });
 
 describe("a consistent file is accepted", () => {
   it("at every step of overlapping compactions, with keys that are created again", () => {
     for (const key of ["b", "a", "b"]) {
-      world.compact(world.reader.revision());
-      world.put(key, "again");
-      world.del(key);
+      fixture.compact(fixture.reader.revision());
+      fixture.put(key, "again");
+      fixture.del(key);
       for (let steps = 0; steps < 3; steps++) {
-        world.state.compactStep(2);
-        expectSound(world.state.file);
+        fixture.state.compactStep(2);
+        expectConsistent(fixture.state.file);
       }
     }
-    world.sweep();
-    expectSound(world.state.file);
+    fixture.sweep();
+    expectConsistent(fixture.state.file);
   });
 
   it("after its revision was bumped", () => {
     save("bumped.db");
-    restoreState({ dir: world.dir, file: "bumped.db", clusterId: 1n, members: [], bumpRevision: 1000n });
-    expectSound("bumped.db");
+    restoreState({ dir: fixture.dir, file: "bumped.db", clusterId: 1n, members: [], bumpRevision: 1000n });
+    expectConsistent("bumped.db");
   });
 
   it("when it was converted from etcd, with revision gaps and a key whose lease no longer exists", () => {
-    const loader = new StateLoader({ dir: world.dir, file: "etcd.db" });
+    const loader = new StateLoader({ dir: fixture.dir, file: "etcd.db" });
     const pair = { key: bytes("k"), value: bytes("v"), createRevision: 3, modRevision: 7, version: 4, lease: 9n };
     loader.add([{ kind: "put", position: 2, pair }]);
     const auth = { enabled: false, revision: 1, users: [], roles: [], permissions: [] };
     loader.finish({ revision: 20, compactRevision: 5, leases: [], auth });
     loader.close();
-    restoreState({ dir: world.dir, file: "etcd.db", clusterId: 1n, members: [], bumpRevision: 0n });
-    expectSound("etcd.db");
+    restoreState({ dir: fixture.dir, file: "etcd.db", clusterId: 1n, members: [], bumpRevision: 0n });
+    expectConsistent("etcd.db");
   });
 });

@@ -8,37 +8,37 @@ import { isDeepStrictEqual } from "node:util";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { StorageFailure } from "../../../src/server/sqlite/failure.js";
-import { SelfCheck } from "../../../src/server/state/check.js";
-import type { YoungKeys } from "../../../src/server/state/keys.js";
+import type { StagingLimits } from "../../../src/server/state/keys.js";
 import { openStateReader } from "../../../src/server/state/reader.js";
+import { SelfCheck } from "../../../src/server/state/self-check.js";
 import { StateStore } from "../../../src/server/state/store.js";
-import { range, toEnd, World } from "./world.js";
+import { range, StateFixture, toEnd } from "./state-fixture.js";
 
-let world: World;
-beforeEach(() => begin());
-afterEach(() => world.close());
+let fixture: StateFixture;
+beforeEach(() => populate());
+afterEach(() => fixture.close());
 
-/** Creates and populates a state. With `youngKeys`, new keys go to the staging table. */
-function begin(youngKeys?: YoungKeys): void {
-  world = new World({ youngKeys });
-  world.grant(5n);
-  world.grant(9n);
-  for (const key of ["a", "b", "c", "b", "d"]) world.put(key, `of ${key}`, { lease: key === "c" ? 5n : 0n });
-  world.del("d");
+/** Creates and populates a state. With `stagingLimits`, new keys go to the staging table. */
+function populate(stagingLimits?: StagingLimits): void {
+  fixture = new StateFixture({ stagingLimits });
+  fixture.grant(5n);
+  fixture.grant(9n);
+  for (const key of ["a", "b", "c", "b", "d"]) fixture.put(key, `of ${key}`, { lease: key === "c" ? 5n : 0n });
+  fixture.del("d");
 }
 
 const corrupt = expect.objectContaining({ reason: "corrupt", message: expect.stringContaining("replace this member") });
 
 /** Corrupts the file by running SQL on it directly. */
 function damage(sql: string): void {
-  const database = new BetterSqlite3(join(world.dir, world.state.file));
+  const database = new BetterSqlite3(join(fixture.dir, fixture.state.file));
   database.exec(sql);
   database.close();
 }
 
 /** Runs the scrubber's self-check over the whole file. */
-function check(rowsMax = 2, file = world.state.file): void {
-  const store = new StateStore({ dir: world.dir, file, mode: "beside" });
+function check(rowsMax = 2, file = fixture.state.file): void {
+  const store = new StateStore({ dir: fixture.dir, file, mode: "beside" });
   try {
     const selfCheck = new SelfCheck(store);
     while (!store.readSnapshot(() => selfCheck.step(rowsMax)).done);
@@ -50,9 +50,9 @@ function check(rowsMax = 2, file = world.state.file): void {
 describe.each(["cur", "young"])("a corrupt key in table %s", (table) => {
   beforeEach(() => {
     if (table === "cur") return;
-    world.close();
-    begin({ fromPages: 0, keysMax: 4, movedKeys: 2 });
-    expect(world.rows("SELECT (SELECT count(*) FROM cur), (SELECT count(*) FROM young)")).toEqual([[0, 4]]);
+    fixture.close();
+    populate({ fromPages: 0, keysMax: 4, movedKeys: 2 });
+    expect(fixture.rows("SELECT (SELECT count(*) FROM cur), (SELECT count(*) FROM young)")).toEqual([[0, 4]]);
   });
 
   it.each([
@@ -62,46 +62,46 @@ describe.each(["cur", "young"])("a corrupt key in table %s", (table) => {
     ["is marked as deleted", "SET dead = 1 WHERE key = x'62'"],
   ])("that %s is neither served nor overwritten", (_what, change) => {
     damage(`UPDATE ${table} ${change}`);
-    expect(() => world.list("b")).toThrow(corrupt);
-    expect(() => world.put("b", "new")).toThrow(corrupt);
+    expect(() => fixture.list("b")).toThrow(corrupt);
+    expect(() => fixture.put("b", "new")).toThrow(corrupt);
     expect(() => check()).toThrow(corrupt);
   });
 
   it("that points to the change of another key is detected by a range", () => {
     damage(`UPDATE ${table} SET id = 2 << 20 WHERE key = x'62'`);
-    expect(() => world.list("a", toEnd)).toThrow(corrupt);
-    expect(() => world.list("b", "c")).toThrow(corrupt);
+    expect(() => fixture.list("a", toEnd)).toThrow(corrupt);
+    expect(() => fixture.list("b", "c")).toThrow(corrupt);
   });
 
   it("that points to a missing change is detected by a range", () => {
     damage(`UPDATE ${table} SET id = 99 << 20 WHERE key = x'62'`);
-    expect(() => world.list("a", toEnd)).toThrow(corrupt);
+    expect(() => fixture.list("a", toEnd)).toThrow(corrupt);
   });
 
   it("is detected by a keys-only range", () => {
     damage(`UPDATE ${table} SET crt = 2 WHERE key = x'62'`);
-    expect(() => world.reader.range(range("a", toEnd, { keysOnly: true }))).toThrow(corrupt);
+    expect(() => fixture.reader.range(range("a", toEnd, { keysOnly: true }))).toThrow(corrupt);
   });
 });
 
 it("a corrupt key in the staging table is detected instead of being moved to the main table", () => {
-  world.close();
-  begin({ fromPages: 0, keysMax: 4, movedKeys: 2 });
+  fixture.close();
+  populate({ fromPages: 0, keysMax: 4, movedKeys: 2 });
   damage("UPDATE young SET key = x'7a' WHERE key = x'61'");
   const putMore = (): void => {
-    for (const key of ["~1", "~2", "~3", "~4"]) world.put(key, "too many to stay young");
+    for (const key of ["~1", "~2", "~3", "~4"]) fixture.put(key, "too many to stay young");
   };
   expect(putMore).toThrow(corrupt);
 });
 
 describe("a corrupt row", () => {
   it.each([
-    ["lease", "UPDATE lease SET ttl = 61 WHERE id = 5", () => world.reader.lease(5n)],
-    ["lease ID", "UPDATE lease SET id = 7 WHERE id = 5", () => world.reader.lease(5n)],
-    ["member", "UPDATE member SET peer_urls = '[]'", () => world.reader.members()],
-    ["cluster ID", "UPDATE meta SET v = x'0000000000000001' WHERE k = 'cluster_id'", () => world.reopen()],
-    ["revision", "UPDATE meta SET v = 4 WHERE k = 'revision'", () => world.reopen()],
-    ["counter name", "UPDATE meta SET k = 'revisiom' WHERE k = 'revision'", () => world.reopen()],
+    ["lease", "UPDATE lease SET ttl = 61 WHERE id = 5", () => fixture.reader.lease(5n)],
+    ["lease ID", "UPDATE lease SET id = 7 WHERE id = 5", () => fixture.reader.lease(5n)],
+    ["member", "UPDATE member SET peer_urls = '[]'", () => fixture.reader.members()],
+    ["cluster ID", "UPDATE meta SET v = x'0000000000000001' WHERE k = 'cluster_id'", () => fixture.reopen()],
+    ["revision", "UPDATE meta SET v = 4 WHERE k = 'revision'", () => fixture.reopen()],
+    ["counter name", "UPDATE meta SET k = 'revisiom' WHERE k = 'revision'", () => fixture.reopen()],
   ])("with a wrong %s fails to read", (_what, sql, read) => {
     damage(sql);
     expect(read).toThrow(corrupt);
@@ -109,18 +109,18 @@ describe("a corrupt row", () => {
 
   it("without a checksum, from an older litecd, is readable and gets a checksum when it changes", () => {
     damage("UPDATE cur SET crc = NULL; UPDATE lease SET crc = NULL; UPDATE meta SET crc = NULL");
-    world.reopen();
-    expect(world.list("a", toEnd)).toEqual(["a=of a", "b=of b", "c=of c"]);
-    world.put("b", "new");
+    fixture.reopen();
+    expect(fixture.list("a", toEnd)).toEqual(["a=of a", "b=of b", "c=of c"]);
+    fixture.put("b", "new");
     damage("UPDATE cur SET ver = 1");
-    expect(world.list("a")).toEqual(["a=of a"]);
-    expect(() => world.list("b")).toThrow(corrupt);
+    expect(fixture.list("a")).toEqual(["a=of a"]);
+    expect(() => fixture.list("b")).toThrow(corrupt);
   });
 });
 
 /** Returns the results of a set of queries on a newly opened reader. */
-function answersOf(file: string): Readonly<Record<string, unknown>> {
-  const opened = openStateReader({ dir: world.dir, file });
+function queryAll(file: string): Readonly<Record<string, unknown>> {
+  const opened = openStateReader({ dir: fixture.dir, file });
   const { reader } = opened;
   try {
     const everything = range("", toEnd);
@@ -144,25 +144,25 @@ function answersOf(file: string): Readonly<Record<string, unknown>> {
  */
 function misleadingBits(table: string): readonly { readonly bit: number; readonly isFound: boolean }[] {
   const file = "state-2.db";
-  const copy = join(world.dir, file);
-  world.state.exportTo(copy);
-  const expected = answersOf(file);
-  const sound = readFileSync(copy);
-  const head = (firstPageOf(copy, table) - 1) * 4096;
-  const cells = sound.readUInt16BE(head + 3);
+  const copy = join(fixture.dir, file);
+  fixture.state.exportTo(copy);
+  const expected = queryAll(file);
+  const intact = readFileSync(copy);
+  const head = (firstPageNumber(copy, table) - 1) * 4096;
+  const cells = intact.readUInt16BE(head + 3);
   expect(cells).toBeGreaterThan(0);
   const misleads = (bit: number): boolean => {
-    const content = Buffer.from(sound);
+    const content = Buffer.from(intact);
     const at = head + (bit >> 3);
-    content.writeUInt8(sound.readUInt8(at) ^ (1 << (bit & 7)), at);
+    content.writeUInt8(intact.readUInt8(at) ^ (1 << (bit & 7)), at);
     writeFileSync(copy, content);
-    return succeeds(() => !isDeepStrictEqual(answersOf(file), expected));
+    return succeeds(() => !isDeepStrictEqual(queryAll(file), expected));
   };
   const bits = Array.from({ length: (8 + 2 * cells) * 8 }, (_, bit) => bit).filter(misleads);
   return bits.map((bit) => ({ bit, isFound: misleads(bit) && !succeeds(() => (check(1000, file), true)) }));
 }
 
-function firstPageOf(path: string, table: string): number {
+function firstPageNumber(path: string, table: string): number {
   const database = new BetterSqlite3(path, { readonly: true });
   const { pageno } = database.prepare("SELECT pageno FROM dbstat WHERE name = ?").get(table) as { pageno: number };
   database.close();
@@ -192,9 +192,9 @@ describe("a corrupt page", () => {
 describe("a corrupt history", () => {
   it("with a missing change is not delivered to watchers", () => {
     damage("DELETE FROM rev WHERE id >> 20 = 3");
-    expect(() => world.reader.changesSince(2, 100)).toThrow(corrupt);
-    expect(() => world.reader.changesSince(3, 100)).toThrow(corrupt);
-    expect(world.reader.changesSince(4, 100)).toHaveLength(4);
+    expect(() => fixture.reader.changesSince(2, 100)).toThrow(corrupt);
+    expect(() => fixture.reader.changesSince(3, 100)).toThrow(corrupt);
+    expect(fixture.reader.changesSince(4, 100)).toHaveLength(4);
     expect(() => check()).toThrow(corrupt);
   });
 });
@@ -202,11 +202,11 @@ describe("a corrupt history", () => {
 describe("the self-check", () => {
   it("passes after deletions, leases and compactions, and in the middle of a compaction", () => {
     check();
-    for (let n = 0; n < 30; n += 1) world.put(`k${n % 7}`, `${n}`, { lease: n % 3 === 0 ? 9n : 0n });
-    world.del("k1");
-    world.compact(20);
-    for (let more = true; more; more = world.state.compactStep(3)) check();
+    for (let n = 0; n < 30; n += 1) fixture.put(`k${n % 7}`, `${n}`, { lease: n % 3 === 0 ? 9n : 0n });
+    fixture.del("k1");
+    fixture.compact(20);
+    for (let more = true; more; more = fixture.state.compactStep(3)) check();
     check(1000);
-    world.reopen();
+    fixture.reopen();
   });
 });

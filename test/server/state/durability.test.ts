@@ -11,16 +11,16 @@ import { ExportFailed, type StorageFailure } from "../../../src/server/sqlite/fa
 import { removeStrayStateFiles } from "../../../src/server/sqlite/files.js";
 import { defragState, openState } from "../../../src/server/state/state.js";
 import type { State } from "../../../src/server/state/types.js";
-import { clusterId, memberId, op, put, range, text, toEnd, World } from "./world.js";
+import { clusterId, memberId, op, put, range, StateFixture, text, toEnd } from "./state-fixture.js";
 
-let world: World;
+let fixture: StateFixture;
 let copies: string[];
 beforeEach(() => {
-  world = new World();
+  fixture = new StateFixture();
   copies = [];
 });
 afterEach(() => {
-  world.close();
+  fixture.close();
   for (const copy of copies) rmSync(copy, { recursive: true });
 });
 
@@ -28,7 +28,7 @@ afterEach(() => {
 function crashed(): string {
   const copy = mkdtempSync(join(tmpdir(), "litecd-crash-"));
   copies.push(copy);
-  cpSync(world.dir, copy, { recursive: true });
+  cpSync(fixture.dir, copy, { recursive: true });
   return copy;
 }
 
@@ -42,7 +42,7 @@ function contents(state: State): string[] {
 
 describe("a crash", () => {
   it("after a batch preserves the whole batch and its applied index", () => {
-    world.applyBatch([
+    fixture.applyBatch([
       { $case: "put", value: put("a", "1") },
       { $case: "put", value: put("b", "2") },
     ]);
@@ -52,10 +52,10 @@ describe("a crash", () => {
   });
 
   it("in the middle of a batch leaves none of its changes", () => {
-    world.put("a", "1");
-    const good = world.entry({ $case: "put", value: put("b", "2") });
-    const gap = world.entry({ $case: "put", value: put("c", "3") }, 5);
-    expect(() => world.state.apply([good, gap])).toThrow(InvariantError);
+    fixture.put("a", "1");
+    const good = fixture.entry({ $case: "put", value: put("b", "2") });
+    const gap = fixture.entry({ $case: "put", value: put("c", "3") }, 5);
+    expect(() => fixture.state.apply([good, gap])).toThrow(InvariantError);
     const state = open(crashed());
     expect([contents(state), state.reader.appliedIndex()]).toEqual([["a=1"], 2]);
     state.close();
@@ -63,15 +63,15 @@ describe("a crash", () => {
 
   it("on an entry that is not a valid command leaves the state unusable", () => {
     const entry = { index: 2, term: 1, kind: "command" as const, data: Buffer.from([0x10, 0x01]) };
-    expect(() => world.state.apply([entry])).toThrow("unknown command or field");
-    expect(() => world.put("a", "1")).toThrow("used after a failure");
-    expect(() => world.reader.range(range("a"))).toThrow("used after a failure");
+    expect(() => fixture.state.apply([entry])).toThrow("unknown command or field");
+    expect(() => fixture.put("a", "1")).toThrow("used after a failure");
+    expect(() => fixture.reader.range(range("a"))).toThrow("used after a failure");
   });
 
   it("between two steps of a compaction is harmless", () => {
-    for (let n = 0; n < 10; n++) world.put("a", String(n));
-    world.compact(9);
-    world.state.compactStep(3);
+    for (let n = 0; n < 10; n++) fixture.put("a", String(n));
+    fixture.compact(9);
+    fixture.state.compactStep(3);
     const state = open(crashed());
     while (state.compactStep(3));
     expect(state.reader.compactRevision()).toBe(9);
@@ -80,8 +80,8 @@ describe("a crash", () => {
   });
 
   it("does not cause an entry to be applied twice, because the applied index is committed with its changes", () => {
-    world.put("a", "1");
-    const again = world.entry({ $case: "put", value: put("a", "2") }, 0);
+    fixture.put("a", "1");
+    const again = fixture.entry({ $case: "put", value: put("a", "2") }, 0);
     const state = open(crashed());
     expect(() => state.apply([again])).toThrow("out of order");
   });
@@ -89,32 +89,32 @@ describe("a crash", () => {
 
 describe("makeDurable", () => {
   it("returns the applied index that survives a power loss", () => {
-    world.put("a", "1");
-    world.put("b", "2");
-    expect(world.state.makeDurable()).toBe(3);
-    expect(world.rows("SELECT v FROM meta WHERE k = 'durable_index'")).toEqual([[3]]);
-    expect(world.put("c", "3")).toBe(4);
+    fixture.put("a", "1");
+    fixture.put("b", "2");
+    expect(fixture.state.makeDurable()).toBe(3);
+    expect(fixture.rows("SELECT v FROM meta WHERE k = 'durable_index'")).toEqual([[3]]);
+    expect(fixture.put("c", "3")).toBe(4);
   });
 });
 
 describe("opening", () => {
   it("refuses the file of another cluster", () => {
-    world.state.close();
-    expect(() => openState({ dir: world.dir, file: "state-1.db", clusterId: 1n })).toThrow(
+    fixture.state.close();
+    expect(() => openState({ dir: fixture.dir, file: "state-1.db", clusterId: 1n })).toThrow(
       "belongs to cluster cdf818194e3a8c32",
     );
   });
 
   it("refuses to create a state file that should already exist", () => {
-    expect(() => open(world.dir, "state-7.db")).toThrow("state-7.db is missing");
-    expect(existsSync(join(world.dir, "state-7.db"))).toBe(false);
+    expect(() => open(fixture.dir, "state-7.db")).toThrow("state-7.db is missing");
+    expect(existsSync(join(fixture.dir, "state-7.db"))).toBe(false);
   });
 
   it("initializes an empty file again if the log still starts at the bootstrap entry", () => {
-    const empty = new BetterSqlite3(join(world.dir, "state-8.db"));
+    const empty = new BetterSqlite3(join(fixture.dir, "state-8.db"));
     empty.close();
-    expect(() => open(world.dir, "state-8.db")).toThrow("is empty");
-    const state = openState({ dir: world.dir, file: "state-8.db", clusterId, bootstrap: { kind: "join" } });
+    expect(() => open(fixture.dir, "state-8.db")).toThrow("is empty");
+    const state = openState({ dir: fixture.dir, file: "state-8.db", clusterId, bootstrap: { kind: "join" } });
     expect(state.reader.revision()).toBe(1);
     state.close();
   });
@@ -122,18 +122,18 @@ describe("opening", () => {
 
 describe("corruption", () => {
   it("of a stored pair stops the member instead of being served", () => {
-    const told: StorageFailure[] = [];
-    world.reopen({ onFailure: (one) => told.push(one) });
-    world.put("a", "good");
-    const database = new BetterSqlite3(join(world.dir, "state-1.db"));
+    const failures: StorageFailure[] = [];
+    fixture.reopen({ onFailure: (one) => failures.push(one) });
+    fixture.put("a", "good");
+    const database = new BetterSqlite3(join(fixture.dir, "state-1.db"));
     database.exec("UPDATE rev SET kv = CAST(replace(CAST(kv AS TEXT), 'good', 'evil') AS BLOB)");
     database.close();
     const failure = expect.objectContaining({ name: "StorageFailure", exitCode: 70, reason: "corrupt" });
-    expect(() => world.list("a")).toThrow(failure);
-    expect(() => world.list("a", "b", { revision: 2n })).toThrow(failure);
-    expect(() => world.reader.changesSince(2, 1)).toThrow(failure);
-    expect(() => world.reader.hashKv(0)).toThrow(failure);
-    expect(told.map(({ reason }) => reason)).toEqual(["corrupt", "corrupt", "corrupt", "corrupt"]);
+    expect(() => fixture.list("a")).toThrow(failure);
+    expect(() => fixture.list("a", "b", { revision: 2n })).toThrow(failure);
+    expect(() => fixture.reader.changesSince(2, 1)).toThrow(failure);
+    expect(() => fixture.reader.hashKv(0)).toThrow(failure);
+    expect(failures.map(({ reason }) => reason)).toEqual(["corrupt", "corrupt", "corrupt", "corrupt"]);
   });
 });
 
@@ -142,40 +142,40 @@ describe("defragmentation", () => {
   beforeEach(() => {
     const identity = { clusterId, memberId };
     const membership = { voters: [memberId], learners: [] };
-    log = openLogStore({ dir: world.dir, bootstrap: { kind: "found", identity, membership } });
-    world.grant(7n);
-    for (let n = 0; n < 200; n++) world.put(`k${n % 10}`, "x".repeat(5000), { lease: n % 2 === 0 ? 7n : 0n });
-    world.compact(world.reader.revision());
-    world.sweep(1000);
+    log = openLogStore({ dir: fixture.dir, bootstrap: { kind: "found", identity, membership } });
+    fixture.grant(7n);
+    for (let n = 0; n < 200; n++) fixture.put(`k${n % 10}`, "x".repeat(5000), { lease: n % 2 === 0 ? 7n : 0n });
+    fixture.compact(fixture.reader.revision());
+    fixture.sweep(1000);
   });
   afterEach(() => {
     log.close();
   });
 
   it("shrinks the file and preserves all readable data", () => {
-    const { reader } = world;
-    const facts = (): unknown => [
+    const { reader } = fixture;
+    const summarize = (): unknown => [
       reader.hashAll(),
       reader.revision(),
       reader.appliedIndex(),
       reader.leaseKeys(7n).length,
     ];
-    const before = facts();
+    const before = summarize();
     const { allocatedBytes } = reader.size();
-    defragState(world.state, log, world.dir);
-    expect(facts()).toEqual(before);
+    defragState(fixture.state, log, fixture.dir);
+    expect(summarize()).toEqual(before);
     expect(reader.size().allocatedBytes).toBeLessThan(allocatedBytes / 2);
-    expect(existsSync(join(world.dir, "state-1.db"))).toBe(false);
-    world.txn({ success: [op.put("after", "1")] });
+    expect(existsSync(join(fixture.dir, "state-1.db"))).toBe(false);
+    fixture.txn({ success: [op.put("after", "1")] });
     log.close();
-    log = openLogStore({ dir: world.dir });
+    log = openLogStore({ dir: fixture.dir });
     expect(log.initial.stateFile).toBe("state-2.db");
-    world.reopen({ file: log.initial.stateFile, bootstrap: undefined });
-    expect(world.list("after")).toEqual(["after=1"]);
+    fixture.reopen({ file: log.initial.stateFile, bootstrap: undefined });
+    expect(fixture.list("after")).toEqual(["after=1"]);
   });
 
   it("that crashes leaves the old file current before the log's switch to the new file, and the new file after it", () => {
-    const moments: string[] = [];
+    const crashCopies: string[] = [];
     const switching: LogStore = {
       initial: log.initial,
       releaseEntries: () => log.releaseEntries(),
@@ -183,14 +183,14 @@ describe("defragmentation", () => {
       close: () => log.close(),
       check: (rowsMax) => log.check(rowsMax),
       switchStateFile: (file) => {
-        moments.push(crashed());
+        crashCopies.push(crashed());
         log.switchStateFile(file);
-        moments.push(crashed());
+        crashCopies.push(crashed());
       },
     };
-    const hash = world.reader.hashAll();
-    defragState(world.state, switching, world.dir);
-    const files = moments.map((dir) => {
+    const hash = fixture.reader.hashAll();
+    defragState(fixture.state, switching, fixture.dir);
+    const files = crashCopies.map((dir) => {
       const restarted = openLogStore({ dir });
       const { stateFile } = restarted.initial;
       restarted.close();
@@ -204,13 +204,13 @@ describe("defragmentation", () => {
   });
 
   it("removes the file left by a failed defragmentation", () => {
-    world.state.exportTo(join(world.dir, "state-2.db"));
-    defragState(world.state, log, world.dir);
-    expect(world.state.file).toBe("state-2.db");
+    fixture.state.exportTo(join(fixture.dir, "state-2.db"));
+    defragState(fixture.state, log, fixture.dir);
+    expect(fixture.state.file).toBe("state-2.db");
   });
 
   it("that cannot write its copy leaves the state usable", () => {
-    expect(() => defragState(world.state, log, join(world.dir, "missing"))).toThrow(ExportFailed);
-    expect(world.put("a", "1")).toBeGreaterThan(200);
+    expect(() => defragState(fixture.state, log, join(fixture.dir, "missing"))).toThrow(ExportFailed);
+    expect(fixture.put("a", "1")).toBeGreaterThan(200);
   });
 });

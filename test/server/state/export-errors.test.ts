@@ -5,24 +5,24 @@ import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import { ExportFailed, StorageFailure } from "../../../src/server/sqlite/failure.js";
 import { systemError, throwing } from "../../support/system-error.js";
-import { World } from "./world.js";
+import { StateFixture } from "./state-fixture.js";
 
 vi.mock("node:fs", { spy: true });
 
 const onFailure = vi.fn();
-let world: World;
+let fixture: StateFixture;
 let copy: string;
 
 beforeEach(() => {
-  world = new World({ onFailure });
-  world.put("a", "1");
-  copy = join(world.dir, "copy.db");
+  fixture = new StateFixture({ onFailure });
+  fixture.put("a", "1");
+  copy = join(fixture.dir, "copy.db");
 });
 
 afterEach(() => {
   vi.restoreAllMocks();
   vi.resetAllMocks();
-  world.close();
+  fixture.close();
 });
 
 function failVacuum(code: string): void {
@@ -39,11 +39,11 @@ it.each([
   ["synced", () => failSync("ENOSPC")],
 ])("keeps the state usable if the disk is full when the copy is %s", (_step, inject) => {
   inject();
-  expect(() => world.state.exportTo(copy)).toThrow(ExportFailed);
+  expect(() => fixture.state.exportTo(copy)).toThrow(ExportFailed);
   expect(fs.existsSync(copy)).toBe(false);
   expect(onFailure).not.toHaveBeenCalled();
-  world.put("a", "2");
-  expect(world.list("a")).toEqual(["a=2"]);
+  fixture.put("a", "2");
+  expect(fixture.list("a")).toEqual(["a=2"]);
 });
 
 it.each([
@@ -51,7 +51,7 @@ it.each([
   ["synced", () => failSync("EIO")],
 ])("reports a storage failure after an I/O error when the copy is %s", (_step, inject) => {
   inject();
-  expect(() => world.state.exportTo(copy)).toThrow(StorageFailure);
+  expect(() => fixture.state.exportTo(copy)).toThrow(StorageFailure);
   expect(fs.existsSync(copy)).toBe(false);
   expect(onFailure).toHaveBeenCalledOnce();
 });

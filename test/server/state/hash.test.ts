@@ -2,14 +2,14 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { crc32c } from "../../../src/server/state/hash.js";
-import { World } from "./world.js";
+import { StateFixture } from "./state-fixture.js";
 
-let world: World;
+let fixture: StateFixture;
 beforeEach(() => {
-  world = new World();
+  fixture = new StateFixture();
 });
 afterEach(() => {
-  world.close();
+  fixture.close();
 });
 
 describe("CRC-32C", () => {
@@ -38,62 +38,62 @@ describe("CRC-32C", () => {
 describe("HashKV", () => {
   it('of an empty store is the CRC of the bucket name "key"', () => {
     const hash = crc32c(Buffer.from("key"));
-    expect(world.reader.hashKv(0)).toEqual({ hash, compactRevision: -1, hashRevision: 1, revision: 1 });
+    expect(fixture.reader.hashKv(0)).toEqual({ hash, compactRevision: -1, hashRevision: 1, revision: 1 });
   });
 
   it("at revision 0 is the hash of the newest revision", () => {
-    world.put("a", "1");
-    world.put("a", "2");
-    expect(world.reader.hashKv(0)).toEqual(world.reader.hashKv(3));
-    expect(world.reader.hashKv(2).hash).not.toBe(world.reader.hashKv(3).hash);
+    fixture.put("a", "1");
+    fixture.put("a", "2");
+    expect(fixture.reader.hashKv(0)).toEqual(fixture.reader.hashKv(3));
+    expect(fixture.reader.hashKv(2).hash).not.toBe(fixture.reader.hashKv(3).hash);
   });
 
   it("fails for future, compacted and negative revisions", () => {
-    world.put("a", "1");
-    world.put("a", "2");
-    world.compact(3);
-    expect(() => world.reader.hashKv(4)).toThrow(status.FutureRev.message);
-    expect(() => world.reader.hashKv(2)).toThrow(status.Compacted.message);
-    expect(() => world.reader.hashKv(-1)).toThrow(status.Compacted.message);
+    fixture.put("a", "1");
+    fixture.put("a", "2");
+    fixture.compact(3);
+    expect(() => fixture.reader.hashKv(4)).toThrow(status.FutureRev.message);
+    expect(() => fixture.reader.hashKv(2)).toThrow(status.Compacted.message);
+    expect(() => fixture.reader.hashKv(-1)).toThrow(status.Compacted.message);
   });
 
   it("does not depend on the progress of physical compaction or on restarts", () => {
-    for (let n = 0; n < 12; n++) world.put(`k${n % 4}`, String(n));
-    world.del("k1");
-    world.put("k2", "after");
-    world.compact(10);
-    const before = [10, 12, 14, 15].map((revision) => world.reader.hashKv(revision).hash);
-    world.state.compactStep(3);
-    world.reopen();
-    const between = [10, 12, 14, 15].map((revision) => world.reader.hashKv(revision).hash);
-    world.sweep();
-    const after = [10, 12, 14, 15].map((revision) => world.reader.hashKv(revision).hash);
+    for (let n = 0; n < 12; n++) fixture.put(`k${n % 4}`, String(n));
+    fixture.del("k1");
+    fixture.put("k2", "after");
+    fixture.compact(10);
+    const before = [10, 12, 14, 15].map((revision) => fixture.reader.hashKv(revision).hash);
+    fixture.state.compactStep(3);
+    fixture.reopen();
+    const between = [10, 12, 14, 15].map((revision) => fixture.reader.hashKv(revision).hash);
+    fixture.sweep();
+    const after = [10, 12, 14, 15].map((revision) => fixture.reader.hashKv(revision).hash);
     expect([between, after]).toEqual([before, before]);
   });
 
   it("at revision 0 is unaffected by a compaction at revision 0, unlike in etcd", () => {
-    world.put("a", "1");
-    const before = world.reader.hashKv(0).hash;
-    world.compact(0);
-    world.sweep();
-    expect(world.reader.hashKv(0)).toMatchObject({ hash: before, hashRevision: 2 });
+    fixture.put("a", "1");
+    const before = fixture.reader.hashKv(0).hash;
+    fixture.compact(0);
+    fixture.sweep();
+    expect(fixture.reader.hashKv(0)).toMatchObject({ hash: before, hashRevision: 2 });
   });
 });
 
 describe("the full state hash", () => {
   it("is the same for the same history, and covers data that HashKV ignores", () => {
-    const other = new World();
-    for (const one of [world, other]) one.put("a", "1");
-    expect(world.reader.hashAll()).toBe(other.reader.hashAll());
-    const seen = new Set([world.reader.hashAll()]);
-    world.grant(7n);
-    seen.add(world.reader.hashAll());
-    world.ok({ $case: "alarm", value: { action: 1, memberID: 5n, alarm: 1 } });
-    seen.add(world.reader.hashAll());
-    world.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
-    seen.add(world.reader.hashAll());
-    world.compact(2);
-    seen.add(world.reader.hashAll());
+    const other = new StateFixture();
+    for (const one of [fixture, other]) one.put("a", "1");
+    expect(fixture.reader.hashAll()).toBe(other.reader.hashAll());
+    const seen = new Set([fixture.reader.hashAll()]);
+    fixture.grant(7n);
+    seen.add(fixture.reader.hashAll());
+    fixture.ok({ $case: "alarm", value: { action: 1, memberID: 5n, alarm: 1 } });
+    seen.add(fixture.reader.hashAll());
+    fixture.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
+    seen.add(fixture.reader.hashAll());
+    fixture.compact(2);
+    seen.add(fixture.reader.hashAll());
     other.close();
     expect(seen.size).toBe(5);
   });

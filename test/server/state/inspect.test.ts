@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { inspectStateFile, readStateFacts } from "../../../src/server/state/inspect.js";
+import { inspectStateFile, readStateSummary } from "../../../src/server/state/inspect.js";
 import { encodePair } from "../../../src/server/state/key-value.js";
 import { revisionId } from "../../../src/server/state/revisions.js";
 import { StateStore } from "../../../src/server/state/store.js";
@@ -63,13 +63,13 @@ describe("a copy", () => {
       sizeBytes: readFileSync(copy).length,
     };
     expect(inspectStateFile(copy)).toEqual(facts);
-    expect(readStateFacts(copy)).toEqual(facts);
+    expect(readStateSummary(copy)).toEqual(facts);
   });
 
   it("is not modified by inspection, which leaves no extra files", () => {
     const before = readFileSync(copy);
     inspectStateFile(copy);
-    readStateFacts(copy);
+    readStateSummary(copy);
     expect(readFileSync(copy).equals(before)).toBe(true);
     // The same holds for a plain copy of a file that a member has closed.
     store.close();
@@ -107,8 +107,8 @@ describe("inspection refuses a file", () => {
     expect(database.pragma("integrity_check", { simple: true })).toBe("ok");
     database.close();
     expect(inspectStateFile(copy)).toBeUndefined();
-    // `readStateFacts` is for a fresh copy of an intact file, and skips this check.
-    expect(readStateFacts(copy)?.appliedIndex).toBe(77);
+    // `readStateSummary` is for a fresh copy of an intact file, and skips this check.
+    expect(readStateSummary(copy)?.appliedIndex).toBe(77);
   });
 
   it("with a damaged page", () => {

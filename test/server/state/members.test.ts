@@ -6,40 +6,40 @@ import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { MembershipChange } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { InitialState } from "../../../src/server/raft-log/types.js";
-import { openState, stateBootstrapOf } from "../../../src/server/state/state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
 import type { Applied, CommandBody } from "../../../src/server/state/types.js";
-import { clusterId, failure, memberId, World } from "./world.js";
+import { clusterId, failure, memberId, StateFixture } from "./state-fixture.js";
 
-let world: World;
+let fixture: StateFixture;
 beforeEach(() => {
-  world = new World();
+  fixture = new StateFixture();
 });
 afterEach(() => {
-  world.close();
+  fixture.close();
 });
 
 function add(id: bigint, learner = false): Applied {
   const peerUrls = [`http://m${id}:2380`];
-  return world.change(learner ? "addLearner" : "addVoter", id, {
+  return fixture.change(learner ? "addLearner" : "addVoter", id, {
     $case: "memberAdd",
     value: { id, peerUrls, learner },
   });
 }
 
 function remove(id: bigint): Applied {
-  return world.change("remove", id, { $case: "memberRemove", value: { id } });
+  return fixture.change("remove", id, { $case: "memberRemove", value: { id } });
 }
 
 function promote(id: bigint): Applied {
-  return world.change("promote", id, { $case: "memberPromote", value: { id } });
+  return fixture.change("promote", id, { $case: "memberPromote", value: { id } });
 }
 
 function update(id: bigint, peerUrls: string[]): Applied {
-  return world.change("update", id, { $case: "memberUpdate", value: { id, peerUrls } });
+  return fixture.change("update", id, { $case: "memberUpdate", value: { id, peerUrls } });
 }
 
 function publish(id: bigint, name: string): Applied {
-  return world.apply({ $case: "memberPublish", value: { id, name, clientUrls: [`http://${name}:2379`] } });
+  return fixture.apply({ $case: "memberPublish", value: { id, name, clientUrls: [`http://${name}:2379`] } });
 }
 
 const one = { id: memberId, name: "one", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false };
@@ -56,23 +56,28 @@ describe("a membership change", () => {
       leases: [],
       membership: { op: "addLearner", member: 2n },
     });
-    expect(world.reader.members()).toEqual([two, one]);
-    expect(world.reader.membership()).toEqual({ voters: [memberId], learners: [2n] });
+    expect(fixture.reader.members()).toEqual([two, one]);
+    expect(fixture.reader.membership()).toEqual({ voters: [memberId], learners: [2n] });
   });
 
   it("promotes a learner and preserves its other attributes", () => {
     add(2n, true);
     publish(2n, "two");
     expect(promote(2n).membership).toEqual({ op: "promote", member: 2n });
-    expect(world.reader.members()[0]).toEqual({ ...two, name: "two", clientUrls: ["http://two:2379"], learner: false });
-    expect(world.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
+    expect(fixture.reader.members()[0]).toEqual({
+      ...two,
+      name: "two",
+      clientUrls: ["http://two:2379"],
+      learner: false,
+    });
+    expect(fixture.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
   });
 
   it("updates the peer URLs of a member, even a learner, and nothing else", () => {
     add(2n, true);
     publish(2n, "two");
     update(2n, ["http://new:1", "http://new:2"]);
-    expect(world.reader.members()[0]).toEqual({
+    expect(fixture.reader.members()[0]).toEqual({
       ...two,
       name: "two",
       clientUrls: ["http://two:2379"],
@@ -83,19 +88,19 @@ describe("a membership change", () => {
   it("removes a member permanently, across restarts and snapshots", () => {
     add(2n);
     expect(remove(2n).result).toMatchObject({ response: { members: [one] } });
-    const removed = (): boolean[] => [2n, memberId, 9n].map((id) => world.reader.isRemoved(id));
+    const removed = (): boolean[] => [2n, memberId, 9n].map((id) => fixture.reader.isRemoved(id));
     expect(removed()).toEqual([true, false, false]);
-    world.reopen();
+    fixture.reopen();
     expect(removed()).toEqual([true, false, false]);
-    world.state.exportTo(`${world.dir}/state-2.db`);
-    world.state.switchFile("state-2.db", () => undefined);
+    fixture.state.exportTo(`${fixture.dir}/state-2.db`);
+    fixture.state.switchFile("state-2.db", () => undefined);
     expect(removed()).toEqual([true, false, false]);
     expect(failure(publish(2n, "two"))).toBe(status.MemberNotFound.message);
   });
 
   it("is applied despite alarms, because the Raft core has already applied it", () => {
     for (const alarm of [1, 2] as const) {
-      world.apply({ $case: "alarm", value: { action: 1, memberID: memberId, alarm } });
+      fixture.apply({ $case: "alarm", value: { action: 1, memberID: memberId, alarm } });
     }
     expect(add(2n).result.kind).toBe("ok");
   });
@@ -132,11 +137,11 @@ describe("conditions that the leader has already validated", () => {
     ["update", 2n, { $case: "clusterVersionSet", value: { version: "1" } }],
   ])("stop the member if the change for the Raft core does not match its command: %s of %s", (operation, id, body) => {
     add(2n, true);
-    expect(() => world.change(operation, id, body)).toThrow("a membership change does not match its command");
+    expect(() => fixture.change(operation, id, body)).toThrow("a membership change does not match its command");
   });
 
   it("stop the member if a membership change arrives as a normal command", () => {
-    expect(() => world.apply({ $case: "memberRemove", value: { id: memberId } })).toThrow(
+    expect(() => fixture.apply({ $case: "memberRemove", value: { id: memberId } })).toThrow(
       "was proposed as a normal command",
     );
   });
@@ -144,7 +149,7 @@ describe("conditions that the leader has already validated", () => {
   it("stop the member if a membership change cannot be decoded", () => {
     const good = encodeChange({ op: "remove", member: memberId }, new Uint8Array(0));
     const entry = { index: 2, term: 1, kind: "change" as const, data: good.subarray(0, 5) };
-    expect(() => world.state.apply([entry])).toThrow("failed to decode a membership change");
+    expect(() => fixture.state.apply([entry])).toThrow("failed to decode a membership change");
   });
 });
 
@@ -154,7 +159,7 @@ describe("the initial state", () => {
     kind: "found",
     identity: { clusterId, memberId },
     membership: { voters: [2n, memberId], learners: [] },
-    founders: members,
+    initialMembers: members,
   } as const;
 
   /** Runs `work` on the log, reopens the log and returns its initial state. */
@@ -168,14 +173,18 @@ describe("the initial state", () => {
   }
 
   it("of an initial member is at entry 1 of term 1 and has all initial members", () => {
-    const founder = new World({ bootstrap: { kind: "found", members } });
-    expect([founder.reader.appliedIndex(), founder.reader.appliedTerm(), founder.reader.revision()]).toEqual([1, 1, 1]);
-    expect(founder.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
-    founder.close();
+    const initialMember = new StateFixture({ bootstrap: { kind: "found", members } });
+    expect([
+      initialMember.reader.appliedIndex(),
+      initialMember.reader.appliedTerm(),
+      initialMember.reader.revision(),
+    ]).toEqual([1, 1, 1]);
+    expect(initialMember.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
+    initialMember.close();
   });
 
   it("of a joining member has only the cluster ID", () => {
-    const joiner = new World({ bootstrap: { kind: "join" } });
+    const joiner = new StateFixture({ bootstrap: { kind: "join" } });
     expect([joiner.reader.appliedIndex(), joiner.reader.appliedTerm(), joiner.reader.members()]).toEqual([0, 0, []]);
     expect(() => joiner.reopen({ clusterId: 5n })).toThrow("belongs to cluster");
     joiner.close();
@@ -183,32 +192,32 @@ describe("the initial state", () => {
 
   it("can be rebuilt from the log alone, as long as the log starts at the bootstrap entry", () => {
     const start = { truncateFrom: undefined, hardState: undefined, install: undefined, compact: undefined };
-    const entries = [world.entry({ $case: "clusterVersionSet", value: { version: "3.7.0" } })];
-    const initial = initialAfter(world.dir, (log) => log.append({ ...start, entries }));
-    const found = stateBootstrapOf(initial);
+    const entries = [fixture.entry({ $case: "clusterVersionSet", value: { version: "3.7.0" } })];
+    const initial = initialAfter(fixture.dir, (log) => log.append({ ...start, entries }));
+    const found = stateBootstrapFromLog(initial);
     expect(found).toEqual({ kind: "found", members });
-    const again = openState({ dir: world.dir, file: "state-5.db", clusterId, bootstrap: found });
+    const again = openState({ dir: fixture.dir, file: "state-5.db", clusterId, bootstrap: found });
     again.apply(initial.entries);
     expect([again.reader.members(), again.reader.clusterVersion()]).toEqual([
       [{ ...two, learner: false }, one],
       "3.7.0",
     ]);
     again.close();
-    const compacted = initialAfter(world.dir, (log) =>
+    const compacted = initialAfter(fixture.dir, (log) =>
       log.append({ ...start, entries: [], compact: { to: 2, membership: bootstrap.membership } }),
     );
-    expect(stateBootstrapOf(compacted)).toBeUndefined();
+    expect(stateBootstrapFromLog(compacted)).toBeUndefined();
   });
 
   it("of a joining member can be rebuilt until it has installed a snapshot", () => {
-    const joiner = new World({ bootstrap: { kind: "join" } });
+    const joiner = new StateFixture({ bootstrap: { kind: "join" } });
     const log = openLogStore({
       dir: joiner.dir,
       bootstrap: { kind: "join", identity: { clusterId, memberId }, membership: { voters: [], learners: [] } },
     });
-    expect(stateBootstrapOf(log.initial)).toEqual({ kind: "join" });
+    expect(stateBootstrapFromLog(log.initial)).toEqual({ kind: "join" });
     // Even a snapshot at the bootstrap entry cannot be rebuilt, since this member's log lacks the initial members.
-    expect(stateBootstrapOf({ ...log.initial, firstIndex: 2, previousTerm: 1 })).toBeUndefined();
+    expect(stateBootstrapFromLog({ ...log.initial, firstIndex: 2, previousTerm: 1 })).toBeUndefined();
     log.close();
     joiner.close();
   });

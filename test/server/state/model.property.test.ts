@@ -7,16 +7,16 @@ import { checkStateFile } from "../../../src/server/state/inspect.js";
 import type { Applied, Change, CommandBody, RevisionChanges } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { isNightly } from "../../support/settings.js";
-import { checkpoint, command, leaseIds, rangeRequest } from "./commands.js";
-import { latin1, Model, type ModelOutcome, show, showAnswer, showRange } from "./model.js";
-import { failure, memberId, World } from "./world.js";
+import { checkpoint, command, leaseIds, rangeRequest } from "./command-arbitraries.js";
+import { latin1, Model, type ModelOutcome, show, showRange, showResult } from "./model.js";
+import { failure, memberId, StateFixture } from "./state-fixture.js";
 
 type Step =
-  | { readonly kind: "batch"; readonly commands: readonly Parameters<World["apply"]>[0][] }
+  | { readonly kind: "batch"; readonly commands: readonly Parameters<StateFixture["apply"]>[0][] }
   | { readonly kind: "read"; readonly request: Parameters<Model["range"]>[0]; readonly back: number }
   | { readonly kind: "watch"; readonly back: number; readonly revisionsMax: number }
   | { readonly kind: "compact"; readonly back: number }
-  | { readonly kind: "checkpoint"; readonly body: Parameters<World["apply"]>[0] }
+  | { readonly kind: "checkpoint"; readonly body: Parameters<StateFixture["apply"]>[0] }
   | { readonly kind: "member"; readonly op: MembershipChange["op"]; readonly pick: number }
   | { readonly kind: "compactStep" | "reopen" };
 
@@ -58,16 +58,16 @@ function showChange(change: Change): string {
 
 function outcome(applied: Applied): ModelOutcome {
   const events = Array.from(applied.changes?.changes ?? [], showChange);
-  return { failure: failure(applied), revision: applied.result.revision, events, answer: showAnswer(applied.result) };
+  return { failure: failure(applied), revision: applied.result.revision, events, result: showResult(applied.result) };
 }
 
 function watched(found: readonly RevisionChanges[]): [number, string[]][] {
   return found.map(({ revision, changes }) => [revision, changes.map(showChange)]);
 }
 
-function readOf(world: World, request: Parameters<Model["range"]>[0]): ReturnType<Model["range"]> {
+function readRange(fixture: StateFixture, request: Parameters<Model["range"]>[0]): ReturnType<Model["range"]> {
   try {
-    return showRange(world.reader.range(request));
+    return showRange(fixture.reader.range(request));
   } catch (error) {
     if (error instanceof WireError) return error.message;
     throw error;
@@ -95,16 +95,16 @@ function memberChange(
   return [{ op, member: id }, bodies[op]];
 }
 
-function runStep(world: World, model: Model, one: Step): void {
+function runStep(fixture: StateFixture, model: Model, one: Step): void {
   switch (one.kind) {
     case "batch": {
       // Compare after each command, because a change's `previous` depends on the compact revision at that time.
-      for (const body of one.commands) expect(outcome(world.apply(body))).toEqual(model.apply(body));
+      for (const body of one.commands) expect(outcome(fixture.apply(body))).toEqual(model.apply(body));
       return;
     }
     case "read":
       for (const request of [one.request, { ...one.request, revision: BigInt(model.revision - one.back) }]) {
-        expect(readOf(world, request)).toEqual(model.range(request));
+        expect(readRange(fixture, request)).toEqual(model.range(request));
       }
       return;
     case "compact": {
@@ -112,51 +112,51 @@ function runStep(world: World, model: Model, one: Step): void {
         $case: "compact" as const,
         value: { revision: BigInt(model.revision - one.back), physical: false },
       };
-      expect(outcome(world.apply(body))).toEqual(model.apply(body));
+      expect(outcome(fixture.apply(body))).toEqual(model.apply(body));
       return;
     }
     case "watch": {
       const from = Math.max(model.revision - one.back, 1);
       if (from < model.compactRevision) {
-        expect(() => world.reader.changesSince(from, one.revisionsMax)).toThrow("compacted");
+        expect(() => fixture.reader.changesSince(from, one.revisionsMax)).toThrow("compacted");
         return;
       }
       const expected = [...model.eventsSince(from)].slice(0, one.revisionsMax);
       // Finish physical compaction first: its progress can affect changes that were overwritten within the compact revision itself.
-      world.sweep();
-      expect(watched(world.reader.changesSince(from, one.revisionsMax))).toEqual(expected);
+      fixture.sweep();
+      expect(watched(fixture.reader.changesSince(from, one.revisionsMax))).toEqual(expected);
       return;
     }
     case "checkpoint":
-      expect(outcome(world.apply(one.body))).toEqual(model.apply(one.body));
+      expect(outcome(fixture.apply(one.body))).toEqual(model.apply(one.body));
       return;
     case "member": {
       const found = memberChange(model, one);
       if (found === undefined) return;
       const [change, body] = found;
-      const applied = world.change(change.op, change.member, body);
+      const applied = fixture.change(change.op, change.member, body);
       expect(outcome(applied)).toEqual(model.apply(body));
       expect(applied.membership).toEqual(change);
       return;
     }
     case "compactStep":
-      world.state.compactStep(2);
+      fixture.state.compactStep(2);
       return;
     case "reopen":
-      world.reopen();
+      fixture.reopen();
   }
 }
 
-function checkWhole(world: World, model: Model): void {
-  expect(world.reader.revision()).toBe(model.revision);
-  expect(world.reader.compactRevision()).toBe(model.compactRevision);
-  const leases = world.reader.leases().map(({ id, remainingSeconds }) => [id, remainingSeconds] as const);
+function checkFinalState(fixture: StateFixture, model: Model): void {
+  expect(fixture.reader.revision()).toBe(model.revision);
+  expect(fixture.reader.compactRevision()).toBe(model.compactRevision);
+  const leases = fixture.reader.leases().map(({ id, remainingSeconds }) => [id, remainingSeconds] as const);
   expect(new Map(leases)).toEqual(model.leases);
-  const roles = world.reader.members().map(({ id, learner }) => [id, learner ? "learner" : "voter"] as const);
+  const roles = fixture.reader.members().map(({ id, learner }) => [id, learner ? "learner" : "voter"] as const);
   expect(new Map(roles)).toEqual(model.members);
-  for (const id of model.removed) expect(world.reader.isRemoved(id)).toBe(true);
-  for (const id of model.members.keys()) expect(world.reader.isRemoved(id)).toBe(false);
-  for (const id of leaseIds) expect(world.reader.leaseKeys(id).map(latin1)).toEqual(model.leaseKeys(id));
+  for (const id of model.removed) expect(fixture.reader.isRemoved(id)).toBe(true);
+  for (const id of model.members.keys()) expect(fixture.reader.isRemoved(id)).toBe(false);
+  for (const id of leaseIds) expect(fixture.reader.leaseKeys(id).map(latin1)).toEqual(model.leaseKeys(id));
 }
 
 const runs = isNightly ? 3000 : 150;
@@ -165,27 +165,27 @@ describe("a random history", () => {
   it.each([
     ["in a small store", undefined],
     ["in a store that uses the staging table", { fromPages: 0, keysMax: 3, movedKeys: 2 }],
-  ])("%s gives the same results as the model", { timeout: 180_000 + runs * 1000 }, (_what, youngKeys) => {
+  ])("%s gives the same results as the model", { timeout: 180_000 + runs * 1000 }, (_what, stagingLimits) => {
     fc.assert(
       fc.property(fc.array(step, { minLength: 5, maxLength: 80, size: "max" }), (steps) => {
-        const world = new World({ youngKeys });
+        const fixture = new StateFixture({ stagingLimits });
         const model = new Model();
         model.members.set(memberId, "voter");
         try {
           for (const one of steps) {
-            runStep(world, model, one);
+            runStep(fixture, model, one);
             if (one.kind === "compactStep")
-              expect(checkStateFile(join(world.dir, world.state.file))).toMatchObject({ kind: "sound" });
+              expect(checkStateFile(join(fixture.dir, fixture.state.file))).toMatchObject({ kind: "sound" });
           }
-          checkWhole(world, model);
-          world.sweep();
-          checkWhole(world, model);
-          const [changes, keys] = world.rows(
+          checkFinalState(fixture, model);
+          fixture.sweep();
+          checkFinalState(fixture, model);
+          const [changes, keys] = fixture.rows(
             "SELECT (SELECT count(*) FROM rev), (SELECT count(*) FROM cur) + (SELECT count(*) FROM young)",
           )[0] as number[];
           expect({ changes, keys }).toEqual(model.rowsLeft());
         } finally {
-          world.close();
+          fixture.close();
         }
       }),
       { numRuns: runs },

@@ -26,11 +26,11 @@ export interface ModelOutcome {
   readonly failure: string | undefined;
   readonly revision: number;
   readonly events: readonly string[];
-  readonly answer: Answer;
+  readonly result: ModelResult;
 }
 
 /** A command's result as text: previous pairs, counts, and for a transaction one result per operation. */
-export type Answer = string | readonly Answer[];
+export type ModelResult = string | readonly ModelResult[];
 
 interface Path {
   readonly succeeded: boolean;
@@ -70,14 +70,14 @@ export class Model {
   compactRevision = -1;
 
   apply(body: CommandBody): ModelOutcome {
-    let answer: Answer = "";
+    let result: ModelResult = "";
     const saved = { history: [...this.history], leases: new Map(this.leases), revision: this.revision };
     try {
-      answer = this.#execute(body);
+      result = this.#execute(body);
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       Object.assign(this, saved);
-      return { failure: error.message, revision: this.revision, events: [], answer: "" };
+      return { failure: error.message, revision: this.revision, events: [], result: "" };
     }
     const fresh = this.history.slice(saved.history.length);
     if (fresh.length > 0) this.revision += 1;
@@ -85,7 +85,7 @@ export class Model {
       failure: undefined,
       revision: this.revision,
       events: fresh.map((version) => this.#event(version)),
-      answer,
+      result,
     };
   }
 
@@ -94,15 +94,15 @@ export class Model {
     const what = version.deleted ? `delete ${version.key} m${version.revision}` : `put ${showVersion(version)}`;
     if (!version.deleted && version.create === version.revision) return what;
     const before = version.revision - 1;
-    const former = before < this.compactRevision ? undefined : this.at(version.key, before);
-    return former === undefined ? what : `${what} <- ${showVersion(former)}`;
+    const previous = before < this.compactRevision ? undefined : this.at(version.key, before);
+    return previous === undefined ? what : `${what} <- ${showVersion(previous)}`;
   }
 
   /** Returns the events since revision `from`, grouped by revision, with their previous values unless those are compacted. */
   eventsSince(from: number): Map<number, string[]> {
     const events = new Map<number, string[]>();
     for (const version of this.history) {
-      if (version.revision < from || this.#isLost(version)) continue;
+      if (version.revision < from || this.#isCompactedAway(version)) continue;
       const list = events.get(version.revision) ?? [];
       list.push(this.#event(version));
       events.set(version.revision, list);
@@ -111,7 +111,7 @@ export class Model {
   }
 
   /** Within the compact revision itself, compaction keeps only the last change of each key. */
-  #isLost(version: Version): boolean {
+  #isCompactedAway(version: Version): boolean {
     if (version.revision > this.compactRevision) return false;
     const last = this.history.findLast(({ key, revision }) => key === version.key && revision === version.revision);
     return last !== version;
@@ -119,13 +119,13 @@ export class Model {
 
   /** Returns the number of rows of `rev` and `cur` that remain after a finished compaction. */
   rowsLeft(): { changes: number; keys: number } {
-    const kept = this.history.filter((version) => {
+    const remaining = this.history.filter((version) => {
       if (version.revision > this.compactRevision) return true;
       const successor = this.history.find((one, at) => one.key === version.key && at > this.history.indexOf(version));
       if (successor !== undefined && successor.revision <= this.compactRevision) return false;
       return !version.deleted || version.revision === this.compactRevision;
     });
-    return { changes: kept.length, keys: new Set(kept.map(({ key }) => key)).size };
+    return { changes: remaining.length, keys: new Set(remaining.map(({ key }) => key)).size };
   }
 
   /** Returns the live version of a key at a revision. */
@@ -161,8 +161,8 @@ export class Model {
     const anyFilter = [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision].some(
       (bound) => bound !== 0n,
     );
-    let kept = found.filter(passes);
-    if (request.sortOrder === 0 && !anyFilter) kept = kept.slice(0, limit + 1);
+    let remaining = found.filter(passes);
+    if (request.sortOrder === 0 && !anyFilter) remaining = remaining.slice(0, limit + 1);
     const sign = request.sortOrder === 2 ? -1 : 1;
     const sortKeys: ((version: Version) => string | number)[] = [
       ({ key }) => key,
@@ -172,18 +172,18 @@ export class Model {
       ({ value }) => value,
     ];
     const by = sortKeys[request.sortTarget] ?? (({ key }) => key);
-    kept = kept.toSorted((a, b) => sign * compareText(by(a), by(b)));
-    const lines = kept
+    remaining = remaining.toSorted((a, b) => sign * compareText(by(a), by(b)));
+    const lines = remaining
       .slice(0, limit)
       .map((version) => showVersion({ ...version, value: request.keysOnly ? "" : version.value }));
-    return { lines, count, more: kept.length > limit };
+    return { lines, count, more: remaining.length > limit };
   }
 
-  #execute(body: CommandBody): Answer {
+  #execute(body: CommandBody): ModelResult {
     switch (body.$case) {
       case "put":
         if (body.value.lease !== 0n && !this.leases.has(body.value.lease)) fail(status.LeaseNotFound);
-        this.#assertKept(body.value, this.at(latin1(body.value.key), this.revision));
+        this.#assertExistsIfReused(body.value, this.at(latin1(body.value.key), this.revision));
         return this.#put(body.value);
       case "deleteRange":
         return this.#delete(body.value);
@@ -198,7 +198,7 @@ export class Model {
         return "";
       case "leaseRevoke":
         if (!this.leases.has(body.value.id)) fail(status.LeaseNotFound);
-        for (const key of this.leaseKeys(body.value.id)) this.#bury(key, "");
+        for (const key of this.leaseKeys(body.value.id)) this.#deleteKeys(key, "");
         this.leases.delete(body.value.id);
         return "";
       case "leaseCheckpoint":
@@ -234,7 +234,7 @@ export class Model {
     this.compactRevision = revision;
   }
 
-  #assertKept(request: { ignoreValue: boolean; ignoreLease: boolean }, current: Version | undefined): void {
+  #assertExistsIfReused(request: { ignoreValue: boolean; ignoreLease: boolean }, current: Version | undefined): void {
     if ((request.ignoreValue || request.ignoreLease) && current === undefined) fail(status.KeyNotFound);
   }
 
@@ -255,11 +255,11 @@ export class Model {
   }
 
   #delete(request: DeleteRangeRequest): string {
-    const found = this.#bury(latin1(request.key), latin1(request.rangeEnd));
+    const found = this.#deleteKeys(latin1(request.key), latin1(request.rangeEnd));
     return `${found.length}: ${request.prevKv ? found.map(showVersion).join(", ") : ""}`;
   }
 
-  #bury(from: string, rangeEnd: string): Version[] {
+  #deleteKeys(from: string, rangeEnd: string): Version[] {
     const found = this.alive(from, rangeEnd);
     const revision = this.revision + 1;
     for (const { key } of found) {
@@ -268,7 +268,7 @@ export class Model {
     return found;
   }
 
-  #txn(request: TxnRequest): Answer {
+  #txn(request: TxnRequest): ModelResult {
     const path = this.#path(request);
     const steps = flatten(path);
     const deleted: [from: string, rangeEnd: string][] = [];
@@ -277,21 +277,21 @@ export class Model {
       if (step?.$case !== "requestPut") continue;
       const key = latin1(step.value.key);
       const gone = deleted.some(([from, rangeEnd]) => inRange(key, from, rangeEnd));
-      this.#assertKept(step.value, gone ? undefined : this.at(key, this.revision));
+      this.#assertExistsIfReused(step.value, gone ? undefined : this.at(key, this.revision));
       if (step.value.lease !== 0n && !this.leases.has(step.value.lease)) fail(status.LeaseNotFound);
     }
     for (const { request: step } of steps) {
       if (step?.$case !== "requestRange") continue;
       if (step.value.revision < 0n && step.value.revision < this.compactRevision) fail(status.Compacted);
-      const answer = this.range(step.value);
-      if (typeof answer === "string") fail({ message: answer });
+      const result = this.range(step.value);
+      if (typeof result === "string") fail({ message: result });
     }
     const size = this.history.length;
     return this.#run(path, () => (this.history.length > size ? this.revision + 1 : this.revision));
   }
 
-  #run({ succeeded, steps }: Path, now: () => number): Answer {
-    const answers = steps.map((step): Answer => {
+  #run({ succeeded, steps }: Path, now: () => number): ModelResult {
+    const results = steps.map((step): ModelResult => {
       if ("steps" in step) return this.#run(step, now);
       const { request } = step;
       if (request?.$case === "requestPut") return [this.#put(request.value), `r${now()}`];
@@ -299,7 +299,7 @@ export class Model {
       if (request?.$case !== "requestRange") throw new Error("unknown txn operation");
       return [JSON.stringify(this.range(request.value, now())), `r${now()}`];
     });
-    return [String(succeeded), ...answers];
+    return [String(succeeded), ...results];
   }
 
   #path({ compare, success, failure }: TxnRequest): Path {
@@ -348,7 +348,7 @@ export function showRange({ kvs, count, more }: Pick<RangeResult, "kvs" | "count
 }
 
 /** Converts a command's result to the model's format. */
-export function showAnswer(result: CommandResult): Answer {
+export function showResult(result: CommandResult): ModelResult {
   if (result.kind === "failed") return "";
   const { response } = result;
   if (response.kind === "put") return response.previous === undefined ? "" : show(response.previous);
@@ -356,8 +356,8 @@ export function showAnswer(result: CommandResult): Answer {
   return response.kind === "txn" ? showTxn(response.response) : "";
 }
 
-function showTxn({ succeeded, responses }: TxnOutcome): Answer {
-  const answers = responses.map(({ response }): Answer => {
+function showTxn({ succeeded, responses }: TxnOutcome): ModelResult {
+  const results = responses.map(({ response }): ModelResult => {
     switch (response?.$case) {
       case "responsePut":
         return [response.value.prevKv === undefined ? "" : show(response.value.prevKv), showHeader(response.value)];
@@ -377,7 +377,7 @@ function showTxn({ succeeded, responses }: TxnOutcome): Answer {
         return "nothing";
     }
   });
-  return [String(succeeded), ...answers];
+  return [String(succeeded), ...results];
 }
 
 function showHeader({ header }: { header: { revision: bigint } | undefined }): string {

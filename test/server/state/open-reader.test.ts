@@ -12,18 +12,18 @@ import { WireError } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
 import type { StorageFailure } from "../../../src/server/sqlite/failure.js";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
-import { clusterId, memberId, op, range, text, toEnd, txn, World } from "./world.js";
+import { clusterId, memberId, op, range, StateFixture, text, toEnd, txn } from "./state-fixture.js";
 import type { WriterData } from "./writer-thread.js";
 
-let world: World;
+let fixture: StateFixture;
 let handle: StateReaderHandle;
 beforeEach(() => {
-  world = new World();
-  handle = openStateReader({ dir: world.dir, file: "state-1.db" });
+  fixture = new StateFixture();
+  handle = openStateReader({ dir: fixture.dir, file: "state-1.db" });
 });
 afterEach(() => {
   handle.close();
-  world.close();
+  fixture.close();
 });
 
 function values(prefix = "\0"): string[] {
@@ -31,7 +31,7 @@ function values(prefix = "\0"): string[] {
 }
 
 /** Returns the results of all of a reader's queries. */
-function facts({ reader }: Pick<StateReaderHandle, "reader">): unknown {
+function queryAll({ reader }: Pick<StateReaderHandle, "reader">): unknown {
   return [
     reader.range(range("a", toEnd)),
     reader.readTxn(txn({ success: [op.range("a")] })),
@@ -51,23 +51,23 @@ function isMapped(): boolean {
 
 /** Checkpoints the WAL into the database file. */
 function checkpoint(): void {
-  const database = new BetterSqlite3(join(world.dir, "state-1.db"));
+  const database = new BetterSqlite3(join(fixture.dir, "state-1.db"));
   database.pragma("wal_checkpoint(PASSIVE)");
   database.close();
 }
 
 function alarm(action: 1 | 2): void {
-  world.apply({ $case: "alarm", value: { action, memberID: memberId, alarm: 1 } });
+  fixture.apply({ $case: "alarm", value: { action, memberID: memberId, alarm: 1 } });
 }
 
 describe("a reader with its own connection", () => {
   it("sees every commit immediately, both rows and counters", () => {
     const { reader } = handle;
     expect([reader.revision(), reader.appliedIndex(), values()]).toEqual([1, 1, []]);
-    world.put("a", "1");
+    fixture.put("a", "1");
     expect(values()).toEqual(["a=1"]);
     expect([reader.revision(), reader.appliedIndex(), reader.appliedTerm()]).toEqual([2, 2, 1]);
-    world.put("b", "1");
+    fixture.put("b", "1");
     // Counters that are read on their own are cached from the last read.
     expect(reader.revision()).toBe(2);
     handle.outdated("no auth");
@@ -75,16 +75,19 @@ describe("a reader with its own connection", () => {
   });
 
   it("returns the same results as the writer's own reader", () => {
-    world.grant(7n, 30);
-    world.put("a", "1", { lease: 7n });
-    world.put("a", "2", { lease: 7n });
+    fixture.grant(7n, 30);
+    fixture.put("a", "1", { lease: 7n });
+    fixture.put("a", "2", { lease: 7n });
     alarm(1);
-    world.apply({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
-    world.apply({ $case: "downgrade", value: { action: 1, version: "3.6.0" } });
-    world.change("addLearner", 5n, { $case: "memberAdd", value: { id: 5n, peerUrls: ["http://b:1"], learner: true } });
-    world.change("remove", 5n, { $case: "memberRemove", value: { id: 5n } });
-    world.compact(2);
-    expect(facts(handle)).toEqual(facts({ reader: world.reader }));
+    fixture.apply({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
+    fixture.apply({ $case: "downgrade", value: { action: 1, version: "3.6.0" } });
+    fixture.change("addLearner", 5n, {
+      $case: "memberAdd",
+      value: { id: 5n, peerUrls: ["http://b:1"], learner: true },
+    });
+    fixture.change("remove", 5n, { $case: "memberRemove", value: { id: 5n } });
+    fixture.compact(2);
+    expect(queryAll(handle)).toEqual(queryAll({ reader: fixture.reader }));
   });
 
   it("drops cached alarms when they are disarmed", () => {
@@ -96,7 +99,7 @@ describe("a reader with its own connection", () => {
   });
 
   it("stays usable after a rejected read", () => {
-    world.put("a", "1");
+    fixture.put("a", "1");
     expect(() => handle.reader.range(range("a", "", { revision: 9n }))).toThrow(WireError);
     expect(values()).toEqual(["a=1"]);
   });
@@ -106,7 +109,7 @@ describe("a reader with its own connection", () => {
     for (let round = 0; round < 4; round += 1) {
       for (let n = 0; n < 50; n += 1) {
         const [key, value] = [`k${String((n * 7 + round) % 120).padStart(3, "0")}`, "x".repeat(2000 + round)];
-        world.put(key, value);
+        fixture.put(key, value);
         expected.set(key, value);
       }
       if (round % 2 === 1) checkpoint();
@@ -120,50 +123,50 @@ describe("a reader with its own connection", () => {
   });
 
   it("holds no snapshot between reads, so the WAL can be truncated", () => {
-    for (let n = 0; n < 50; n++) world.put("a", "x".repeat(1000));
+    for (let n = 0; n < 50; n++) fixture.put("a", "x".repeat(1000));
     expect(values()).toHaveLength(1);
-    const other = new BetterSqlite3(join(world.dir, "state-1.db"));
+    const other = new BetterSqlite3(join(fixture.dir, "state-1.db"));
     expect(other.pragma("wal_checkpoint(TRUNCATE)")).toEqual([{ busy: 0, log: 0, checkpointed: 0 }]);
     other.close();
-    expect(statSync(join(world.dir, "state-1.db-wal")).size).toBe(0);
+    expect(statSync(join(fixture.dir, "state-1.db-wal")).size).toBe(0);
     expect(values()).toHaveLength(1);
   });
 
   it("reuses one snapshot within an event-loop iteration, unless it is notified of a newer commit", () => {
     const ends: (() => void)[] = [];
     handle.close();
-    handle = openStateReader({ dir: world.dir, file: "state-1.db", afterTurn: (work) => ends.push(work) });
-    const endTurn = (): void => ends.splice(0).forEach((work) => work());
-    world.put("a", "1");
+    handle = openStateReader({ dir: fixture.dir, file: "state-1.db", afterIteration: (work) => ends.push(work) });
+    const endIteration = (): void => ends.splice(0).forEach((work) => work());
+    fixture.put("a", "1");
     handle.outdated("no auth");
     expect(values()).toEqual(["a=1"]);
-    world.put("a", "2");
+    fixture.put("a", "2");
     expect(values()).toEqual(["a=1"]);
     expect(() => handle.reader.range(range("a", "", { revision: 9n }))).toThrow(WireError);
     expect(values()).toEqual(["a=2"]);
-    world.put("a", "3");
+    fixture.put("a", "3");
     handle.outdated("no auth");
     expect([values(), handle.reader.revision()]).toEqual([["a=3"], 4]);
-    world.put("a", "4");
-    endTurn();
-    const other = new BetterSqlite3(join(world.dir, "state-1.db"));
+    fixture.put("a", "4");
+    endIteration();
+    const other = new BetterSqlite3(join(fixture.dir, "state-1.db"));
     expect(other.pragma("wal_checkpoint(TRUNCATE)")).toEqual([{ busy: 0, log: 0, checkpointed: 0 }]);
     other.close();
     expect(values()).toEqual(["a=4"]);
     handle.close();
-    endTurn();
-    handle = openStateReader({ dir: world.dir, file: "state-1.db" });
+    endIteration();
+    handle = openStateReader({ dir: fixture.dir, file: "state-1.db" });
   });
 
   it("does not write, and does not checkpoint the file when it closes", () => {
-    world.put("a", "1");
-    const path = join(world.dir, "state-1.db");
+    fixture.put("a", "1");
+    const path = join(fixture.dir, "state-1.db");
     const before = statSync(path).size;
-    world.state.close();
+    fixture.state.close();
     const wal = new BetterSqlite3(path);
     wal.pragma("wal_autocheckpoint = 0");
     wal.exec("CREATE TABLE probe(n)");
-    const late = openStateReader({ dir: world.dir, file: "state-1.db" });
+    const late = openStateReader({ dir: fixture.dir, file: "state-1.db" });
     // Keep this connection from checkpointing anything into the file.
     wal.pragma("query_only = 1");
     expect(late.reader.revision()).toBe(2);
@@ -172,38 +175,38 @@ describe("a reader with its own connection", () => {
     expect(existsSync(`${path}-wal`)).toBe(true);
     wal.close();
     expect(statSync(path).size).toBeGreaterThanOrEqual(before);
-    world.reopen();
-    handle = openStateReader({ dir: world.dir, file: "state-1.db" });
+    fixture.reopen();
+    handle = openStateReader({ dir: fixture.dir, file: "state-1.db" });
   });
 
   it("switches to another file, and throws if that file is older", () => {
-    world.put("a", "1");
-    world.state.exportTo(join(world.dir, "state-2.db"));
-    world.put("a", "2");
+    fixture.put("a", "1");
+    fixture.state.exportTo(join(fixture.dir, "state-2.db"));
+    fixture.put("a", "2");
     expect(values()).toEqual(["a=2"]);
     expect(() => handle.switchFile("state-2.db")).toThrow(InvariantError);
     handle.close();
-    handle = openStateReader({ dir: world.dir, file: "state-1.db" });
-    world.state.exportTo(join(world.dir, "state-3.db"));
+    handle = openStateReader({ dir: fixture.dir, file: "state-1.db" });
+    fixture.state.exportTo(join(fixture.dir, "state-3.db"));
     handle.switchFile("state-3.db");
     expect([values(), handle.reader.revision()]).toEqual([["a=2"], 3]);
   });
 
   it("reports corruption to onFailure", () => {
-    const told: StorageFailure[] = [];
-    world.put("a", "good");
-    const watching = openStateReader({ dir: world.dir, file: "state-1.db", onFailure: (one) => told.push(one) });
-    const database = new BetterSqlite3(join(world.dir, "state-1.db"));
+    const failures: StorageFailure[] = [];
+    fixture.put("a", "good");
+    const watching = openStateReader({ dir: fixture.dir, file: "state-1.db", onFailure: (one) => failures.push(one) });
+    const database = new BetterSqlite3(join(fixture.dir, "state-1.db"));
     database.exec("UPDATE rev SET crc = crc + 1");
     database.close();
     expect(() => watching.reader.range(range("a"))).toThrow(expect.objectContaining({ reason: "corrupt" }));
-    expect(told).toHaveLength(1);
+    expect(failures).toHaveLength(1);
     watching.close();
   });
 
   it("fails on a missing file instead of creating it", () => {
-    expect(() => openStateReader({ dir: world.dir, file: "state-9.db" })).toThrow("SQLITE_CANTOPEN");
-    expect(existsSync(join(world.dir, "state-9.db"))).toBe(false);
+    expect(() => openStateReader({ dir: fixture.dir, file: "state-9.db" })).toThrow("SQLITE_CANTOPEN");
+    expect(existsSync(join(fixture.dir, "state-9.db"))).toBe(false);
   });
 });
 
@@ -228,14 +231,14 @@ function startWriter(data: WriterData): Worker {
 const rows = 10;
 
 /** Summarizes one range read. All of its values must come from one commit. */
-function look(): { revision: number; newest: number; values: Set<string>; count: number } {
+function readRows(): { revision: number; newest: number; values: Set<string>; count: number } {
   const { kvs, revision, count } = handle.reader.range(range("row/", "row0"));
   const newest = Math.max(...kvs.map(({ modRevision }) => Number(modRevision)));
   return { revision, newest, values: new Set(kvs.map(({ value }) => text(value))), count };
 }
 
 /** Reads, in one txn, two keys that are written together. Returns their mod revisions and the revision of the read. */
-function lookInTxn(): number[] {
+function readInTxn(): number[] {
   const { response, revision } = handle.reader.readTxn(txn({ success: [op.range("row/1"), op.range("row/7")] }));
   const found = response.responses.flatMap(({ response: one }) =>
     one?.$case === "responseRange" ? one.value.kvs.map(({ modRevision }) => Number(modRevision)) : [],
@@ -244,7 +247,7 @@ function lookInTxn(): number[] {
 }
 
 /** Returns the version and previous version of each change in a revision, or `undefined` if the revision is compacted. */
-function versionsOf(revision: number): [number, number | undefined][] | undefined {
+function changeVersions(revision: number): [number, number | undefined][] | undefined {
   try {
     const [found] = handle.reader.changesSince(revision, 1);
     return found?.changes.map((change) => [Number(change.kv.version), toNumber(change.previous()?.version)]);
@@ -260,9 +263,9 @@ function toNumber(value: bigint | undefined): number | undefined {
 
 describe("with a concurrent thread that writes, checkpoints and compacts", () => {
   it("every read sees a single commit, and counters never decrease", async () => {
-    world.state.close();
+    fixture.state.close();
     const stop = new Int32Array(new SharedArrayBuffer(4));
-    const writer = startWriter({ dir: world.dir, clusterId, rows, stop });
+    const writer = startWriter({ dir: fixture.dir, clusterId, rows, stop });
     const ended = once(writer, "message");
     const { reader } = handle;
     let before = [0, 0, -1];
@@ -273,16 +276,16 @@ describe("with a concurrent thread that writes, checkpoints and compacts", () =>
       await Promise.race([ended, setImmediate()]);
       handle.outdated("no auth");
       if (reader.revision() === 1) continue;
-      const { revision, newest, values: distinct, count } = look();
+      const { revision, newest, values: distinct, count } = readRows();
       // The transaction is the last command in a batch, so it has the newest revision.
       expect([newest, distinct.size, count]).toEqual([revision, 1, rows]);
       const got = reader.range(range("row/3"));
       expect(Number(got.kvs[0]?.modRevision)).toBe(got.revision);
-      const revisions = lookInTxn();
+      const revisions = readInTxn();
       expect(new Set(revisions).size).toBe(1);
-      for (const [version, former] of versionsOf(got.revision) ?? []) {
-        if (former === undefined) continue;
-        expect(former).toBe(version - 1);
+      for (const [version, previous] of changeVersions(got.revision) ?? []) {
+        if (previous === undefined) continue;
+        expect(previous).toBe(version - 1);
         replaced += 1;
       }
       const now = [reader.revision(), reader.appliedIndex(), reader.compactRevision()];
@@ -295,6 +298,6 @@ describe("with a concurrent thread that writes, checkpoints and compacts", () =>
     const [rounds] = (await ended) as [number];
     expect(rounds).toBeGreaterThan(300);
     expect(replaced).toBeGreaterThan(1000);
-    world.reopen({ bootstrap: undefined });
+    fixture.reopen({ bootstrap: undefined });
   });
 });

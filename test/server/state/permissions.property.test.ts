@@ -27,7 +27,7 @@ const range: fc.Arbitrary<KeyRange> = fc.record({
 });
 
 /** Returns whether a key is in a range, following etcd's documentation literally. */
-function holds({ key, rangeEnd }: KeyRange, candidate: Buffer): boolean {
+function contains({ key, rangeEnd }: KeyRange, candidate: Buffer): boolean {
   if (rangeEnd.length === 0) return candidate.equals(key);
   const afterStart = Buffer.compare(candidate, key) >= 0;
   const openEnd = rangeEnd.length === 1 && rangeEnd[0] === 0;
@@ -36,14 +36,14 @@ function holds({ key, rangeEnd }: KeyRange, candidate: Buffer): boolean {
 
 it("covers a range exactly when it is not empty and each of its keys is in a granted range", () => {
   let covered = 0;
-  const property = fc.property(fc.array(range, { maxLength: 6 }), range, (granted, asked) => {
-    const keys = universe.filter((key) => holds(asked, key));
+  const property = fc.property(fc.array(range, { maxLength: 6 }), range, (granted, requested) => {
+    const keys = universe.filter((key) => contains(requested, key));
     // An unbounded range also contains keys outside the universe, which only another unbounded range grants.
-    const endless = asked.rangeEnd.length === 1 && asked.rangeEnd[0] === 0;
-    const beyond = !endless || granted.some(({ rangeEnd }) => rangeEnd.length === 1 && rangeEnd[0] === 0);
-    const expected = keys.length > 0 && beyond && keys.every((key) => granted.some((one) => holds(one, key)));
+    const isUnbounded = requested.rangeEnd.length === 1 && requested.rangeEnd[0] === 0;
+    const beyond = !isUnbounded || granted.some(({ rangeEnd }) => rangeEnd.length === 1 && rangeEnd[0] === 0);
+    const expected = keys.length > 0 && beyond && keys.every((key) => granted.some((one) => contains(one, key)));
     if (expected) covered += 1;
-    return new KeySet(granted).covers(asked) === expected;
+    return new KeySet(granted).covers(requested) === expected;
   });
   fc.assert(property, { numRuns: 3000 });
   expect(covered).toBeGreaterThan(300);
@@ -63,6 +63,6 @@ it.each([
   ["all keys granted, an empty range requested", [text("\0", "\0")], text("b", "b"), false],
   ["nothing", [], text("a"), false],
   ["a range end of two zero bytes, which is an ordinary bound", [text("a", "\0\0")], text("a"), false],
-])("%s", (_name, granted, asked, covered) => {
-  expect(new KeySet(granted).covers(asked)).toBe(covered);
+])("%s", (_name, granted, requested, covered) => {
+  expect(new KeySet(granted).covers(requested)).toBe(covered);
 });

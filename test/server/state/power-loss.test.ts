@@ -9,10 +9,10 @@ import type { LogBatch, LogStore } from "../../../src/server/raft-log/types.js";
 import { openState } from "../../../src/server/state/state.js";
 import { fc } from "../../support/fast-check.js";
 import { seedOr } from "../../support/settings.js";
-import { command } from "./commands.js";
-import { clusterId, memberId, World } from "./world.js";
+import { command } from "./command-arbitraries.js";
+import { clusterId, memberId, StateFixture } from "./state-fixture.js";
 
-const nothing: LogBatch = {
+const emptyBatch: LogBatch = {
   hardState: undefined,
   truncateFrom: undefined,
   entries: [],
@@ -22,44 +22,44 @@ const nothing: LogBatch = {
 
 /** A member whose state is synced only on request. It never fails, so it also provides the expected hash. */
 class Member {
-  readonly world = new World();
+  readonly fixture = new StateFixture();
   readonly log: LogStore;
   /** Size of the state's WAL at the last sync. */
   syncedBytes = 0;
 
   constructor() {
     this.log = openLogStore({
-      dir: this.world.dir,
+      dir: this.fixture.dir,
       bootstrap: {
         kind: "found",
         identity: { clusterId, memberId },
         membership: { voters: [memberId], learners: [] },
       },
     });
-    this.world.reopen({ unsafeNoFsync: false });
+    this.fixture.reopen({ unsafeNoFsync: false });
   }
 
   walBytes(): number {
-    return statSync(join(this.world.dir, "state-1.db-wal")).size;
+    return statSync(join(this.fixture.dir, "state-1.db-wal")).size;
   }
 
   run(entries: readonly Entry[]): void {
     const last = entries.at(-1)?.index ?? 0;
     const hardState = { term: 1, vote: memberId, commit: last };
-    this.log.append({ ...nothing, hardState, entries });
-    this.world.state.apply(entries);
+    this.log.append({ ...emptyBatch, hardState, entries });
+    this.fixture.state.apply(entries);
   }
 
   /** Syncs the state and compacts the log up to the durable index. */
   sync(): void {
-    const to = this.world.state.makeDurable();
+    const to = this.fixture.state.makeDurable();
     this.syncedBytes = this.walBytes();
-    this.log.append({ ...nothing, compact: { to, membership: { voters: [memberId], learners: [] } } });
+    this.log.append({ ...emptyBatch, compact: { to, membership: { voters: [memberId], learners: [] } } });
   }
 
   close(): void {
     this.log.close();
-    this.world.close();
+    this.fixture.close();
   }
 }
 
@@ -67,10 +67,10 @@ class Member {
  * Restarts a copy of the member whose state has lost the fraction `lost` (0 to 1) of its unsynced WAL. Returns the state hash and the
  * number of replayed entries.
  */
-function hashAfterPowerCut(member: Member, lost: number): [hash: number, replayed: number] {
+function hashAfterPowerLoss(member: Member, lost: number): [hash: number, replayed: number] {
   const dir = mkdtempSync(join(tmpdir(), "litecd-power-"));
   try {
-    cpSync(member.world.dir, dir, { recursive: true, filter: (path) => !path.endsWith("-shm") });
+    cpSync(member.fixture.dir, dir, { recursive: true, filter: (path) => !path.endsWith("-shm") });
     const left = member.syncedBytes + Math.floor((member.walBytes() - member.syncedBytes) * (1 - lost));
     truncateSync(join(dir, "state-1.db-wal"), left);
     const log = openLogStore({ dir });
@@ -96,11 +96,11 @@ describe("a power loss", () => {
     for (let at = 0; at < commands.length; at += 12) {
       const bodies = commands.slice(at, at + 12);
       for (let from = 0; from < bodies.length; from += 3) {
-        member.run(bodies.slice(from, from + 3).map((body, offset) => member.world.entry(body, offset + 1)));
+        member.run(bodies.slice(from, from + 3).map((body, offset) => member.fixture.entry(body, offset + 1)));
       }
       for (const lost of [0, 0.3, 0.6, 1]) {
-        const [hash, entries] = hashAfterPowerCut(member, lost);
-        expect(hash).toBe(member.world.reader.hashAll());
+        const [hash, entries] = hashAfterPowerLoss(member, lost);
+        expect(hash).toBe(member.fixture.reader.hashAll());
         replayed += entries;
       }
       if (at % 48 === 0) member.sync();

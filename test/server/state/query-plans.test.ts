@@ -5,10 +5,10 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { keySql } from "../../../src/server/state/keys.js";
-import { momentSql } from "../../../src/server/state/moments.js";
 import { packed, revisionSql } from "../../../src/server/state/revisions.js";
 import { type Interval, type Scan, type ScanOrder, scanSql } from "../../../src/server/state/scan.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
+import { timestampSql } from "../../../src/server/state/timestamp-table.js";
 
 let dir: string;
 let database: BetterSqlite3.Database;
@@ -125,7 +125,7 @@ describe("reading the newest state", () => {
   it("finds the keys of a lease through the partial indexes", () => {
     expect(plan(keySql.get)).toEqual(both(exactKey));
     expect(plan(keySql.ofLease)).toEqual(["MERGE (UNION ALL)", "LEFT", attached("cur"), "RIGHT", attached("young")]);
-    expect(plan(keySql.besideLease).filter((line) => /^SEARCH (cur|young)/.test(line))).toEqual(
+    expect(plan(keySql.leaseNeighbours).filter((line) => /^SEARCH (cur|young)/.test(line))).toEqual(
       ["cur", "young"].flatMap((table) =>
         ["<", ">"].map((side) => `SEARCH ${table} USING COVERING INDEX ${table}_lease (lease${side}?)`),
       ),
@@ -141,7 +141,7 @@ describe("reading the newest state", () => {
   });
 
   it("seeks by key when moving keys out of the staging table", () => {
-    expect(plan(keySql.nextYoung)).toEqual([fromKey]);
+    expect(plan(keySql.nextStaged)).toEqual([fromKey]);
     expect(plan(keySql.move)).toEqual(["SEARCH young USING PRIMARY KEY (key>? AND key<?)"]);
     expect(plan(keySql.dropMoved)).toEqual(["SEARCH young USING PRIMARY KEY (key>? AND key<?)"]);
   });
@@ -187,7 +187,7 @@ describe("the history", () => {
 });
 
 describe("revision timestamps", () => {
-  const { newest, ...others } = momentSql;
+  const { newest, ...others } = timestampSql;
 
   it.each(Object.entries(others))("are never scanned for '%s'", (_name, sql) => {
     expect(plan(sql).filter((line) => /^SCAN (moment|rev)\b/.test(line))).toEqual([]);

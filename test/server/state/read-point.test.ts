@@ -4,29 +4,29 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { PageReader, pageBytes } from "../../../src/server/workers/page-reader.js";
-import { seededRandom } from "../replica/world-parts.js";
-import { del, World } from "./world.js";
+import { seededRandom } from "../replica/in-memory-fakes.js";
+import { del, StateFixture } from "./state-fixture.js";
 
-let world: World;
+let fixture: StateFixture;
 let path: string;
 let other: BetterSqlite3.Database;
 let files: { database: number; wal: number };
 
 beforeEach(() => {
-  world = new World();
-  path = join(world.dir, "state-1.db");
+  fixture = new StateFixture();
+  path = join(fixture.dir, "state-1.db");
   other = new BetterSqlite3(path);
   files = { database: openSync(path, "r"), wal: openSync(`${path}-wal`, "r") };
 });
 
 afterEach(() => {
   other.close();
-  world.close();
+  fixture.close();
   for (const descriptor of Object.values(files)) closeSync(descriptor);
 });
 
 function hold() {
-  const held = world.state.holdReadPoint();
+  const held = fixture.state.holdReadPoint();
   if (held === undefined) throw new Error("no read point");
   const expected = other.serialize().fill(1, 18, 20);
   const actual = Buffer.alloc(held.facts.pageCount * pageBytes, 0xff);
@@ -40,10 +40,10 @@ describe("a read point", () => {
     const finished = { withWal: 0, withoutWal: 0 };
     for (let step = 0; step < 1500; step += 1) {
       const choice = random.below(20);
-      if (choice < 5) world.put(`k${random.below(50)}`, "v".repeat(random.below(3) === 0 ? 9000 : 20));
-      else if (choice < 6) world.apply({ $case: "deleteRange", value: del(`k${random.below(50)}`) });
+      if (choice < 5) fixture.put(`k${random.below(50)}`, "v".repeat(random.below(3) === 0 ? 9000 : 20));
+      else if (choice < 6) fixture.apply({ $case: "deleteRange", value: del(`k${random.below(50)}`) });
       else if (choice < 9) other.pragma("wal_checkpoint(PASSIVE)");
-      else if (choice < 10) world.state.checkpoint("truncate");
+      else if (choice < 10) fixture.state.checkpoint("truncate");
       else if (choice < 11 && open.length < 5) open.push(hold());
       else {
         const at = random.below(open.length);
@@ -65,22 +65,22 @@ describe("a read point", () => {
   });
 
   it("fails rather than return other bytes if the WAL was reset under it", async () => {
-    world.put("a", "1");
+    fixture.put("a", "1");
     const { held, pages, actual } = hold();
     held.release();
     other.pragma("wal_checkpoint(PASSIVE)");
-    world.put("a", "2");
+    fixture.put("a", "2");
     await expect(pages.read(actual, 0)).rejects.toThrow("wrong salt");
   });
 
   it("prevents WAL truncation until it is released", () => {
-    world.put("a", "1");
+    fixture.put("a", "1");
     const { held } = hold();
-    world.put("a", "2");
-    world.state.checkpoint("truncate");
+    fixture.put("a", "2");
+    fixture.state.checkpoint("truncate");
     expect(statSync(`${path}-wal`).size).toBeGreaterThan(0);
     held.release();
-    world.state.checkpoint("truncate");
+    fixture.state.checkpoint("truncate");
     expect(statSync(`${path}-wal`).size).toBe(0);
   });
 });

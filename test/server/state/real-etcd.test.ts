@@ -10,9 +10,9 @@ import { fc } from "../../support/fast-check.js";
 import { type RawClient, rawClient } from "../../support/raw-client.js";
 import { type RealEtcd, startRealEtcd } from "../../support/real-etcd.js";
 import { seedOr } from "../../support/settings.js";
-import { command, rangeRequest } from "./commands.js";
-import { showAnswer, showRange } from "./model.js";
-import { failure, World } from "./world.js";
+import { command, rangeRequest } from "./command-arbitraries.js";
+import { showRange, showResult } from "./model.js";
+import { failure, StateFixture } from "./state-fixture.js";
 
 /** Errors that arise when a command is applied. All others are detected before it is proposed. */
 const decidedByApply = new Set<string>(
@@ -21,11 +21,11 @@ const decidedByApply = new Set<string>(
   ),
 );
 
-type Answer<T> = { readonly value: T } | { readonly failure: string };
+type CallResult<T> = { readonly value: T } | { readonly failure: string };
 
-async function call<T>(answer: Promise<T>): Promise<Answer<T>> {
+async function call<T>(response: Promise<T>): Promise<CallResult<T>> {
   try {
-    return { value: await answer };
+    return { value: await response };
   } catch (error) {
     return { failure: (error as ServiceError).details };
   }
@@ -33,7 +33,7 @@ async function call<T>(answer: Promise<T>): Promise<Answer<T>> {
 
 /** Excludes transactions with ignore_value or ignore_lease, which crash etcd 3.5.30 permanently if the same transaction deletes the key. */
 function isComparable(body: CommandBody): boolean {
-  return body.$case !== "txn" || stepsOf(body.value).every(isComparableStep);
+  return body.$case !== "txn" || branchOps(body.value).every(isComparableStep);
 }
 
 function isComparableStep({ request }: RequestOp): boolean {
@@ -41,7 +41,7 @@ function isComparableStep({ request }: RequestOp): boolean {
     case "requestPut":
       return !request.value.ignoreValue && !request.value.ignoreLease;
     case "requestTxn":
-      return stepsOf(request.value).every(isComparableStep);
+      return branchOps(request.value).every(isComparableStep);
     case "requestRange":
     case "requestDeleteRange":
     case undefined:
@@ -49,33 +49,33 @@ function isComparableStep({ request }: RequestOp): boolean {
   }
 }
 
-function stepsOf({ success, failure: other }: TxnRequest): RequestOp[] {
+function branchOps({ success, failure: other }: TxnRequest): RequestOp[] {
   return [...success, ...other];
 }
 
 describe("a history applied to both litecd and a real etcd", () => {
   let etcd: RealEtcd;
   let client: RawClient;
-  let world: World;
+  let fixture: StateFixture;
   beforeAll(async () => {
     etcd = await startRealEtcd();
     client = rawClient(new URL(etcd.endpoint).host);
-    world = new World();
+    fixture = new StateFixture();
   });
   afterAll(async () => {
     client?.close();
-    world?.close();
+    fixture?.close();
     await etcd?.stop();
   });
 
   /** Moves a compaction close to the newest revision. Otherwise most would target a compacted or future revision. */
-  function aimed(body: CommandBody): CommandBody {
+  function retargetCompaction(body: CommandBody): CommandBody {
     if (body.$case !== "compact") return body;
-    const revision = BigInt(world.reader.revision()) - (body.value.revision % 10n);
+    const revision = BigInt(fixture.reader.revision()) - (body.value.revision % 10n);
     return { $case: "compact", value: { ...body.value, revision } };
   }
 
-  function send(body: CommandBody): Promise<Answer<{ header: { revision: bigint } | undefined }>> {
+  function send(body: CommandBody): Promise<CallResult<{ header: { revision: bigint } | undefined }>> {
     switch (body.$case) {
       case "put":
         return call(client.put(body.value));
@@ -105,18 +105,18 @@ describe("a history applied to both litecd and a real etcd", () => {
   }
 
   async function compareHashes(): Promise<void> {
-    const newest = world.reader.revision();
-    for (let revision = Math.max(world.reader.compactRevision() + 1, 1); revision <= newest; revision++) {
+    const newest = fixture.reader.revision();
+    for (let revision = Math.max(fixture.reader.compactRevision() + 1, 1); revision <= newest; revision++) {
       const theirs = await call(client.hashKv({ revision: BigInt(revision) }));
-      const { hash, compactRevision } = world.reader.hashKv(revision);
+      const { hash, compactRevision } = fixture.reader.hashKv(revision);
       expect(theirs).toMatchObject({ value: { hash, compactRevision: BigInt(compactRevision) } });
     }
   }
 
-  async function compareRange(request: Parameters<typeof world.reader.range>[0]): Promise<void> {
+  async function compareRange(request: Parameters<typeof fixture.reader.range>[0]): Promise<void> {
     const theirs = await call(client.range(request));
     try {
-      const ours = showRange(world.reader.range(request));
+      const ours = showRange(fixture.reader.range(request));
       expect("value" in theirs && showRange({ ...theirs.value, count: Number(theirs.value.count) })).toEqual(ours);
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
@@ -130,10 +130,10 @@ describe("a history applied to both litecd and a real etcd", () => {
     const ranges = fc.sample(rangeRequest, { seed, numRuns: 600 });
     let applied = 0;
     for (const [at, drawn] of commands.entries()) {
-      const body = aimed(drawn);
+      const body = retargetCompaction(drawn);
       const theirs = await send(body);
       if ("failure" in theirs && !decidedByApply.has(theirs.failure)) continue;
-      const ours = world.apply(body);
+      const ours = fixture.apply(body);
       applied += 1;
       expect({ at, failure: failure(ours) }).toEqual({
         at,
@@ -142,7 +142,7 @@ describe("a history applied to both litecd and a real etcd", () => {
       if ("value" in theirs) expect(BigInt(ours.result.revision)).toBe(theirs.value.header?.revision);
       if ("value" in theirs && "responses" in theirs.value) {
         const response = { kind: "txn" as const, response: theirs.value as TxnResponse };
-        expect(showAnswer(ours.result)).toEqual(showAnswer({ kind: "ok", revision: 0, response }));
+        expect(showResult(ours.result)).toEqual(showResult({ kind: "ok", revision: 0, response }));
       }
       const request = ranges[at];
       if (request !== undefined) await compareRange(request);
@@ -150,6 +150,6 @@ describe("a history applied to both litecd and a real etcd", () => {
     }
     await compareHashes();
     expect(applied).toBeGreaterThan(300);
-    expect(world.reader.revision()).toBeGreaterThan(150);
+    expect(fixture.reader.revision()).toBeGreaterThan(150);
   });
 });

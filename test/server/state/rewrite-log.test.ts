@@ -10,16 +10,16 @@ import type { Bootstrap, LogBatch, LogStore } from "../../../src/server/raft-log
 import { encodeCommand } from "../../../src/server/state/command.js";
 import { forceNewCluster } from "../../../src/server/state/rewrite-log.js";
 import type { CommandBody, Member } from "../../../src/server/state/types.js";
-import { clusterId, memberId, put, World } from "./world.js";
+import { clusterId, memberId, put, StateFixture } from "./state-fixture.js";
 
-const nothing: LogBatch = {
+const emptyBatch: LogBatch = {
   hardState: undefined,
   truncateFrom: undefined,
   entries: [],
   compact: undefined,
   install: undefined,
 };
-const founders: readonly Member[] = [memberId, 2n, 3n].map((id) => ({
+const initialMembers: readonly Member[] = [memberId, 2n, 3n].map((id) => ({
   id,
   name: `m${id}`,
   peerUrls: [`http://m${id}:2380`],
@@ -32,20 +32,20 @@ const bootstrap: Bootstrap = {
   membership: { voters: [memberId, 2n, 3n], learners: [] },
 };
 
-let world: World;
+let fixture: StateFixture;
 let log: LogStore;
 beforeEach(() => {
-  world = new World({ bootstrap: { kind: "found", members: founders } });
-  log = openLogStore({ dir: world.dir, bootstrap });
+  fixture = new StateFixture({ bootstrap: { kind: "found", members: initialMembers } });
+  log = openLogStore({ dir: fixture.dir, bootstrap });
 });
 afterEach(() => {
   log.close();
-  world.close();
+  fixture.close();
 });
 
 function reopen(): void {
   log.close();
-  log = openLogStore({ dir: world.dir });
+  log = openLogStore({ dir: fixture.dir });
 }
 
 function command(index: number, value: string, term = 1): Entry {
@@ -67,19 +67,19 @@ function change(index: number, op: MembershipChange["op"], member: MemberId, ter
 
 /** Appends entries and records the commit index. */
 function append(entries: readonly Entry[], commit: number): void {
-  log.append({ ...nothing, entries, hardState: { term: entries.at(-1)?.term ?? 1, vote: undefined, commit } });
+  log.append({ ...emptyBatch, entries, hardState: { term: entries.at(-1)?.term ?? 1, vote: undefined, commit } });
   reopen();
 }
 
 /** Applies all entries up to the commit index, as a normal start does. */
 function replay(): void {
   const { entries, hardState } = log.initial;
-  const applied = world.reader.appliedIndex();
-  world.state.apply(entries.filter(({ index }) => index > applied && index <= hardState.commit));
+  const applied = fixture.reader.appliedIndex();
+  fixture.state.apply(entries.filter(({ index }) => index > applied && index <= hardState.commit));
 }
 
 function force(): readonly MemberId[] {
-  const left = forceNewCluster(log, world.reader);
+  const left = forceNewCluster(log, fixture.reader);
   reopen();
   replay();
   return left;
@@ -89,73 +89,73 @@ describe("a forced new cluster", () => {
   it("has only this member and the same cluster ID, and records the other members as removed", () => {
     append([command(2, "1"), change(3, "addLearner", 4n)], 3);
     expect(force()).toEqual([2n, 3n, 4n]);
-    expect(world.reader.members().map(({ id, peerUrls }) => [id, peerUrls])).toEqual([
+    expect(fixture.reader.members().map(({ id, peerUrls }) => [id, peerUrls])).toEqual([
       [memberId, [`http://m${memberId}:2380`]],
     ]);
-    expect(world.reader.membership()).toEqual({ voters: [memberId], learners: [] });
-    expect([2n, 3n, 4n, memberId].map((id) => world.reader.isRemoved(id))).toEqual([true, true, true, false]);
+    expect(fixture.reader.membership()).toEqual({ voters: [memberId], learners: [] });
+    expect([2n, 3n, 4n, memberId].map((id) => fixture.reader.isRemoved(id))).toEqual([true, true, true, false]);
     expect(log.initial.identity).toEqual(bootstrap.identity);
-    expect(world.list("a")).toEqual(["a=1"]);
+    expect(fixture.list("a")).toEqual(["a=1"]);
   });
 
   it("keeps entries beyond the local commit index, which may have been acknowledged", () => {
     append([command(2, "1"), command(3, "2"), command(4, "3")], 2);
     force();
-    expect(world.list("a")).toEqual(["a=3"]);
+    expect(fixture.list("a")).toEqual(["a=3"]);
   });
 
   it("keeps applied entries even if the commit index on disk is older", () => {
     const entries = [command(2, "1"), command(3, "2")];
     append(entries, 1);
-    world.state.apply(entries);
+    fixture.state.apply(entries);
     force();
-    expect(world.reader.appliedIndex()).toBe(5);
-    expect(world.list("a")).toEqual(["a=2"]);
+    expect(fixture.reader.appliedIndex()).toBe(5);
+    expect(fixture.list("a")).toEqual(["a=2"]);
   });
 
   it("promotes this member if it is a learner, before removing the voters", () => {
     log.close();
-    world.close();
-    world = new World({ bootstrap: { kind: "found", members: founders } });
-    log = openLogStore({ dir: world.dir, bootstrap: { ...bootstrap, identity: { clusterId, memberId: 9n } } });
+    fixture.close();
+    fixture = new StateFixture({ bootstrap: { kind: "found", members: initialMembers } });
+    log = openLogStore({ dir: fixture.dir, bootstrap: { ...bootstrap, identity: { clusterId, memberId: 9n } } });
     append([change(2, "addLearner", 9n)], 2);
     expect(new Set(force())).toEqual(new Set([2n, 3n, memberId]));
-    expect(world.reader.membership()).toEqual({ voters: [9n], learners: [] });
+    expect(fixture.reader.membership()).toEqual({ voters: [9n], learners: [] });
   });
 
   it("starts from the membership at the start of a compacted log", () => {
     append([change(2, "remove", 2n), command(3, "1"), change(4, "addVoter", 5n)], 4);
     replay();
-    log.append({ ...nothing, compact: { to: 3, membership: { voters: [memberId, 3n], learners: [] } } });
+    log.append({ ...emptyBatch, compact: { to: 3, membership: { voters: [memberId, 3n], learners: [] } } });
     reopen();
     expect(force()).toEqual([3n, 5n]);
-    expect(world.reader.membership().voters).toEqual([memberId]);
+    expect(fixture.reader.membership().voters).toEqual([memberId]);
   });
 
   it("discards an uncommitted removal of this member, and all later entries", () => {
     append([command(2, "1"), change(3, "remove", memberId), command(4, "2")], 2);
     force();
-    expect(world.reader.membership().voters).toEqual([memberId]);
-    expect(world.list("a")).toEqual(["a=1"]);
+    expect(fixture.reader.membership().voters).toEqual([memberId]);
+    expect(fixture.list("a")).toEqual(["a=1"]);
   });
 
   it("is refused on a member that was removed", () => {
     const entries = [change(2, "remove", memberId)];
     append(entries, 2);
-    expect(() => forceNewCluster(log, world.reader)).toThrow(expect.objectContaining({ name: "StorageRefused" }));
-    world.state.apply(entries);
-    expect(() => forceNewCluster(log, world.reader)).toThrow("was removed from its cluster");
+    expect(() => forceNewCluster(log, fixture.reader)).toThrow(expect.objectContaining({ name: "StorageRefused" }));
+    fixture.state.apply(entries);
+    expect(() => forceNewCluster(log, fixture.reader)).toThrow("was removed from its cluster");
   });
 
   it("is refused on a member that joined but has not received any state", () => {
     log.close();
-    world.close();
-    world = new World({ bootstrap: { kind: "join" } });
+    fixture.close();
+    fixture = new StateFixture({ bootstrap: { kind: "join" } });
     log = openLogStore({
-      dir: world.dir,
+      dir: fixture.dir,
       bootstrap: { ...bootstrap, kind: "join", membership: { voters: [], learners: [] } },
     });
-    expect(() => forceNewCluster(log, world.reader)).toThrow("has not received the state of its cluster yet");
+    expect(() => forceNewCluster(log, fixture.reader)).toThrow("has not received the state of its cluster yet");
   });
 
   it("can be forced a second time", () => {
@@ -165,6 +165,6 @@ describe("a forced new cluster", () => {
       { term: 9, vote: memberId, commit: 4 },
       [7, 8, 8],
     ]);
-    expect(world.reader.membership().voters).toEqual([memberId]);
+    expect(fixture.reader.membership().voters).toEqual([memberId]);
   });
 });

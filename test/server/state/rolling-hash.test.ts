@@ -4,19 +4,19 @@ import { afterEach, describe, expect, it } from "vitest";
 import type { Entry } from "../../../src/server/raft/types.js";
 import type { CommandBody, StateMark } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
-import { checkpoint, command } from "./commands.js";
-import { memberId, put, World } from "./world.js";
+import { checkpoint, command } from "./command-arbitraries.js";
+import { memberId, put, StateFixture } from "./state-fixture.js";
 
 const markIntervalEntries = 16;
-const worlds: World[] = [];
+const fixtures: StateFixture[] = [];
 afterEach(() => {
-  for (const world of worlds.splice(0)) world.close();
+  for (const fixture of fixtures.splice(0)) fixture.close();
 });
 
-function member(): World {
-  const world = new World({ markIntervalEntries });
-  worlds.push(world);
-  return world;
+function member(): StateFixture {
+  const fixture = new StateFixture({ markIntervalEntries });
+  fixtures.push(fixture);
+  return fixture;
 }
 
 /** Returns a random log with many kinds of state changes. */
@@ -48,11 +48,16 @@ function history(seed: number, length: number): readonly Entry[] {
 }
 
 /** Applies entries in batches, cycling through `sizes`. Calls `between` after each batch. */
-function replay(world: World, entries: readonly Entry[], sizes: readonly number[], between = (): void => {}): void {
+function replay(
+  fixture: StateFixture,
+  entries: readonly Entry[],
+  sizes: readonly number[],
+  between = (): void => {},
+): void {
   let at = 0;
-  for (let turn = 0; at < entries.length; turn += 1) {
-    const size = sizes[turn % sizes.length] ?? 1;
-    world.state.apply(entries.slice(at, at + size));
+  for (let batch = 0; at < entries.length; batch += 1) {
+    const size = sizes[batch % sizes.length] ?? 1;
+    fixture.state.apply(entries.slice(at, at + size));
     at += size;
     between();
   }
@@ -64,14 +69,14 @@ function noopAt(index: number): Entry {
 
 /** Returns the marks of a member that applied `entries` with the entry at `at` replaced by `body`. */
 function marksWith(entries: readonly Entry[], at: number, body: CommandBody): readonly StateMark[] {
-  const world = member();
-  const replaced = entries.map((entry, position) => (position === at ? world.entry(body, at + 1) : entry));
-  replay(world, replaced, [20]);
-  return world.reader.stateMarks();
+  const fixture = member();
+  const replaced = entries.map((entry, position) => (position === at ? fixture.entry(body, at + 1) : entry));
+  replay(fixture, replaced, [20]);
+  return fixture.reader.stateMarks();
 }
 
-function hashOf(world: World): unknown {
-  return world.rows("SELECT v FROM meta WHERE k = 'state_hash'");
+function storedHash(fixture: StateFixture): unknown {
+  return fixture.rows("SELECT v FROM meta WHERE k = 'state_hash'");
 }
 
 describe("marks", () => {
@@ -84,21 +89,21 @@ describe("marks", () => {
     expect(single.reader.stateMarks()).toHaveLength(8);
     expect(batched.reader.stateMarks()).toEqual(single.reader.stateMarks());
     expect(restarted.reader.stateMarks()).toEqual(single.reader.stateMarks());
-    expect([hashOf(batched), hashOf(restarted)]).toEqual([hashOf(single), hashOf(single)]);
+    expect([storedHash(batched), storedHash(restarted)]).toEqual([storedHash(single), storedHash(single)]);
     expect(batched.reader.hashAll()).toBe(single.reader.hashAll());
   });
 
   it("are recorded at every interval, and the last eight are retained", () => {
-    const world = member();
-    replay(world, history(2, 200), [50]);
-    expect(world.reader.stateMarks().map(({ index }) => index)).toEqual([80, 96, 112, 128, 144, 160, 176, 192]);
+    const fixture = member();
+    replay(fixture, history(2, 200), [50]);
+    expect(fixture.reader.stateMarks().map(({ index }) => index)).toEqual([80, 96, 112, 128, 144, 160, 176, 192]);
   });
 
   it("are 1024 entries apart by default", () => {
-    const world = new World();
-    worlds.push(world);
-    world.state.apply(Array.from({ length: 2100 }, (_, at) => noopAt(at + 2)));
-    expect(world.reader.stateMarks()).toEqual([
+    const fixture = new StateFixture();
+    fixtures.push(fixture);
+    fixture.state.apply(Array.from({ length: 2100 }, (_, at) => noopAt(at + 2)));
+    expect(fixture.reader.stateMarks()).toEqual([
       { index: 1024, hash: 0 },
       { index: 2048, hash: 0 },
     ]);
@@ -164,16 +169,16 @@ describe("a member that diverges", () => {
     late.state.apply([noopAt(2)]);
     late.put("a", "1");
     expect(early.reader.appliedIndex()).toBe(late.reader.appliedIndex());
-    expect(hashOf(early)).not.toEqual(hashOf(late));
+    expect(storedHash(early)).not.toEqual(storedHash(late));
   });
 
   it("keeps its hash after a failed or no-op command", () => {
-    const world = member();
-    world.put("a", "1");
-    const before = hashOf(world);
-    world.apply({ $case: "put", value: put("a", "2", { lease: 9n }) });
-    world.del("missing");
-    world.apply({ $case: "leaseRevoke", value: { id: 9n, onlyInTerm: 0n } });
-    expect(hashOf(world)).toEqual(before);
+    const fixture = member();
+    fixture.put("a", "1");
+    const before = storedHash(fixture);
+    fixture.apply({ $case: "put", value: put("a", "2", { lease: 9n }) });
+    fixture.del("missing");
+    fixture.apply({ $case: "leaseRevoke", value: { id: 9n, onlyInTerm: 0n } });
+    expect(storedHash(fixture)).toEqual(before);
   });
 });

@@ -123,29 +123,29 @@ describe("a secondary connection", () => {
     fill(store, 1500);
     const path = join(dir, firstStateFile);
     const [file, log] = [statSync(path).size, statSync(`${path}-wal`).size];
-    const beside = openStore({ mode: "beside" });
+    const secondary = openStore({ mode: "beside" });
     expect([statSync(path).size, statSync(`${path}-wal`).size]).toEqual([file, log]);
     store.write(() => store.tables.meta.putNumber("applied_index", 7));
-    beside.exportTo(join(dir, "state-2.db"));
+    secondary.exportTo(join(dir, "state-2.db"));
     const copy = openStore({ file: "state-2.db", mode: "existing" });
     expect(copy.read(() => copy.tables.meta.number("applied_index"))).toBe(7);
-    beside.checkpoint("most");
+    secondary.checkpoint("most");
     expect(statSync(path).size).toBeGreaterThan(file + 4_000_000);
     store.write(() => store.tables.meta.putNumber("applied_index", 8));
-    expect(beside.read(() => beside.tables.meta.number("applied_index"))).toBe(8);
+    expect(secondary.read(() => secondary.tables.meta.number("applied_index"))).toBe(8);
   });
 
   it("leaves the end of a long WAL for the writer to checkpoint, which then resets the WAL", () => {
     const store = openStore({ unsafeNoFsync: true });
     fill(store, 21_000);
-    const beside = openStore({ mode: "beside", unsafeNoFsync: true });
+    const secondary = openStore({ mode: "beside", unsafeNoFsync: true });
     const other = new BetterSqlite3(join(dir, firstStateFile));
     const frames = (): number => (other.pragma("wal_checkpoint(NOOP)") as { log: number }[])[0]?.log ?? Number.NaN;
     const write = (index: number): void => store.write(() => store.tables.meta.putNumber("applied_index", index));
     // Simulate a write that arrives during the checkpoint.
     other.exec("BEGIN; SELECT * FROM meta");
     write(7);
-    beside.checkpoint("most");
+    secondary.checkpoint("most");
     other.exec("COMMIT");
     write(8);
     expect(frames()).toBeGreaterThan(20_000);
@@ -225,10 +225,10 @@ describe("state files", () => {
   });
 
   it("other than the current one are removed, and unrelated files are left alone", () => {
-    const kept = ["raft.db", "raft.db-wal", "state-2.db", "state-2.db-wal", "state-x.db", "notes.txt"];
+    const retained = ["raft.db", "raft.db-wal", "state-2.db", "state-2.db-wal", "state-x.db", "notes.txt"];
     const strays = ["state-1.db", "state-1.db-wal", "state-3.db", "state-3.db-shm", "state-12.db-journal"];
-    for (const name of [...kept, ...strays]) writeFileSync(join(dir, name), "");
+    for (const name of [...retained, ...strays]) writeFileSync(join(dir, name), "");
     expect([...removeStrayStateFiles(dir, "state-2.db")].toSorted()).toEqual(strays.toSorted());
-    expect(readdirSync(dir).toSorted()).toEqual(kept.toSorted());
+    expect(readdirSync(dir).toSorted()).toEqual(retained.toSorted());
   });
 });

@@ -2,21 +2,21 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { Compare, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import { compare, failure, none, op, text, toEnd, txn, World } from "./world.js";
+import { compare, failure, none, op, StateFixture, text, toEnd, txn } from "./state-fixture.js";
 
-let world: World;
+let fixture: StateFixture;
 beforeEach(() => {
-  world = new World();
+  fixture = new StateFixture();
 });
 afterEach(() => {
-  world.close();
+  fixture.close();
 });
 
 const is = { EQUAL: 0, GREATER: 1, LESS: 2, NOT_EQUAL: 3 } as const;
 const target = { VERSION: 0, CREATE: 1, MOD: 2, VALUE: 3, LEASE: 4 } as const;
 
 function run(request: Parameters<typeof txn>[0]): TxnResponse {
-  return world.ok<"txn">({ $case: "txn", value: txn(request) }).response;
+  return fixture.ok<"txn">({ $case: "txn", value: txn(request) }).response;
 }
 
 /** Returns the revision in the header of each operation's response. */
@@ -28,18 +28,18 @@ function succeeds(...conditions: Compare[]): boolean {
   return run({ compare: conditions }).succeeded;
 }
 
-function versionOf(key: string, result: Compare["result"], value: bigint): Compare {
+function compareVersion(key: string, result: Compare["result"], value: bigint): Compare {
   return compare(key, { target: target.VERSION, result, targetUnion: { $case: "version", value } });
 }
 
 describe("a transaction", () => {
   it("succeeds without compares and operations, and changes nothing", () => {
     expect(run({})).toEqual({ header: undefined, succeeded: true, responses: [] });
-    expect(world.reader.revision()).toBe(1);
+    expect(fixture.reader.revision()).toBe(1);
   });
 
   it("uses one revision for all its changes", () => {
-    const applied = world.txn({ success: [op.put("a", "1"), op.put("b", "2"), op.del("a", "c")] });
+    const applied = fixture.txn({ success: [op.put("a", "1"), op.put("b", "2"), op.del("a", "c")] });
     expect(applied.result.revision).toBe(2);
     expect(Array.from(applied.changes?.changes ?? [], ({ kind, kv }) => `${kind} ${text(kv.key)}`)).toEqual([
       "put a",
@@ -50,8 +50,8 @@ describe("a transaction", () => {
   });
 
   it("does not increment the revision if it changes nothing", () => {
-    world.put("a", "1");
-    const applied = world.txn({ success: [op.range("a"), op.del("x")] });
+    fixture.put("a", "1");
+    const applied = fixture.txn({ success: [op.range("a"), op.del("x")] });
     expect(applied.result.revision).toBe(2);
     expect(applied.changes).toBeUndefined();
   });
@@ -67,7 +67,7 @@ describe("a transaction", () => {
   });
 
   it("sets only the revision in each operation's header, as of that operation", () => {
-    world.put("a", "1");
+    fixture.put("a", "1");
     const response = run({ success: [op.range("a"), op.del("x"), op.put("a", "2"), op.range("a"), op.del("x")] });
     expect(headers(response)).toEqual([2n, 2n, 3n, 3n, 3n]);
     expect(response.responses[0]?.response?.value.header).toEqual({
@@ -91,8 +91,8 @@ describe("a transaction", () => {
   });
 
   it("reads history at an explicit revision, and sees its own changes only without a revision", () => {
-    world.put("a", "1");
-    world.put("a", "2");
+    fixture.put("a", "1");
+    fixture.put("a", "2");
     const { responses } = run({
       success: [
         op.put("a", "3"),
@@ -110,7 +110,7 @@ describe("a transaction", () => {
 
 describe("checks before the first change", () => {
   beforeEach(() => {
-    world.put("a", "1");
+    fixture.put("a", "1");
   });
 
   it.each([
@@ -121,35 +121,35 @@ describe("checks before the first change", () => {
     ["the transaction's own revision", op.range("a", none, { revision: 3n }), status.FutureRev],
     ["an operation without a request", { request: undefined }, status.KeyNotFound],
   ])("reject %s, and nothing is written", (_what, step, expected) => {
-    const applied = world.txn({ success: [op.put("a", "2"), op.txn({ success: [step] })] });
+    const applied = fixture.txn({ success: [op.put("a", "2"), op.txn({ success: [step] })] });
     expect(failure(applied)).toBe(expected.message);
     expect(applied.result.revision).toBe(2);
-    expect(world.list("\0", toEnd)).toEqual(["a=1"]);
+    expect(fixture.list("\0", toEnd)).toEqual(["a=1"]);
   });
 
   it("ignore the branch that is not taken", () => {
-    const applied = world.txn({ success: [op.put("a", "2")], failure: [op.put("b", "1", { lease: 7n })] });
+    const applied = fixture.txn({ success: [op.put("a", "2")], failure: [op.put("b", "1", { lease: 7n })] });
     expect(failure(applied)).toBeUndefined();
   });
 
   it("use the state before the transaction, without the keys that it puts", () => {
-    const applied = world.txn({
+    const applied = fixture.txn({
       success: [op.put("b", "1"), op.txn({ success: [op.put("b", "", { ignoreValue: true })] })],
     });
     expect(failure(applied)).toBe(status.KeyNotFound.message);
   });
 
   it("reject the request that crashes etcd 3.5.30: ignore_value on a key that an earlier operation deletes", () => {
-    const applied = world.txn({ success: [op.del("a", toEnd), op.put("a", "", { ignoreValue: true })] });
+    const applied = fixture.txn({ success: [op.del("a", toEnd), op.put("a", "", { ignoreValue: true })] });
     expect(failure(applied)).toBe(status.KeyNotFound.message);
-    expect(world.list("a")).toEqual(["a=1"]);
-    expect(world.put("a", "2")).toBe(3);
+    expect(fixture.list("a")).toEqual(["a=1"]);
+    expect(fixture.put("a", "2")).toBe(3);
   });
 
   it("reject a compacted revision", () => {
-    world.put("a", "2");
-    world.compact(3);
-    const applied = world.txn({ success: [op.range("a", none, { revision: 2n }), op.put("a", "3")] });
+    fixture.put("a", "2");
+    fixture.compact(3);
+    const applied = fixture.txn({ success: [op.range("a", none, { revision: 2n }), op.put("a", "3")] });
     expect(failure(applied)).toBe(status.Compacted.message);
   });
 });
@@ -162,8 +162,8 @@ describe("branches", () => {
       failure: [op.put("lost", "1")],
     });
     run({ success: [op.put("a", "1"), inner] });
-    expect(world.list("lost")).toEqual(["lost=1"]);
-    expect(world.list("won")).toEqual([]);
+    expect(fixture.list("lost")).toEqual(["lost=1"]);
+    expect(fixture.list("won")).toEqual([]);
   });
 
   it("select failure if any compare is false", () => {
@@ -173,16 +173,16 @@ describe("branches", () => {
       failure: [op.put("lost", "1")],
     });
     expect(response.succeeded).toBe(false);
-    expect(world.list("\0", toEnd)).toEqual(["lost=1"]);
+    expect(fixture.list("\0", toEnd)).toEqual(["lost=1"]);
   });
 });
 
 describe("compares", () => {
   beforeEach(() => {
-    world.grant(7n);
-    world.put("a", "x"); // 2
-    world.put("a", "y", { lease: 7n }); // 3: create 2, mod 3, version 2
-    world.put("b", "z"); // 4
+    fixture.grant(7n);
+    fixture.put("a", "x"); // 2
+    fixture.put("a", "y", { lease: 7n }); // 3: create 2, mod 3, version 2
+    fixture.put("b", "z"); // 4
   });
 
   it.each([
@@ -197,9 +197,9 @@ describe("compares", () => {
   });
 
   it("test whether the stored value is greater or less than the operand", () => {
-    expect(succeeds(versionOf("a", is.GREATER, 1n))).toBe(true);
-    expect(succeeds(versionOf("a", is.LESS, 3n))).toBe(true);
-    expect(succeeds(versionOf("a", is.LESS, 1n))).toBe(false);
+    expect(succeeds(compareVersion("a", is.GREATER, 1n))).toBe(true);
+    expect(succeeds(compareVersion("a", is.LESS, 3n))).toBe(true);
+    expect(succeeds(compareVersion("a", is.LESS, 1n))).toBe(false);
   });
 
   it("are always false for the value of a missing key, even NOT_EQUAL", () => {
@@ -222,8 +222,8 @@ describe("compares", () => {
   });
 
   it("over a range must hold for every key in the range", () => {
-    expect(succeeds({ ...versionOf("a", is.LESS, 3n), rangeEnd: toEnd })).toBe(true);
-    expect(succeeds({ ...versionOf("a", is.LESS, 2n), rangeEnd: toEnd })).toBe(false);
+    expect(succeeds({ ...compareVersion("a", is.LESS, 3n), rangeEnd: toEnd })).toBe(true);
+    expect(succeeds({ ...compareVersion("a", is.LESS, 2n), rangeEnd: toEnd })).toBe(false);
   });
 
   it("over an empty range behave as for a missing key", () => {
@@ -232,28 +232,28 @@ describe("compares", () => {
   });
 
   it("do not see a deleted key", () => {
-    world.del("a");
+    fixture.del("a");
     expect(succeeds(compare("a", { target: target.MOD, result: is.EQUAL }))).toBe(true);
   });
 });
 
 describe("a read-only transaction that bypasses the log", () => {
   it("serves its ranges at one revision", () => {
-    world.put("a", "1");
-    const { response, revision } = world.reader.readTxn(
+    fixture.put("a", "1");
+    const { response, revision } = fixture.reader.readTxn(
       txn({ compare: [compare("a", { result: is.GREATER })], success: [op.range("a")] }),
     );
     expect([response.succeeded, revision, headers(response)]).toEqual([true, 2, [2n]]);
   });
 
   it("fails for a future revision", () => {
-    expect(() => world.reader.readTxn(txn({ success: [op.range("a", none, { revision: 9n })] }))).toThrow(
+    expect(() => fixture.reader.readTxn(txn({ success: [op.range("a", none, { revision: 9n })] }))).toThrow(
       status.FutureRev.message,
     );
   });
 
   it("must not write", () => {
-    expect(() => world.reader.readTxn(txn({ failure: [op.put("a", "1")] }))).toThrow("must go through the Raft log");
-    expect(() => world.reader.readTxn(txn({ success: [op.txn({})] }))).toThrow("must go through the Raft log");
+    expect(() => fixture.reader.readTxn(txn({ failure: [op.put("a", "1")] }))).toThrow("must go through the Raft log");
+    expect(() => fixture.reader.readTxn(txn({ success: [op.txn({})] }))).toThrow("must go through the Raft log");
   });
 });

@@ -6,7 +6,7 @@ import { startTestServer, type TestServer } from "../../../src/server/testing/in
 import { startRealEtcd } from "../../support/real-etcd.js";
 
 /** Returns the code of the `EtcdError` that a call fails with. */
-async function codeOf(call: Promise<unknown>): Promise<string> {
+async function errorCode(call: Promise<unknown>): Promise<string> {
   const error = await call.then(
     () => undefined,
     (reason: unknown) => reason,
@@ -15,7 +15,7 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
   return error.code;
 }
 
-const hasty: Partial<ClientOptions> = { timeoutMs: 1_500, connectTimeoutMs: 700 };
+const shortTimeouts: Partial<ClientOptions> = { timeoutMs: 1_500, connectTimeoutMs: 700 };
 
 async function roundTrip(client: EtcdClient): Promise<string | undefined> {
   await client.put("key", "value", { timeoutMs: 15_000 });
@@ -38,15 +38,15 @@ describe("one member", () => {
     const client = server.client();
     expect(await roundTrip(client)).toBe("value");
     await server.close();
-    expect(await codeOf(client.get("key"))).toBe("ClientClosed");
+    expect(await errorCode(client.get("key"))).toBe("ClientClosed");
   });
 
   it("runs alongside many other test servers", async () => {
     const servers = await Promise.all(Array.from({ length: 6 }, () => startTestServer()));
     await Promise.all(servers.map((server, at) => server.client().put("who", `${at}`)));
-    const said = await Promise.all(servers.map(async (server) => (await server.client().get("who"))?.value));
+    const values = await Promise.all(servers.map(async (server) => (await server.client().get("who"))?.value));
     await Promise.all(servers.map((server) => server.close()));
-    expect(said).toEqual(["0", "1", "2", "3", "4", "5"]);
+    expect(values).toEqual(["0", "1", "2", "3", "4", "5"]);
   });
 
   it("keeps its data and address across a stop and a start", async () => {
@@ -72,16 +72,18 @@ describe("three members", () => {
     await first?.stop();
     expect(await roundTrip(client)).toBe("value");
     await second?.stop();
-    expect(await codeOf(client.put("other", "value", { timeoutMs: 1_500 }))).toMatch(/NoLeader|TimedOut|ConnectFailed/);
+    expect(await errorCode(client.put("other", "value", { timeoutMs: 1_500 }))).toMatch(
+      /NoLeader|TimedOut|ConnectFailed/,
+    );
     await Promise.all([first?.start(), second?.start()]);
     expect((await client.get("key"))?.value).toBe("value");
   });
 });
 
 /** Runs `work` with a client that worked before the fault, and checks that it works again after `heal`. */
-async function faulty(work: (server: TestServer, client: EtcdClient) => Promise<void>): Promise<void> {
+async function withFaults(work: (server: TestServer, client: EtcdClient) => Promise<void>): Promise<void> {
   await using server = await startTestServer({ faults: true });
-  const client = server.client(hasty);
+  const client = server.client(shortTimeouts);
   expect(await roundTrip(client)).toBe("value");
   await work(server, client);
   server.fault.heal();
@@ -90,26 +92,26 @@ async function faulty(work: (server: TestServer, client: EtcdClient) => Promise<
 
 describe("faults", () => {
   it("refuse connections", () =>
-    faulty(async ({ fault }, client) => {
+    withFaults(async ({ fault }, client) => {
       fault.refuse();
-      expect(await codeOf(client.get("key"))).toMatch(/ConnectFailed|TimedOut/);
-      expect(await codeOf(client.get("key"))).toBe("ConnectFailed");
+      expect(await errorCode(client.get("key"))).toMatch(/ConnectFailed|TimedOut/);
+      expect(await errorCode(client.get("key"))).toBe("ConnectFailed");
     }));
 
   it("black-hole all traffic", () =>
-    faulty(async ({ fault }, client) => {
+    withFaults(async ({ fault }, client) => {
       fault.blackHole(0);
-      expect(await codeOf(client.get("key"))).toBe("TimedOut");
+      expect(await errorCode(client.get("key"))).toBe("TimedOut");
     }));
 
   it("cut connections, from which the client recovers transparently", () =>
-    faulty(async ({ fault }, client) => {
+    withFaults(async ({ fault }, client) => {
       fault.cut();
       expect((await client.get("key", { timeoutMs: 5_000 }))?.value).toBe("value");
     }));
 
   it("lose replies, so that a write is applied but its outcome is unknown", () =>
-    faulty(async ({ fault, members }, client) => {
+    withFaults(async ({ fault, members }, client) => {
       fault.loseReplies();
       await expect(client.put("key", "applied")).rejects.toMatchObject({ outcome: "unknown" });
       fault.heal();
@@ -118,7 +120,7 @@ describe("faults", () => {
     }));
 
   it("delay all bytes, and keep their order when the delay is removed", () =>
-    faulty(async ({ fault }, client) => {
+    withFaults(async ({ fault }, client) => {
       fault.delay(60);
       const began = performance.now();
       const slow = client.put("key", "slow", { timeoutMs: 10_000 });
@@ -143,15 +145,19 @@ describe("TLS", () => {
     await using server = await startTestServer({ tls: true, faults: true });
     expect(server.endpoints[0]).toMatch(/^https:/);
     expect(await roundTrip(server.client())).toBe("value");
-    await using stranger = createClient({ endpoints: server.endpoints, ...hasty });
-    expect(await codeOf(stranger.get("key"))).toBe("ConnectFailed");
+    await using unconfigured = createClient({ endpoints: server.endpoints, ...shortTimeouts });
+    expect(await errorCode(unconfigured.get("key"))).toBe("ConnectFailed");
   });
 
   it("requires a client certificate in mutual mode", async () => {
     await using server = await startTestServer({ tls: "mutual" });
     expect(await roundTrip(server.client())).toBe("value");
-    await using stranger = createClient({ endpoints: server.endpoints, tls: { ca: server.tls?.ca ?? "" }, ...hasty });
-    expect(await codeOf(stranger.get("key"))).toBe("ConnectFailed");
+    await using unconfigured = createClient({
+      endpoints: server.endpoints,
+      tls: { ca: server.tls?.ca ?? "" },
+      ...shortTimeouts,
+    });
+    expect(await errorCode(unconfigured.get("key"))).toBe("ConnectFailed");
   });
 });
 
@@ -159,8 +165,8 @@ describe("authentication", () => {
   it("is enabled, and the kit's clients log in as root", async () => {
     await using server = await startTestServer({ auth: true });
     expect(await roundTrip(server.client())).toBe("value");
-    await using nobody = createClient({ endpoints: server.endpoints });
-    expect(await codeOf(nobody.get("key"))).toBe("UserEmpty");
+    await using anonymous = createClient({ endpoints: server.endpoints });
+    expect(await errorCode(anonymous.get("key"))).toBe("UserEmpty");
   });
 });
 

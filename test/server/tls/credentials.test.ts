@@ -4,20 +4,20 @@ import { chmodSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type NamedFile, namedPair } from "../../../src/server/tls/files.js";
 import { Credentials, type LoadedCredentials } from "../../../src/server/tls/open.js";
-import { Authority, type Issued } from "../../support/certificates.js";
-import { logTo, plainTls } from "./material.js";
+import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
+import { logTo, plainTls } from "./tls-fixtures.js";
 
-let authority: Authority;
-let first: Issued;
-let second: Issued;
+let issuer: TestCa;
+let first: IssuedCertificate;
+let second: IssuedCertificate;
 
 beforeAll(async () => {
-  authority = await Authority.create("one");
-  first = await authority.issue();
-  second = await authority.issue();
+  issuer = await TestCa.create("one");
+  first = await issuer.issue();
+  second = await issuer.issue();
 });
 
-afterAll(() => authority.remove());
+afterAll(() => issuer.remove());
 
 function load(files: { cert?: string; key?: string; ca?: string }, lines: string[] = []): Credentials {
   const { cert = first.certFile, key = first.keyFile, ca } = files;
@@ -27,7 +27,7 @@ function load(files: { cert?: string; key?: string; ca?: string }, lines: string
 }
 
 /** Returns the certificate that the TLS context would present, in DER. */
-function shownBy({ context }: LoadedCredentials): Buffer {
+function presentedCertificate({ context }: LoadedCredentials): Buffer {
   return (context.context as { getCertificate(): Buffer }).getCertificate();
 }
 
@@ -41,8 +41,8 @@ describe("at startup", () => {
     ["a missing certificate", () => ({ cert: "/no/c.crt" }), /^--cert-file=\/no\/c\.crt cannot be read: ENOENT/],
     ["a missing key", () => ({ key: "/no/c.key" }), /^--key-file=\/no\/c\.key cannot be read: ENOENT/],
     ["a missing CA", () => ({ ca: "/no/ca.crt" }), /^--trusted-ca-file=\/no\/ca\.crt cannot be read: ENOENT/],
-    ["a directory", () => ({ cert: authority.directory }), /^--cert-file=.* cannot be read: EISDIR/],
-    ["an empty certificate", () => ({ cert: authority.write("e.crt", "") }), /contains no PEM certificate$/],
+    ["a directory", () => ({ cert: issuer.directory }), /^--cert-file=.* cannot be read: EISDIR/],
+    ["an empty certificate", () => ({ cert: issuer.write("e.crt", "") }), /contains no PEM certificate$/],
     ["a key in place of the certificate", () => ({ cert: first.keyFile }), /contains no PEM certificate$/],
     [
       "a certificate in place of the key",
@@ -51,7 +51,7 @@ describe("at startup", () => {
     ],
     [
       "an encrypted key",
-      () => ({ key: authority.write("x.key", encryptedKey()) }),
+      () => ({ key: issuer.write("x.key", encryptedKey()) }),
       /cannot be used: the key is encrypted$/,
     ],
     [
@@ -61,19 +61,15 @@ describe("at startup", () => {
     ],
     [
       "a corrupt certificate",
-      () => ({ cert: authority.write("g.crt", first.cert.replace(/^MII[^\n]*/m, "AAAA")) }),
+      () => ({ cert: issuer.write("g.crt", first.cert.replace(/^MII[^\n]*/m, "AAAA")) }),
       /contains an invalid certificate: /,
     ],
     [
       "a truncated CA bundle",
-      () => ({ ca: authority.write("half.crt", authority.ca + authority.ca.slice(0, 100)) }),
+      () => ({ ca: issuer.write("half.crt", issuer.ca + issuer.ca.slice(0, 100)) }),
       /is truncated in the middle of a PEM block$/,
     ],
-    [
-      "an empty CA",
-      () => ({ ca: authority.write("none.crt", "") }),
-      /^--trusted-ca-file=.* contains no PEM certificate$/,
-    ],
+    ["an empty CA", () => ({ ca: issuer.write("none.crt", "") }), /^--trusted-ca-file=.* contains no PEM certificate$/],
   ])("%s is refused with a one-line error", (_what, files, message) => {
     let refusal: unknown;
     try {
@@ -86,14 +82,14 @@ describe("at startup", () => {
   });
 
   it.skipIf(process.getuid?.() === 0)("a file without read permission is refused", () => {
-    const path = authority.write("secret.key", first.key);
+    const path = issuer.write("secret.key", first.key);
     chmodSync(path, 0);
     expect(() => load({ key: path })).toThrow(/cannot be read: EACCES/);
   });
 
   it("an expired certificate is used, with a warning", async () => {
     const lines: string[] = [];
-    const { certFile, keyFile } = await authority.issue({ validHours: { from: -2, until: -1 } });
+    const { certFile, keyFile } = await issuer.issue({ validHours: { from: -2, until: -1 } });
     load({ cert: certFile, key: keyFile }, lines);
     expect(lines.join("")).toContain("certificate is expired or not yet valid");
   });
@@ -101,12 +97,12 @@ describe("at startup", () => {
 
 describe("while the server runs", () => {
   it("unchanged files are not reloaded", () => {
-    const credentials = load({ ca: authority.caFile });
+    const credentials = load({ ca: issuer.caFile });
     expect(credentials.current()).toBe(credentials.current());
   });
 
   it("changed files are reloaded immediately", () => {
-    const [cert, key] = [authority.write("n.crt", first.cert), authority.write("n.key", first.key)];
+    const [cert, key] = [issuer.write("n.crt", first.cert), issuer.write("n.key", first.key)];
     const lines: string[] = [];
     const credentials = load({ cert, key }, lines);
     const before = credentials.current();
@@ -114,30 +110,30 @@ describe("while the server runs", () => {
     writeFileSync(key, second.key);
     const after = credentials.current();
     expect(after).not.toBe(before);
-    expect(shownBy(after)).toEqual(new X509Certificate(second.cert).raw);
+    expect(presentedCertificate(after)).toEqual(new X509Certificate(second.cert).raw);
     expect(credentials.current()).toBe(after);
     expect(lines.join("")).toContain("reloaded TLS files");
   });
 
   it("relative paths still work after the working directory changes", () => {
-    authority.write("moving.crt", first.cert);
-    authority.write("moving.key", first.key);
+    issuer.write("moving.crt", first.cert);
+    issuer.write("moving.key", first.key);
     const home = process.cwd();
     try {
-      process.chdir(authority.directory);
+      process.chdir(issuer.directory);
       const pair = namedPair("client", { certFile: "moving.crt", keyFile: "moving.key" });
       const credentials = new Credentials({ pair, ca: undefined, protocol: plainTls.protocol }, logTo([]));
       process.chdir("/");
-      authority.write("moving.crt", second.cert);
-      authority.write("moving.key", second.key);
-      expect(shownBy(credentials.current())).toEqual(new X509Certificate(second.cert).raw);
+      issuer.write("moving.crt", second.cert);
+      issuer.write("moving.key", second.key);
+      expect(presentedCertificate(credentials.current())).toEqual(new X509Certificate(second.cert).raw);
     } finally {
       process.chdir(home);
     }
   });
 
   it("a half-replaced pair or a truncated, empty or missing file keeps the old credentials and is logged once", () => {
-    const [cert, key] = [authority.write("h.crt", first.cert), authority.write("h.key", first.key)];
+    const [cert, key] = [issuer.write("h.crt", first.cert), issuer.write("h.key", first.key)];
     const lines: string[] = [];
     const credentials = load({ cert, key }, lines);
     const before = credentials.current();
@@ -161,13 +157,13 @@ describe("while the server runs", () => {
   });
 
   it("the CA file is reloaded too", async () => {
-    const other = await Authority.create("other");
-    const ca = authority.write("roots.crt", authority.ca);
+    const other = await TestCa.create("other");
+    const ca = issuer.write("roots.crt", issuer.ca);
     const credentials = load({ ca });
     const before = credentials.current();
-    writeFileSync(ca, authority.ca.slice(0, 50));
+    writeFileSync(ca, issuer.ca.slice(0, 50));
     expect(credentials.current()).toBe(before);
-    writeFileSync(ca, other.ca + authority.ca);
+    writeFileSync(ca, other.ca + issuer.ca);
     expect(credentials.current()).not.toBe(before);
     other.remove();
   });

@@ -2,50 +2,56 @@
 import { X509Certificate } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { AddressCheck, type NameService, systemNames } from "../../../src/server/tls/address-check.js";
-import { alternativeNamesOf, chainOf, commonNameOf, isFor, ruleProblem } from "../../../src/server/tls/names.js";
-import { Authority, type CertificateOptions } from "../../support/certificates.js";
+import {
+  checkNameRule,
+  getAlternativeNames,
+  getCommonName,
+  isValidForHost,
+  walkChain,
+} from "../../../src/server/tls/names.js";
+import { type CertificateOptions, TestCa } from "../../support/certificates.js";
 
-let authority: Authority;
+let issuer: TestCa;
 
 beforeAll(async () => {
-  authority = await Authority.create("namer");
+  issuer = await TestCa.create("namer");
 });
 
-afterAll(() => authority.remove());
+afterAll(() => issuer.remove());
 
 async function certificate(options: CertificateOptions): Promise<X509Certificate> {
-  return new X509Certificate((await authority.issue(options)).cert);
+  return new X509Certificate((await issuer.issue(options)).cert);
 }
 
 describe("a common name", () => {
   it("is the certificate's last CN, or undefined if it has none", async () => {
-    expect(commonNameOf(await certificate({ commonName: "alice" }))).toBe("alice");
-    expect(commonNameOf(await certificate({ commonName: "alice, CN=bob" }))).toBe("bob");
-    expect(commonNameOf(await certificate({}))).toBeUndefined();
+    expect(getCommonName(await certificate({ commonName: "alice" }))).toBe("alice");
+    expect(getCommonName(await certificate({ commonName: "alice, CN=bob" }))).toBe("bob");
+    expect(getCommonName(await certificate({}))).toBeUndefined();
   });
 
   it("cannot be spoofed with escaped separators", async () => {
-    expect(commonNameOf(await certificate({ commonName: "mallory\\, CN\\=root" }))).toBe("mallory, CN=root");
-    expect(commonNameOf(await certificate({ commonName: "mallory\\0ACN=root" }))).not.toBe("root");
+    expect(getCommonName(await certificate({ commonName: "mallory\\, CN\\=root" }))).toBe("mallory, CN=root");
+    expect(getCommonName(await certificate({ commonName: "mallory\\0ACN=root" }))).not.toBe("root");
   });
 });
 
 describe("a name rule", () => {
   it("matches common names exactly", async () => {
     const rule = { kind: "commonNames", names: ["alice", "carol"] } as const;
-    expect(ruleProblem(await certificate({ commonName: "carol" }), rule)).toBeUndefined();
+    expect(checkNameRule(await certificate({ commonName: "carol" }), rule)).toBeUndefined();
     for (const commonName of ["bob", "Alice", "alice "]) {
       expect(
-        ruleProblem(await certificate({ commonName: commonName.trim() === "alice" ? "alicea" : commonName }), rule),
+        checkNameRule(await certificate({ commonName: commonName.trim() === "alice" ? "alicea" : commonName }), rule),
       ).toBe("client certificate authentication failed");
     }
-    expect(ruleProblem(await certificate({}), rule)).toBe("client certificate authentication failed");
+    expect(checkNameRule(await certificate({}), rule)).toBe("client certificate authentication failed");
   });
 
   it("matches host names, including wildcards, and ignores the common name", async () => {
     const rule = { kind: "hostnames", names: ["m1.example.com", "10.0.0.1"] } as const;
     const allowed = async (commonName: string, names: readonly string[]) =>
-      ruleProblem(await certificate({ commonName, names }), rule) === undefined;
+      checkNameRule(await certificate({ commonName, names }), rule) === undefined;
     expect(await allowed("x", ["DNS:m1.example.com"])).toBe(true);
     expect(await allowed("x", ["DNS:*.example.com"])).toBe(true);
     expect(await allowed("x", ["IP:10.0.0.1"])).toBe(true);
@@ -56,34 +62,34 @@ describe("a name rule", () => {
   });
 
   it("of kind any accepts every certificate", async () => {
-    expect(ruleProblem(await certificate({}), { kind: "any" })).toBeUndefined();
+    expect(checkNameRule(await certificate({}), { kind: "any" })).toBeUndefined();
   });
 });
 
 describe("alternative names", () => {
   it("are parsed into DNS names and IP addresses", async () => {
     const names = ["DNS:a.example", "IP:10.0.0.1", "DNS:*.b.example", "IP:::1"];
-    expect(alternativeNamesOf(await certificate({ names }))).toEqual({
+    expect(getAlternativeNames(await certificate({ names }))).toEqual({
       dnsNames: ["a.example", "*.b.example"],
       addresses: ["10.0.0.1", "0:0:0:0:0:0:0:1"],
     });
-    expect(alternativeNamesOf(await certificate({ names: [] }))).toEqual({ dnsNames: [], addresses: [] });
+    expect(getAlternativeNames(await certificate({ names: [] }))).toEqual({ dnsNames: [], addresses: [] });
   });
 
   it("are not split at a comma inside a name", async () => {
-    const cunning = await certificate({ names: ["DNS:a, IP Address:127.0.0.1", 'DNS:b", DNS:c'] });
-    expect(alternativeNamesOf(cunning)).toEqual({
+    const crafted = await certificate({ names: ["DNS:a, IP Address:127.0.0.1", 'DNS:b", DNS:c'] });
+    expect(getAlternativeNames(crafted)).toEqual({
       dnsNames: ["a, IP Address:127.0.0.1", 'b", DNS:c'],
       addresses: [],
     });
-    expect(isFor(cunning, "127.0.0.1")).toBe(false);
+    expect(isValidForHost(crafted, "127.0.0.1")).toBe(false);
   });
 });
 
 describe("a chain", () => {
   it("ends at a self-signed certificate", async () => {
-    const selfSigned = new X509Certificate(authority.ca);
-    expect([...chainOf(selfSigned)]).toHaveLength(1);
+    const selfSigned = new X509Certificate(issuer.ca);
+    expect([...walkChain(selfSigned)]).toHaveLength(1);
   });
 });
 
@@ -133,14 +139,14 @@ function after(_delayMs: number, callback: () => void): () => void {
 }
 
 /** Returns an address check whose resolver responds only for the names in `hosts`, and the list of its lookups. */
-function silentExcept(hosts: Record<string, string>) {
-  const asked: string[] = [];
-  const lookUp = (subject: string): Promise<readonly string[]> => {
-    asked.push(subject);
+function checkResolvingOnly(hosts: Record<string, string>) {
+  const queried: string[] = [];
+  const resolveName = (subject: string): Promise<readonly string[]> => {
+    queried.push(subject);
     const found = hosts[subject];
     return found === undefined ? new Promise(() => undefined) : Promise.resolve([found]);
   };
-  return { asked, check: new AddressCheck({ reverse: lookUp, addresses: lookUp }, { after }) };
+  return { asked: queried, check: new AddressCheck({ reverse: resolveName, addresses: resolveName }, { after }) };
 }
 
 describe("the address check with an unresponsive name server", () => {
@@ -150,30 +156,30 @@ describe("the address check with an unresponsive name server", () => {
     { names: ["DNS:good", "DNS:silent"], lookups: ["good"] },
     { names: ["DNS:silent", "DNS:good", "DNS:later"], lookups: ["silent", "good"] },
   ])("accepts $names at the first match", async ({ names, lookups }) => {
-    const { asked, check } = silentExcept({ good: address });
+    const { asked: queried, check } = checkResolvingOnly({ good: address });
     expect(await check.problem(await certificate({ names }), address)).toBeUndefined();
-    expect(asked).toEqual(lookups);
+    expect(queried).toEqual(lookups);
   });
 
   it("accepts a wildcard by the reverse lookup", async () => {
-    const { check } = silentExcept({ [address]: "m8.example.com" });
+    const { check } = checkResolvingOnly({ [address]: "m8.example.com" });
     const wildcard = await certificate({ names: ["DNS:silent", "DNS:*.example.com"] });
     expect(await check.problem(wildcard, address)).toBeUndefined();
   });
 
   it("shares pending lookups, and begins with the name that matched last time", async () => {
-    const { asked, check } = silentExcept({ good: address });
+    const { asked: queried, check } = checkResolvingOnly({ good: address });
     const peer = await certificate({ names: ["DNS:silent", "DNS:good"] });
     await Promise.all([check.problem(peer, address), check.problem(peer, address)]);
-    expect(asked.filter((name) => name === "silent")).toHaveLength(1);
-    asked.length = 0;
+    expect(queried.filter((name) => name === "silent")).toHaveLength(1);
+    queried.length = 0;
     await check.problem(await certificate({ names: ["DNS:other", "DNS:good"] }), address);
-    expect(asked).toEqual(["good"]);
+    expect(queried).toEqual(["good"]);
   });
 
   it("refuses a name that matched before and has moved", async () => {
     const hosts = { good: address, [address]: "unrelated" };
-    const { check } = silentExcept(hosts);
+    const { check } = checkResolvingOnly(hosts);
     const peer = await certificate({ names: ["DNS:good"] });
     expect(await check.problem(peer, address)).toBeUndefined();
     hosts.good = "10.0.0.9";

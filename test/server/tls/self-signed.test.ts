@@ -5,8 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { type SelfSignedOptions, selfSignedPair } from "../../../src/server/tls/self-signed.js";
-import { Authority } from "../../support/certificates.js";
-import { logTo } from "./material.js";
+import { TestCa } from "../../support/certificates.js";
+import { logTo } from "./tls-fixtures.js";
 
 let root: string;
 let options: SelfSignedOptions;
@@ -62,9 +62,9 @@ describe("a self-signed certificate", () => {
     await selfSignedPair(options);
     const second = readFileSync(certFile, "utf8");
     expect(second).not.toBe(first);
-    const authority = await Authority.create("old");
-    writeFileSync(certFile, (await authority.issue({ validHours: { from: -2, until: -1 } })).cert);
-    authority.remove();
+    const issuer = await TestCa.create("old");
+    writeFileSync(certFile, (await issuer.issue({ validHours: { from: -2, until: -1 } })).cert);
+    issuer.remove();
     await selfSignedPair(options);
     expect(Date.parse(new X509Certificate(readFileSync(certFile)).validTo)).toBeGreaterThan(Date.now());
   });

@@ -10,7 +10,7 @@ import type { Applied } from "../../../src/server/state/types.js";
 import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchOptions } from "../../../src/server/watch/watcher.js";
 import { fc } from "../../support/fast-check.js";
-import { catchUp, HubWorld, text, watching } from "./hub-world.js";
+import { catchUp, HubFixture, text, watching } from "./hub-fixture.js";
 import type { History, NaiveStore, Write } from "./naive-store.js";
 
 const key = fc.constantFrom("a", "b", "c", "d");
@@ -27,19 +27,22 @@ const watch = fc.record({
   progressNotify: fc.boolean(),
 });
 
-const place = fc.nat({ max: 2 });
+const streamIndex = fc.nat({ max: 2 });
 const step = fc.oneof(
   {
     weight: 8,
     arbitrary: fc.record({ kind: fc.constant("write"), writes: fc.array(write, { minLength: 1, maxLength: 3 }) }),
   },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant("tell") }) },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant("create"), place, watch }) },
-  { weight: 1, arbitrary: fc.record({ kind: fc.constant("cancel"), place, watchId: fc.nat({ max: 4 }) }) },
-  { weight: 5, arbitrary: fc.record({ kind: fc.constant("take"), place, count: fc.integer({ min: 1, max: 6 }) }) },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant("catchUp"), place }) },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant("create"), place: streamIndex, watch }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant("cancel"), place: streamIndex, watchId: fc.nat({ max: 4 }) }) },
+  {
+    weight: 5,
+    arbitrary: fc.record({ kind: fc.constant("take"), place: streamIndex, count: fc.integer({ min: 1, max: 6 }) }),
+  },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant("catchUp"), place: streamIndex }) },
   { weight: 5, arbitrary: fc.record({ kind: fc.constant("slice") }) },
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant("progress"), place }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant("progress"), place: streamIndex }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("tick") }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("compact"), back: fc.nat({ max: 6 }) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("replace"), writes: fc.array(write, { maxLength: 4 }) }) },
@@ -143,7 +146,7 @@ function firstWanted({ options, createdAt }: Watched): number {
 }
 
 /** Returns the events that a watcher must eventually receive if it is never canceled. */
-function expectedOf(watched: Watched, store: NaiveStore): History[] {
+function expectedEvents(watched: Watched, store: NaiveStore): History[] {
   const { options } = watched;
   const from = firstWanted(watched);
   return store.history.filter(
@@ -154,21 +157,21 @@ function expectedOf(watched: Watched, store: NaiveStore): History[] {
   );
 }
 
-function shape(events: readonly Event[]): string[] {
+function formatEvents(events: readonly Event[]): string[] {
   return events.map(
     ({ type, kv }) => `${type === 0 ? "put" : "delete"} ${text(kv?.key)}@${kv?.modRevision}=${text(kv?.value)}`,
   );
 }
 
-function shapeOf(history: readonly History[]): string[] {
+function formatHistory(history: readonly History[]): string[] {
   return history.map(({ kind, key: name, revision, kv }) => `${kind} ${name}@${revision}=${text(kv.value)}`);
 }
 
 function checkWatcher(watched: Watched, store: NaiveStore): void {
   const events = watched.received.flatMap((message) => message.events);
-  const expected = expectedOf(watched, store);
-  const seen = shape(events);
-  const wanted = shapeOf(expected);
+  const expected = expectedEvents(watched, store);
+  const seen = formatEvents(events);
+  const wanted = formatHistory(expected);
   if (watched.ended === "no") {
     // Unique, reliable, resumable.
     expect(seen).toEqual(wanted);
@@ -199,12 +202,12 @@ function checkWatcher(watched: Watched, store: NaiveStore): void {
 }
 
 class Run {
-  private readonly world: HubWorld;
+  private readonly fixture: HubFixture;
   private readonly streams: readonly { readonly stream: WatchStream; readonly client: Client }[];
-  private untold: Applied[] = [];
+  private unnotified: Applied[] = [];
 
   constructor(sliceCostMax: number) {
-    this.world = new HubWorld({
+    this.fixture = new HubFixture({
       queueMessagesMax: 3,
       queueBytesMax: 400,
       blockRevisionsMax: 4,
@@ -214,17 +217,17 @@ class Run {
       sliceCostMax,
       backlogBytesMax: 400,
     });
-    this.streams = [0, 1, 2].map(() => ({ stream: this.world.open(), client: new Client() }));
+    this.streams = [0, 1, 2].map(() => ({ stream: this.fixture.open(), client: new Client() }));
   }
 
   do(one: Step): void {
-    const { store, hub } = this.world;
+    const { store, hub } = this.fixture;
     switch (one.kind) {
       case "write":
-        this.untold.push(store.apply(...one.writes));
+        this.unnotified.push(store.apply(...one.writes));
         return;
       case "tell":
-        return this.tell();
+        return this.notifyHub();
       case "create": {
         const { key: start, startOffset, ...rest } = one.watch;
         const startRevision = startOffset === undefined ? 0 : Math.max(1, store.revision + startOffset);
@@ -239,39 +242,39 @@ class Run {
       case "catchUp":
         return catchUp(this.at(one.place).stream);
       case "slice":
-        return void this.world.slice();
+        return void this.fixture.slice();
       case "progress":
         return this.at(one.place).stream.requestProgress();
       case "tick":
-        return this.world.tick();
+        return this.fixture.tick();
       case "compact":
         return store.compact(Math.max(store.compactRevision, store.revision - one.back));
       case "replace":
         // A snapshot contains revisions of which the hub was never notified.
-        this.tell();
+        this.notifyHub();
         for (const single of one.writes) store.apply(single);
         return hub.restored();
     }
   }
 
   finish(): void {
-    this.tell();
-    this.world.settle();
+    this.notifyHub();
+    this.fixture.settle();
     for (const [at, { stream: open, client }] of this.streams.entries()) {
       do {
         this.take(at, 1000);
         catchUp(open);
-        this.world.settle();
+        this.fixture.settle();
       } while (open.behind || open.queued > 0);
-      for (const watched of client.watchers.values()) checkWatcher(watched, this.world.store);
+      for (const watched of client.watchers.values()) checkWatcher(watched, this.fixture.store);
       open.close();
     }
-    expect(this.world.hub.stats()).toEqual({ streams: 0, watchers: 0, slowWatchers: 0, pendingEvents: 0 });
+    expect(this.fixture.hub.stats()).toEqual({ streams: 0, watchers: 0, slowWatchers: 0, pendingEvents: 0 });
   }
 
-  private tell(): void {
-    this.world.hub.onApplied(this.untold);
-    this.untold = [];
+  private notifyHub(): void {
+    this.fixture.hub.onApplied(this.unnotified);
+    this.unnotified = [];
   }
 
   private take(at: number, count: number): void {
@@ -279,7 +282,7 @@ class Run {
     for (let taken = 0; taken < count; taken += 1) {
       const message = open.take();
       if (message === undefined) return;
-      client.receive(message, this.world.store);
+      client.receive(message, this.fixture.store);
     }
   }
 

@@ -33,7 +33,7 @@ describe("the interval tree", () => {
           }
         }
         const found: string[] = [];
-        tree.forEachHolding(key, (value) => found.push(value));
+        tree.forEachContaining(key, (value) => found.push(value));
         const expected = [...list.values()].filter((one) => contains(one, key)).map(name);
         expect(found.toSorted()).toEqual(expected.toSorted());
         expect(tree.holds(key)).toBe(expected.length > 0);
@@ -46,7 +46,7 @@ describe("the interval tree", () => {
     const tree = new IntervalTree<number>();
     for (let n = 0; n < 100_000; n += 1) tree.insert({ start: numbered(n), end: numbered(n + 1) }, n);
     const found: number[] = [];
-    tree.forEachHolding(numbered(70_000), (n) => found.push(n));
+    tree.forEachContaining(numbered(70_000), (n) => found.push(n));
     expect(found).toEqual([70_000]);
     expect(tree.holds(numbered(100_001))).toBe(false);
   });

@@ -2,28 +2,28 @@
 import { describe, expect, it, vi } from "vitest";
 import type { WatchMessage } from "../../../src/server/watch/stream.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
-import { catchUp, drain, HubWorld, lines, takeAll, watching } from "./hub-world.js";
+import { catchUp, drain, HubFixture, lines, takeAll, watching } from "./hub-fixture.js";
 import { put, remove } from "./naive-store.js";
 
 const keys = Array.from({ length: 600 }, (_, n) => `k${n}`);
 const allKeys = { rangeEnd: "l", previousKv: true };
 
 /** Returns a hub whose revision 2 contains the keys. A slice covers about 50 events with their previous values. */
-function filled(limits: Partial<WatchLimits> = {}): HubWorld {
-  const world = new HubWorld({ sliceCostMax: 600, ...limits });
-  world.write(...keys.map((key) => put(key)));
-  return world;
+function filled(limits: Partial<WatchLimits> = {}): HubFixture {
+  const fixture = new HubFixture({ sliceCostMax: 600, ...limits });
+  fixture.write(...keys.map((key) => put(key)));
+  return fixture;
 }
 
 /** Returns the largest number of changes read from the store by `start` or by any later slice. */
-function longestSlice(world: HubWorld, start: () => void): number {
-  let before = world.store.changesRead;
+function longestSlice(fixture: HubFixture, start: () => void): number {
+  let before = fixture.store.changesRead;
   let longest = 0;
   start();
   do {
-    longest = Math.max(longest, world.store.changesRead - before);
-    before = world.store.changesRead;
-  } while (world.slice());
+    longest = Math.max(longest, fixture.store.changesRead - before);
+    before = fixture.store.changesRead;
+  } while (fixture.slice());
   return longest;
 }
 
@@ -37,42 +37,42 @@ function shape(messages: readonly WatchMessage[]): string[] {
 
 describe("a large revision", () => {
   it("reaches a synced watcher in one message, but is read in slices", () => {
-    const world = filled();
-    const stream = world.open();
+    const fixture = filled();
+    const stream = fixture.open();
     stream.create(watching("k", allKeys));
-    expect(longestSlice(world, () => world.write(...keys.map(remove)))).toBeLessThanOrEqual(50);
+    expect(longestSlice(fixture, () => fixture.write(...keys.map(remove)))).toBeLessThanOrEqual(50);
     expect(shape(takeAll(stream))).toEqual(["0 created @2", "0: 600 events, 600 previous"]);
   });
 
   it("reaches a watcher that is behind in one message, but is read in slices", () => {
-    const world = filled();
-    world.write(...keys.map(remove));
-    const stream = world.open();
+    const fixture = filled();
+    fixture.write(...keys.map(remove));
+    const stream = fixture.open();
     stream.create(watching("k", { ...allKeys, startRevision: 3 }));
-    expect(longestSlice(world, () => catchUp(stream))).toBeLessThanOrEqual(150);
+    expect(longestSlice(fixture, () => catchUp(stream))).toBeLessThanOrEqual(150);
     expect(shape(takeAll(stream))).toEqual(["0 created @3", "0: 600 events, 600 previous"]);
     expect(stream.behind).toBe(false);
   });
 
   it("is read once for many streams that are behind, without longer slices", () => {
-    const world = filled();
-    world.write(...keys.map(remove));
-    const streams = Array.from({ length: 20 }, () => world.open());
+    const fixture = filled();
+    fixture.write(...keys.map(remove));
+    const streams = Array.from({ length: 20 }, () => fixture.open());
     for (const stream of streams) stream.create(watching("k", { ...allKeys, startRevision: 3 }));
-    expect(longestSlice(world, () => streams.forEach(catchUp))).toBeLessThanOrEqual(150);
-    expect(world.store.changesRead).toBe(2 * keys.length);
+    expect(longestSlice(fixture, () => streams.forEach(catchUp))).toBeLessThanOrEqual(150);
+    expect(fixture.store.changesRead).toBe(2 * keys.length);
     for (const stream of streams) expect(shape(takeAll(stream))).toContain("0: 600 events, 600 previous");
   });
 
   it("is not scanned once for each of many narrow watchers that are behind", () => {
-    const world = filled();
-    world.write(put("k101"));
-    world.write(put("k100"));
-    const stream = world.open();
+    const fixture = filled();
+    fixture.write(put("k101"));
+    fixture.write(put("k100"));
+    const stream = fixture.open();
     for (let n = 10; n < 60; n++) stream.create(watching(`k${n}0`, { rangeEnd: `k${n}2`, startRevision: 2 }));
-    using spend = vi.spyOn(world.hub.streamWork, "spend");
+    using spend = vi.spyOn(fixture.hub.streamWork, "spend");
     catchUp(stream);
-    world.settle();
+    fixture.settle();
     const messages = takeAll(stream).flatMap((message) => (message.kind === "events" ? [message] : []));
     expect(spend.mock.calls.length).toBeLessThan(3 * keys.length);
     const received = messages.map(({ events }) => events.map(({ kv }) => Buffer.from(kv?.key ?? []).toString()).join());
@@ -81,25 +81,25 @@ describe("a large revision", () => {
   });
 
   it("is built as one shared event list for all watchers with the same options", () => {
-    const world = filled();
-    const streams = [world.open(), world.open()];
+    const fixture = filled();
+    const streams = [fixture.open(), fixture.open()];
     for (const stream of streams) stream.create(watching("k", allKeys));
-    world.write(...keys.map(remove));
-    world.settle();
+    fixture.write(...keys.map(remove));
+    fixture.settle();
     const [first, second] = streams.map((stream) => takeAll(stream).find((message) => message.kind === "events"));
     expect(first?.events).toHaveLength(600);
     expect(second?.events).toBe(first?.events);
   });
 
   it("is delivered before later revisions and before the response to a progress request", () => {
-    const world = filled();
-    const stream = world.open();
+    const fixture = filled();
+    const stream = fixture.open();
     stream.create(watching("k", allKeys));
-    world.write(...keys.map(remove));
-    world.write(put("k1"));
+    fixture.write(...keys.map(remove));
+    fixture.write(put("k1"));
     stream.requestProgress();
     expect(shape(takeAll(stream))).toEqual(["0 created @2"]);
-    world.settle();
+    fixture.settle();
     expect(shape(takeAll(stream))).toEqual([
       "0: 600 events, 600 previous",
       "0: 1 events, 0 previous",
@@ -108,15 +108,15 @@ describe("a large revision", () => {
   });
 
   it("reaches a watcher that is created during its delivery, but not one that is canceled", () => {
-    const world = filled();
-    const stream = world.open();
+    const fixture = filled();
+    const stream = fixture.open();
     stream.create(watching("k", allKeys));
-    world.write(...keys.map(remove));
-    for (let n = 0; n < 4; n += 1) expect(world.slice()).toBe(true);
+    fixture.write(...keys.map(remove));
+    for (let n = 0; n < 4; n += 1) expect(fixture.slice()).toBe(true);
     stream.cancel(0n);
     stream.create(watching("k", { rangeEnd: "m", startRevision: 3 }));
     catchUp(stream);
-    world.settle();
+    fixture.settle();
     expect(shape(takeAll(stream))).toEqual([
       "0 created @2",
       "0 canceled @3",
@@ -126,49 +126,49 @@ describe("a large revision", () => {
   });
 
   it("does not end a synced watcher if it is compacted during its delivery", () => {
-    const world = filled();
-    const stream = world.open();
+    const fixture = filled();
+    const stream = fixture.open();
     stream.create(watching("k", { rangeEnd: "l" }));
-    world.write(...keys.map(remove));
-    world.write(put("other"));
-    world.store.compact(4);
-    world.settle();
+    fixture.write(...keys.map(remove));
+    fixture.write(put("other"));
+    fixture.store.compact(4);
+    fixture.settle();
     expect(shape(drain(stream))).toEqual(["0 created @2", "0: 600 events, 0 previous"]);
   });
 
   it("makes watchers catch up from the state when the backlog behind it is too large", () => {
-    const world = filled({ backlogBytesMax: 1000 });
-    const stream = world.open();
+    const fixture = filled({ backlogBytesMax: 1000 });
+    const stream = fixture.open();
     stream.create(watching("k", allKeys));
-    world.write(...keys.map(remove));
-    world.write(put("k1", "v".repeat(1000)));
+    fixture.write(...keys.map(remove));
+    fixture.write(put("k1", "v".repeat(1000)));
     expect(stream.behind).toBe(false);
-    world.write(put("k1"));
+    fixture.write(put("k1"));
     expect(stream.behind).toBe(true);
     catchUp(stream);
-    world.settle();
+    fixture.settle();
     expect(shape(takeAll(stream))).toEqual(["0 created @2", "0: 602 events, 601 previous"]);
   });
 
   it("is not read further once its stream or the hub is closed", () => {
-    const world = filled();
-    const [live, behind] = [world.open(), world.open()];
+    const fixture = filled();
+    const [live, behind] = [fixture.open(), fixture.open()];
     live.create(watching("k", allKeys));
-    world.write(...keys.map(remove));
+    fixture.write(...keys.map(remove));
     behind.create(watching("k", { ...allKeys, startRevision: 2 }));
     catchUp(behind);
     behind.close();
-    world.hub.close();
-    expect(longestSlice(world, () => undefined)).toBe(0);
+    fixture.hub.close();
+    expect(longestSlice(fixture, () => undefined)).toBe(0);
   });
 });
 
 it("the hub schedules its next tick for when the earliest progress notification is due", () => {
-  const world = new HubWorld();
-  expect(world.hub.tick(0)).toBe(1000);
-  world.nowMs = 333;
-  world.open();
-  world.nowMs = 777;
-  world.open();
-  expect([1000, 1333, 1777].map((nowMs) => world.hub.tick(nowMs))).toEqual([1333, 1777, 2333]);
+  const fixture = new HubFixture();
+  expect(fixture.hub.tick(0)).toBe(1000);
+  fixture.nowMs = 333;
+  fixture.open();
+  fixture.nowMs = 777;
+  fixture.open();
+  expect([1000, 1333, 1777].map((nowMs) => fixture.hub.tick(nowMs))).toEqual([1333, 1777, 2333]);
 });

@@ -5,12 +5,12 @@ import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogStore } from "../../../src/server/raft-log/types.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { StorageFailure } from "../../../src/server/sqlite/failure.js";
-import { openState, stateBootstrapOf } from "../../../src/server/state/state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
 import type { State } from "../../../src/server/state/types.js";
-import { atOnce, inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
+import { immediately, inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
 import type { LogRunner, StateRunner } from "../../../src/server/workers/types.js";
 import { fc } from "../../support/fast-check.js";
-import { batch, clusterId, founding, newDirectory, puts } from "./threads-world.js";
+import { batch, clusterId, newClusterBootstrap, newDirectory, puts } from "./runner-fixture.js";
 
 let directory: ReturnType<typeof newDirectory>;
 let store: LogStore;
@@ -24,9 +24,9 @@ let runner: StateRunner;
 beforeEach(() => {
   directory = newDirectory();
   const { dir } = directory;
-  store = openLogStore({ dir, bootstrap: founding });
+  store = openLogStore({ dir, bootstrap: newClusterBootstrap });
   const { initial } = store;
-  state = openState({ dir, file: initial.stateFile, clusterId, bootstrap: stateBootstrapOf(initial) });
+  state = openState({ dir, file: initial.stateFile, clusterId, bootstrap: stateBootstrapFromLog(initial) });
   fatal = [];
   due = [];
   const options = {
@@ -71,9 +71,9 @@ describe("serial work", () => {
     const order: string[] = [];
     const work = new SerialWork();
     work.push(() => {
-      work.push(() => order.push("second"), atOnce);
+      work.push(() => order.push("second"), immediately);
       order.push("first");
-    }, atOnce);
+    }, immediately);
     expect(order).toEqual(["first", "second"]);
   });
 });
@@ -133,15 +133,15 @@ describe("delayed runners", () => {
       },
     };
     const delayed: (() => void)[] = [];
-    const runnerOfFailing = inlineLog(failing, {
+    const failingRunner = inlineLog(failing, {
       clock: systemClock,
       observer: undefined,
       onFatal: (error) => fatal.push(error),
       order: new SerialWork(),
       defer: (work) => delayed.push(work),
     });
-    runnerOfFailing.append(batch(puts(2, 1)), () => reports.push("durable"));
-    runnerOfFailing.append(batch([]), () => reports.push("failed"));
+    failingRunner.append(batch(puts(2, 1)), () => reports.push("durable"));
+    failingRunner.append(batch([]), () => reports.push("failed"));
     // The first write runs and its report is pending. Then the second write fails.
     delayed.shift()?.();
     expect(delayed).toHaveLength(2);

@@ -12,30 +12,30 @@ function batch(from: number, to = from): LogBatch {
 }
 
 /** A fake log whose asynchronous syncs complete when the test calls `endSync`. */
-class SlowLog implements Pick<PipelinedLogStore, "append" | "write" | "sync" | "syncAside" | "durableIndex"> {
+class SlowLog implements Pick<PipelinedLogStore, "append" | "write" | "sync" | "syncAsync" | "durableIndex"> {
   durableIndex = 0;
   private last = 0;
   private readonly syncs: ((failure?: unknown) => void)[] = [];
 
   append({ entries }: LogBatch): void {
-    happened.push(`append ${entries.length}`);
+    events.push(`append ${entries.length}`);
     this.last = entries.at(-1)?.index ?? this.last;
     this.durableIndex = this.last;
   }
 
   write({ entries }: LogBatch): void {
-    happened.push(`write ${entries.length}`);
+    events.push(`write ${entries.length}`);
     this.last = entries.at(-1)?.index ?? this.last;
   }
 
   sync(): void {
-    happened.push("sync");
+    events.push("sync");
     this.durableIndex = this.last;
   }
 
-  syncAside(done: (failure?: unknown) => void): void {
+  syncAsync(done: (failure?: unknown) => void): void {
     const reached = this.last;
-    happened.push(`start async sync to ${reached}`);
+    events.push(`start async sync to ${reached}`);
     this.syncs.push((failure) => {
       if (failure === undefined) this.durableIndex = reached;
       done(failure);
@@ -47,35 +47,35 @@ class SlowLog implements Pick<PipelinedLogStore, "append" | "write" | "sync" | "
   }
 }
 
-let happened: string[];
+let events: string[];
 let log: SlowLog;
 let pipeline: Pipeline;
 
 beforeEach(() => {
-  happened = [];
+  events = [];
   log = new SlowLog();
   pipeline = new Pipeline(log as unknown as PipelinedLogStore);
 });
 
 function append(one: LogBatch, name: string): void {
-  pipeline.append(one, (failure) => happened.push(failure === undefined ? `${name} durable` : `${name} failed`));
+  pipeline.append(one, (failure) => events.push(failure === undefined ? `${name} durable` : `${name} failed`));
 }
 
 function apply(index: number): void {
-  pipeline.perform(index, () => happened.push(`applied ${index}`));
+  pipeline.perform(index, () => events.push(`applied ${index}`));
 }
 
 /** Waits for pending work to settle, and returns the events since the last call. */
-async function since(): Promise<string[]> {
-  for (let turn = 0; turn < 5; turn += 1) await nextTurn();
-  return happened.splice(0);
+async function takeEvents(): Promise<string[]> {
+  for (let iteration = 0; iteration < 5; iteration += 1) await nextTurn();
+  return events.splice(0);
 }
 
 describe("the log and the state in one thread", () => {
   it("sync synchronously if there is nothing to apply meanwhile", async () => {
     append(batch(1), "first");
     apply(1);
-    expect(await since()).toEqual(["write 1", "sync", "first durable", "applied 1"]);
+    expect(await takeEvents()).toEqual(["write 1", "sync", "first durable", "applied 1"]);
   });
 
   it("apply durable entries while later entries are being synced", async () => {
@@ -83,7 +83,7 @@ describe("the log and the state in one thread", () => {
     apply(1);
     append(batch(2, 3), "second");
     apply(3);
-    expect(await since()).toEqual([
+    expect(await takeEvents()).toEqual([
       "write 1",
       "sync",
       "first durable",
@@ -92,7 +92,7 @@ describe("the log and the state in one thread", () => {
       "applied 1",
     ]);
     log.endSync();
-    expect(await since()).toEqual(["second durable", "applied 3"]);
+    expect(await takeEvents()).toEqual(["second durable", "applied 3"]);
   });
 
   it("write batches that arrive during a sync, and sync them after it", async () => {
@@ -103,18 +103,18 @@ describe("the log and the state in one thread", () => {
     append(batch(4), "fourth");
     apply(2);
     apply(4);
-    await since();
+    await takeEvents();
     log.endSync();
-    expect(await since()).toEqual(["second durable", "start async sync to 4", "applied 2"]);
+    expect(await takeEvents()).toEqual(["second durable", "start async sync to 4", "applied 2"]);
     log.endSync();
-    expect(await since()).toEqual(["third durable", "fourth durable", "applied 4"]);
+    expect(await takeEvents()).toEqual(["third durable", "fourth durable", "applied 4"]);
   });
 
   it("replace entries only with a synchronous, durable append", async () => {
     append(batch(1), "first");
     apply(1);
     append({ ...batch(1), truncateFrom: 1 }, "second");
-    expect(await since()).toEqual(["write 1", "sync", "first durable", "append 1", "second durable", "applied 1"]);
+    expect(await takeEvents()).toEqual(["write 1", "sync", "first durable", "append 1", "second durable", "applied 1"]);
   });
 
   it("do nothing more after a sync has failed", async () => {
@@ -122,9 +122,9 @@ describe("the log and the state in one thread", () => {
     apply(1);
     append(batch(2), "second");
     apply(2);
-    await since();
+    await takeEvents();
     log.endSync(new Error("from the disk"));
-    expect(await since()).toEqual(["second failed"]);
+    expect(await takeEvents()).toEqual(["second failed"]);
   });
 
   it("do nothing more after a write has failed, not even work that was queued earlier", async () => {
@@ -135,6 +135,6 @@ describe("the log and the state in one thread", () => {
     });
     expect(() => append(batch(2), "second")).toThrow("from the disk");
     apply(2);
-    expect(await since()).toEqual(["write 1", "sync", "first durable"]);
+    expect(await takeEvents()).toEqual(["write 1", "sync", "first durable"]);
   });
 });

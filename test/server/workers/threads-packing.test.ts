@@ -15,7 +15,7 @@ const entry: fc.Arbitrary<Entry> = fc.record({
   data: fc.uint8Array({ maxLength: 300 }),
 });
 
-function throughAThread(error: unknown): Error {
+function roundTripError(error: unknown): Error {
   return unpackError(structuredClone(packError(error)));
 }
 
@@ -64,28 +64,28 @@ describe("packed entries", () => {
 describe("an error from another thread", () => {
   it("keeps the class, reason, exit code, message and stack of a StorageFailure", () => {
     const failure = new StorageFailure("lostTail", "the tail is gone");
-    const arrived = throughAThread(failure);
+    const arrived = roundTripError(failure);
     expect(arrived).toBeInstanceOf(StorageFailure);
     expect(arrived).toMatchObject({ reason: "lostTail", exitCode: 70, message: "the tail is gone" });
     expect(arrived.stack).toBe(failure.stack);
   });
 
   it("keeps the class, reason and message of a StorageRefused", () => {
-    const arrived = throughAThread(new StorageRefused("inUse", "somebody else has it"));
+    const arrived = roundTripError(new StorageRefused("inUse", "somebody else has it"));
     expect(arrived).toBeInstanceOf(StorageRefused);
     expect(arrived).toMatchObject({ reason: "inUse", message: "somebody else has it" });
   });
 
   it("keeps the details of an InvariantError without repeating them in the message", () => {
     const original = new InvariantError("counts differ", { here: 1, id: 2n ** 63n });
-    const arrived = throughAThread(original);
+    const arrived = roundTripError(original);
     expect(arrived).toBeInstanceOf(InvariantError);
     expect(arrived.message).toBe(original.message);
     expect((arrived as InvariantError).details).toEqual({ here: 1, id: (2n ** 63n).toString() });
   });
 
   it("of any other kind keeps its message, even if it is not an Error", () => {
-    expect(throughAThread(new TypeError("no such thing")).message).toBe("no such thing");
-    expect(throughAThread("just a text").message).toBe("just a text");
+    expect(roundTripError(new TypeError("no such thing")).message).toBe("no such thing");
+    expect(roundTripError("just a text").message).toBe("just a text");
   });
 });

@@ -9,15 +9,15 @@ import { status } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { ExportFailed, StorageFailure, StorageRefused } from "../../../src/server/sqlite/failure.js";
-import { type Caller, nobody } from "../../../src/server/state/auth-types.js";
-import type { Reception } from "../../../src/server/state/inspect.js";
+import { anonymousCaller, type Caller } from "../../../src/server/state/auth-types.js";
+import type { StateFileCheck } from "../../../src/server/state/inspect.js";
 import { StateStore } from "../../../src/server/state/store.js";
-import type { Applied, PieceAside, RangeTurn, ReadOutcome } from "../../../src/server/state/types.js";
+import type { Applied, ReadOutcome, WorkerRangeRequest, WorkerRangeResult } from "../../../src/server/state/types.js";
 import type { Durable } from "../../../src/server/workers/threaded.js";
-import type { AppliedBatch, HashOutcome, StateFacts } from "../../../src/server/workers/types.js";
+import type { AppliedBatch, HashOutcome, StateSummary } from "../../../src/server/workers/types.js";
 import { fc } from "../../support/fast-check.js";
-import { command as anyCommand } from "../state/commands.js";
-import { op, range, text, txn } from "../state/world.js";
+import { command as anyCommand } from "../state/command-arbitraries.js";
+import { op, range, text, txn } from "../state/state-fixture.js";
 import {
   append,
   apply,
@@ -33,7 +33,7 @@ import {
   openDurable,
   puts,
   report,
-} from "./threads-world.js";
+} from "./runner-fixture.js";
 
 const polling = { timeout: 15_000 };
 
@@ -78,27 +78,27 @@ function dyingThreads(victim: "store" | "helper"): URL {
   return pathToFileURL(`${entries}/`);
 }
 
-const fromTheStart: PieceAside = { keys: 30, bytes: 1_000_000, lastKey: undefined, revision: 0 };
+const fromTheStart: WorkerRangeRequest = { keys: 30, bytes: 1_000_000, lastKey: undefined, revision: 0 };
 
 /** Reads all keys on the range worker thread, in chunks of 30. */
-async function readAside(
+async function readOnWorker(
   { state }: Durable,
-  known: Partial<PieceAside> = {},
-): Promise<{ turn: RangeTurn; kvs: readonly KeyValue[] }> {
-  const turn = await report<RangeTurn>((done) => {
-    const isRead = state.reader.rangeAside?.(range("k", "l"), { ...fromTheStart, ...known }, done);
+  known: Partial<WorkerRangeRequest> = {},
+): Promise<{ result: WorkerRangeResult; kvs: readonly KeyValue[] }> {
+  const result = await report<WorkerRangeResult>((done) => {
+    const isRead = state.reader.rangeOnWorker?.(range("k", "l"), { ...fromTheStart, ...known }, done);
     expect(isRead).toBe(true);
   });
-  return { turn, kvs: RangeResponse.decode(turn.pairs).kvs };
+  return { result, kvs: RangeResponse.decode(result.pairs).kvs };
 }
 
-function valueOf({ state }: Durable, key: string): string | undefined {
+function readValue({ state }: Durable, key: string): string | undefined {
   const [kv] = state.reader.range(range(key)).kvs;
   return kv === undefined ? undefined : text(kv.value);
 }
 
 /** Serializes applied entries as JSON, with bytes in hex regardless of their array type. */
-function seen(applied: readonly Applied[]): string {
+function serializeApplied(applied: readonly Applied[]): string {
   const plain = applied.map(({ changes, ...others }) => ({
     ...others,
     changes: Array.from(changes?.changes ?? [], (change) => ({
@@ -208,14 +208,14 @@ describe.each(modes)("%s runners", (mode) => {
     const durable = await start({ mode });
     await apply(durable, puts(2, 100));
     const path = join(directory.dir, "copy.db");
-    const exported = report<StateFacts | ExportFailed>((done) => durable.state.exportTo(path, done));
+    const exported = report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
     await apply(durable, puts(102, 100));
     const facts = await exported;
     expect(facts).toMatchObject({ clusterId, appliedTerm: 1, membership: { voters: [memberId], learners: [] } });
-    const { appliedIndex, revision } = facts as StateFacts;
+    const { appliedIndex, revision } = facts as StateSummary;
     expect([101, 201]).toContain(appliedIndex);
     expect(revision).toBe(appliedIndex);
-    expect(await report<Reception>((done) => durable.state.receive(path, done))).toEqual({ kind: "sound", facts });
+    expect(await report<StateFileCheck>((done) => durable.state.receive(path, done))).toEqual({ kind: "sound", facts });
   });
 
   it("hash a consistent state while applying continues, with the same result as the reader", async () => {
@@ -258,7 +258,7 @@ describe.each(modes)("%s runners", (mode) => {
     const durable = await start({ mode });
     const path = join(directory.dir, "copy.db");
     writeFileSync(path, "taken");
-    const result = await report<StateFacts | ExportFailed>((done) => durable.state.exportTo(path, done));
+    const result = await report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
     expect(result).toBeInstanceOf(ExportFailed);
     expect(await apply(durable, puts(2, 1))).toHaveLength(1);
     expect(fatal).toEqual([]);
@@ -269,10 +269,14 @@ describe.each(modes)("%s runners", (mode) => {
     for (const content of ["", "this is no database".repeat(1000)]) {
       const path = join(directory.dir, `foreign-${content.length}.db`);
       writeFileSync(path, content);
-      expect(await report<Reception>((done) => durable.state.receive(path, done))).toMatchObject({ kind: "refused" });
+      expect(await report<StateFileCheck>((done) => durable.state.receive(path, done))).toMatchObject({
+        kind: "refused",
+      });
     }
     const missing = join(directory.dir, "missing.db");
-    expect(await report<Reception>((done) => durable.state.receive(missing, done))).toMatchObject({ kind: "refused" });
+    expect(await report<StateFileCheck>((done) => durable.state.receive(missing, done))).toMatchObject({
+      kind: "refused",
+    });
     expect(existsSync(missing)).toBe(false);
     expect(fatal).toEqual([]);
   });
@@ -285,14 +289,14 @@ describe.each(modes)("%s runners", (mode) => {
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));
     const opened = report<void>((done) => durable.state.open("state-2.db", () => done()));
     expect(reader.revision()).toBe(11);
-    expect(valueOf(durable, "k2")).toBe("v".repeat(10));
+    expect(readValue(durable, "k2")).toBe("v".repeat(10));
     await opened;
     expect(durable.state.file).toBe("state-2.db");
     for (const companion of ["", "-wal", "-shm"]) expect(existsSync(join(directory.dir, file + companion))).toBe(false);
     await apply(durable, puts(12, 10));
     expect(durable.state.reader).toBe(reader);
     expect(reader.revision()).toBe(21);
-    const copied = await report<StateFacts | ExportFailed>((done) =>
+    const copied = await report<StateSummary | ExportFailed>((done) =>
       durable.state.exportTo(join(directory.dir, "copy.db"), done),
     );
     expect(copied).toMatchObject({ appliedIndex: 21 });
@@ -378,10 +382,10 @@ describe.each(modes)("%s runners", (mode) => {
   });
 
   it("report the duration of the work and the bytes written", async () => {
-    const told: [string, number][] = [];
+    const observed: [string, number][] = [];
     const observer = {
-      logAppended: (durationMs: number, bytes: number) => told.push([`log ${bytes}`, durationMs]),
-      stateApplied: ({ durationMs }: AppliedBatch) => told.push(["state", durationMs]),
+      logAppended: (durationMs: number, bytes: number) => observed.push([`log ${bytes}`, durationMs]),
+      stateApplied: ({ durationMs }: AppliedBatch) => observed.push(["state", durationMs]),
       compactedStep: () => undefined,
       scrubbed: () => undefined,
       scrubFinished: () => undefined,
@@ -390,8 +394,8 @@ describe.each(modes)("%s runners", (mode) => {
     const entries: readonly Entry[] = [{ index: 2, term: 1, kind: "noop", data: new Uint8Array(5) }];
     await append(durable, batch(entries));
     await apply(durable, entries);
-    expect(told.map(([what]) => what)).toEqual(["log 5", "state"]);
-    for (const [, durationMs] of told) expect(durationMs).toBeGreaterThan(0);
+    expect(observed.map(([what]) => what)).toEqual(["log 5", "state"]);
+    for (const [, durationMs] of observed) expect(durationMs).toBeGreaterThan(0);
   });
 });
 
@@ -406,7 +410,7 @@ describe("threads", () => {
         const middle = Math.floor(entries.length / 2);
         const applied: string[] = [];
         for (const part of [entries.slice(0, middle), entries.slice(middle)])
-          applied.push(seen(await apply(durable, part)));
+          applied.push(serializeApplied(await apply(durable, part)));
         results.push({ applied, hash: durable.state.reader.hashAll(), members: durable.state.reader.members() });
         await close(durable);
         fresh.remove();
@@ -449,11 +453,11 @@ describe("threads", () => {
       const success = Array.from({ length: 100 }, (_, n) => op.put(`k${n + 100}`, `round ${round}`));
       const value = txn({ success });
       await apply(durable, [command(2 + round, { $case: "txn", value })]);
-      const { turn, kvs } = await readAside(durable);
+      const { result, kvs } = await readOnWorker(durable);
       // The thread stops after any chunk of 30 if its time slice is over.
-      taken.push(turn.taken);
-      expect([turn.more, turn.revision]).toEqual([turn.taken < 100, 2 + round]);
-      expect(kvs.map(({ key }) => text(key))).toEqual(success.slice(0, turn.taken).map((_, n) => `k${n + 100}`));
+      taken.push(result.taken);
+      expect([result.more, result.revision]).toEqual([result.taken < 100, 2 + round]);
+      expect(kvs.map(({ key }) => text(key))).toEqual(success.slice(0, result.taken).map((_, n) => `k${n + 100}`));
       expect(new Set(kvs.map((kv) => text(kv.value)))).toEqual(new Set([`round ${round}`]));
     }
     expect(taken).toContain(100);
@@ -463,9 +467,9 @@ describe("threads", () => {
   it("read a range on a worker thread after a switch to another state file", async () => {
     const durable = await start({ mode: "threaded" });
     await apply(durable, puts(2, 50));
-    expect((await readAside(durable, { keys: 100 })).kvs).toHaveLength(50);
-    const rest = await readAside(durable, { lastKey: Buffer.from("k49"), revision: 51 });
-    expect([rest.turn.isAnew, ...rest.kvs.map(({ key }) => text(key))]).toEqual([
+    expect((await readOnWorker(durable, { keys: 100 })).kvs).toHaveLength(50);
+    const rest = await readOnWorker(durable, { lastKey: Buffer.from("k49"), revision: 51 });
+    expect([rest.result.restarted, ...rest.kvs.map(({ key }) => text(key))]).toEqual([
       false,
       "k5",
       "k50",
@@ -475,13 +479,13 @@ describe("threads", () => {
       "k8",
       "k9",
     ]);
-    const again = await readAside(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 100 });
-    expect([again.turn.isAnew, again.kvs.length]).toEqual([true, 50]);
+    const again = await readOnWorker(durable, { lastKey: Buffer.from("k49"), revision: 50, keys: 100 });
+    expect([again.result.restarted, again.kvs.length]).toEqual([true, 50]);
     await report<unknown>((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));
     await report<void>((done) => durable.state.open("state-2.db", () => done()));
     await apply(durable, puts(52, 50));
-    expect((await readAside(durable, { keys: 100 })).kvs).toHaveLength(100);
+    expect((await readOnWorker(durable, { keys: 100 })).kvs).toHaveLength(100);
     expect(fatal).toEqual([]);
   });
 
@@ -489,25 +493,27 @@ describe("threads", () => {
     const durable = await start({ mode: "threaded" });
     const { reader } = durable.state;
     await apply(durable, puts(2, 50));
-    const whole = async (more: Parameters<typeof range>[2]) => {
+    const readWhole = async (more: Parameters<typeof range>[2]) => {
       const read = { kind: "range", request: range("k", "l", more) } as const;
-      const outcome = await report<ReadOutcome | undefined>((done) => reader.wholeAside?.(read, nobody, done));
+      const outcome = await report<ReadOutcome | undefined>((done) =>
+        reader.readOnWorker?.(read, anonymousCaller, done),
+      );
       if (outcome?.kind !== "read") return outcome;
       const { head, list, revision } = outcome.result;
       const { count, more: hasMore, kvs } = RangeResponse.decode(Buffer.concat([head, list]));
       return { count: Number(count), more: hasMore, revision, modified: kvs.map(({ modRevision }) => modRevision) };
     };
-    expect(await whole({ countOnly: true })).toMatchObject({
+    expect(await readWhole({ countOnly: true })).toMatchObject({
       count: 50,
       more: false,
       revision: 51,
       modified: [],
     });
-    expect(await whole({ countOnly: true, revision: 11n })).toMatchObject({ count: 10, revision: 51 });
-    const sorted = await whole({ sortOrder: 2, sortTarget: 3, limit: 2n });
+    expect(await readWhole({ countOnly: true, revision: 11n })).toMatchObject({ count: 10, revision: 51 });
+    const sorted = await readWhole({ sortOrder: 2, sortTarget: 3, limit: 2n });
     expect(sorted).toMatchObject({ count: 50, more: true, modified: [51n, 50n] });
     await apply(durable, [command(52, { $case: "compact", value: { revision: 30n, physical: false } })]);
-    expect(await whole({ countOnly: true, revision: 11n })).toEqual({ kind: "refused", status: status.Compacted });
+    expect(await readWhole({ countOnly: true, revision: 11n })).toEqual({ kind: "refused", status: status.Compacted });
     expect(fatal).toEqual([]);
   });
 
@@ -525,12 +531,12 @@ describe("threads", () => {
       { kind: "leases", order: new BigInt64Array() },
     ] as const;
     const outcomes = async (caller: Caller): Promise<unknown[]> => {
-      const asked = reads.map((read) =>
-        report<ReadOutcome | undefined>((done) => reader.wholeAside?.(read, caller, done)),
+      const pending = reads.map((read) =>
+        report<ReadOutcome | undefined>((done) => reader.readOnWorker?.(read, caller, done)),
       );
-      return (await Promise.all(asked)).map((one) => (one?.kind === "read" ? one.result.items : one?.status));
+      return (await Promise.all(pending)).map((one) => (one?.kind === "read" ? one.result.items : one?.status));
     };
-    expect(await outcomes(nobody)).toEqual([1, 1, 1, 1]);
+    expect(await outcomes(anonymousCaller)).toEqual([1, 1, 1, 1]);
     const changes = [
       { $case: "userAdd", value: { name: "root", passwordHash: "", noPassword: true } },
       { $case: "userAdd", value: { name: "bob", passwordHash: "", noPassword: true } },
@@ -542,7 +548,7 @@ describe("threads", () => {
       changes.map((change, at) => command(4 + at, { $case: "auth", value: { op: change } })),
     );
     const user = (name: string): Caller => ({ kind: "user", name, authRevision: reader.auth().revision });
-    expect(await outcomes(nobody)).toEqual(reads.map(() => status.UserEmpty));
+    expect(await outcomes(anonymousCaller)).toEqual(reads.map(() => status.UserEmpty));
     expect(await outcomes(user("bob"))).toEqual(reads.map(() => status.PermissionDenied));
     expect(await outcomes(user("root"))).toEqual([1, 1, 1, 1]);
     expect(fatal).toEqual([]);
@@ -551,19 +557,19 @@ describe("threads", () => {
   it("leave ranges to the main thread while the worker has too many in flight", async () => {
     const durable = await start({ mode: "threaded" });
     await apply(durable, puts(2, 50));
-    const turns: RangeTurn[] = [];
-    const ask = (): unknown =>
-      durable.state.reader.rangeAside?.(range("k", "l"), fromTheStart, (turn) => turns.push(turn));
-    expect(Array.from({ length: 6 }, ask)).toEqual([true, true, true, true, false, false]);
-    await expect.poll(() => turns, polling).toHaveLength(4);
-    expect(ask()).toBe(true);
+    const results: WorkerRangeResult[] = [];
+    const submitRange = (): unknown =>
+      durable.state.reader.rangeOnWorker?.(range("k", "l"), fromTheStart, (result) => results.push(result));
+    expect(Array.from({ length: 6 }, submitRange)).toEqual([true, true, true, true, false, false]);
+    await expect.poll(() => results, polling).toHaveLength(4);
+    expect(submitRange()).toBe(true);
   });
 
   it("export the state without blocking concurrent applies", async () => {
     const durable = await start({ mode: "threaded" });
     for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
     const order: string[] = [];
-    const exported = report<StateFacts | ExportFailed>((done) =>
+    const exported = report<StateSummary | ExportFailed>((done) =>
       durable.state.exportTo(join(directory.dir, "copy.db"), done),
     ).then(() => order.push("exported"));
     await apply(durable, puts(2002, 10));

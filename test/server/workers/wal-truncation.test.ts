@@ -14,12 +14,12 @@ function setUp() {
   const checkpoints = new Checkpoints({
     path,
     syncs: false,
-    moveMost: (done) => done(),
-    moveRest: (part, complete) => started.push({ part, complete }),
+    checkpointMost: (done) => done(),
+    checkpointRest: (part, complete) => started.push({ part, complete }),
     onFailure: vi.fn(),
   });
   onTestFinished(() => {
-    checkpoints.letGo();
+    checkpoints.releaseFiles();
     rmSync(dir, { recursive: true });
   });
   return { checkpoints, started };

@@ -15,8 +15,8 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { ExportFailed } from "../../../src/server/sqlite/failure.js";
 import { WriteBack } from "../../../src/server/workers/threaded.js";
-import type { StateFacts } from "../../../src/server/workers/types.js";
-import { apply, close, newDirectory, openDurable, puts, report } from "./threads-world.js";
+import type { StateSummary } from "../../../src/server/workers/types.js";
+import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 
 const polling = { timeout: 15_000, interval: 1 };
 
@@ -108,7 +108,7 @@ describe("an export by the threaded runner", () => {
     const durable = await start();
     const synced = vi.spyOn(handle, "datasync");
     const path = join(directory.dir, "copy.db");
-    const facts = await report<StateFacts | ExportFailed>((done) => durable.state.exportTo(path, done));
+    const facts = await report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
     expect(facts).toMatchObject({ appliedIndex: 2001 });
     expect(synced.mock.calls.length).toBeGreaterThan(0);
     await close(durable);
@@ -127,7 +127,7 @@ describe("an export by the threaded runner", () => {
     const durable = await start();
     failSyncs("ENOSPC");
     const path = join(directory.dir, "copy.db");
-    const result = await report<StateFacts | ExportFailed>((done) => durable.state.exportTo(path, done));
+    const result = await report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
     expect(result).toBeInstanceOf(ExportFailed);
     expect(existsSync(path)).toBe(false);
     await close(durable);
@@ -137,11 +137,11 @@ describe("an export by the threaded runner", () => {
   it("stops the member on an I/O error, which leaves the disk's content unknown", async () => {
     const durable = await start();
     failSyncs("EIO");
-    const told: unknown[] = [];
-    durable.state.exportTo(join(directory.dir, "copy.db"), (result) => told.push(result));
+    const results: unknown[] = [];
+    durable.state.exportTo(join(directory.dir, "copy.db"), (result) => results.push(result));
     await expect.poll(() => fatal, polling).toHaveLength(1);
     expect(fatal[0]).toMatchObject({ name: "StorageFailure", reason: "io", exitCode: 70 });
     await close(durable);
-    expect(told).toEqual([]);
+    expect(results).toEqual([]);
   });
 });

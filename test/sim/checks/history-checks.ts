@@ -7,7 +7,7 @@ import { decodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MemberId } from "../../../src/server/raft/types.js";
 import { decodeCommand } from "../../../src/server/state/command.js";
 import type { Applied, Change, CommandBody } from "../../../src/server/state/types.js";
-import type { LeaseValidator } from "../../check/lease-validators.js";
+import type { LeaseValidator } from "../../checkers/lease-validators.js";
 import {
   latin1,
   type ModelResult,
@@ -15,7 +15,7 @@ import {
   SequentialModel,
   type Version,
   versionText,
-} from "../../check/sequential-model.js";
+} from "../../checkers/sequential-model.js";
 import { Violation } from "../world/world.js";
 import { name } from "./raft-checks.js";
 
@@ -23,7 +23,7 @@ import { name } from "./raft-checks.js";
 export type WriteName = string;
 
 /** The model's result for a write, and the write's log index. */
-export interface DoneWrite extends ModelResult {
+export interface AppliedWrite extends ModelResult {
   readonly index: number;
 }
 
@@ -37,14 +37,14 @@ export class HistoryChecks {
   private readonly firstIndex: number;
   /** The model's result for each entry, starting at `firstIndex`. */
   private readonly results: ModelResult[] = [];
-  private readonly writes = new Map<WriteName, DoneWrite>();
+  private readonly writes = new Map<WriteName, AppliedWrite>();
   private readonly hashes = new Map<number, { readonly hash: number; readonly member: MemberId }>();
   /** The highest revision and index that were returned to any client. */
-  toldRevision = 1;
-  toldIndex = 0;
+  observedRevision = 1;
+  observedIndex = 0;
 
-  constructor(foundedIndex: number, leases: LeaseValidator, nowMs: () => number) {
-    this.firstIndex = foundedIndex + 1;
+  constructor(bootstrapIndex: number, leases: LeaseValidator, nowMs: () => number) {
+    this.firstIndex = bootstrapIndex + 1;
     this.leases = leases;
     this.nowMs = nowMs;
   }
@@ -79,7 +79,7 @@ export class HistoryChecks {
   }
 
   /** Returns the result of a write, or undefined if it is not in the log yet. */
-  find(write: WriteName): DoneWrite | undefined {
+  find(write: WriteName): AppliedWrite | undefined {
     return this.writes.get(write);
   }
 
@@ -91,10 +91,10 @@ export class HistoryChecks {
   private advance(entry: Entry): void {
     if (entry.index !== this.appliedIndex + 1)
       throw new Violation("apply", `entry ${entry.index} was applied before earlier entries`);
-    const body = bodyOf(entry);
+    const body = decodeBody(entry);
     if (body === undefined) {
       const { revision } = this.model;
-      this.results.push({ failure: undefined, revision, answer: "", changes: [] });
+      this.results.push({ failure: undefined, revision, responseText: "", changes: [] });
       return;
     }
     const leased = body.$case === "leaseRevoke" ? this.model.leases.has(body.value.id) : false;
@@ -142,7 +142,7 @@ function sameChange({ kind, kv }: Change, expected: Version | undefined): boolea
   return pairText(kv) === versionText(expected);
 }
 
-function bodyOf(entry: Entry): CommandBody | undefined {
+function decodeBody(entry: Entry): CommandBody | undefined {
   switch (entry.kind) {
     case "noop":
       return undefined;

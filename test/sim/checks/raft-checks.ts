@@ -56,12 +56,12 @@ export class RaftChecks {
   private membership: Membership;
   private readonly tally: (what: string) => void;
 
-  /** `foundedIndex` is the index after which the logs of the initial members start. */
-  constructor(membership: Membership, foundedIndex: number, tally: (what: string) => void) {
+  /** `bootstrapIndex` is the index after which the logs of the initial members start. */
+  constructor(membership: Membership, bootstrapIndex: number, tally: (what: string) => void) {
     this.membership = membership;
     this.tally = tally;
-    this.firstCommitted = foundedIndex + 1;
-    this.committedIndex = foundedIndex;
+    this.firstCommitted = bootstrapIndex + 1;
+    this.committedIndex = bootstrapIndex;
   }
 
   /** The membership according to the committed log. */
@@ -79,7 +79,7 @@ export class RaftChecks {
     { firstIndex, entries, hardState }: Pick<InitialState, "firstIndex" | "entries" | "hardState">,
   ): void {
     this.durable.set(id, { firstIndex, terms: entries.map(({ term }) => term), commit: hardState.commit });
-    this.assertRemembers(id, hardState);
+    this.assertVotePersisted(id, hardState);
     this.seen.delete(id);
   }
 
@@ -95,7 +95,7 @@ export class RaftChecks {
     if (vote === undefined || term > vote.term) this.votes.set(id, { term, candidate });
   }
 
-  private assertRemembers(id: MemberId, { term, vote }: HardState): void {
+  private assertVotePersisted(id: MemberId, { term, vote }: HardState): void {
     const given = this.votes.get(id);
     if (given === undefined || term > given.term) return;
     if (term === given.term && vote === given.candidate) return;
@@ -176,7 +176,7 @@ export class RaftChecks {
   }
 
   /** Checks a member after one of its events. */
-  look(id: MemberId, view: MemberView): void {
+  check(id: MemberId, view: MemberView): void {
     let seen = this.seen.get(id);
     if (seen === undefined) this.seen.set(id, (seen = { role: "follower", term: 0, commit: 0 }));
     const { role, term, commitIndex: commit } = view;
@@ -286,7 +286,7 @@ export class RaftChecks {
   }
 
   /** An entry that is durable on the only voter is committed, and may be applied before that member advances its commit index. */
-  private decided(id: MemberId, index: number, term: number): void {
+  private commitOnSingleVoter(id: MemberId, index: number, term: number): void {
     const { voters } = this.membership;
     const isNext = index === this.committedIndex + 1;
     if (!isNext || voters.length > 1 || !voters.includes(id) || !this.holds(id, index, term)) {
@@ -302,7 +302,7 @@ export class RaftChecks {
   /** Checks that the entries that a member is about to apply are the committed ones. */
   applies(id: MemberId, entries: readonly Entry[]): void {
     for (const { index, term, data } of entries) {
-      if (index > this.committedIndex) this.decided(id, index, term);
+      if (index > this.committedIndex) this.commitOnSingleVoter(id, index, term);
       const committedTerm = this.committedTerm(index);
       const known = this.known[index]?.get(term);
       const same = committedTerm === term && known !== undefined && sameBytes(known.data, data);

@@ -42,7 +42,7 @@ export function call<T>(
       if (open === undefined) return state.end({ kind: "refused" });
       state.begin(open, timeoutMs);
       const begin = (): void => {
-        const context = contextOf(state.controller.signal);
+        const context = createCallContext(state.controller.signal);
         attempt(work, open.services, context).then(
           (value) => world.after(delayMs(random), () => state.end({ kind: "ok", value })),
           (error: unknown) => {
@@ -105,6 +105,6 @@ class OpenCall<T> {
   }
 }
 
-export function contextOf(signal: AbortSignal): CallContext {
+export function createCallContext(signal: AbortSignal): CallContext {
   return { metadata: new Map(), signal, remote: "simulated", certificateName: undefined };
 }

@@ -1,15 +1,15 @@
 /** A key-value client that sends one request at a time and checks every response against the committed log. */
 import { status } from "../../../proto/status.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
-import { describeDelete, describePut, describeRange, describeTxn } from "../../check/sequential-model.js";
+import { describeDelete, describePut, describeRange, describeTxn } from "../../checkers/sequential-model.js";
 import { type HistoryChecks, writeName } from "../checks/history-checks.js";
 import type { RandomStream } from "../world/random.js";
 import { Violation, type World } from "../world/world.js";
 import { type CallOptions, call, type Port, type Reply } from "./call.js";
-import { type Drawing, drawDelete, drawPut, drawRange, drawReadTxn, drawTxn } from "./requests.js";
+import { drawDelete, drawPut, drawRange, drawReadTxn, drawTxn, type RequestContext } from "./requests.js";
 
 /** State shared by all clients of a run. */
-export interface ClientWorld {
+export interface ClientContext {
   readonly world: World;
   readonly history: HistoryChecks;
   readonly keyCount: number;
@@ -32,13 +32,13 @@ export interface ClientCounts {
   events: number;
 }
 
-interface Answer {
+interface ResponseSummary {
   readonly revision: number;
   readonly text: string;
 }
 
 /** Errors that guarantee that the request is not in the log and never will be. */
-const surelyNotDone: readonly string[] = [
+const notAppliedErrors: readonly string[] = [
   status.TooManyRequests.message,
   status.RequestTooLarge.message,
   status.NoSpace.message,
@@ -47,15 +47,15 @@ const surelyNotDone: readonly string[] = [
 ];
 
 export class KvClient {
-  private readonly shared: ClientWorld;
+  private readonly shared: ClientContext;
   private readonly random: RandomStream;
   private readonly name: string;
   private count = 0;
   private port: () => Port | undefined;
-  /** Writes that a member rejected with one of the `surelyNotDone` errors. */
+  /** Writes that a member rejected with one of the `notAppliedErrors` errors. */
   readonly denied: string[] = [];
 
-  constructor(shared: ClientWorld, name: string) {
+  constructor(shared: ClientContext, name: string) {
     this.shared = shared;
     this.name = name;
     this.random = shared.world.random(`client ${name}`);
@@ -67,7 +67,7 @@ export class KvClient {
     while (!this.shared.stopping()) {
       await world.sleep(this.random.around(thinkMs));
       if (this.random.chance(0.1)) this.port = this.random.pick(this.shared.ports());
-      const done = await this.one();
+      const done = await this.sendOne();
       if (!done) {
         // Try another member.
         this.port = this.random.pick(this.shared.ports());
@@ -81,28 +81,28 @@ export class KvClient {
   }
 
   /** Sends one random request. Returns whether the member responded. */
-  private one(): Promise<boolean> {
+  private sendOne(): Promise<boolean> {
     this.count += 1;
     this.shared.counts.calls += 1;
     const { keyCount, history, leases } = this.shared;
     const tag = `${this.name}-${this.count}`;
-    const drawing: Drawing = {
+    const requestContext: RequestContext = {
       random: this.random,
       keyCount,
       tag,
-      revision: history.toldRevision,
+      revision: history.observedRevision,
       leases: leases.slice(-4),
     };
     const draw = this.random.below(100);
-    if (draw < 35) return this.put(drawing);
-    if (draw < 45) return this.delete(drawing);
-    if (draw < 60) return this.txn(drawing);
-    if (draw < 64) return this.readTxn(drawing);
-    return this.range(drawing);
+    if (draw < 35) return this.put(requestContext);
+    if (draw < 45) return this.delete(requestContext);
+    if (draw < 60) return this.txn(requestContext);
+    if (draw < 64) return this.readTxn(requestContext);
+    return this.range(requestContext);
   }
 
-  private put(drawing: Drawing): Promise<boolean> {
-    const value = drawPut(drawing);
+  private put(requestContext: RequestContext): Promise<boolean> {
+    const value = drawPut(requestContext);
     return this.write({ $case: "put", value }, (options) =>
       call(this.port, options, async (services, context) => {
         const response = await services.kv.put(value, context);
@@ -111,8 +111,8 @@ export class KvClient {
     );
   }
 
-  private delete(drawing: Drawing): Promise<boolean> {
-    const value = drawDelete(drawing);
+  private delete(requestContext: RequestContext): Promise<boolean> {
+    const value = drawDelete(requestContext);
     return this.write({ $case: "deleteRange", value }, (options) =>
       call(this.port, options, async (services, context) => {
         const response = await services.kv.deleteRange(value, context);
@@ -121,8 +121,8 @@ export class KvClient {
     );
   }
 
-  private txn(drawing: Drawing): Promise<boolean> {
-    const value = drawTxn(drawing);
+  private txn(requestContext: RequestContext): Promise<boolean> {
+    const value = drawTxn(requestContext);
     return this.write({ $case: "txn", value }, (options) =>
       call(this.port, options, async (services, context) => {
         const response = await services.kv.txn(value, context);
@@ -131,11 +131,14 @@ export class KvClient {
     );
   }
 
-  private async write(body: CommandBody, ask: (options: CallOptions) => Promise<Reply<Answer>>): Promise<boolean> {
+  private async write(
+    body: CommandBody,
+    send: (options: CallOptions) => Promise<Reply<ResponseSummary>>,
+  ): Promise<boolean> {
     const { history, counts } = this.shared;
     const name = writeName(body) ?? "";
-    const floor = history.toldIndex;
-    const reply = await ask(this.options);
+    const floor = history.observedIndex;
+    const reply = await send(this.options);
     this.note(reply);
     const done = history.find(name);
     if (reply.kind === "ok") {
@@ -146,18 +149,18 @@ export class KvClient {
           "real time",
           `write ${name} is at index ${done.index}, before index ${floor}, which was acknowledged earlier`,
         );
-      const expected = `${done.failure ?? ""}${done.answer} at ${done.revision}`;
+      const expected = `${done.failure ?? ""}${done.responseText} at ${done.revision}`;
       const got = `${reply.value.text} at ${reply.value.revision}`;
       if (got !== expected)
         throw new Violation("write answer", `write ${name} returned ${got}, but the model returned ${expected}`);
-      this.told(done.revision, done.index);
+      this.recordObserved(done.revision, done.index);
     } else if (reply.kind === "error") this.failed(name, reply.error.message);
     return reply.kind === "ok" || reply.kind === "error";
   }
 
   private failed(name: string, message: string): void {
     const done = this.shared.history.find(name);
-    if (surelyNotDone.includes(message)) this.denied.push(name);
+    if (notAppliedErrors.includes(message)) this.denied.push(name);
     const isResult = message === status.LeaseNotFound.message || message === status.KeyNotFound.message;
     if (isResult && done?.failure !== message) {
       throw new Violation(
@@ -167,10 +170,10 @@ export class KvClient {
     }
   }
 
-  private async range(drawing: Drawing): Promise<boolean> {
-    const request = drawRange(drawing);
+  private async range(requestContext: RequestContext): Promise<boolean> {
+    const request = drawRange(requestContext);
     const { history } = this.shared;
-    const floor = history.toldRevision;
+    const floor = history.observedRevision;
     const reply = await call(this.port, this.options, async (services, context) => {
       const response = await services.kv.range(request, context);
       return { revision: Number(response.header?.revision), text: describeRange(response) };
@@ -189,9 +192,9 @@ export class KvClient {
     return reply.kind === "ok" || reply.kind === "error";
   }
 
-  private async readTxn(drawing: Drawing): Promise<boolean> {
-    const request = drawReadTxn(drawing);
-    const floor = this.shared.history.toldRevision;
+  private async readTxn(requestContext: RequestContext): Promise<boolean> {
+    const request = drawReadTxn(requestContext);
+    const floor = this.shared.history.observedRevision;
     const reply = await call(this.port, this.options, (services, context) => services.kv.txn(request, context));
     this.note(reply);
     if (reply.kind === "ok") this.assertFresh(Number(reply.value.header?.revision), floor);
@@ -203,13 +206,13 @@ export class KvClient {
       throw new Violation("stale read", `${this.name} read at revision ${revision} after a client saw ${floor}`);
     if (revision > this.shared.history.model.revision)
       throw new Violation("read", `${this.name} read at revision ${revision}, which does not exist`);
-    this.told(revision, 0);
+    this.recordObserved(revision, 0);
   }
 
-  private told(revision: number, index: number): void {
+  private recordObserved(revision: number, index: number): void {
     const { history } = this.shared;
-    history.toldRevision = Math.max(history.toldRevision, revision);
-    history.toldIndex = Math.max(history.toldIndex, index);
+    history.observedRevision = Math.max(history.observedRevision, revision);
+    history.observedIndex = Math.max(history.observedIndex, index);
   }
 
   private note(reply: Reply<unknown>): void {

@@ -1,23 +1,23 @@
 /** A lease client: grants a lease, attaches keys, renews it a few times, then revokes it or lets it expire. */
 import type { LeaseKeepAliveRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import type { LeaseValidator } from "../../check/lease-validators.js";
+import type { LeaseValidator } from "../../checkers/lease-validators.js";
 import { writeName } from "../checks/history-checks.js";
 import type { RandomStream } from "../world/random.js";
 import { Violation } from "../world/world.js";
 import { type CallOptions, call, type Port, type Reply } from "./call.js";
-import type { ClientWorld } from "./kv-client.js";
+import type { ClientContext } from "./kv-client.js";
 import { putRequest } from "./requests.js";
 
 export class LeaseClient {
-  private readonly shared: ClientWorld;
+  private readonly shared: ClientContext;
   private readonly leases: LeaseValidator;
   private readonly random: RandomStream;
   private readonly name: string;
   private readonly firstId: bigint;
   private count = 0;
 
-  constructor(shared: ClientWorld, leases: LeaseValidator, number: number) {
+  constructor(shared: ClientContext, leases: LeaseValidator, number: number) {
     this.shared = shared;
     this.leases = leases;
     this.name = `l${number}`;
@@ -30,7 +30,7 @@ export class LeaseClient {
     const { world } = this.shared;
     while (!this.shared.stopping()) {
       await world.sleep(this.random.around(2000));
-      await this.life();
+      await this.holdOneLease();
     }
   }
 
@@ -42,7 +42,7 @@ export class LeaseClient {
     return { world: this.shared.world, random: this.random, timeoutMs: 10_000 };
   }
 
-  private async life(): Promise<void> {
+  private async holdOneLease(): Promise<void> {
     this.count += 1;
     const id = (this.firstId + BigInt(this.count)) * (this.random.chance(0.3) ? -1n : 1n);
     const ttlSeconds = this.random.between(3, 12);
@@ -63,7 +63,7 @@ export class LeaseClient {
   }
 
   private async grant(id: bigint, ttlSeconds: number): Promise<boolean> {
-    const floor = this.shared.history.toldIndex;
+    const floor = this.shared.history.observedIndex;
     const reply = await call(this.port, this.options, (services, context) =>
       services.lease.leaseGrant({ ID: id, TTL: BigInt(ttlSeconds) }, context),
     );
@@ -80,14 +80,14 @@ export class LeaseClient {
       `${this.name}-${this.count}-${at}`,
       { lease: id },
     );
-    const floor = this.shared.history.toldIndex;
+    const floor = this.shared.history.observedIndex;
     const reply = await call(this.port, this.options, (services, context) => services.kv.put(value, context));
     this.note("attach", reply);
     if (reply.kind === "ok") this.acknowledged(writeName({ $case: "put", value }), floor);
   }
 
   private async renew(id: bigint): Promise<boolean> {
-    const askedMs = this.shared.world.nowMs;
+    const sentMs = this.shared.world.nowMs;
     const reply = await call(this.port, this.options, async (services, context) => {
       for await (const response of services.lease.leaseKeepAlive(only({ ID: id }), context)) return response;
       return undefined;
@@ -95,8 +95,8 @@ export class LeaseClient {
     this.note("renew", reply);
     if (reply.kind !== "ok") return true;
     const ttlSeconds = Number(reply.value?.TTL ?? 0n);
-    this.leases.renewed(id, ttlSeconds, askedMs);
-    this.assertSound();
+    this.leases.renewed(id, ttlSeconds, sentMs);
+    this.assertNoFindings();
     return ttlSeconds > 0;
   }
 
@@ -113,7 +113,7 @@ export class LeaseClient {
   }
 
   private async revoke(id: bigint): Promise<void> {
-    const floor = this.shared.history.toldIndex;
+    const floor = this.shared.history.observedIndex;
     const reply = await call(this.port, this.options, (services, context) =>
       services.lease.leaseRevoke({ ID: id }, context),
     );
@@ -140,11 +140,11 @@ export class LeaseClient {
       );
     }
     if (done.index <= floor) throw new Violation("real time", `${write} is at ${done.index}, before ${floor}`);
-    history.toldIndex = Math.max(history.toldIndex, done.index);
-    history.toldRevision = Math.max(history.toldRevision, done.revision);
+    history.observedIndex = Math.max(history.observedIndex, done.index);
+    history.observedRevision = Math.max(history.observedRevision, done.revision);
   }
 
-  private assertSound(): void {
+  private assertNoFindings(): void {
     const [finding] = this.leases.findings;
     if (finding !== undefined) throw new Violation(`lease ${finding.problem}`, finding.detail);
   }

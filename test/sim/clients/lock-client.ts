@@ -4,12 +4,12 @@
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Compare_CompareResult as Result, Compare_CompareTarget as Target } from "../../../proto/gen/etcd/rpc.js";
-import type { LeaseValidator } from "../../check/lease-validators.js";
-import { endOf, type LockClaim, type LockValidator } from "../../check/lock-validator.js";
+import type { LeaseValidator } from "../../checkers/lease-validators.js";
+import { type LockClaim, type LockValidator, prefixEnd } from "../../checkers/lock-validator.js";
 import type { RandomStream } from "../world/random.js";
 import { Violation } from "../world/world.js";
 import { call, type Reply } from "./call.js";
-import type { ClientWorld } from "./kv-client.js";
+import type { ClientContext } from "./kv-client.js";
 import { anchorKey, putRequest, rangeRequest } from "./requests.js";
 import { ClientWatchStream } from "./watch-stream.js";
 
@@ -37,7 +37,7 @@ export interface LockChecks {
 }
 
 export class LockClient {
-  private readonly shared: ClientWorld;
+  private readonly shared: ClientContext;
   private readonly checks: LockChecks;
   private readonly random: RandomStream;
   private readonly name: string;
@@ -45,7 +45,7 @@ export class LockClient {
   private count = 0;
   private writes = 0;
 
-  constructor(shared: ClientWorld, checks: LockChecks, number: number) {
+  constructor(shared: ClientContext, checks: LockChecks, number: number) {
     this.shared = shared;
     this.checks = checks;
     this.name = `k${number}`;
@@ -67,7 +67,7 @@ export class LockClient {
     }
   }
 
-  private ask<T>(what: string, work: Parameters<typeof call<T>>[2]): Promise<Reply<T>> {
+  private send<T>(what: string, work: Parameters<typeof call<T>>[2]): Promise<Reply<T>> {
     const { world, counts } = this.shared;
     const port = this.random.pick(this.shared.ports());
     counts.calls += 1;
@@ -80,13 +80,9 @@ export class LockClient {
   }
 
   /** Retries an idempotent call until it succeeds or the session is over. */
-  private async persist<T>(
-    session: Session,
-    what: string,
-    work: Parameters<typeof call<T>>[2],
-  ): Promise<T | undefined> {
+  private async retry<T>(session: Session, what: string, work: Parameters<typeof call<T>>[2]): Promise<T | undefined> {
     while (!session.over) {
-      const reply = await this.ask(what, work);
+      const reply = await this.send(what, work);
       if (reply.kind === "ok") return reply.value;
       await this.shared.world.sleep(this.random.around(200));
     }
@@ -97,7 +93,7 @@ export class LockClient {
     this.count += 1;
     const lease = this.firstId + BigInt(this.count);
     const ttlSeconds = this.random.between(3, 8);
-    const reply = await this.ask("grant", (services, context) =>
+    const reply = await this.send("grant", (services, context) =>
       services.lease.leaseGrant({ ID: lease, TTL: BigInt(ttlSeconds) }, context),
     );
     if (reply.kind !== "ok") return undefined;
@@ -112,14 +108,14 @@ export class LockClient {
     for (let done = 0; done < renewals; done += 1) {
       await world.sleep((ttlSeconds * 1000) / 3);
       if (session.over || this.shared.stopping()) return;
-      const askedMs = world.nowMs;
-      const reply = await this.ask("renew", async (services, context) => {
+      const sentMs = world.nowMs;
+      const reply = await this.send("renew", async (services, context) => {
         for await (const response of services.lease.leaseKeepAlive(only({ ID: lease }), context)) return response;
         return undefined;
       });
       if (reply.kind !== "ok") continue;
       const ttl = Number(reply.value?.TTL ?? 0n);
-      this.checks.leases.renewed(lease, ttl, askedMs);
+      this.checks.leases.renewed(lease, ttl, sentMs);
       if (ttl <= 0) return;
     }
     // The client acts as if it still had the lease for a while, and then gives up.
@@ -130,17 +126,17 @@ export class LockClient {
   /** Resolves once this client considers itself the holder, or with undefined if the session ends first. */
   private async lock(session: Session): Promise<LockClaim | undefined> {
     const { key, lease } = session;
-    const reply = await this.persist(session, "lock", (services, context) =>
+    const reply = await this.retry(session, "lock", (services, context) =>
       services.kv.txn(lockTxn(key, lease), context),
     );
     if (reply === undefined) return undefined;
-    const createRevision = Number(reply.succeeded ? reply.header?.revision : pairsOf(reply, 0)[0]?.createRevision);
-    const owner = pairsOf(reply, 1)[0];
+    const createRevision = Number(reply.succeeded ? reply.header?.revision : rangeKvs(reply, 0)[0]?.createRevision);
+    const owner = rangeKvs(reply, 1)[0];
     if (owner === undefined || Number(owner.createRevision) === createRevision)
       return this.claim({ key, createRevision, revision: Number(reply.header?.revision) });
     if (!(await this.waitForOlder(session, createRevision))) return undefined;
     // The lease may have expired during the wait. Jepsen found in 2020 that etcd's lock did not check this.
-    const own = await this.persist(session, "look again", (services, context) =>
+    const own = await this.retry(session, "look again", (services, context) =>
       services.kv.range(rangeRequest(key), context),
     );
     if (own === undefined) return undefined;
@@ -155,11 +151,11 @@ export class LockClient {
     this.shared.world.tally("locked");
     this.shared.world.note(`${this.name} locked`, claim.createRevision, claim.revision);
     this.checks.locks.claimed(claim);
-    this.assertSound();
+    this.assertNoFindings();
     return claim;
   }
 
-  private assertSound(): void {
+  private assertNoFindings(): void {
     const [finding] = this.checks.locks.findings;
     if (finding !== undefined) throw new Violation(`lock ${finding.problem}`, finding.detail);
     const [early] = this.checks.leases.findings;
@@ -169,14 +165,14 @@ export class LockClient {
   /** Waits for the deletion of the newest older key, and repeats until no older key remains. */
   private async waitForOlder(session: Session, createRevision: number): Promise<boolean> {
     const request = rangeRequest(lockPrefix, {
-      rangeEnd: bytes(endOf(lockPrefix)),
+      rangeEnd: bytes(prefixEnd(lockPrefix)),
       sortOrder: newestFirst,
       sortTarget: byCreation,
       limit: 1n,
       maxCreateRevision: BigInt(createRevision - 1),
     });
     for (;;) {
-      const older = await this.persist(session, "older", (services, context) => services.kv.range(request, context));
+      const older = await this.retry(session, "older", (services, context) => services.kv.range(request, context));
       if (older === undefined) return false;
       const [last] = older.kvs;
       if (last === undefined) return true;
@@ -221,26 +217,26 @@ export class LockClient {
     const { history } = this.shared;
     this.writes += 1;
     const tag = `${this.name}-${this.writes}`;
-    const floor = history.toldIndex;
-    const reply = await this.ask("write", (services, context) =>
+    const floor = history.observedIndex;
+    const reply = await this.send("write", (services, context) =>
       services.kv.txn(guardedTxn(tag, key, claim.createRevision), context),
     );
     if (reply.kind !== "ok") return;
     const done = history.find(`txn ${tag}`);
     if (done === undefined) throw new Violation("durability", `${tag} was acknowledged but is not in the log`);
     const { succeeded } = reply.value;
-    if (done.answer.startsWith("true") !== succeeded)
+    if (done.responseText.startsWith("true") !== succeeded)
       throw new Violation(
         "write answer",
-        `${tag} returned ${String(succeeded)}, but the model returned ${done.answer}`,
+        `${tag} returned ${String(succeeded)}, but the model returned ${done.responseText}`,
       );
     if (done.index <= floor) throw new Violation("real time", `${tag} is at ${done.index}, before ${floor}`);
-    history.toldIndex = Math.max(history.toldIndex, done.index);
-    history.toldRevision = Math.max(history.toldRevision, done.revision);
+    history.observedIndex = Math.max(history.observedIndex, done.index);
+    history.observedRevision = Math.max(history.observedRevision, done.revision);
     if (!succeeded) return;
     this.shared.world.tally("guarded writes");
     this.checks.locks.fenced(claim, done.revision);
-    this.assertSound();
+    this.assertNoFindings();
   }
 
   /** Deletes the key, revokes the lease, or abandons both. */
@@ -248,9 +244,9 @@ export class LockClient {
     const draw = this.random.below(10);
     if (draw < 5) {
       const request = { key: bytes(key), rangeEnd: bytes(`${key}\0`), prevKv: false };
-      await this.ask("unlock", (services, context) => services.kv.deleteRange(request, context));
+      await this.send("unlock", (services, context) => services.kv.deleteRange(request, context));
     } else if (draw < 8) {
-      await this.ask("revoke", (services, context) => services.lease.leaseRevoke({ ID: lease }, context));
+      await this.send("revoke", (services, context) => services.lease.leaseRevoke({ ID: lease }, context));
     }
   }
 }
@@ -265,7 +261,7 @@ function lockTxn(key: string, lease: bigint): rpc.TxnRequest {
     targetUnion: { $case: "createRevision", value: 0n },
   };
   const owner = rangeRequest(lockPrefix, {
-    rangeEnd: bytes(endOf(lockPrefix)),
+    rangeEnd: bytes(prefixEnd(lockPrefix)),
     sortOrder: oldestFirst,
     sortTarget: byCreation,
     limit: 1n,
@@ -299,7 +295,7 @@ function get(value: rpc.RangeRequest): rpc.RequestOp {
   return { request: { $case: "requestRange", value } };
 }
 
-function pairsOf({ responses }: rpc.TxnResponse, at: number) {
+function rangeKvs({ responses }: rpc.TxnResponse, at: number) {
   const response = responses[at]?.response;
   return response?.$case === "responseRange" ? response.value.kvs : [];
 }

@@ -9,7 +9,7 @@ const none = new Uint8Array(0);
 /** A key that is written first and never deleted, so that a value compare on it always finds a value. */
 export const anchorKey = "anchor";
 
-export interface Drawing {
+export interface RequestContext {
   readonly random: RandomStream;
   readonly keyCount: number;
   /** Unique for each request. */
@@ -20,7 +20,7 @@ export interface Drawing {
   readonly leases: readonly bigint[];
 }
 
-export function drawKey({ random, keyCount }: Pick<Drawing, "random" | "keyCount">): string {
+export function drawKey({ random, keyCount }: Pick<RequestContext, "random" | "keyCount">): string {
   return `k${String(random.below(keyCount)).padStart(2, "0")}`;
 }
 
@@ -29,18 +29,18 @@ export function putRequest(key: string, value: string, more: Partial<rpc.PutRequ
   return { key: bytes(key), value: bytes(value), ...rest };
 }
 
-export function drawPut(drawing: Drawing): rpc.PutRequest {
-  const { random, leases, tag } = drawing;
+export function drawPut(requestContext: RequestContext): rpc.PutRequest {
+  const { random, leases, tag } = requestContext;
   const lease = leases.length > 0 && random.chance(0.15) ? random.pick(leases) : 0n;
   const ignoreLease = lease === 0n && random.chance(0.05);
-  return putRequest(drawKey(drawing), tag, { lease, ignoreLease, prevKv: random.chance(0.3) });
+  return putRequest(drawKey(requestContext), tag, { lease, ignoreLease, prevKv: random.chance(0.3) });
 }
 
 /** Deletes one key, or sometimes a range. The tag is appended to the range end, where it matches no additional keys. */
-export function drawDelete(drawing: Drawing): rpc.DeleteRangeRequest {
-  const { random, tag } = drawing;
-  const key = drawKey(drawing);
-  const rangeEnd = random.chance(0.2) ? `${drawKey(drawing)}~${tag}` : `${key}\0${tag}`;
+export function drawDelete(requestContext: RequestContext): rpc.DeleteRangeRequest {
+  const { random, tag } = requestContext;
+  const key = drawKey(requestContext);
+  const rangeEnd = random.chance(0.2) ? `${drawKey(requestContext)}~${tag}` : `${key}\0${tag}`;
   return { key: bytes(key), rangeEnd: bytes(rangeEnd), prevKv: random.chance(0.3) };
 }
 
@@ -63,14 +63,14 @@ export function rangeRequest(key: string, more: Partial<rpc.RangeRequest> = {}):
   };
 }
 
-export function drawRange(drawing: Drawing): rpc.RangeRequest {
-  const { random, revision } = drawing;
+export function drawRange(requestContext: RequestContext): rpc.RangeRequest {
+  const { random, revision } = requestContext;
   const serializable = random.chance(0.2);
   const old = random.chance(0.1) ? BigInt(Math.max(1, revision - random.below(20))) : 0n;
-  if (random.chance(0.6)) return rangeRequest(drawKey(drawing), { serializable, revision: old });
+  if (random.chance(0.6)) return rangeRequest(drawKey(requestContext), { serializable, revision: old });
   const sortOrder = random.below(3) as rpc.RangeRequest_SortOrder;
   const wide: Partial<rpc.RangeRequest> = {
-    rangeEnd: bytes(random.chance(0.5) ? "\0" : `${drawKey(drawing)}~`),
+    rangeEnd: bytes(random.chance(0.5) ? "\0" : `${drawKey(requestContext)}~`),
     limit: random.chance(0.3) ? BigInt(random.between(1, 5)) : 0n,
     sortOrder,
     sortTarget: (sortOrder === 0 ? 0 : random.below(5)) as rpc.RangeRequest_SortTarget,
@@ -78,12 +78,12 @@ export function drawRange(drawing: Drawing): rpc.RangeRequest {
     maxModRevision: random.chance(0.1) ? BigInt(Math.max(1, revision - random.below(20))) : 0n,
     minCreateRevision: random.chance(0.1) ? BigInt(Math.max(1, revision - random.below(50))) : 0n,
   };
-  return rangeRequest(drawKey(drawing), { serializable, revision: old, ...wide });
+  return rangeRequest(drawKey(requestContext), { serializable, revision: old, ...wide });
 }
 
 /** Returns a transaction whose first compare is always true and carries the tag. Any other compare selects the branch. */
-export function drawTxn(drawing: Drawing): rpc.TxnRequest {
-  const { random, tag, keyCount } = drawing;
+export function drawTxn(requestContext: RequestContext): rpc.TxnRequest {
+  const { random, tag, keyCount } = requestContext;
   const keys = random.shuffled(Array.from({ length: keyCount }, (_, at) => `k${String(at).padStart(2, "0")}`));
   const named: rpc.Compare = {
     result: Result.NOT_EQUAL,
@@ -92,15 +92,15 @@ export function drawTxn(drawing: Drawing): rpc.TxnRequest {
     rangeEnd: none,
     targetUnion: { $case: "value", value: bytes(tag) },
   };
-  const compare = random.chance(0.7) ? [named, drawCompare(drawing)] : [named];
-  const success = drawSteps(drawing, keys, `${tag}s`);
-  const failure = random.chance(0.5) ? drawSteps(drawing, keys, `${tag}f`) : [];
+  const compare = random.chance(0.7) ? [named, drawCompare(requestContext)] : [named];
+  const success = drawSteps(requestContext, keys, `${tag}s`);
+  const failure = random.chance(0.5) ? drawSteps(requestContext, keys, `${tag}f`) : [];
   return { compare, success, failure };
 }
 
-function drawCompare(drawing: Drawing): rpc.Compare {
-  const { random, revision } = drawing;
-  const key = bytes(drawKey(drawing));
+function drawCompare(requestContext: RequestContext): rpc.Compare {
+  const { random, revision } = requestContext;
+  const key = bytes(drawKey(requestContext));
   const result = random.pick([Result.EQUAL, Result.GREATER, Result.LESS, Result.NOT_EQUAL]);
   const head = { result, key, rangeEnd: none };
   if (random.chance(0.4)) {
@@ -114,8 +114,8 @@ function drawCompare(drawing: Drawing): rpc.Compare {
 }
 
 /** Returns one to four operations on distinct keys, sometimes including a nested transaction. */
-function drawSteps(drawing: Drawing, keys: readonly string[], tag: string): rpc.RequestOp[] {
-  const { random } = drawing;
+function drawSteps(requestContext: RequestContext, keys: readonly string[], tag: string): rpc.RequestOp[] {
+  const { random } = requestContext;
   const steps: rpc.RequestOp[] = [];
   const count = random.between(1, Math.min(4, keys.length));
   for (let at = 0; at < count; at += 1) {
@@ -137,20 +137,22 @@ function drawSteps(drawing: Drawing, keys: readonly string[], tag: string): rpc.
         },
       });
     } else {
-      steps.push({ request: { $case: "requestTxn", value: innerTxn(drawing, key, `${tag}${at}`) } });
+      steps.push({ request: { $case: "requestTxn", value: innerTxn(requestContext, key, `${tag}${at}`) } });
     }
   }
   return steps;
 }
 
-function innerTxn(drawing: Drawing, key: string, tag: string): rpc.TxnRequest {
+function innerTxn(requestContext: RequestContext, key: string, tag: string): rpc.TxnRequest {
   const put: rpc.RequestOp = { request: { $case: "requestPut", value: putRequest(key, `${tag}i`) } };
-  const range: rpc.RequestOp = { request: { $case: "requestRange", value: rangeRequest(drawKey(drawing)) } };
-  return { compare: [drawCompare(drawing)], success: [put, range], failure: [range] };
+  const range: rpc.RequestOp = { request: { $case: "requestRange", value: rangeRequest(drawKey(requestContext)) } };
+  return { compare: [drawCompare(requestContext)], success: [put, range], failure: [range] };
 }
 
 /** Returns a read-only transaction, which bypasses the log. */
-export function drawReadTxn(drawing: Drawing): rpc.TxnRequest {
-  const read = (): rpc.RequestOp => ({ request: { $case: "requestRange", value: rangeRequest(drawKey(drawing)) } });
-  return { compare: [drawCompare(drawing)], success: [read(), read()], failure: [read()] };
+export function drawReadTxn(requestContext: RequestContext): rpc.TxnRequest {
+  const read = (): rpc.RequestOp => ({
+    request: { $case: "requestRange", value: rangeRequest(drawKey(requestContext)) },
+  });
+  return { compare: [drawCompare(requestContext)], success: [read(), read()], failure: [read()] };
 }

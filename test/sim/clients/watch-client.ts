@@ -3,11 +3,16 @@ import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { WatchCreateRequest_FilterType as Filter } from "../../../proto/gen/etcd/rpc.js";
-import { latin1, pairText, versionText } from "../../check/sequential-model.js";
-import { type WatchedEvent, type WatchHistory, WatchValidator, type WatchWish } from "../../check/watch-validators.js";
+import { latin1, pairText, versionText } from "../../checkers/sequential-model.js";
+import {
+  type WatchedEvent,
+  type WatchHistory,
+  type WatchSpec,
+  WatchValidator,
+} from "../../checkers/watch-validators.js";
 import type { RandomStream } from "../world/random.js";
 import { Violation } from "../world/world.js";
-import type { ClientWorld } from "./kv-client.js";
+import type { ClientContext } from "./kv-client.js";
 import { ClientWatchStream } from "./watch-stream.js";
 
 const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"));
@@ -16,7 +21,7 @@ const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "la
 const slowestMs = 5000;
 
 export class WatchClient {
-  private readonly shared: ClientWorld;
+  private readonly shared: ClientContext;
   private readonly random: RandomStream;
   private readonly name: string;
   private readonly history: WatchHistory;
@@ -24,9 +29,9 @@ export class WatchClient {
   private readonly slowMs: number;
   private validator: WatchValidator | undefined;
   private stream: ClientWatchStream | undefined;
-  private wish: WatchWish | undefined;
+  private spec: WatchSpec | undefined;
 
-  constructor(shared: ClientWorld, name: string) {
+  constructor(shared: ClientContext, name: string) {
     this.shared = shared;
     this.name = name;
     this.random = shared.world.random(`watcher ${name}`);
@@ -51,9 +56,9 @@ export class WatchClient {
   async run(): Promise<void> {
     const { world } = this.shared;
     while (!this.shared.stopping()) {
-      const wish = this.nextWish();
-      this.wish = wish;
-      await this.watch(wish);
+      const spec = this.nextSpec();
+      this.spec = spec;
+      await this.watch(spec);
       this.stream = undefined;
       await world.sleep(10 + this.random.around(200));
     }
@@ -67,16 +72,16 @@ export class WatchClient {
   }
 
   /** Closes the current stream. */
-  leave(): void {
+  close(): void {
     this.stream?.end();
   }
 
   /** Returns the options of the next watch, which usually resumes where the last one ended. */
-  private nextWish(): WatchWish {
+  private nextSpec(): WatchSpec {
     const { random } = this;
     const before = this.validator?.resumeRevision;
-    if (this.wish !== undefined && before !== undefined && random.chance(0.8))
-      return { ...this.wish, startRevision: before };
+    if (this.spec !== undefined && before !== undefined && random.chance(0.8))
+      return { ...this.spec, startRevision: before };
     const startRevision = this.nextStart();
     const key = `k${String(random.below(this.shared.keyCount)).padStart(2, "0")}`;
     const everything = random.chance(0.4);
@@ -93,32 +98,32 @@ export class WatchClient {
   /** Picks a start revision: the current one, a recent one, a future one, or exactly the compaction revision. */
   private nextStart(): number {
     const { random } = this;
-    const { toldRevision, model } = this.shared.history;
+    const { observedRevision, model } = this.shared.history;
     if (model.compactRevision > 0 && random.chance(0.2)) return model.compactRevision;
-    return random.chance(0.5) ? 0 : Math.max(1, model.compactRevision, toldRevision + random.between(-30, 5));
+    return random.chance(0.5) ? 0 : Math.max(1, model.compactRevision, observedRevision + random.between(-30, 5));
   }
 
-  private async watch(wish: WatchWish): Promise<void> {
+  private async watch(spec: WatchSpec): Promise<void> {
     const port = this.random.pick(this.shared.ports())();
     if (port === undefined) return;
     const stream = new ClientWatchStream(port);
     this.validator = undefined;
     this.stream = stream;
-    stream.create(this.creation(wish));
+    stream.create(this.toCreateRequest(spec));
     const endsAtMs = this.shared.world.nowMs + this.random.around(60_000);
     for (;;) {
       const response = await stream.next();
-      if (response === undefined || !this.take(response, wish)) break;
+      if (response === undefined || !this.handleResponse(response, spec)) break;
       if (!this.shared.stopping()) {
         if (this.slowMs > 0) await this.shared.world.sleep(Math.min(this.random.around(this.slowMs), slowestMs));
-        if (this.random.chance(0.05)) stream.askProgress();
+        if (this.random.chance(0.05)) stream.requestProgress();
         if (this.shared.world.nowMs > endsAtMs) break;
       }
     }
     stream.end();
   }
 
-  private creation({ key, rangeEnd, startRevision, puts, deletes, previousKv }: WatchWish): WatchCreateRequest {
+  private toCreateRequest({ key, rangeEnd, startRevision, puts, deletes, previousKv }: WatchSpec): WatchCreateRequest {
     return {
       key: bytes(key),
       rangeEnd: bytes(rangeEnd),
@@ -132,7 +137,7 @@ export class WatchClient {
   }
 
   /** Validates a response. Returns whether the watch is still open. */
-  private take(response: WatchResponse, wish: WatchWish): boolean {
+  private handleResponse(response: WatchResponse, spec: WatchSpec): boolean {
     const { world, counts } = this.shared;
     const revision = Number(response.header?.revision);
     world.note(`${this.name} got ${response.events.length}`, revision);
@@ -142,14 +147,14 @@ export class WatchClient {
       return false;
     }
     if (response.created) {
-      this.validator = new WatchValidator(wish, revision, this.history, versionText);
+      this.validator = new WatchValidator(spec, revision, this.history, versionText);
       return true;
     }
     if (this.validator === undefined)
       throw new Violation("watch", `${this.name} received a message before its watch was created`);
     counts.events += response.events.length;
     if (response.events.length > 0)
-      this.validator.events(response.events.map(watched), { fragment: response.fragment });
+      this.validator.events(response.events.map(toWatchedEvent), { fragment: response.fragment });
     else this.validator.progress(revision);
     if (revision > this.shared.history.model.revision)
       throw new Violation("watch", `${this.name} received revision ${revision}, which does not exist`);
@@ -160,12 +165,12 @@ export class WatchClient {
   private report(): void {
     const [finding] = this.validator?.findings ?? [];
     if (finding === undefined) return;
-    const what = JSON.stringify(this.wish);
+    const what = JSON.stringify(this.spec);
     throw new Violation(`watch ${finding.problem}`, `${this.name} ${what}: ${finding.detail}`);
   }
 }
 
-function watched({ type, kv, prevKv }: Event): WatchedEvent {
+function toWatchedEvent({ type, kv, prevKv }: Event): WatchedEvent {
   const kind = type === Event_EventType.PUT ? "put" : "delete";
   return {
     kind,

@@ -1,6 +1,6 @@
 /** A bidirectional watch stream between a client and a member, without gRPC. It breaks when the member's process ends. */
 import type { WatchCreateRequest, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import { contextOf, type Port } from "./call.js";
+import { createCallContext, type Port } from "./call.js";
 
 /** The stream's requests, as an async iterable for the handler. */
 class Outbox implements AsyncIterable<WatchRequest> {
@@ -41,7 +41,7 @@ export class ClientWatchStream {
       this.cut = () => resolve(undefined);
     });
     port.connections.add(this.cut);
-    const context = contextOf(this.controller.signal);
+    const context = createCallContext(this.controller.signal);
     this.responses = port.services.watch.watch(this.requests, context)[Symbol.asyncIterator]();
   }
 
@@ -49,7 +49,7 @@ export class ClientWatchStream {
     this.requests.push({ requestUnion: { $case: "createRequest", value } });
   }
 
-  askProgress(): void {
+  requestProgress(): void {
     this.requests.push({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 

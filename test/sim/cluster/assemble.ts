@@ -3,12 +3,12 @@ import { type AssembledMember, assembleMember, createCore } from "../../../src/s
 import type { RaftCore } from "../../../src/server/raft/core.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js";
-import { snapshotFilesIn } from "../../../src/server/replica/snapshots.js";
+import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import type { Clock } from "../../../src/server/runtime/clock.js";
 import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
 import { StorageFailure } from "../../../src/server/sqlite/failure.js";
 import { removeStrayStateFiles } from "../../../src/server/sqlite/files.js";
-import { openState, stateBootstrapOf } from "../../../src/server/state/state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
 import type { State } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
 import type { StateRunner } from "../../../src/server/workers/types.js";
@@ -23,7 +23,7 @@ export interface Running extends AssembledMember {
 }
 
 /** Enables the staging table as in a large store, with limits so small that almost every new key causes a move. */
-const youngKeys = { fromPages: 0, keysMax: 5, movedKeys: 2 };
+const stagingLimits = { fromPages: 0, keysMax: 5, movedKeys: 2 };
 
 export function assemble(member: SimMember, process: SimProcess, bootstrap: Bootstrap | undefined): Running {
   const { tuning, network } = member.shared;
@@ -60,7 +60,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     clock,
     random,
     schedule: (work) => process.after(0, work),
-    peers: network.peersOf(member.id, process),
+    peers: network.createPeers(member.id, process),
     firstPeers: network.addressesFor(member.id),
     logger: silentLogger,
     limits: {
@@ -98,7 +98,7 @@ function openDisk(
   onFailure: (error: unknown) => void,
 ): { readonly log: LogStore; readonly state: State } {
   const { dir, shared } = member;
-  const log = watchedLog(member, openLogStore({ dir, bootstrap }));
+  const log = instrumentLog(member, openLogStore({ dir, bootstrap }));
   const { initial } = log;
   shared.raft.opened(member.id, initial);
   removeStrayStateFiles(dir, initial.stateFile);
@@ -106,12 +106,12 @@ function openDisk(
     dir,
     file: initial.stateFile,
     clusterId: initial.identity.clusterId,
-    bootstrap: stateBootstrapOf(initial),
+    bootstrap: stateBootstrapFromLog(initial),
     markIntervalEntries: shared.tuning.markIntervalEntries,
-    youngKeys,
+    stagingLimits,
     onFailure,
   });
-  return { log, state: watchedState(member, state) };
+  return { log, state: instrumentState(member, state) };
 }
 
 /** Mean duration of a copy of the state. The member keeps applying entries meanwhile. */
@@ -143,7 +143,7 @@ function delayed(member: SimMember, process: SimProcess, meanMs: number): (work:
 }
 
 /** Wraps the log store to report durable batches to the checks and to inject disk failures. */
-function watchedLog(member: SimMember, store: LogStore): LogStore {
+function instrumentLog(member: SimMember, store: LogStore): LogStore {
   const { raft } = member.shared;
   return {
     get initial() {
@@ -174,7 +174,7 @@ function watchedLog(member: SimMember, store: LogStore): LogStore {
 }
 
 /** Wraps the state to report applied entries to the checks. */
-function watchedState(member: SimMember, state: State): State {
+function instrumentState(member: SimMember, state: State): State {
   const { raft, history } = member.shared;
   return {
     reader: state.reader,
@@ -183,7 +183,7 @@ function watchedState(member: SimMember, state: State): State {
     },
     apply: (entries) => {
       // The entries may have been committed earlier in this same event.
-      if (member.parts !== undefined) raft.look(member.id, member.parts.core);
+      if (member.parts !== undefined) raft.check(member.id, member.parts.core);
       raft.applies(member.id, entries);
       const batch = state.apply(entries);
       history.applied(member.id, entries, batch);

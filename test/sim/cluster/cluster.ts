@@ -1,43 +1,43 @@
 /** The simulated cluster: all members of a run, including removed ones, and the hooks that inject disk faults. */
-import { memberIdOf } from "../../../src/server/config/bootstrap-checks.js";
+import { computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
 import type { Bootstrap } from "../../../src/server/raft-log/types.js";
 import { name } from "../checks/raft-checks.js";
 import type { Port } from "../clients/call.js";
 import { disk, FsError } from "../disk/virtual-fs.js";
 import { runningProcess } from "../world/process.js";
-import { type MemberWorld, SimMember } from "./member.js";
+import { type MemberContext, SimMember } from "./member.js";
 
 export class SimCluster {
-  readonly shared: MemberWorld;
+  readonly shared: MemberContext;
   readonly members: SimMember[] = [];
   private clientPorts: readonly (() => Port | undefined)[] = [];
 
-  constructor(shared: MemberWorld) {
+  constructor(shared: MemberContext) {
     this.shared = shared;
-    shared.world.afterEvent = () => this.look();
+    shared.world.afterEvent = () => this.checkRaft();
     disk.beforeWrite = (path) => this.beforeWrite(path);
     disk.beforeRemove = (path) => this.beforeRemove(path);
   }
 
   /** Returns the IDs of the initial members of a cluster of this size, computed as in production. */
-  static founderIds(count: number): MemberId[] {
-    return Array.from({ length: count }, (_, at) => memberIdOf([founderUrl(at)], founderToken));
+  static initialMemberIds(count: number): MemberId[] {
+    return Array.from({ length: count }, (_, at) => computeMemberId([initialMemberUrl(at)], clusterToken));
   }
 
-  found(): void {
+  bootstrapCluster(): void {
     const { tuning, clusterId } = this.shared;
-    const voters = SimCluster.founderIds(tuning.memberCount);
-    const founders = voters.map((id, at) => ({
+    const voters = SimCluster.initialMemberIds(tuning.memberCount);
+    const initialMembers = voters.map((id, at) => ({
       id,
       name: name(id),
-      peerUrls: [founderUrl(at)],
+      peerUrls: [initialMemberUrl(at)],
       clientUrls: [],
       learner: false,
     }));
     for (const id of voters) {
       const identity = { clusterId, memberId: id };
-      this.add(id, { kind: "found", identity, membership: { voters, learners: [] }, founders });
+      this.add(id, { kind: "found", identity, membership: { voters, learners: [] }, initialMembers });
     }
     for (const member of this.members) member.start();
   }
@@ -85,20 +85,20 @@ export class SimCluster {
     if (fails === "power") this.mayCut(owner);
     const sqlite = path.endsWith(".db");
     if (fails === "full") throw new FsError(sqlite ? "SQLITE_FULL" : "ENOSPC", path);
-    if (fails === "io" || owner.isCutOff) throw new FsError(sqlite ? "SQLITE_IOERR_FSYNC" : "EIO", path);
+    if (fails === "io" || owner.isPowerCut) throw new FsError(sqlite ? "SQLITE_IOERR_FSYNC" : "EIO", path);
     if (path.endsWith("/raft.db")) owner.disk.logCommits += 1;
   }
 
   /** Counts down the remaining writes, and cuts the power at the first write after them. */
   private mayCut(owner: SimMember): void {
     owner.disk.writesLeft -= 1;
-    if (owner.disk.writesLeft === -1) owner.cutOff();
+    if (owner.disk.writesLeft === -1) owner.cutPower();
   }
 
   /** Fails deletions after a power cut. */
   private beforeRemove(path: string): void {
     const owner = this.ownerOf(path);
-    if (owner?.isCutOff === true) throw new FsError("EIO", path);
+    if (owner?.isPowerCut === true) throw new FsError("EIO", path);
   }
 
   private ownerOf(path: string): SimMember | undefined {
@@ -106,24 +106,24 @@ export class SimCluster {
   }
 
   /** Runs the Raft checks after an event, which may have changed the log or term of the process that ran. */
-  private look(): void {
+  private checkRaft(): void {
     const process = runningProcess();
     if (process === undefined || !process.alive) return;
     for (const member of this.members) {
       if (member.process !== process) continue;
       const { parts } = member;
-      if (parts !== undefined) this.shared.raft.look(member.id, parts.core);
+      if (parts !== undefined) this.shared.raft.check(member.id, parts.core);
     }
   }
 }
 
 /** The initial cluster token. */
-export const founderToken = "simulated";
+export const clusterToken = "simulated";
 
-function founderUrl(at: number): string {
-  return urlOf(`founder${at + 1}`);
+function initialMemberUrl(at: number): string {
+  return toPeerUrl(`founder${at + 1}`);
 }
 
-export function urlOf(host: string): string {
+export function toPeerUrl(host: string): string {
   return `http://${host}.example:2380`;
 }

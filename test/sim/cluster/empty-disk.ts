@@ -12,7 +12,7 @@ import type { Member } from "../../../src/server/state/types.js";
 import { name } from "../checks/raft-checks.js";
 import { SimProcess } from "../world/process.js";
 import { Violation } from "../world/world.js";
-import { founderToken } from "./cluster.js";
+import { clusterToken } from "./cluster.js";
 import type { SimMember } from "./member.js";
 
 /** `unheard`: the bootstrap went ahead, which is correct only if no peer reported that the member has run before. */
@@ -23,19 +23,23 @@ export async function startWithEmptyDisk(member: SimMember, known: readonly Memb
   const { id, shared } = member;
   const { world, network } = shared;
   const process = new SimProcess(world, `${name(id)} without data`, { rate: 1, wallMs: 1_700_000_000_000 });
-  const peers = network.peersOf(id, process);
+  const peers = network.createPeers(id, process);
   let remembered = false;
   const start = new Promise<EmptyStart>((resolve, reject) => {
     const options = {
-      config: configOf(member, known),
+      config: createConfig(member, known),
       logger: silentLogger,
       clock: process.clock,
       signal: new AbortController().signal,
-      ask: async (url: string, question: Parameters<typeof peers.ask>[1], { timeoutMs }: { timeoutMs: number }) => {
+      requestPeer: async (
+        url: string,
+        request: Parameters<typeof peers.ask>[1],
+        { timeoutMs }: { timeoutMs: number },
+      ) => {
         const to = known.find(({ peerUrls }) => peerUrls.includes(url))?.id ?? 0n;
-        const answer = await peers.ask(to, question, { timeoutMs });
-        remembered ||= remembers(answer, id);
-        return answer;
+        const response = await peers.ask(to, request, { timeoutMs });
+        remembered ||= showsEarlierRun(response, id);
+        return response;
       },
     };
     process.run(() => {
@@ -54,20 +58,20 @@ export async function startWithEmptyDisk(member: SimMember, known: readonly Memb
   return outcome;
 }
 
-function configOf({ id, begins }: SimMember, known: readonly Member[]): ServerConfig {
+function createConfig({ id, bootstrapKind }: SimMember, known: readonly Member[]): ServerConfig {
   const initialCluster = known.map((one) => ({ name: name(one.id), peerUrls: one.peerUrls }));
   return {
     ...defaultConfig(),
     name: name(id),
     initialAdvertisePeerUrls: known.find((one) => one.id === id)?.peerUrls ?? [],
     initialCluster,
-    initialClusterState: begins === "found" ? "new" : "existing",
-    initialClusterToken: founderToken,
+    initialClusterState: bootstrapKind === "found" ? "new" : "existing",
+    initialClusterToken: clusterToken,
   };
 }
 
 /** Whether this peer response shows that the member has run before. */
-function remembers({ kind }: Answer, id: MemberId): boolean {
+function showsEarlierRun({ kind }: Answer, id: MemberId): boolean {
   if (kind?.$case !== "clusterView") return false;
   const { members, removed } = kind.value;
   return removed.includes(id) || members.some((one) => one.id === id && one.clientUrls.length > 0);

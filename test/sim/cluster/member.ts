@@ -24,7 +24,7 @@ import { assemble, type Running } from "./assemble.js";
 import type { Tuning } from "./tuning.js";
 
 /** State shared by all members of a run. */
-export interface MemberWorld {
+export interface MemberContext {
   readonly world: World;
   readonly network: Network;
   readonly tuning: Tuning;
@@ -41,7 +41,7 @@ export interface MemberWorld {
 export type MemberState = "down" | "up" | "ruined" | "removed";
 
 /** The faults currently injected into a member's disk. */
-export interface DiskWeather {
+export interface DiskFaults {
   /** Multiplies every delay. */
   slowness: number;
   /** Probability of a stall of up to half a second. */
@@ -57,11 +57,11 @@ export interface DiskWeather {
 export class SimMember {
   readonly id: MemberId;
   /** Whether the member bootstrapped the cluster or joined it. */
-  readonly begins: Bootstrap["kind"];
+  readonly bootstrapKind: Bootstrap["kind"];
   readonly dir: string;
-  readonly shared: MemberWorld;
+  readonly shared: MemberContext;
   readonly random: RandomStream;
-  readonly disk: DiskWeather = {
+  readonly disk: DiskFaults = {
     slowness: 1,
     stalls: 0,
     fails: undefined,
@@ -82,12 +82,12 @@ export class SimMember {
   /** Aborts when the process ends. */
   private life = new AbortController();
 
-  constructor(shared: MemberWorld, id: MemberId, bootstrap: Bootstrap) {
+  constructor(shared: MemberContext, id: MemberId, bootstrap: Bootstrap) {
     this.shared = shared;
     this.id = id;
     this.dir = `/${id.toString(16)}`;
     this.bootstrap = bootstrap;
-    this.begins = bootstrap.kind;
+    this.bootstrapKind = bootstrap.kind;
     this.random = shared.world.random(`member ${id}`);
   }
 
@@ -98,12 +98,12 @@ export class SimMember {
   }
 
   /** Whether the member can run again and still has everything that it acknowledged. */
-  get sound(): boolean {
+  get isIntact(): boolean {
     return !this.damaged && this.state !== "ruined" && this.state !== "removed";
   }
 
   /** True if the power failed during a write. */
-  get isCutOff(): boolean {
+  get isPowerCut(): boolean {
     return this.disk.fails === "power" && this.disk.writesLeft < 0;
   }
 
@@ -111,7 +111,7 @@ export class SimMember {
   start(): void {
     if (this.state !== "down") return;
     const { world, clockFaults, cutFaults } = this.shared;
-    if (cutFaults && !this.hasBooted && this.random.chance(0.2)) this.cutSoon();
+    if (cutFaults && !this.hasBooted && this.random.chance(0.2)) this.schedulePowerCut();
     const rate = clockFaults ? 0.95 + this.random.fraction() * 0.1 : 1;
     const process = new SimProcess(world, name(this.id), { rate, wallMs: 1_800_000_000_000 });
     world.tally("starts");
@@ -134,7 +134,7 @@ export class SimMember {
       parts.start();
       const { replica, clock, logger } = parts;
       const { signal } = this.life;
-      const peers = this.shared.network.peersOf(this.id, process);
+      const peers = this.shared.network.createPeers(this.id, process);
       const version = new ClusterVersion({ ...parts, ...versionOptions, peers });
       version.start();
       signal.addEventListener("abort", () => version.stop());
@@ -166,10 +166,10 @@ export class SimMember {
     world.onTrace?.(`  ${name(this.id)}: ${String(error)}`);
     const expected = error instanceof StorageFailure || error instanceof StorageRefused;
     const diskFailed = this.disk.fails !== undefined;
-    const { isCutOff } = this;
+    const { isPowerCut } = this;
     this.disk.fails = undefined;
     this.end();
-    if (isCutOff) {
+    if (isPowerCut) {
       // The power failed first, so a real process would not have seen this error.
       this.losePower();
       this.startLater();
@@ -198,13 +198,13 @@ export class SimMember {
   }
 
   /** Schedules a power failure during one of the next few writes. */
-  cutSoon(): void {
+  schedulePowerCut(): void {
     this.disk.fails = "power";
     this.disk.writesLeft = this.random.below(12);
   }
 
   /** Cuts the power during a write. Nothing more reaches the disk, and the process is killed before any other event. */
-  cutOff(): void {
+  cutPower(): void {
     const { process } = this;
     this.shared.world.tally(process === undefined || this.state !== "up" ? "cut starts" : "cut writes");
     this.shared.world.after(0, () => {
@@ -269,7 +269,7 @@ function asViolation(member: SimMember, error: unknown): Violation {
   return new Violation(kind, `${name(member.id)}: ${text}`);
 }
 
-const versionOptions = { memberVersion, foundingMs: 5000, downgradeCheckMs: 0, onVersion: () => undefined };
+const versionOptions = { memberVersion, bootstrapWaitMs: 5000, downgradeCheckMs: 0, onVersion: () => undefined };
 
 /** Authentication is disabled in the simulator, so no client has a password or a token. */
 const noAuthentication = {

@@ -4,7 +4,7 @@
  */
 import type { MemberId } from "../../../src/server/raft/types.js";
 import { loseSentinel, loseTail, rotLogEntry, rotRevision } from "../disk/faults.js";
-import { fairWeather } from "../world/network.js";
+import { healthyLink } from "../world/network.js";
 import type { RandomStream } from "../world/random.js";
 import type { World } from "../world/world.js";
 import type { SimCluster } from "./cluster.js";
@@ -81,7 +81,7 @@ export class Nemesis {
       const kind = this.random.pick(kinds);
       this.world.note(`fault ${kind}`);
       // Faults overlap. Each one ends by itself or when `heal` is called.
-      this.strike(kind).catch((error: unknown) => this.world.fail(error as Error));
+      this.inject(kind).catch((error: unknown) => this.world.fail(error as Error));
     }
   }
 
@@ -89,7 +89,7 @@ export class Nemesis {
   heal(): void {
     this.stopped = true;
     const { network } = this.cluster.shared;
-    network.mendAll();
+    network.restoreAll();
     for (const member of this.cluster.members) {
       network.endpoint(member.id).hostUp = true;
       member.disk.slowness = 1;
@@ -101,19 +101,19 @@ export class Nemesis {
     }
   }
 
-  private async strike(kind: FaultKind): Promise<void> {
+  private async inject(kind: FaultKind): Promise<void> {
     switch (kind) {
       case "loss":
-        return this.weather({ ...fairWeather, loss: this.random.pick([0.05, 0.2, 0.5]), duplicate: 0.1 });
+        return this.degradeLinks({ ...healthyLink, loss: this.random.pick([0.05, 0.2, 0.5]), duplicate: 0.1 });
       case "delay":
-        return this.weather({
-          ...fairWeather,
+        return this.degradeLinks({
+          ...healthyLink,
           latencyMs: this.random.pick([5, 50, 300]),
           jitterMs: 100,
           bandwidth: this.random.pick([0, 1, 20]),
         });
       case "reorder":
-        return this.weather({ ...fairWeather, jitterMs: 200, reorder: 0.5, duplicate: 0.2 });
+        return this.degradeLinks({ ...healthyLink, jitterMs: 200, reorder: 0.5, duplicate: 0.2 });
       case "oneWayCut":
       case "island":
       case "split":
@@ -135,7 +135,7 @@ export class Nemesis {
       case "slowDisk":
       case "syncFailure":
       case "diskFull":
-        return this.diskTrouble(kind);
+        return this.injectDiskFault(kind);
       case "logRot":
       case "stateRot":
       case "lostTail":
@@ -149,7 +149,7 @@ export class Nemesis {
       case "learner":
       case "replace":
       case "removeLeader":
-        return this.reshape(kind);
+        return this.changeMembership(kind);
       case "compact":
         return this.options.operator.compact(Math.max(1, this.options.revision() - this.random.below(30)));
       case "defrag": {
@@ -172,17 +172,17 @@ export class Nemesis {
     return leader !== undefined && this.random.chance(0.4) ? leader : this.random.pick(up);
   }
 
-  private async weather(conditions: typeof fairWeather): Promise<void> {
+  private async degradeLinks(conditions: typeof healthyLink): Promise<void> {
     const { network } = this.cluster.shared;
     const everywhere = this.random.chance(0.3);
     const changed: [SimMember, SimMember][] = [];
     for (const [from, to] of this.pairs()) {
       if (!everywhere && !this.random.chance(0.4)) continue;
-      network.setWeather(from.id, to.id, conditions);
+      network.setConditions(from.id, to.id, conditions);
       changed.push([from, to]);
     }
     await this.world.sleep(this.random.around(10_000));
-    for (const [from, to] of changed) network.setWeather(from.id, to.id, fairWeather);
+    for (const [from, to] of changed) network.setConditions(from.id, to.id, healthyLink);
   }
 
   private pairs(): [SimMember, SimMember][] {
@@ -193,25 +193,25 @@ export class Nemesis {
   }
 
   private async partition(kind: "oneWayCut" | "island" | "split" | "bridge"): Promise<void> {
-    const cut = this.cutsOf(kind);
+    const cut = this.linksToCut(kind);
     const holds = this.random.chance(0.2);
     const { network } = this.cluster.shared;
     for (const [from, to] of cut) network.cut(from.id, to.id, holds);
     await this.world.sleep(this.random.around(8000));
-    for (const [from, to] of cut) network.mend(from.id, to.id);
+    for (const [from, to] of cut) network.restore(from.id, to.id);
   }
 
-  private cutsOf(kind: "oneWayCut" | "island" | "split" | "bridge"): [SimMember, SimMember][] {
+  private linksToCut(kind: "oneWayCut" | "island" | "split" | "bridge"): [SimMember, SimMember][] {
     const members = this.random.shuffled(this.cluster.members);
-    const lonely = this.victim() ?? members[0];
+    const isolated = this.victim() ?? members[0];
     const half = new Set(members.slice(0, Math.ceil(members.length / 2)));
     const bridge = members[0];
     return this.pairs().filter(([from, to]) => {
       switch (kind) {
         case "oneWayCut":
-          return from === lonely && this.random.chance(0.6);
+          return from === isolated && this.random.chance(0.6);
         case "island":
-          return from === lonely || to === lonely;
+          return from === isolated || to === isolated;
         case "split":
           return half.has(from) !== half.has(to);
         case "bridge":
@@ -231,7 +231,7 @@ export class Nemesis {
       await this.world.sleep(this.random.around(800));
     }
     for (const [from, to] of this.random.shuffled(pairs)) {
-      network.mend(from.id, to.id);
+      network.restore(from.id, to.id);
       await this.world.sleep(this.random.around(800));
     }
   }
@@ -280,7 +280,7 @@ export class Nemesis {
     member.start();
   }
 
-  private async diskTrouble(kind: "slowDisk" | "syncFailure" | "diskFull"): Promise<void> {
+  private async injectDiskFault(kind: "slowDisk" | "syncFailure" | "diskFull"): Promise<void> {
     const member = this.victim();
     if (member === undefined) return;
     if (kind === "slowDisk") {
@@ -318,11 +318,11 @@ export class Nemesis {
   private mayLose(id: MemberId, how: "damaged" | "leaves"): boolean {
     const { voters, learners } = this.cluster.shared.raft.current;
     const { leaving } = this.options.operator;
-    const sound = (one: MemberId): boolean => this.cluster.byId(one)?.sound === true;
-    const staying = voters.filter((one) => one !== id && !leaving.has(one) && sound(one)).length;
+    const isIntact = (one: MemberId): boolean => this.cluster.byId(one)?.isIntact === true;
+    const staying = voters.filter((one) => one !== id && !leaving.has(one) && isIntact(one)).length;
     // The removal of a damaged member may still fail, and a learner may be promoted.
-    const broken = [...voters, ...learners].filter((one) => one !== id && !sound(one)).length;
-    const more = how === "damaged" || !sound(id) ? 1 : 0;
+    const broken = [...voters, ...learners].filter((one) => one !== id && !isIntact(one)).length;
+    const more = how === "damaged" || !isIntact(id) ? 1 : 0;
     return staying > broken + more;
   }
 
@@ -349,7 +349,7 @@ export class Nemesis {
       member.kill("power");
       await this.world.sleep(this.random.around(500));
     }
-    if (!this.stopped) member.cutSoon();
+    if (!this.stopped) member.schedulePowerCut();
     this.restart(member);
     await this.world.sleep(this.random.around(3000));
     member.disk.fails = undefined;
@@ -368,7 +368,7 @@ export class Nemesis {
     }
   }
 
-  private async reshape(kind: "learner" | "replace" | "removeLeader"): Promise<void> {
+  private async changeMembership(kind: "learner" | "replace" | "removeLeader"): Promise<void> {
     const { operator } = this.options;
     const { voters, learners } = this.cluster.shared.raft.current;
     if (kind === "removeLeader") {

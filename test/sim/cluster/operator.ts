@@ -5,7 +5,7 @@ import { name } from "../checks/raft-checks.js";
 import { type CallOptions, call, type Port, type Reply } from "../clients/call.js";
 import type { RandomStream } from "../world/random.js";
 import type { World } from "../world/world.js";
-import { type SimCluster, urlOf } from "./cluster.js";
+import { type SimCluster, toPeerUrl } from "./cluster.js";
 import type { SimMember } from "./member.js";
 
 /** Error messages that guarantee that the change was not proposed. */
@@ -15,7 +15,7 @@ const refusals: readonly string[] = [
   status.Unhealthy.message,
 ];
 
-function surelyNotDone(reply: Reply<unknown>): boolean {
+function wasNotProposed(reply: Reply<unknown>): boolean {
   return reply.kind === "refused" || (reply.kind === "error" && refusals.includes(reply.error.message));
 }
 
@@ -36,8 +36,8 @@ export class Operator {
   /** Adds a member and starts it. Returns undefined if the request fails or times out. */
   async addMember(learner: boolean): Promise<SimMember | undefined> {
     this.joined += 1;
-    const peerURLs = [urlOf(`joiner${this.joined}`)];
-    const reply = await this.ask("add", (port, options) =>
+    const peerURLs = [toPeerUrl(`joiner${this.joined}`)];
+    const reply = await this.send("add", (port, options) =>
       call(port, options, (services, context) => services.cluster.memberAdd({ peerURLs, isLearner: learner }, context)),
     );
     if (reply.kind !== "ok") return undefined;
@@ -57,7 +57,7 @@ export class Operator {
   async promote(id: MemberId, seconds: number): Promise<boolean> {
     for (let tries = 0; tries < seconds; tries += 1) {
       await this.world.sleep(1000);
-      const reply = await this.ask("promote", (port, options) =>
+      const reply = await this.send("promote", (port, options) =>
         call(port, options, (services, context) => services.cluster.memberPromote({ ID: id }, context)),
       );
       if (reply.kind === "ok") return true;
@@ -67,10 +67,10 @@ export class Operator {
 
   async remove(id: MemberId): Promise<boolean> {
     this.leaving.add(id);
-    const reply = await this.ask(`remove ${name(id)}`, (port, options) =>
+    const reply = await this.send(`remove ${name(id)}`, (port, options) =>
       call(port, options, (services, context) => services.cluster.memberRemove({ ID: id }, context)),
     );
-    if (surelyNotDone(reply)) this.leaving.delete(id);
+    if (wasNotProposed(reply)) this.leaving.delete(id);
     return reply.kind === "ok";
   }
 
@@ -80,25 +80,25 @@ export class Operator {
     const others = voters.filter((id) => id !== leader?.id);
     if (leader === undefined || others.length === 0) return;
     const targetID = this.random.pick(others);
-    await this.ask("move", (_port, options) =>
+    await this.send("move", (_port, options) =>
       call(leader.clientPort, options, (services, context) => services.maintenance.moveLeader({ targetID }, context)),
     );
   }
 
   async compact(revision: number): Promise<void> {
     const request = { revision: BigInt(revision), physical: this.random.chance(0.5) };
-    await this.ask("compact", (port, options) =>
+    await this.send("compact", (port, options) =>
       call(port, options, (services, context) => services.kv.compact(request, context)),
     );
   }
 
   async defragment(member: SimMember): Promise<void> {
-    await this.ask("defrag", (_port, options) =>
+    await this.send("defrag", (_port, options) =>
       call(member.clientPort, options, (services, context) => services.maintenance.defragment({}, context)),
     );
   }
 
-  private async ask<T>(
+  private async send<T>(
     what: string,
     work: (port: () => Port | undefined, options: CallOptions) => Promise<Reply<T>>,
   ): Promise<Reply<T>> {

@@ -1,8 +1,8 @@
 /** Disk faults of one member: power loss, and corruption that the member's checks must detect. */
 import type { RandomStream } from "../world/random.js";
-import { namesPending, namesSynced } from "./names.js";
-import { databaseOf } from "./sqlite.js";
-import { type DatabaseContent, fileAt, pathsUnder, putBack, rmSync, type VirtualFile } from "./virtual-fs.js";
+import { namesPending, namesSynced } from "./directory-entries.js";
+import { openInMemory } from "./sqlite.js";
+import { type DatabaseContent, fileAt, pathsUnder, revertEntry, rmSync, type VirtualFile } from "./virtual-fs.js";
 
 const sectorBytes = 512;
 
@@ -21,7 +21,7 @@ export function losePower(dir: string, random: RandomStream): { readonly torn: n
   let names = 0;
   for (const [path, onDisk] of namesPending(dir)) {
     if (!random.chance(0.5)) continue;
-    putBack(path, onDisk);
+    revertEntry(path, onDisk);
     names += 1;
   }
   namesSynced(dir);
@@ -32,7 +32,7 @@ function loseCommits(database: DatabaseContent, random: RandomStream): void {
   if (database.copies.length === 0 || !random.chance(0.8)) return;
   const copy = random.pick(database.copies);
   database.connection.close();
-  database.connection = databaseOf(copy);
+  database.connection = openInMemory(copy);
   database.copies = [copy];
 }
 
@@ -62,13 +62,13 @@ export function rotRevision(dir: string, random: RandomStream): boolean {
   return path !== undefined && rotRow(path, { table: "rev", key: "id", column: "kv" }, random);
 }
 
-interface RowPlace {
+interface RowLocation {
   readonly table: string;
   readonly key: string;
   readonly column: string;
 }
 
-function rotRow(path: string, { table, key, column }: RowPlace, random: RandomStream): boolean {
+function rotRow(path: string, { table, key, column }: RowLocation, random: RandomStream): boolean {
   const connection = fileAt(path)?.database?.connection;
   if (connection === undefined) return false;
   if (connection.inTransaction) connection.exec("ROLLBACK");

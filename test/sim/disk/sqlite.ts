@@ -5,10 +5,10 @@
  */
 import { dirname } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
-import { namesSynced } from "./names.js";
+import { namesSynced } from "./directory-entries.js";
 import { createFileAt, type DatabaseContent, disk, fileAt, type VirtualFile } from "./virtual-fs.js";
 
-const imitated: Readonly<Record<string, string | number>> = {
+const emulatedPragmas: Readonly<Record<string, string | number>> = {
   journal_mode: "wal",
   mmap_size: 0,
   query_only: 1,
@@ -33,11 +33,11 @@ export function assertLoadable(): void {
 /** Loads a file as a database. Contents that were unsynced at this point may be lost in a power failure. */
 function load({ bytes, synced, former }: VirtualFile): DatabaseContent {
   const copies = synced ? [bytes] : [former[0] ?? bytes];
-  return { connection: databaseOf(bytes), synchronous: "NORMAL", namesSynced: false, copies };
+  return { connection: openInMemory(bytes), synchronous: "NORMAL", namesSynced: false, copies };
 }
 
 /** Opens an in-memory database with the given file contents. */
-export function databaseOf(content: Buffer): BetterSqlite3.Database {
+export function openInMemory(content: Buffer): BetterSqlite3.Database {
   return content.length > 0 ? new BetterSqlite3(content) : new BetterSqlite3(":memory:");
 }
 
@@ -48,7 +48,7 @@ interface Pragma {
 
 const knownPragmas = new Map<string, Pragma>();
 
-function pragmaOf(source: string): Pragma {
+function parsePragma(source: string): Pragma {
   let pragma = knownPragmas.get(source);
   if (pragma === undefined) {
     const [name = "", value] = source.split("=").map((part) => part.trim());
@@ -95,15 +95,15 @@ class SharedConnection {
   }
 
   pragma(source: string, options?: { simple?: boolean }): unknown {
-    const { name, value } = pragmaOf(source);
+    const { name, value } = parsePragma(source);
     if (name.startsWith("wal_checkpoint")) return options?.simple === true ? 0 : [{ busy: 0, log: 0, checkpointed: 0 }];
     if (name === "synchronous") {
       if (value !== undefined) this.content.synchronous = value as DatabaseContent["synchronous"];
       return synchronousCodes[this.content.synchronous];
     }
-    if (name in imitated) {
+    if (name in emulatedPragmas) {
       if (value !== undefined) this.pragmas.set(name, /^\d+$/.test(value) ? Number(value) : value === "ON" ? 1 : value);
-      return this.pragmas.get(name) ?? imitated[name];
+      return this.pragmas.get(name) ?? emulatedPragmas[name];
     }
     return this.connection.pragma(source, options);
   }
@@ -142,7 +142,7 @@ class SharedConnection {
 
   private vacuumInto(path: string): void {
     disk.beforeWrite(path);
-    const copy = databaseOf(this.connection.serialize());
+    const copy = openInMemory(this.connection.serialize());
     copy.exec("VACUUM");
     const target = fileAt(path) ?? createFileAt(path);
     target.former.push(target.bytes);

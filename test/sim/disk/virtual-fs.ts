@@ -5,7 +5,7 @@
 import { constants } from "node:fs";
 import type BetterSqlite3 from "better-sqlite3";
 import type { RandomStream } from "../world/random.js";
-import { forgetNames, nameChanges, namesSynced } from "./names.js";
+import { forgetNames, nameChanges, namesSynced } from "./directory-entries.js";
 
 /** Content of a database file. */
 export interface DatabaseContent {
@@ -67,7 +67,7 @@ export function createFileAt(path: string): VirtualFile {
 }
 
 /** Reverts a directory entry after a power loss, to `file` or to no file. */
-export function putBack(path: string, file: VirtualFile | undefined): void {
+export function revertEntry(path: string, file: VirtualFile | undefined): void {
   if (file === undefined) files.delete(path);
   else files.set(path, file);
 }
@@ -85,15 +85,15 @@ export class FsError extends Error {
   }
 }
 
-function must(path: string): VirtualFile {
+function requireFile(path: string): VirtualFile {
   const file = files.get(path);
   if (file === undefined) throw new FsError("ENOENT", path);
   return file;
 }
 
 /** Returns the current contents of a file. */
-export function contentOf(path: string): Buffer {
-  const file = must(path);
+export function readContent(path: string): Buffer {
+  const file = requireFile(path);
   return file.database === undefined ? file.bytes : file.database.connection.serialize();
 }
 
@@ -138,7 +138,7 @@ export function unlinkSync(path: string): void {
 }
 
 export function renameSync(from: string, to: string): void {
-  const file = must(from);
+  const file = requireFile(from);
   nameChanges(from, file);
   nameChanges(to, files.get(to));
   files.delete(from);
@@ -146,7 +146,7 @@ export function renameSync(from: string, to: string): void {
 }
 
 /** The virtual file system has no symbolic links. */
-export const realpathSync = { native: (path: string): Buffer => Buffer.from(must(path) && path) };
+export const realpathSync = { native: (path: string): Buffer => Buffer.from(requireFile(path) && path) };
 
 export function openSync(path: string, flags: string | number = "r"): number {
   const creates = typeof flags === "string" ? /^[aw]/.test(flags) : (flags & constants.O_CREAT) !== 0;
@@ -206,7 +206,7 @@ export function readSync(descriptor: number, buffer: Uint8Array, ...slice: Slice
   const [offset = 0, length = buffer.length, position = null] = slice;
   const entry = opened(descriptor);
   const from = position ?? entry.position;
-  const bytes = contentOf(entry.path);
+  const bytes = readContent(entry.path);
   const read = bytes.copy(buffer, offset, from, Math.min(bytes.length, from + length));
   if (position === null) entry.position += read;
   return read;
@@ -219,16 +219,16 @@ export function writeSync(descriptor: number, data: Uint8Array, ...slice: Slice)
   const { file } = entry;
   if (file === undefined) throw new FsError("EISDIR", entry.path);
   const at = position ?? entry.position;
-  const piece = data.subarray(offset, offset + length);
-  change(file, at === 0 && length >= file.bytes.length ? Buffer.from(piece) : patched(file.bytes, piece, at));
+  const chunk = data.subarray(offset, offset + length);
+  change(file, at === 0 && length >= file.bytes.length ? Buffer.from(chunk) : patched(file.bytes, chunk, at));
   if (position === null) entry.position += length;
   return length;
 }
 
-function patched(bytes: Buffer, piece: Uint8Array, at: number): Buffer {
-  const next = Buffer.alloc(Math.max(bytes.length, at + piece.length));
+function patched(bytes: Buffer, chunk: Uint8Array, at: number): Buffer {
+  const next = Buffer.alloc(Math.max(bytes.length, at + chunk.length));
   bytes.copy(next);
-  next.set(piece, at);
+  next.set(chunk, at);
   return next;
 }
 
@@ -248,29 +248,29 @@ interface VirtualStat {
 
 /** The virtual file system has no symbolic links. */
 export function lstatSync(path: string): VirtualStat {
-  return statOf(path);
+  return statPath(path);
 }
 
 export function fstatSync(descriptor: number): VirtualStat {
-  return statOf(opened(descriptor).path);
+  return statPath(opened(descriptor).path);
 }
 
 export function statSync(path: string, options?: { throwIfNoEntry?: boolean }): VirtualStat | undefined {
   if (options?.throwIfNoEntry === false && !existsSync(path)) return undefined;
-  return statOf(path);
+  return statPath(path);
 }
 
-function statOf(path: string): VirtualStat {
+function statPath(path: string): VirtualStat {
   if (directories.has(path))
     return { size: 0, isDirectory: () => true, isFile: () => false, isSymbolicLink: () => false };
-  const { database, bytes } = must(path);
+  const { database, bytes } = requireFile(path);
   const pages = (pragma: string): number => Number(database?.connection.pragma(pragma, { simple: true }));
   const size = database === undefined ? bytes.length : pages("page_count") * pages("page_size");
   return { size, isDirectory: () => false, isFile: () => true, isSymbolicLink: () => false };
 }
 
 export function readFileSync(path: string): Buffer {
-  return contentOf(path);
+  return readContent(path);
 }
 
 export function writeFileSync(path: string, data: Uint8Array): void {
@@ -313,7 +313,7 @@ export async function open(path: string, flags?: string): Promise<VirtualHandle>
 }
 
 export async function stat(path: string): Promise<VirtualStat> {
-  return statOf(path);
+  return statPath(path);
 }
 
 export async function rm(path: string, options?: { force?: boolean; recursive?: boolean }): Promise<void> {
@@ -329,7 +329,7 @@ export async function mkdir(path: string): Promise<void> {
 }
 
 export async function readFile(path: string): Promise<Buffer> {
-  return contentOf(path);
+  return readContent(path);
 }
 
 export async function writeFile(path: string, data: Uint8Array): Promise<void> {

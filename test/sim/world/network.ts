@@ -13,7 +13,7 @@ import type { RandomStream } from "./random.js";
 import type { World } from "./world.js";
 
 /** How one direction of a link behaves. Times in milliseconds, probabilities in [0, 1]. */
-export interface LinkWeather {
+export interface LinkConditions {
   readonly latencyMs: number;
   readonly jitterMs: number;
   readonly loss: number;
@@ -23,7 +23,7 @@ export interface LinkWeather {
   readonly bandwidth: number;
 }
 
-export const fairWeather: LinkWeather = {
+export const healthyLink: LinkConditions = {
   latencyMs: 0.5,
   jitterMs: 1,
   loss: 0,
@@ -33,7 +33,7 @@ export const fairWeather: LinkWeather = {
 };
 
 interface Link {
-  weather: LinkWeather;
+  conditions: LinkConditions;
   cut: boolean;
   /** Whether messages sent while the link is cut are delivered once it is restored, instead of being lost. */
   holds: boolean;
@@ -58,7 +58,7 @@ export interface Endpoint {
 }
 
 /** The network's access to the global checks. */
-export interface NetworkWatcher {
+export interface NetworkObserver {
   /** Whether the member is part of the cluster according to the committed log. */
   isMember(id: MemberId): boolean;
   /** Called when a member sends a vote. */
@@ -78,20 +78,20 @@ export class Network {
   private readonly random: RandomStream;
   private readonly endpoints = new Map<MemberId, Endpoint>();
   private readonly links = new Map<MemberId, Map<MemberId, Link>>();
-  private readonly watcher: NetworkWatcher;
+  private readonly observer: NetworkObserver;
 
-  constructor(world: World, watcher: NetworkWatcher) {
+  constructor(world: World, observer: NetworkObserver) {
     this.world = world;
-    this.watcher = watcher;
-    this.world.after(handshakeEveryMs, () => this.shakeHands());
+    this.observer = observer;
+    this.world.after(handshakeEveryMs, () => this.simulateHandshakes());
     this.random = world.random("network");
   }
 
   endpoint(id: MemberId): Endpoint {
     let endpoint = this.endpoints.get(id);
     if (endpoint === undefined) {
-      const nobody = { process: undefined, listener: undefined, knowsRemoved: () => false };
-      endpoint = { id, ...nobody, callers: new Set(), hostUp: true };
+      const detached = { process: undefined, listener: undefined, knowsRemoved: () => false };
+      endpoint = { id, ...detached, callers: new Set(), hostUp: true };
       this.endpoints.set(id, endpoint);
     }
     return endpoint;
@@ -112,11 +112,11 @@ export class Network {
     for (const other of this.endpoints.values()) other.callers.delete(id);
     this.touch(id);
     if (!endpoint.hostUp) return;
-    for (const other of this.endpoints.values()) if (other.id !== id) this.tellRefused(other, id);
+    for (const other of this.endpoints.values()) if (other.id !== id) this.reportRefused(other, id);
   }
 
-  setWeather(from: MemberId, to: MemberId, weather: LinkWeather): void {
-    this.link(from, to).weather = weather;
+  setConditions(from: MemberId, to: MemberId, conditions: LinkConditions): void {
+    this.link(from, to).conditions = conditions;
   }
 
   cut(from: MemberId, to: MemberId, holds = false): void {
@@ -125,7 +125,7 @@ export class Network {
     link.holds = holds;
   }
 
-  mend(from: MemberId, to: MemberId): void {
+  restore(from: MemberId, to: MemberId): void {
     const link = this.link(from, to);
     if (!link.cut) return;
     link.cut = false;
@@ -135,11 +135,11 @@ export class Network {
     for (const arrive of held) this.world.after(this.random.fraction() * 20, arrive);
   }
 
-  mendAll(): void {
+  restoreAll(): void {
     for (const [from, links] of this.links) {
       for (const to of links.keys()) {
-        this.mend(from, to);
-        this.setWeather(from, to, fairWeather);
+        this.restore(from, to);
+        this.setConditions(from, to, healthyLink);
       }
     }
   }
@@ -150,11 +150,11 @@ export class Network {
 
   /** Returns the initial peer addresses of a joining member. */
   addressesFor(id: MemberId): readonly PeerAddress[] {
-    const others = [...this.endpoints.keys()].filter((other) => other !== id && this.watcher.isMember(other));
+    const others = [...this.endpoints.keys()].filter((other) => other !== id && this.observer.isMember(other));
     return others.map((other) => ({ id: other, peerUrls: [] }));
   }
 
-  peersOf(id: MemberId, process: SimProcess): Peers {
+  createPeers(id: MemberId, process: SimProcess): Peers {
     const endpoint = this.endpoint(id);
     let known = new Set<MemberId>();
     // Like the real transport, drop messages to members whose address is unknown.
@@ -165,7 +165,7 @@ export class Network {
         known = new Set(others.map((other) => other.id));
       },
       sendSnapshot: (to, snapshot) => this.sendSnapshot({ from: id, process, to }, snapshot),
-      ask: (to, question, { timeoutMs }) => this.ask({ from: id, process, to }, question, timeoutMs),
+      ask: (to, request, { timeoutMs }) => this.sendRequest({ from: id, process, to }, request, timeoutMs),
       connectedSinceMs: (to) => this.connectedSinceMs(id, to, process),
       activeSinceMs: (to) => this.connectedSinceMs(id, to, process),
     };
@@ -184,7 +184,7 @@ export class Network {
         openSinceMs: this.world.nowMs,
         lastRefusedMs: -1e9,
       };
-      link = { weather: fairWeather, ...state };
+      link = { conditions: healthyLink, ...state };
       links.set(to, link);
     }
     return link;
@@ -222,25 +222,25 @@ export class Network {
 
   private sendTo(from: Endpoint, to: MemberId, messages: readonly Message[]): void {
     for (const message of messages) {
-      if (message.kind === "voteReply" && message.granted) this.watcher.voted(from.id, message.term, to);
+      if (message.kind === "voteReply" && message.granted) this.observer.voted(from.id, message.term, to);
     }
     const link = this.link(from.id, to);
-    const { weather } = link;
+    const { conditions } = link;
     if (link.cut) {
       if (link.holds) link.held.push(() => this.arrive(from, to, messages));
-      else this.tellUnsent(from, messages);
+      else this.reportUnsent(from, messages);
       return;
     }
-    const passing = weather.loss > 0 ? messages.filter(() => !this.random.chance(weather.loss)) : messages;
+    const passing = conditions.loss > 0 ? messages.filter(() => !this.random.chance(conditions.loss)) : messages;
     if (passing.length === 0) return;
-    const bytes = weather.bandwidth > 0 ? bytesOf(passing) / weather.bandwidth : 0;
-    let atMs = this.world.nowMs + weather.latencyMs + this.random.fraction() * weather.jitterMs + bytes;
-    if (weather.reorder === 0 || !this.random.chance(weather.reorder)) {
+    const bytes = conditions.bandwidth > 0 ? estimateBytes(passing) / conditions.bandwidth : 0;
+    let atMs = this.world.nowMs + conditions.latencyMs + this.random.fraction() * conditions.jitterMs + bytes;
+    if (conditions.reorder === 0 || !this.random.chance(conditions.reorder)) {
       atMs = Math.max(atMs, link.lastArrivalMs);
       link.lastArrivalMs = atMs;
     }
     this.world.at(atMs, () => this.arrive(from, to, passing));
-    if (weather.duplicate > 0 && this.random.chance(weather.duplicate)) {
+    if (conditions.duplicate > 0 && this.random.chance(conditions.duplicate)) {
       this.world.at(atMs + this.random.around(50), () => this.arrive(from, to, passing));
     }
   }
@@ -250,7 +250,7 @@ export class Network {
     const target = this.endpoint(to);
     const { listener, process } = target;
     if (listener === undefined || process === undefined) {
-      if (target.hostUp) this.tellRefused(from, to);
+      if (target.hostUp) this.reportRefused(from, to);
       return;
     }
     for (const message of messages) this.world.note(message.kind, message.term, Number(to & 0xffffn));
@@ -263,24 +263,24 @@ export class Network {
   }
 
   /** Simulates periodic reconnects, through which a removed member learns of its removal even if it sends no messages. */
-  private shakeHands(): void {
-    this.world.after(handshakeEveryMs, () => this.shakeHands());
-    for (const stranger of this.endpoints.values()) {
-      if (stranger.process === undefined || this.watcher.isMember(stranger.id)) continue;
+  private simulateHandshakes(): void {
+    this.world.after(handshakeEveryMs, () => this.simulateHandshakes());
+    for (const nonMember of this.endpoints.values()) {
+      if (nonMember.process === undefined || this.observer.isMember(nonMember.id)) continue;
       for (const other of this.endpoints.values()) {
-        if (other === stranger || !this.isOpen(stranger.id, other.id)) continue;
+        if (other === nonMember || !this.isOpen(nonMember.id, other.id)) continue;
         other.process?.run(() => {
-          if (other.knowsRemoved(stranger.id)) stranger.process?.after(1, () => stranger.listener?.removed());
+          if (other.knowsRemoved(nonMember.id)) nonMember.process?.after(1, () => nonMember.listener?.removed());
         });
       }
     }
   }
 
   /** Reports a refused connection, at most as often as a real transport would reconnect. */
-  private tellRefused(teller: Endpoint, id: MemberId): void {
-    const { listener, process } = teller;
-    const link = this.link(teller.id, id);
-    if (listener === undefined || process === undefined || !this.isOpen(teller.id, id)) return;
+  private reportRefused(sender: Endpoint, id: MemberId): void {
+    const { listener, process } = sender;
+    const link = this.link(sender.id, id);
+    if (listener === undefined || process === undefined || !this.isOpen(sender.id, id)) return;
     if (this.world.nowMs - link.lastRefusedMs < refusedEveryMs) return;
     link.lastRefusedMs = this.world.nowMs;
     process.after(1 + this.random.fraction() * 10, () => {
@@ -290,12 +290,12 @@ export class Network {
   }
 
   /** Hands unsent proposals back to the replica, as the real transport does when it has no stream. */
-  private tellUnsent({ listener, process }: Endpoint, messages: readonly Message[]): void {
+  private reportUnsent({ listener, process }: Endpoint, messages: readonly Message[]): void {
     const proposals = messages.filter((message) => message.kind === "proposeForward");
     if (proposals.length > 0) process?.after(0, () => listener?.unsent(proposals));
   }
 
-  private ask({ from, process, to }: Hop, question: Question, timeoutMs: number): Promise<Answer> {
+  private sendRequest({ from, process, to }: Hop, request: Question, timeoutMs: number): Promise<Answer> {
     return new Promise((resolve, reject) => {
       let over = false;
       const finish = (work: () => void): void => {
@@ -308,8 +308,8 @@ export class Network {
         if (listener === undefined || target === undefined)
           return finish(() => reject(unavailable("connection refused")));
         target.run(() => {
-          void listener.answer(from, question).then((answer) => {
-            this.hop(to, from, () => finish(() => resolve(answer)));
+          void listener.handleRequest(from, request).then((response) => {
+            this.hop(to, from, () => finish(() => resolve(response)));
           });
         });
       });
@@ -323,8 +323,8 @@ export class Network {
     arrived: (process: SimProcess | undefined, listener: PeerListener | undefined) => void,
   ): void {
     const link = this.link(from, to);
-    if (link.cut || this.random.chance(link.weather.loss)) return;
-    this.world.after(link.weather.latencyMs + this.random.fraction() * link.weather.jitterMs, () => {
+    if (link.cut || this.random.chance(link.conditions.loss)) return;
+    this.world.after(link.conditions.latencyMs + this.random.fraction() * link.conditions.jitterMs, () => {
       if (link.cut) return;
       const { process, listener } = this.endpoint(to);
       arrived(process, listener);
@@ -384,7 +384,7 @@ interface Hop {
   readonly to: MemberId;
 }
 
-function bytesOf(messages: readonly Message[]): number {
+function estimateBytes(messages: readonly Message[]): number {
   let bytes = 0;
   for (const message of messages) {
     bytes += 64;

@@ -102,24 +102,24 @@ export class World {
     this.onTrace?.(`${this.nowMs.toFixed(3)} ${what} ${a} ${b}`);
   }
 
-  /** Runs events until `untilMs` or until `over` returns true. Rejects with the first failure. */
-  async run(untilMs: number, over: () => boolean = () => false): Promise<void> {
+  /** Runs events until `untilMs` or until `isDone` returns true. Rejects with the first failure. */
+  async run(untilMs: number, isDone: () => boolean = () => false): Promise<void> {
     await new Promise<void>((resolve, reject) => {
-      const turn = (): void => {
+      const runBatch = (): void => {
         try {
           for (let count = 0; count < eventsPerTick; count += 1) {
             if (this.failure !== undefined) return reject(this.failure);
-            if (over() || !this.step(untilMs)) return resolve();
+            if (isDone() || !this.step(untilMs)) return resolve();
             settlePromises();
           }
         } catch (error) {
           return reject(error);
         }
         // Yield periodically, so that Node can report unhandled rejections.
-        process.nextTick(turn);
+        process.nextTick(runBatch);
       };
       // Do not start inside a microtask, where the microtask queue cannot be drained.
-      process.nextTick(turn);
+      process.nextTick(runBatch);
     });
   }
 

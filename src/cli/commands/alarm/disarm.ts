@@ -1,6 +1,6 @@
 /** `alarm disarm`: deactivates every alarm, one by one. */
 import type { AlarmMember } from "../../../../proto/gen/etcd/rpc.js";
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 
 const flags = {} as const;
@@ -19,8 +19,8 @@ export default class AlarmDisarm extends BaseCommand<typeof flags> {
     const { alarms: raised } = await maintenance.alarm({ action: actions.get }, session.deadline());
     const alarms: AlarmMember[] = [];
     for (const { memberID, alarm } of raised) {
-      const answer = await maintenance.alarm({ action: actions.deactivate, memberID, alarm }, session.deadline());
-      alarms.push(...answer.alarms);
+      const response = await maintenance.alarm({ action: actions.deactivate, memberID, alarm }, session.deadline());
+      alarms.push(...response.alarms);
     }
     // The responses have no common header, and etcdctl prints none either.
     await session.print({ kind: "alarm", response: { header: undefined, alarms } });

@@ -1,5 +1,5 @@
 /** `alarm list`: lists the active alarms. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 
 const flags = {} as const;

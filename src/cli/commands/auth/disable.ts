@@ -1,5 +1,5 @@
 /** `auth disable`: disables authentication. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { writeOut } from "../../terminal/streams.js";
 

@@ -1,5 +1,5 @@
 /** `auth enable`: enables authentication. If the root user lacks the root role, grants it first. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";

@@ -1,5 +1,5 @@
 /** `auth status`: prints whether authentication is enabled. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 
 const flags = {} as const;

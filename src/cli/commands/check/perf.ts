@@ -1,7 +1,7 @@
 /** `check perf`: checks whether a cluster sustains a write load. */
-import { ExitCode, quietFailure } from "../../../explore/failure.js";
+import { ExitCode, quietFailure } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { checkFlags, perfLoad } from "../../tasks/check-sizes.js";
+import { checkFlags, perfLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("perf");
 

@@ -1,8 +1,14 @@
 /** `context add`: saves endpoints, certificates and a user under a name. etcdctl has no such command. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { checkContextName, contextOf, contextOwnFlags, keepCluster, unreached } from "../../tasks/context-flags.js";
-import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js";
+import {
+  buildContext,
+  checkContextName,
+  contextOwnFlags,
+  recordClusterIdentity,
+  unreachableNotice,
+} from "../../tasks/context-flags.js";
+import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
   static override summary = "Saves connection settings under a name";
@@ -27,15 +33,15 @@ export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
     if (name === undefined || args.length !== 1) throw badArguments("context add takes one argument, the name");
     checkContextName(name);
     const printer = await this.reportPrinter();
-    const added = await contextOf(this.given);
-    const { changeContexts } = await import("../../../explore/connection/contexts.js");
+    const added = await buildContext(this.given);
+    const { changeContexts } = await import("../../../admin/connection/contexts.js");
     await changeContexts((known) => {
       if (!Object.hasOwn(known.contexts, name)) return { ...known, contexts: { ...known.contexts, [name]: added } };
       throw badArguments(`context ${name} already exists; change it with 'litectl context set ${name}'`);
     });
-    const isKnown = await keepCluster(name, added);
+    const isKnown = await recordClusterIdentity(name, added);
     const sentence = `Context ${name} added. To make it the default, run: litectl context use ${name}\n`;
     await writeOut(printer.print({ kind: "report", text: sentence, data: { context: name, outcome: "added" } }));
-    if (!isKnown && isReadByPerson()) await writeError(unreached);
+    if (!isKnown && isStderrInteractive()) await writeError(unreachableNotice);
   }
 }

@@ -1,15 +1,15 @@
 /** `context list`: lists the contexts and marks the active one. */
-import { type Context, readContexts } from "../../../explore/connection/contexts.js";
-import { badArguments, Failure } from "../../../explore/failure.js";
+import { type Context, readContexts } from "../../../admin/connection/contexts.js";
+import { badArguments, Failure } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { globalFlags } from "../../command-line/flags.js";
-import { settingsOf } from "../../session/settings.js";
-import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js";
+import { resolveSettings } from "../../session/settings.js";
+import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;
 
 /** One entry of the list. */
-interface Told {
+interface ContextEntry {
   readonly name: string;
   readonly isUsed: boolean;
   readonly context: Context;
@@ -27,24 +27,24 @@ export default class ContextList extends BaseCommand<typeof flags> {
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     if (args.length > 0) throw badArguments("context list accepts no arguments");
     const { contexts, current } = readContexts();
-    const { used, remark } = await this.present(current);
+    const { used, remark } = await this.activeContext(current);
     const printer = await this.reportPrinter();
     const all = Object.entries(contexts)
       .toSorted(([left], [right]) => (left < right ? -1 : 1))
-      .map(([name, context]): Told => ({ name, isUsed: name === used, context }));
-    const data = { contexts: all.map(dataOf) };
-    await writeOut(printer.print({ kind: "report", text: listOf(all), data, ...tableOf(all) }));
-    if (!isReadByPerson()) return;
+      .map(([name, context]): ContextEntry => ({ name, isUsed: name === used, context }));
+    const data = { contexts: all.map(toJson) };
+    await writeOut(printer.print({ kind: "report", text: formatList(all), data, ...toTable(all) }));
+    if (!isStderrInteractive()) return;
     if (all.length === 0) await writeError("No contexts yet. To learn how to add one, run: litectl help context add");
     else if (remark !== undefined) await writeError(remark);
   }
 
   /** Returns the active context, or a remark that explains why the default context is not in use. */
-  private async present(usual: string | undefined): Promise<{ used?: string; remark?: string }> {
+  private async activeContext(defaultName: string | undefined): Promise<{ used?: string; remark?: string }> {
     try {
-      const { context } = await settingsOf(this.given, globalFlags);
+      const { context } = await resolveSettings(this.given, globalFlags);
       if (context !== undefined) return { used: context.name };
-      return usual === undefined
+      return defaultName === undefined
         ? {}
         : { remark: "No context is active, because a flag or ETCDCTL_ENDPOINTS selects the cluster." };
     } catch (error) {
@@ -54,7 +54,7 @@ export default class ContextList extends BaseCommand<typeof flags> {
   }
 }
 
-function listOf(all: readonly Told[]): string {
+function formatList(all: readonly ContextEntry[]): string {
   const width = Math.max(...all.map(({ name }) => name.length));
   return all
     .map(({ name, isUsed, context }) => {
@@ -65,12 +65,12 @@ function listOf(all: readonly Told[]): string {
     .join("");
 }
 
-function dataOf({ name, isUsed, context }: Told) {
+function toJson({ name, isUsed, context }: ContextEntry) {
   const { endpoints, user, protected: isProtected = false } = context;
   return { name, used: isUsed, endpoints, ...(user === undefined ? {} : { user }), protected: isProtected };
 }
 
-function tableOf(all: readonly Told[]) {
+function toTable(all: readonly ContextEntry[]) {
   const rows = all.map(({ name, isUsed, context: { endpoints, user = "", protected: isProtected = false } }) => {
     return [name, String(isUsed), endpoints.join(","), user, String(isProtected)];
   });

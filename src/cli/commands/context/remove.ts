@@ -1,7 +1,7 @@
 /** `context remove`: deletes a context. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { keepCluster } from "../../tasks/context-flags.js";
+import { recordClusterIdentity } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;
@@ -17,13 +17,13 @@ export default class ContextRemove extends BaseCommand<typeof flags> {
     const [name] = args;
     if (name === undefined || args.length !== 1) throw badArguments("context remove takes one argument, the context");
     const printer = await this.reportPrinter();
-    const { changeContexts, contextNamed } = await import("../../../explore/connection/contexts.js");
+    const { changeContexts, getContext } = await import("../../../admin/connection/contexts.js");
     await changeContexts(({ contexts, current }) => {
-      contextNamed(name, { contexts });
+      getContext(name, { contexts });
       const { [name]: _, ...others } = contexts;
       return { ...(current === undefined || current === name ? {} : { current }), contexts: others };
     });
-    await keepCluster(name, undefined);
+    await recordClusterIdentity(name, undefined);
     const data = { context: name, outcome: "removed" };
     await writeOut(printer.print({ kind: "report", text: `Context ${name} removed\n`, data }));
   }

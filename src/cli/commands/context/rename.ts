@@ -1,5 +1,5 @@
 /** `context rename`: renames a context. etcdctl has no such command. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { checkContextName } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
@@ -21,15 +21,15 @@ export default class ContextRename extends BaseCommand<typeof flags> {
     }
     checkContextName(to);
     const printer = await this.reportPrinter();
-    const { changeContexts, contextNamed } = await import("../../../explore/connection/contexts.js");
+    const { changeContexts, getContext } = await import("../../../admin/connection/contexts.js");
     await changeContexts(({ contexts, current }) => {
-      const context = contextNamed(from, { contexts });
+      const context = getContext(from, { contexts });
       if (Object.hasOwn(contexts, to)) throw badArguments(`context ${to} already exists`);
       const { [from]: _, ...others } = contexts;
-      const usual = current === from ? to : current;
-      return { ...(usual === undefined ? {} : { current: usual }), contexts: { ...others, [to]: context } };
+      const defaultName = current === from ? to : current;
+      return { ...(defaultName === undefined ? {} : { current: defaultName }), contexts: { ...others, [to]: context } };
     });
-    const { renameCluster } = await import("../../../explore/connection/protected-clusters.js");
+    const { renameCluster } = await import("../../../admin/connection/protected-clusters.js");
     await renameCluster(from, to);
     const data = { context: to, outcome: "renamed" };
     await writeOut(printer.print({ kind: "report", text: `Context ${from} renamed to ${to}\n`, data }));

@@ -1,8 +1,8 @@
 /** `context set`: changes the settings of a context. etcdctl has no such command. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { contextOf, contextOwnFlags, keepCluster, unreached } from "../../tasks/context-flags.js";
-import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js";
+import { buildContext, contextOwnFlags, recordClusterIdentity, unreachableNotice } from "../../tasks/context-flags.js";
+import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 export default class ContextSet extends BaseCommand<typeof contextOwnFlags> {
   static override summary = "Changes the settings of a context";
@@ -22,20 +22,20 @@ export default class ContextSet extends BaseCommand<typeof contextOwnFlags> {
     const [name] = args;
     if (name === undefined || args.length !== 1) throw badArguments("context set takes one argument, the context");
     const printer = await this.reportPrinter();
-    const { changeContexts, contextNamed, readContexts } = await import("../../../explore/connection/contexts.js");
-    const before = contextNamed(name, readContexts());
-    const context = await contextOf(this.given, before);
+    const { changeContexts, getContext, readContexts } = await import("../../../admin/connection/contexts.js");
+    const before = getContext(name, readContexts());
+    const context = await buildContext(this.given, before);
     await changeContexts((known) => {
       // Another process may have changed the context since it was read and validated above.
-      if (JSON.stringify(contextNamed(name, known)) !== JSON.stringify(before)) {
+      if (JSON.stringify(getContext(name, known)) !== JSON.stringify(before)) {
         throw badArguments(`context ${name} was changed concurrently: check it and try again`);
       }
       return { ...known, contexts: { ...known.contexts, [name]: context } };
     });
-    const isKnown = await keepCluster(name, context);
+    const isKnown = await recordClusterIdentity(name, context);
     await writeOut(
       printer.print({ kind: "report", text: `Context ${name} set\n`, data: { context: name, outcome: "set" } }),
     );
-    if (!isKnown && isReadByPerson()) await writeError(unreached);
+    if (!isKnown && isStderrInteractive()) await writeError(unreachableNotice);
   }
 }

@@ -1,9 +1,9 @@
 /** `context show`: prints the settings of a context. etcdctl has no such command. */
-import type { Context } from "../../../explore/connection/contexts.js";
-import { badArguments, ExitCode, Failure } from "../../../explore/failure.js";
+import type { Context } from "../../../admin/connection/contexts.js";
+import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { globalFlags } from "../../command-line/flags.js";
-import { settingsOf } from "../../session/settings.js";
+import { resolveSettings } from "../../session/settings.js";
 import { writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;
@@ -22,8 +22,8 @@ export default class ContextShow extends BaseCommand<typeof flags> {
     if (args.length > 1) throw badArguments("context show takes at most one context");
     const printer = await this.reportPrinter();
     const { name, ...context } = await this.chosen(args[0]);
-    const { passwordCommand, protected: isProtected = false, ...place } = context;
-    const data = { name, ...place, password_command: passwordCommand, protected: isProtected };
+    const { passwordCommand, protected: isProtected = false, ...connection } = context;
+    const data = { name, ...connection, password_command: passwordCommand, protected: isProtected };
     const lines = Object.entries({
       ...data,
       endpoints: context.endpoints.join(","),
@@ -36,9 +36,9 @@ export default class ContextShow extends BaseCommand<typeof flags> {
 
   /** Returns the named context, or else the active one. Throws Failure (1) if none is active. */
   private async chosen(named: string | undefined): Promise<Context & { readonly name: string }> {
-    const { contextNamed, readContexts } = await import("../../../explore/connection/contexts.js");
-    if (named !== undefined) return { name: named, ...contextNamed(named, readContexts()) };
-    const { context } = await settingsOf(this.given, globalFlags);
+    const { getContext, readContexts } = await import("../../../admin/connection/contexts.js");
+    if (named !== undefined) return { name: named, ...getContext(named, readContexts()) };
+    const { context } = await resolveSettings(this.given, globalFlags);
     if (context !== undefined) return context;
     throw new Failure(ExitCode.Error, "no context is active: list the contexts with 'litectl context list'");
   }

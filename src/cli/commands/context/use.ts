@@ -1,9 +1,9 @@
 /** `context use`: sets the default context. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { globalFlags } from "../../command-line/flags.js";
-import { settingsOf } from "../../session/settings.js";
-import { isReadByPerson, writeError, writeOut } from "../../terminal/streams.js";
+import { resolveSettings } from "../../session/settings.js";
+import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;
 
@@ -22,22 +22,22 @@ export default class ContextUse extends BaseCommand<typeof flags> {
     const [name] = args;
     if (name === undefined || args.length !== 1) throw badArguments("context use takes one argument, the context");
     const printer = await this.reportPrinter();
-    const tell = (text: string): Promise<void> => {
+    const print = (text: string): Promise<void> => {
       return writeOut(printer.print({ kind: "report", text, data: { context: name, outcome: "used" } }));
     };
-    const { changeContexts, contextNamed, readContexts } = await import("../../../explore/connection/contexts.js");
+    const { changeContexts, getContext, readContexts } = await import("../../../admin/connection/contexts.js");
     if (name === "") {
       await changeContexts(({ contexts }) => ({ contexts }));
-      return tell("Default context cleared\n");
+      return print("Default context cleared\n");
     }
-    const { endpoints } = contextNamed(name, readContexts());
+    const { endpoints } = getContext(name, readContexts());
     await changeContexts((known) => {
-      contextNamed(name, known);
+      getContext(name, known);
       return { ...known, current: name };
     });
-    await tell(`Using context ${name}: ${endpoints.join(",")}\n`);
-    if (!isReadByPerson()) return;
-    const { context } = await settingsOf(this.given, globalFlags);
+    await print(`Using context ${name}: ${endpoints.join(",")}\n`);
+    if (!isStderrInteractive()) return;
+    const { context } = await resolveSettings(this.given, globalFlags);
     if (context?.name === name) return;
     await writeError("Note: a flag, LITECTL_CONTEXT or ETCDCTL_ENDPOINTS currently overrides the default context.");
   }

@@ -1,5 +1,5 @@
 /** `endpoint hashkv`: prints a hash of each member's key history. */
-import { ExitCode, type Failure } from "../../../explore/failure.js";
+import { ExitCode, type Failure } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { atFlag, endpointGroupFlags, integer } from "../../command-line/flags.js";
 import type { EndpointHash } from "../../output/results.js";
@@ -15,10 +15,10 @@ export default class EndpointHashKv extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags, group: endpointGroupFlags };
 
   protected async execute({ flags: { rev, at } }: Call<typeof flags>): Promise<void> {
-    const then = await this.lookBack({ revision: rev, at });
+    const resolveRevision = await this.revisionResolver({ revision: rev, at });
     await using session = await this.connect("endpointHash");
     const { cluster } = session.inherited(endpointGroupFlags);
-    const revision = await then(session);
+    const revision = await resolveRevision(session);
     const endpoints: EndpointHash[] = [];
     let failed: Failure | undefined;
     for (const endpoint of await chosenEndpoints(session, cluster)) {

@@ -1,9 +1,9 @@
 /** `endpoint health`: checks that each endpoint can commit a proposal and has no active alarm. */
-import { ExitCode, Failure } from "../../../explore/failure.js";
+import { ExitCode, Failure } from "../../../admin/failure.js";
 import { BaseCommand, oclifFlags } from "../../command.js";
 import { endpointGroupFlags } from "../../command-line/flags.js";
+import { alarmName } from "../../output/etcdctl-text.js";
 import type { EndpointHealth } from "../../output/results.js";
-import { alarmName } from "../../output/words.js";
 import { chosenEndpoints, elapsedNs } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeError } from "../../terminal/streams.js";
@@ -28,7 +28,7 @@ export default class EndpointHealthCheck extends BaseCommand<typeof flags> {
     const unhealthy = endpoints.filter((one) => !one.isHealthy);
     // With a login, an endpoint may have failed only because the token was issued by a different cluster.
     const reached = endpoints.filter(({ isHealthy }) => isHealthy || session.user !== "");
-    const { separateStoresProblem } = await import("../../../explore/health/diagnosis.js");
+    const { separateStoresProblem } = await import("../../../admin/health/diagnosis.js");
     const problem = await separateStoresProblem(
       session,
       reached.map(({ endpoint }) => endpoint),

@@ -1,5 +1,5 @@
 /** `endpoint status`: prints the version, size, leader and Raft state of each endpoint. */
-import { ExitCode, quietFailure } from "../../../explore/failure.js";
+import { ExitCode, quietFailure } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean, endpointGroupFlags } from "../../command-line/flags.js";
 import type { EndpointStatus } from "../../output/results.js";
@@ -50,7 +50,7 @@ const unknownVersion = "unknown";
 
 /** Reads the litecd version from `/version`, which every release serves, because Status has no field for it. Prints errors to stderr. */
 async function readLitecdVersion(session: Session, endpoint: string): Promise<string> {
-  const { readPage } = await import("../../../explore/members/web-pages.js");
+  const { readPage } = await import("../../../admin/members/http-pages.js");
   try {
     const { text } = await readPage(session.web(endpoint), "/version", session.deadline().timeoutMs);
     const { etcdserver, litecd = "none" } = JSON.parse(text) as Readonly<Record<string, unknown>>;

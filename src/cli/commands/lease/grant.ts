@@ -1,6 +1,7 @@
 /** `lease grant`: creates a lease. */
-import { InputError, parseInteger } from "../../../base/go.js";
-import { badArguments, ExitCode } from "../../../explore/failure.js";
+
+import { badArguments, ExitCode } from "../../../admin/failure.js";
+import { InputError, parseInteger } from "../../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 
 const flags = {} as const;

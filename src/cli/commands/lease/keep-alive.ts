@@ -1,11 +1,11 @@
 /** `lease keep-alive`: renews a lease once, or until it expires or is revoked. */
 import { status } from "../../../../proto/status.js";
-import { leaseId } from "../../../base/shown-numbers.js";
-import { badArguments, ExitCode, Failure } from "../../../explore/failure.js";
+import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
+import { leaseId } from "../../../base/format-numbers.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";
 
@@ -33,13 +33,13 @@ export default class LeaseKeepAlive extends BaseCommand<typeof flags> {
 }
 
 async function renewOnce(session: Session, id: bigint): Promise<void> {
-  const response = await session.raw.lease.keepAliveOnce(id, withoutLimit);
+  const response = await session.raw.lease.keepAliveOnce(id, noDeadline);
   if (response.TTL <= 0n) throw new Failure(ExitCode.BadConnection, status.LeaseNotFound.message);
   await session.print({ kind: "leaseKeepAlive", response });
 }
 
 async function renewUntilGone(session: Session, id: bigint): Promise<void> {
-  for await (const response of session.raw.lease.keepAlive(id, withoutLimit)) {
+  for await (const response of session.raw.lease.keepAlive(id, noDeadline)) {
     if (response.TTL <= 0n) break;
     await session.print({ kind: "leaseKeepAlive", response });
   }

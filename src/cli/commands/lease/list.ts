@@ -1,7 +1,7 @@
 /** `lease list`: lists the IDs of all leases. */
-import { ExitCode } from "../../../explore/failure.js";
+import { ExitCode } from "../../../admin/failure.js";
 import { BaseCommand, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -14,7 +14,7 @@ export default class LeaseList extends BaseCommand<typeof flags> {
   protected async execute(): Promise<void> {
     await using session = await this.connect("leaseList");
     try {
-      const response = await session.raw.lease.leaseLeases({}, withoutLimit);
+      const response = await session.raw.lease.leaseLeases({}, noDeadline);
       await session.print({ kind: "leaseList", response });
     } catch (error) {
       throw session.failure(error, ExitCode.BadConnection);

@@ -1,6 +1,7 @@
 /** `lease revoke`: revokes a lease, which deletes its keys. */
-import { leaseId } from "../../../base/shown-numbers.js";
-import { badArguments, ExitCode } from "../../../explore/failure.js";
+
+import { badArguments, ExitCode } from "../../../admin/failure.js";
+import { leaseId } from "../../../base/format-numbers.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
@@ -16,14 +17,14 @@ export default class LeaseRevoke extends BaseCommand<typeof flags> {
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
 
-  protected async execute({ args, flags: { "dry-run": isRehearsal } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { "dry-run": isDryRun } }: Call<typeof flags>): Promise<void> {
     const [text] = args;
     if (text === undefined || args.length !== 1) throw badArguments("lease revoke command needs 1 argument");
     const ID = leaseIdArgument(text);
-    if (isRehearsal) {
+    if (isDryRun) {
       await using session = await this.connect("report");
-      const { rehearseRevocation } = await import("../../tasks/dry-run.js");
-      return await rehearseRevocation(session, ID);
+      const { dryRunRevocation } = await import("../../tasks/dry-run.js");
+      return await dryRunRevocation(session, ID);
     }
     await using session = await this.connect("change");
     try {

@@ -1,9 +1,9 @@
 /** `lease timetolive`: prints a lease's remaining TTL and the keys attached to it. */
-import { badArguments, ExitCode } from "../../../explore/failure.js";
+import { badArguments, ExitCode } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = { keys: boolean("get the keys attached to this lease") } as const;
 
@@ -21,7 +21,7 @@ export default class LeaseTimeToLive extends BaseCommand<typeof flags> {
     const ID = leaseIdArgument(text);
     await using session = await this.connect("leaseTimeToLive");
     try {
-      const response = await session.raw.lease.leaseTimeToLive({ ID, keys }, withoutLimit);
+      const response = await session.raw.lease.leaseTimeToLive({ ID, keys }, noDeadline);
       await session.print({ kind: "leaseTimeToLive", response, withKeys: keys });
     } catch (error) {
       throw session.failure(error, ExitCode.BadConnection);

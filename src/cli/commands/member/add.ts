@@ -1,5 +1,5 @@
 /** `member add`: adds a member to the cluster, before that member is started. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { peerUrls } from "../../command-line/argument-checks.js";
 import { boolean, text } from "../../command-line/flags.js";

@@ -1,7 +1,7 @@
 /** `member remove`: removes a member from the cluster. */
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { memberIdArgument, singleMember } from "../../command-line/argument-checks.js";
-import { memberLine } from "../../output/words.js";
+import { memberLine } from "../../output/etcdctl-text.js";
 import { memberId } from "../../session/member-argument.js";
 
 const flags = {} as const;

@@ -2,7 +2,7 @@
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { memberIdArgument, peerUrls, singleMember } from "../../command-line/argument-checks.js";
 import { text } from "../../command-line/flags.js";
-import { memberLine } from "../../output/words.js";
+import { memberLine } from "../../output/etcdctl-text.js";
 import { memberId } from "../../session/member-argument.js";
 
 const flags = { "peer-urls": text("comma separated peer URLs for the updated member") } as const;

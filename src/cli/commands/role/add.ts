@@ -1,7 +1,7 @@
 /** `role add`: creates a role. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -16,7 +16,7 @@ export default class RoleAdd extends BaseCommand<typeof flags> {
     if (name === undefined || args.length !== 1)
       throw badArguments("role add command requires role name as its argument");
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleAdd({ name }, withoutLimit);
+    const response = await session.raw.auth.roleAdd({ name }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${name} created` });
   }
 }

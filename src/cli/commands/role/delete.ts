@@ -1,7 +1,7 @@
 /** `role delete`: removes a role. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -16,7 +16,7 @@ export default class RoleDelete extends BaseCommand<typeof flags> {
     if (role === undefined || args.length !== 1)
       throw badArguments("role delete command requires role name as its argument");
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleDelete({ role }, withoutLimit);
+    const response = await session.raw.auth.roleDelete({ role }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} deleted` });
   }
 }

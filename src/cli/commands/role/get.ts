@@ -1,7 +1,7 @@
 /** `role get`: prints the permissions of a role. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -16,7 +16,7 @@ export default class RoleGet extends BaseCommand<typeof flags> {
     if (role === undefined || args.length !== 1)
       throw badArguments("role get command requires role name as its argument");
     await using session = await this.connect("roleGet");
-    const response = await session.raw.auth.roleGet({ role }, withoutLimit);
+    const response = await session.raw.auth.roleGet({ role }, noDeadline);
     await session.print({ kind: "roleGet", response, role });
   }
 }

@@ -1,9 +1,9 @@
 /** `role grant-permission`: lets a role read or write keys. */
 import type { Permission } from "../../../../proto/gen/etcd/auth.js";
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import { writeLog } from "../../terminal/streams.js";
 
 const types: ReadonlyMap<string, Permission["permType"]> = new Map([
@@ -32,7 +32,7 @@ export default class RoleGrantPermission extends BaseCommand<typeof permissionFl
       await writeLog("warn", "an empty key without --prefix or --from-key is the single key \\x00, not all keys");
     }
     const request = { name: role, perm: { permType, ...range } };
-    const response = await session.raw.auth.roleGrantPermission(request, withoutLimit);
+    const response = await session.raw.auth.roleGrantPermission(request, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} updated` });
   }
 }

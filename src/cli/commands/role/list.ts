@@ -1,7 +1,7 @@
 /** `role list`: lists the names of all roles. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -14,7 +14,7 @@ export default class RoleList extends BaseCommand<typeof flags> {
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     if (args.length > 0) throw badArguments("role list command requires no arguments");
     await using session = await this.connect("roleList");
-    const response = await session.raw.auth.roleList({}, withoutLimit);
+    const response = await session.raw.auth.roleList({}, noDeadline);
     await session.print({ kind: "roleList", response });
   }
 }

@@ -1,9 +1,9 @@
 /** `role revoke-permission`: removes a permission from a role. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
-import { revokedText } from "../../output/words.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { revokedText } from "../../output/etcdctl-text.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleRevokePermission extends BaseCommand<typeof permissionFlags> {
   static override summary = "Revokes a key from a role";
@@ -18,7 +18,7 @@ export default class RoleRevokePermission extends BaseCommand<typeof permissionF
     }
     const range = permissionRange(args.slice(1), flags);
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleRevokePermission({ role, ...range }, withoutLimit);
+    const response = await session.raw.auth.roleRevokePermission({ role, ...range }, noDeadline);
     await session.print({ kind: "change", response, message: revokedText(role, key, range.rangeEnd) });
   }
 }

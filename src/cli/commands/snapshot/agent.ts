@@ -1,6 +1,7 @@
 /** `snapshot agent`: takes and verifies snapshots on a schedule and removes old ones. etcdctl has no such command. */
-import { milliseconds } from "../../../base/go.js";
-import { badArguments } from "../../../explore/failure.js";
+
+import { badArguments } from "../../../admin/failure.js";
+import { milliseconds } from "../../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean, durationWithDays, integer, text } from "../../command-line/flags.js";
 
@@ -38,7 +39,7 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof flags> {
     if (values.interval <= 0n) throw badArguments("--interval must be longer than 0s");
     const command = values["after-save"];
     if (values["after-save-timeout"] <= 0n) throw badArguments("--after-save-timeout must be longer than 0s");
-    const facts = await this.sessionFacts("event");
+    const facts = await this.sessionConfig("event");
     const { startAgent } = await import("../../tasks/snapshot-agent.js");
     await startAgent(facts, {
       directory,

@@ -1,10 +1,11 @@
 /** `snapshot save`: saves the data of one member to a file. */
+
+import { badArguments } from "../../../admin/failure.js";
 import { isStandardOutput } from "../../../base/file-names.js";
-import { badArguments } from "../../../explore/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
-import { firstToAnswer, interrupted, saveSnapshot, staleSource } from "../../tasks/save-snapshot.js";
+import { saveSnapshot, selectSource, snapshotFailure, staleSource } from "../../tasks/save-snapshot.js";
 import { type Amount, byteMeter, ProgressLine } from "../../terminal/progress-line.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
 
@@ -31,10 +32,10 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
     const { endpoints } = session;
     if (endpoints.length !== 1 && !session.isNamed) {
       const list = `[${endpoints.join(" ")}]`;
-      throw interrupted(`snapshot must be requested to one selected node, not multiple ${list}`);
+      throw snapshotFailure(`snapshot must be requested to one selected node, not multiple ${list}`);
     }
-    const limit = session.isDeadlineGiven ? session.deadline() : withoutLimit;
-    const endpoint = endpoints.length === 1 ? String(endpoints[0]) : (await firstToAnswer(session)).endpoint;
+    const limit = session.isDeadlineGiven ? session.deadline() : noDeadline;
+    const endpoint = endpoints.length === 1 ? String(endpoints[0]) : (await selectSource(session)).endpoint;
     const call = endpoints.length === 1 ? limit : session.at(endpoint, limit);
     const toStdout = isStandardOutput(path);
     if (toStdout && process.stdout.isTTY)

@@ -1,13 +1,13 @@
 /** `snapshot verify`: checks the integrity of a snapshot. etcdctl has no such command. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { textName } from "../../../base/file-names.js";
-import { formatDuration } from "../../../base/go.js";
-import { badArguments, ExitCode, Failure } from "../../../explore/failure.js";
+import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
+import { utf8Path } from "../../../base/file-names.js";
+import { formatDuration } from "../../../base/go-formats.js";
 import { type Call, oclifFlags } from "../../command.js";
 import { durationWithDays, type FlagTable, globalFlags } from "../../command-line/flags.js";
 import { offline } from "../../tasks/offline-files.js";
-import { type KeptSnapshot, newestSnapshot } from "../../tasks/snapshot-retention.js";
+import { newestSnapshot, type SnapshotFile } from "../../tasks/snapshot-retention.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
@@ -35,7 +35,7 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
     const [given] = args;
     if (given === undefined || args.length !== 1) throw badArguments("snapshot verify expects one argument <filename>");
     const printer = await this.printer("snapshotStatus");
-    const path = textName(given);
+    const path = utf8Path(given);
     const { name, takenMs } = await snapshotAt(path);
     const ageNs = BigInt(Math.max(0, Math.round((Date.now() - takenMs) / 1000))) * 1_000_000_000n;
     if (ageNsMax > 0n && ageNs > ageNsMax) {
@@ -50,7 +50,7 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
 }
 
 /** Returns the file at `path`, or the newest snapshot if `path` is a directory. A missing file is reported later, when it is read. */
-async function snapshotAt(path: string): Promise<KeptSnapshot> {
+async function snapshotAt(path: string): Promise<SnapshotFile> {
   const stats = await stat(path).catch(() => undefined);
   if (stats?.isDirectory() !== true) return { name: path, takenMs: stats?.mtimeMs ?? Date.now() };
   const newest = await newestSnapshot(path);

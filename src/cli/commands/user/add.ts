@@ -1,9 +1,9 @@
 /** `user add`: creates a user, with or without a password. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean, type FlagValues, text } from "../../command-line/flags.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
-import { askNewPassword, mustBeText, readPassword } from "../../terminal/passwords.js";
+import { noDeadline } from "../../session/each-endpoint.js";
+import { askNewPassword, assertValidUtf8, readPassword } from "../../terminal/passwords.js";
 
 const flags = {
   interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
@@ -26,10 +26,10 @@ export default class UserAdd extends BaseCommand<typeof flags> {
       throw badArguments("user add command requires user name as its argument");
     }
     const { name, password } = await newUser(argument, given);
-    mustBeText(password);
+    assertValidUtf8(password);
     await using session = await this.connect("change");
     const request = { name, password, options: { noPassword: given["no-password"] } };
-    const response = await session.raw.auth.userAdd(request, withoutLimit);
+    const response = await session.raw.auth.userAdd(request, noDeadline);
     await session.print({ kind: "change", response, message: `User ${name} created` });
   }
 }

@@ -1,7 +1,7 @@
 /** `user delete`: removes a user. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -16,7 +16,7 @@ export default class UserDelete extends BaseCommand<typeof flags> {
     if (name === undefined || args.length !== 1)
       throw badArguments("user delete command requires user name as its argument");
     await using session = await this.connect("change");
-    const response = await session.raw.auth.userDelete({ name }, withoutLimit);
+    const response = await session.raw.auth.userDelete({ name }, noDeadline);
     await session.print({ kind: "change", response, message: `User ${name} deleted` });
   }
 }

@@ -1,8 +1,8 @@
 /** `user get`: prints a user's roles and, with `--detail`, their permissions. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean } from "../../command-line/flags.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import { writeOut } from "../../terminal/streams.js";
 
 const flags = { detail: boolean("show the permissions of the roles granted to the user") } as const;
@@ -20,13 +20,13 @@ export default class UserGet extends BaseCommand<typeof flags> {
     }
     await using session = await this.connect(detail ? "roleGet" : "userGet");
     const { auth } = session.raw;
-    const response = await auth.userGet({ name: user }, withoutLimit);
+    const response = await auth.userGet({ name: user }, noDeadline);
     if (!detail) return await session.print({ kind: "userGet", response, user });
     // As in etcdctl, plain text separates the responses in every output format.
     await writeOut(`User: ${user}\n`);
     for (const role of response.roles) {
       await writeOut("\n");
-      await session.print({ kind: "roleGet", response: await auth.roleGet({ role }, withoutLimit), role });
+      await session.print({ kind: "roleGet", response: await auth.roleGet({ role }, noDeadline), role });
     }
   }
 }

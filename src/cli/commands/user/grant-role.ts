@@ -1,7 +1,7 @@
 /** `user grant-role`: grants a role to a user. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -17,7 +17,7 @@ export default class UserGrantRole extends BaseCommand<typeof flags> {
       throw badArguments("user grant command requires user name and role name as its argument");
     }
     await using session = await this.connect("change");
-    const response = await session.raw.auth.userGrantRole({ user, role }, withoutLimit);
+    const response = await session.raw.auth.userGrantRole({ user, role }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} is granted to user ${user}` });
   }
 }

@@ -1,9 +1,9 @@
 /** `user passwd`: changes a user's password. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import { boolean } from "../../command-line/flags.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
-import { askNewPassword, mustBeText, readPassword } from "../../terminal/passwords.js";
+import { noDeadline } from "../../session/each-endpoint.js";
+import { askNewPassword, assertValidUtf8, readPassword } from "../../terminal/passwords.js";
 
 const flags = {
   interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
@@ -24,9 +24,9 @@ export default class UserPasswd extends BaseCommand<typeof flags> {
       throw badArguments("user passwd command requires user name as its argument");
     }
     const password = await (interactive ? askNewPassword(name) : readPassword());
-    mustBeText(password);
+    assertValidUtf8(password);
     await using session = await this.connect("change");
-    const response = await session.raw.auth.userChangePassword({ name, password }, withoutLimit);
+    const response = await session.raw.auth.userChangePassword({ name, password }, noDeadline);
     await session.print({ kind: "change", response, message: "Password updated" });
   }
 }

@@ -1,7 +1,7 @@
 /** `user revoke-role`: revokes a role from a user. */
-import { badArguments } from "../../../explore/failure.js";
+import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
-import { withoutLimit } from "../../session/each-endpoint.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;
 
@@ -17,7 +17,7 @@ export default class UserRevokeRole extends BaseCommand<typeof flags> {
       throw badArguments("user revoke-role requires user name and role name as its argument");
     }
     await using session = await this.connect("change");
-    const response = await session.raw.auth.userRevokeRole({ name: user, role }, withoutLimit);
+    const response = await session.raw.auth.userRevokeRole({ name: user, role }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} is revoked from user ${user}` });
   }
 }

@@ -14,8 +14,8 @@ export default class UtlCompletion extends UtlCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    const answer = scriptFor(args, { name: "etcdutl", prefix: ["utl"] }, "etcdutl");
-    if (answer.kind === "refused") throw await this.refusal(answer.message);
-    await writeOut(answer.text);
+    const result = scriptFor(args, { name: "etcdutl", prefix: ["utl"] }, "etcdutl");
+    if (result.kind === "refused") throw await this.usageError(result.message);
+    await writeOut(result.text);
   }
 }

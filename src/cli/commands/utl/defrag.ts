@@ -1,5 +1,5 @@
 /** `utl defrag`: releases the unused disk space in a stopped member's database. */
-import { Failure } from "../../../explore/failure.js";
+import { Failure } from "../../../admin/failure.js";
 import { type Call, oclifFlags } from "../../command.js";
 import { text } from "../../command-line/flags.js";
 import { offline } from "../../tasks/offline-files.js";

@@ -1,5 +1,5 @@
 /** `utl hashkv`: prints a hash of the key history in a file or in a stopped member's data directory. */
-import { textName } from "../../../base/file-names.js";
+import { utf8Path } from "../../../base/file-names.js";
 import { type Call, oclifFlags } from "../../command.js";
 import { integer } from "../../command-line/flags.js";
 import { offline } from "../../tasks/offline-files.js";
@@ -19,9 +19,10 @@ export default class UtlHashKv extends UtlCommand<typeof flags> {
 
   protected async execute({ args, flags: { rev } }: Call<typeof flags>): Promise<void> {
     const [path] = args;
-    if (path === undefined || args.length !== 1) throw await this.refusal(`accepts 1 arg(s), received ${args.length}`);
+    if (path === undefined || args.length !== 1)
+      throw await this.usageError(`accepts 1 arg(s), received ${args.length}`);
     const printer = await this.printer("hashKv");
-    const hash = await offline((tools) => tools.hashKvAt(textName(path), Number(rev)), "stat");
+    const hash = await offline((tools) => tools.hashKvAt(utf8Path(path), Number(rev)), "stat");
     await writeOut(printer.print({ kind: "hashKv", hash }));
   }
 }

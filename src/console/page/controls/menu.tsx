@@ -13,12 +13,12 @@ export interface Item {
 
 interface MenuProps {
   readonly label: string;
-  readonly look: "sign" | "switch" | "words";
+  readonly variant: "sign" | "switch" | "words";
   readonly items: readonly Item[];
   readonly children: ComponentChildren;
 }
 
-export function Menu({ label, look, items, children }: MenuProps): JSX.Element {
+export function Menu({ label, variant, items, children }: MenuProps): JSX.Element {
   const [isOpen, setOpen] = useState(false);
   const opener = useRef<HTMLButtonElement>(null);
   const close = (): void => {
@@ -30,7 +30,7 @@ export function Menu({ label, look, items, children }: MenuProps): JSX.Element {
   };
   return (
     // Some browsers do not focus a clicked button, which would close the menu before the click completes.
-    <div class={`menu ${look}`} onFocusOut={leave} onMouseDown={(event) => isOpen && event.preventDefault()}>
+    <div class={`menu ${variant}`} onFocusOut={leave} onMouseDown={(event) => isOpen && event.preventDefault()}>
       <button
         type="button"
         ref={opener}
@@ -54,7 +54,7 @@ function Items({
   const list = useRef<HTMLDivElement>(null);
   const buttons = (): HTMLElement[] => [...(list.current?.querySelectorAll("button") ?? [])];
   useLayoutEffect(() => buttons()[0]?.focus(), []);
-  const steer = (event: KeyboardEvent): void => {
+  const handleKeyDown = (event: KeyboardEvent): void => {
     const at = buttons().indexOf(event.target as HTMLElement);
     const next = { ArrowDown: (at + 1) % items.length, ArrowUp: at - 1, Home: 0, End: -1 }[event.key];
     if (next === undefined && event.key !== "Escape") return;
@@ -63,7 +63,7 @@ function Items({
     else buttons().at(next)?.focus();
   };
   return (
-    <div role="menu" aria-label={label} ref={list} onKeyDown={steer}>
+    <div role="menu" aria-label={label} ref={list} onKeyDown={handleKeyDown}>
       {items.map(({ label: words, act, isDangerous, isChecked }) => (
         <button
           type="button"

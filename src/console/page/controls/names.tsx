@@ -1,9 +1,9 @@
 /** Renders key names: as text with invisible characters escaped, as links, and as a breadcrumb heading. */
 import type { JSX } from "preact";
-import { type Part, partOf } from "../../../base/key-parts.js";
+import { type KeyPart, keyPartAt } from "../../../base/key-parts.js";
+import { nameText } from "../format.js";
 import { useAbout } from "../hooks.js";
-import { addressOf, keyPlace, partPlace } from "../place.js";
-import { nameText } from "../words.js";
+import { keyRoute, partRoute, routeHash } from "../route.js";
 
 export function useNameText(): (name: string) => string {
   const { separator } = useAbout();
@@ -26,36 +26,36 @@ export function Name({ text }: { readonly text: string }): JSX.Element {
 
 export function KeyLink({ name }: { readonly name: string }): JSX.Element {
   return (
-    <a class="key" href={addressOf(keyPlace(name))}>
+    <a class="key" href={routeHash(keyRoute(name))}>
       {useNameText()(name)}
     </a>
   );
 }
 
 /** Returns the ancestor prefixes of a key or prefix, from the top down, followed by the key or prefix itself. */
-export function wayTo({ kind, name }: Part, separator: string): readonly Part[] {
+export function pathTo({ kind, name }: KeyPart, separator: string): readonly KeyPart[] {
   if (name === "") return [];
-  const way: Part[] = [];
+  const path: KeyPart[] = [];
   for (let above = ""; ; ) {
-    const part = partOf(name, above.length, separator);
-    way.push(part);
+    const part = keyPartAt(name, above.length, separator);
+    path.push(part);
     if (part.kind === "key" || (kind === "prefix" && part.name === name)) break;
     above = part.name;
   }
-  return way;
+  return path;
 }
 
-export function Trail({ part }: { readonly part: Part }): JSX.Element {
-  const way = wayTo(part, useAbout().separator);
+export function Breadcrumbs({ part }: { readonly part: KeyPart }): JSX.Element {
+  const path = pathTo(part, useAbout().separator);
   const shown = useNameText();
-  if (way.length === 0) return <h1>All keys</h1>;
-  const ownOf = (at: number): string => way[at]?.name.slice(way[at - 1]?.name.length ?? 0) ?? "";
-  const own = ownOf(way.length - 1);
+  if (path.length === 0) return <h1>All keys</h1>;
+  const segmentAt = (at: number): string => path[at]?.name.slice(path[at - 1]?.name.length ?? 0) ?? "";
+  const own = segmentAt(path.length - 1);
   return (
     <h1 class="trail">
-      {way.slice(0, -1).map((level, at) => (
-        <a key={level.name} href={addressOf(partPlace(level))}>
-          {shown(ownOf(at))}
+      {path.slice(0, -1).map((level, at) => (
+        <a key={level.name} href={routeHash(partRoute(level))}>
+          {shown(segmentAt(at))}
         </a>
       ))}
       {own === "" ? <i>{emptyName}</i> : <b>{shown(own)}</b>}

@@ -1,12 +1,12 @@
 /** Notifications (toasts) at the bottom of the page, with an optional Undo button, and copying to the clipboard. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { RevertAnswer, Step } from "../../messages.js";
+import type { RevertResponse, Step } from "../../messages.js";
+import { callApi, errorMessage } from "../api-client.js";
+import { counted, number, printable } from "../format.js";
 import { Channel, useChannel } from "../hooks.js";
-import { ask, problemOf } from "../host.js";
-import { counted, number, plain } from "../words.js";
+import { ConfirmButton } from "./dialog.js";
 import { Icon } from "./icon.js";
-import { AnswerButton } from "./question.js";
 
 interface Notice {
   readonly text: string;
@@ -17,24 +17,24 @@ interface Notice {
 
 const notices = new Channel<Notice>();
 
-export const notify = (notice: Notice): void => notices.tell(notice);
+export const notify = (notice: Notice): void => notices.emit(notice);
 
 export function notifyFailure(error: unknown): void {
-  notify({ text: problemOf(error), stays: true });
+  notify({ text: errorMessage(error), stays: true });
 }
 
 /** Shows a notice with an Undo button for a completed write. */
 export function notifyDone(text: string, steps: readonly Step[]): void {
   const undo = (): void => {
     notify({ text: "Undoing …", stays: true });
-    ask("undo", { steps }).then((answer) => notify({ text: revertText(answer), stays: true }), notifyFailure);
+    callApi("undo", { steps }).then((response) => notify({ text: revertText(response), stays: true }), notifyFailure);
   };
   notify({ text, undo: steps.length === 0 ? undefined : undo });
 }
 
 const namesMax = 5;
 
-export function revertText({ written, deleted, conflicts, skipped }: RevertAnswer): string {
+export function revertText({ written, deleted, conflicts, skipped }: RevertResponse): string {
   const left =
     namesSentence("Skipped, because another client has changed them", conflicts) +
     namesSentence(
@@ -46,31 +46,31 @@ export function revertText({ written, deleted, conflicts, skipped }: RevertAnswe
 
 function namesSentence(lead: string, keys: readonly string[]): string {
   const others = keys.length > namesMax ? ` and ${number(keys.length - namesMax)} more` : "";
-  return keys.length === 0 ? "" : ` ${lead}: ${keys.slice(0, namesMax).map(plain).join(", ")}${others}.`;
+  return keys.length === 0 ? "" : ` ${lead}: ${keys.slice(0, namesMax).map(printable).join(", ")}${others}.`;
 }
 
 /** Copies text to the clipboard and shows a notice. `what` names the text in the notice. */
 export function copy(text: string, what: string): void {
-  const tell = (isDone: boolean): void =>
+  const report = (isDone: boolean): void =>
     notify({ text: isDone ? `${what} was copied.` : "The browser denied access to the clipboard." });
   // Behind a proxy without TLS, the Clipboard API is unavailable, so use `execCommand`.
-  if (!isSecureContext) tell(copiedAsOfOld(text));
+  if (!isSecureContext) report(copyWithExecCommand(text));
   else
     navigator.clipboard.writeText(text).then(
-      () => tell(true),
-      () => tell(copiedAsOfOld(text)),
+      () => report(true),
+      () => report(copyWithExecCommand(text)),
     );
 }
 
-function copiedAsOfOld(text: string): boolean {
-  const give = (event: ClipboardEvent): void => {
+function copyWithExecCommand(text: string): boolean {
+  const onCopy = (event: ClipboardEvent): void => {
     event.clipboardData?.setData("text/plain", text);
     event.preventDefault();
     event.stopPropagation();
   };
-  addEventListener("copy", give, { capture: true });
+  addEventListener("copy", onCopy, { capture: true });
   const isDone = document.execCommand("copy");
-  removeEventListener("copy", give, { capture: true });
+  removeEventListener("copy", onCopy, { capture: true });
   return isDone;
 }
 
@@ -98,7 +98,7 @@ export function Notices(): JSX.Element {
       {lasting !== undefined && (
         <p key={lasting.id}>
           <span>{lasting.text}</span>
-          {lasting.undo !== undefined && <AnswerButton onPress={undo}>Undo</AnswerButton>}
+          {lasting.undo !== undefined && <ConfirmButton onPress={undo}>Undo</ConfirmButton>}
           <button type="button" class="sign" aria-label="Close the notice" onClick={() => setLasting(undefined)}>
             <Icon name="close" />
           </button>

@@ -3,16 +3,16 @@ import type { JSX } from "preact";
 
 interface SwitchProps<T extends string> {
   readonly label: string;
-  readonly ways: readonly T[];
-  readonly way: T;
-  readonly onWay: (way: T) => void;
+  readonly modes: readonly T[];
+  readonly mode: T;
+  readonly onMode: (mode: T) => void;
 }
 
-export function Switch<T extends string>({ label, ways, way, onWay }: SwitchProps<T>): JSX.Element {
+export function Switch<T extends string>({ label, modes, mode, onMode }: SwitchProps<T>): JSX.Element {
   return (
     <span class="ways" role="group" aria-label={label}>
-      {ways.map((one) => (
-        <button type="button" key={one} aria-pressed={one === way} onClick={() => onWay(one)}>
+      {modes.map((one) => (
+        <button type="button" key={one} aria-pressed={one === mode} onClick={() => onMode(one)}>
           {one}
         </button>
       ))}

@@ -1,21 +1,23 @@
 /** The Access view: users, roles and their permissions. */
 import type { JSX } from "preact";
 import type { Grant } from "../../messages.js";
-import { Problem } from "../controls/question.js";
-import { useAnswer } from "../hooks.js";
-import { plain } from "../words.js";
+import { ErrorMessage } from "../controls/dialog.js";
+import { printable } from "../format.js";
+import { useRequest } from "../hooks.js";
 
 export function AccessView(): JSX.Element {
-  const { answer, problem } = useAnswer("access", {});
+  const { response, problem } = useRequest("access", {});
   return (
     <main class="page">
       <div class="title">
         <h1>Access</h1>
       </div>
-      {answer?.isEnabled === false && <p class="caution">Authentication is disabled: all clients have full access.</p>}
-      <Problem text={problem || answer?.problem} />
-      {answer !== undefined && <GrantTable heading="User" grants={answer.users} />}
-      {answer !== undefined && <GrantTable heading="Role" grants={answer.roles} />}
+      {response?.isEnabled === false && (
+        <p class="caution">Authentication is disabled: all clients have full access.</p>
+      )}
+      <ErrorMessage text={problem || response?.problem} />
+      {response !== undefined && <GrantTable heading="User" grants={response.users} />}
+      {response !== undefined && <GrantTable heading="Role" grants={response.roles} />}
     </main>
   );
 }
@@ -46,19 +48,21 @@ function GrantTable({ heading, grants }: TableProps): JSX.Element {
             {grants.map(({ name, rights, roles }) => (
               <tr key={name}>
                 <td class="long">
-                  <b>{plain(name)}</b>
+                  <b>{printable(name)}</b>
                 </td>
                 {heading === "User" && (
                   <td class="long spaced">
                     {roles.map((role) => (
                       <span class="badge" key={role}>
-                        {plain(role)}
+                        {printable(role)}
                       </span>
                     ))}
                   </td>
                 )}
                 <td class="long rights">
-                  {rights.length === 0 ? "none" : rights.map((right) => <div key={right}>{plain(right)}</div>)}
+                  {rights.length === 0
+                    ? "none"
+                    : rights.map((permission) => <div key={permission}>{printable(permission)}</div>)}
                 </td>
               </tr>
             ))}

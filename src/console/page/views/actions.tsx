@@ -1,18 +1,18 @@
 /** The action menus for a key, a prefix and a multiple selection. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Part } from "../../../base/key-parts.js";
-import type { Chosen, Rights } from "../../messages.js";
+import type { KeyPart } from "../../../base/key-parts.js";
+import type { PartList, WritePermission } from "../../messages.js";
+import { callApi, download } from "../api-client.js";
 import { Icon } from "../controls/icon.js";
 import { type Item, Menu } from "../controls/menu.js";
 import { copy, notify, notifyFailure } from "../controls/notices.js";
+import { number } from "../format.js";
 import { useAbout, usePast } from "../hooks.js";
-import { ask, download } from "../host.js";
-import { addressOf, pageOf, partPlace } from "../place.js";
-import { number } from "../words.js";
-import { DeleteQuestion } from "./delete.js";
-import { ImportQuestion } from "./import.js";
-import { RelocateQuestion } from "./relocate.js";
+import { pageUrl, partRoute, routeHash } from "../route.js";
+import { DeleteDialog } from "./delete.js";
+import { ImportDialog } from "./import.js";
+import { RelocateDialog } from "./relocate.js";
 
 /** Copies the names to the clipboard, one per line. */
 export function copyNames(names: readonly string[]): void {
@@ -22,72 +22,72 @@ export function copyNames(names: readonly string[]): void {
   else copy(text, names.length === 1 ? "The name" : "The list of names");
 }
 
-function useExport(parts: readonly Part[]): Item {
+function useExport(parts: readonly KeyPart[]): Item {
   const revision = usePast().past?.revision;
-  return { label: "Export", act: () => void ask("export", { parts, revision }).then(download, notifyFailure) };
+  return { label: "Export", act: () => void callApi("export", { parts, revision }).then(download, notifyFailure) };
 }
 
-interface PartProps extends Rights {
-  readonly part: Part;
-  readonly isThere: boolean;
+interface PartProps extends WritePermission {
+  readonly part: KeyPart;
+  readonly exists: boolean;
   /** The mod revision of the displayed key. */
   readonly revision?: number | undefined;
 }
 
-export function PartActions({ part, writes, isThere, revision }: PartProps): JSX.Element {
+export function PartActions({ part, writes, exists, revision }: PartProps): JSX.Element {
   const { canWrite, context, linkBase } = useAbout();
-  const [asked, setAsked] = useState<"copy" | "move" | "import" | "delete">();
-  const onClose = (): void => setAsked(undefined);
+  const [dialog, setDialog] = useState<"copy" | "move" | "import" | "delete">();
+  const onClose = (): void => setDialog(undefined);
   const [isPrefix, isNamed] = [part.kind === "prefix", part.name !== ""];
   const exporting = useExport([part]);
   const items: readonly (Item | false)[] = [
     isPrefix && isNamed && { label: "Copy name", act: () => copyNames([part.name]) },
-    { label: "Copy link", act: () => copy(pageOf(context, linkBase) + addressOf(partPlace(part)), "The link") },
-    isThere && exporting,
-    isPrefix && writes !== "none" && { label: "Import …", act: () => setAsked("import") },
-    isThere && isNamed && canWrite && { label: "Copy to …", act: () => setAsked("copy") },
-    isThere && isNamed && writes === "all" && { label: "Rename …", act: () => setAsked("move") },
-    isThere &&
+    { label: "Copy link", act: () => copy(pageUrl(context, linkBase) + routeHash(partRoute(part)), "The link") },
+    exists && exporting,
+    isPrefix && writes !== "none" && { label: "Import …", act: () => setDialog("import") },
+    exists && isNamed && canWrite && { label: "Copy to …", act: () => setDialog("copy") },
+    exists && isNamed && writes === "all" && { label: "Rename …", act: () => setDialog("move") },
+    exists &&
       writes === "all" && {
         label: isPrefix ? "Delete all …" : "Delete …",
-        act: () => setAsked("delete"),
+        act: () => setDialog("delete"),
         isDangerous: true,
       },
   ];
   return (
     <>
-      <Menu label="More" look="sign" items={items.filter((item) => item !== false)}>
+      <Menu label="More" variant="sign" items={items.filter((item) => item !== false)}>
         <Icon name="more" />
       </Menu>
-      {asked === "delete" && <DeleteQuestion parts={[part]} within={part.name} revision={revision} onClose={onClose} />}
-      {asked === "import" && <ImportQuestion prefix={part.name} onClose={onClose} />}
-      {(asked === "copy" || asked === "move") && <RelocateQuestion kind={asked} from={part} onClose={onClose} />}
+      {dialog === "delete" && <DeleteDialog parts={[part]} within={part.name} revision={revision} onClose={onClose} />}
+      {dialog === "import" && <ImportDialog prefix={part.name} onClose={onClose} />}
+      {(dialog === "copy" || dialog === "move") && <RelocateDialog kind={dialog} from={part} onClose={onClose} />}
     </>
   );
 }
 
-interface SelectionProps extends Chosen {
+interface SelectionProps extends PartList {
   readonly prefix: string;
   readonly canWrite: boolean;
   readonly onDone: () => void;
 }
 
 export function SelectionActions({ prefix, parts, canWrite, onDone }: SelectionProps): JSX.Element {
-  const [isAsked, setAsked] = useState(false);
+  const [isDialogOpen, setDialog] = useState(false);
   const items: readonly Item[] = [
     { label: "Copy names", act: () => copyNames(parts.map(({ name }) => name)) },
     useExport(parts),
     { label: "Select none", act: onDone },
-    ...(canWrite ? [{ label: "Delete …", act: () => setAsked(true), isDangerous: true }] : []),
+    ...(canWrite ? [{ label: "Delete …", act: () => setDialog(true), isDangerous: true }] : []),
   ];
   if (parts.length === 0) return <></>;
   const label = `${number(parts.length)} selected`;
   return (
     <>
-      <Menu label={label} look="words" items={items}>
+      <Menu label={label} variant="words" items={items}>
         {label} <Icon name="down" />
       </Menu>
-      {isAsked && <DeleteQuestion parts={parts} within={prefix} onClose={() => setAsked(false)} onDone={onDone} />}
+      {isDialogOpen && <DeleteDialog parts={parts} within={prefix} onClose={() => setDialog(false)} onDone={onDone} />}
     </>
   );
 }

@@ -1,12 +1,12 @@
 /** The Changes view: a live list of the latest changes under a prefix. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { KeyEvent, News } from "../../messages.js";
+import type { KeyEvent, Updates } from "../../messages.js";
+import { pollUpdates } from "../api-client.js";
+import { ErrorMessage } from "../controls/dialog.js";
 import { KeyLink } from "../controls/names.js";
-import { Problem } from "../controls/question.js";
-import { useStill } from "../hooks.js";
-import { follow } from "../host.js";
-import { plain, whenText } from "../words.js";
+import { formatTime, printable } from "../format.js";
+import { useFreezeOnHover } from "../hooks.js";
 import { waitingText } from "./history.js";
 
 const shownMax = 300;
@@ -43,10 +43,14 @@ interface ListProps {
 }
 
 /** A change, or a marker for missed changes. */
-type Line = KeyEvent | { readonly kind: "gap"; readonly number: number };
+type ChangeRow = KeyEvent | { readonly kind: "gap"; readonly number: number };
 
 /** Prepends the new events to the rows, newest first. */
-function withNews(lines: readonly Line[], { events, isWhole, until }: News, isFirst: boolean): readonly Line[] {
+function withUpdates(
+  lines: readonly ChangeRow[],
+  { events, isWhole, until }: Updates,
+  isFirst: boolean,
+): readonly ChangeRow[] {
   const isMissing = !isWhole && !isFirst && lines[0]?.kind !== "gap";
   if (events.length === 0 && !isMissing) return lines;
   return [...events.toReversed(), ...(isMissing ? [{ kind: "gap", number: -until } as const] : []), ...lines].slice(
@@ -56,21 +60,24 @@ function withNews(lines: readonly Line[], { events, isWhole, until }: News, isFi
 }
 
 /** Polls for changes. While polling is paused, the host buffers the events. */
-function useChanges({ below, isPaused }: ListProps): { readonly lines: readonly Line[]; readonly problem: string } {
-  const [lines, setLines] = useState<readonly Line[]>([]);
+function useChanges({ below, isPaused }: ListProps): {
+  readonly lines: readonly ChangeRow[];
+  readonly problem: string;
+} {
+  const [lines, setLines] = useState<readonly ChangeRow[]>([]);
   const [problem, setProblem] = useState("");
   const since = useRef(0);
   useEffect(() => {
     if (isPaused) return undefined;
     const abort = new AbortController();
-    const tell: Parameters<typeof follow>[1] = (news, trouble) => {
-      setProblem(news?.problem ?? trouble);
-      if (news === undefined) return;
+    const onUpdates: Parameters<typeof pollUpdates>[1] = (updates, requestError) => {
+      setProblem(updates?.problem ?? requestError);
+      if (updates === undefined) return;
       const isFirst = since.current === 0;
-      since.current = news.until;
-      setLines((old) => withNews(old, news, isFirst));
+      since.current = updates.until;
+      setLines((old) => withUpdates(old, updates, isFirst));
     };
-    void follow({ since: since.current, below }, tell, abort.signal);
+    void pollUpdates({ since: since.current, below }, onUpdates, abort.signal);
     return () => abort.abort();
   }, [below, isPaused]);
   return { lines, problem };
@@ -78,7 +85,7 @@ function useChanges({ below, isPaused }: ListProps): { readonly lines: readonly 
 
 export function ChangeList(props: ListProps): JSX.Element {
   const { lines, problem } = useChanges(props);
-  const { shown, pointer } = useStill(lines);
+  const { shown, pointer } = useFreezeOnHover(lines);
   const newest = shown.find(({ kind }) => kind !== "gap")?.number ?? 0;
   const waiting = lines.filter(({ number }) => number > newest).length;
   const events = shown.filter((line) => line.kind !== "gap");
@@ -88,7 +95,7 @@ export function ChangeList(props: ListProps): JSX.Element {
       <p class="facts">
         {props.isPaused ? "Paused" : waiting > 0 ? waitingText(waiting) : `Live, showing the last ${shownMax} changes`}
       </p>
-      <Problem text={problem} />
+      <ErrorMessage text={problem} />
       {shown.length === 0 ? (
         <p class="empty">No changes since the console started watching.</p>
       ) : (
@@ -105,7 +112,7 @@ export function ChangeList(props: ListProps): JSX.Element {
           </thead>
           <tbody>
             {shown.map((line) => (
-              <ChangeLine key={line.number} line={line} hasAuthors={hasAuthors} />
+              <ChangeTableRow key={line.number} line={line} hasAuthors={hasAuthors} />
             ))}
           </tbody>
         </table>
@@ -119,7 +126,7 @@ export function ChangeList(props: ListProps): JSX.Element {
   );
 }
 
-function ChangeLine({ line, hasAuthors }: { readonly line: Line; readonly hasAuthors: boolean }): JSX.Element {
+function ChangeTableRow({ line, hasAuthors }: { readonly line: ChangeRow; readonly hasAuthors: boolean }): JSX.Element {
   if (line.kind === "gap") {
     return (
       <tr class="gap">
@@ -134,16 +141,16 @@ function ChangeLine({ line, hasAuthors }: { readonly line: Line; readonly hasAut
   return (
     <tr class="new">
       <td class="faint" title={doubt}>
-        {timeMs === undefined ? "–" : whenText(timeMs)}
+        {timeMs === undefined ? "–" : formatTime(timeMs)}
         {doubt === undefined ? "" : "*"}
       </td>
-      {hasAuthors && <td class="wide">{plain(author ?? "")}</td>}
+      {hasAuthors && <td class="wide">{printable(author ?? "")}</td>}
       <td class={kind}>{kind}</td>
       <td class="long">
         <KeyLink name={key} />
       </td>
       <td class="figure faint wide">{revision}</td>
-      <td class="start rest wide">{plain(value)}</td>
+      <td class="start rest wide">{printable(value)}</td>
     </tr>
   );
 }

@@ -1,37 +1,37 @@
 /** The Cluster view: current load and latency of the cluster and of each member, with charts since the console was opened. */
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
-import type { ClusterAnswer, Load, MemberView, Moment } from "../../messages.js";
+import type { ClusterResponse, ClusterSample, Load, MemberView } from "../../messages.js";
+import { callApi, download } from "../api-client.js";
+import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
 import { notifyFailure } from "../controls/notices.js";
-import { Problem } from "../controls/question.js";
-import { curvesOf, type Point, spanOf } from "../curve.js";
-import { useAnswer, useBeat } from "../hooks.js";
-import { ask, download } from "../host.js";
-import { counted, duration, number, plain, size } from "../words.js";
+import { counted, duration, number, printable, size } from "../format.js";
+import { usePollCounter, useRequest } from "../hooks.js";
+import { type Point, timeSpanMs, toCurves } from "../sparkline.js";
 
-const beatMs = 2_000;
-const momentsMax = 1_800;
+const pollMs = 2_000;
+const samplesMax = 1_800;
 
 /** Polls the cluster's state and accumulates the samples, since each request fetches only the new ones. */
-function useCluster(): Pick<ClusterAnswer, "members" | "moments"> & { readonly problem: string } {
-  const beat = useBeat(beatMs);
-  const kept = useRef<Pick<ClusterAnswer, "members" | "moments"> & { beat: number; since: number }>({
+function useCluster(): Pick<ClusterResponse, "members" | "moments"> & { readonly problem: string } {
+  const beat = usePollCounter(pollMs);
+  const accumulated = useRef<Pick<ClusterResponse, "members" | "moments"> & { beat: number; since: number }>({
     members: [],
     moments: [],
     beat,
     since: 0,
   });
-  const lastMs = kept.current.moments.at(-1)?.timeMs ?? 0;
-  if (kept.current.beat !== beat) Object.assign(kept.current, { beat, since: lastMs });
-  const { answer, problem } = useAnswer("cluster", { since: kept.current.since }, beat);
-  if (answer !== undefined) {
-    const moments = [...kept.current.moments, ...answer.moments.filter(({ timeMs }) => timeMs > lastMs)].slice(
-      -momentsMax,
+  const lastMs = accumulated.current.moments.at(-1)?.timeMs ?? 0;
+  if (accumulated.current.beat !== beat) Object.assign(accumulated.current, { beat, since: lastMs });
+  const { response, problem } = useRequest("cluster", { since: accumulated.current.since }, beat);
+  if (response !== undefined) {
+    const moments = [...accumulated.current.moments, ...response.moments.filter(({ timeMs }) => timeMs > lastMs)].slice(
+      -samplesMax,
     );
-    Object.assign(kept.current, { members: answer.members, moments });
+    Object.assign(accumulated.current, { members: response.members, moments });
   }
-  return { ...kept.current, problem };
+  return { ...accumulated.current, problem };
 }
 
 const perSecond = (value: number): string => `${number(value)}/s`;
@@ -39,18 +39,18 @@ const inMs = (value: number): string => `${number(value)} ms`;
 
 export function ClusterView(): JSX.Element {
   const { members, moments, problem } = useCluster();
-  const isSeen = members.some(({ role }) => role !== "silent");
-  const whole = (
+  const isReachable = members.some(({ role }) => role !== "silent");
+  const clusterChart = (
     title: string,
-    name: Exclude<keyof Moment, "timeMs" | "members">,
-    words: ChartProps["words"],
+    name: Exclude<keyof ClusterSample, "timeMs" | "members">,
+    format: ChartProps["format"],
   ): JSX.Element => (
     <div class="card tile">
       <Chart
         title={title}
-        now={isSeen ? moments.at(-1)?.[name] : undefined}
+        now={isReachable ? moments.at(-1)?.[name] : undefined}
         points={moments.map((one) => ({ timeMs: one.timeMs, value: one[name] }))}
-        words={words}
+        format={format}
       />
     </div>
   );
@@ -59,17 +59,19 @@ export function ClusterView(): JSX.Element {
       <div class="title">
         <h1>Cluster</h1>
         <p class="tools">
-          <button type="button" onClick={() => void ask("snapshot", {}).then(download, notifyFailure)}>
+          <button type="button" onClick={() => void callApi("snapshot", {}).then(download, notifyFailure)}>
             <Icon name="download" /> Download a snapshot
           </button>
         </p>
       </div>
-      <p class="facts">Charts span {duration(spanOf(moments) / 1000)}. Gaps are periods when the console was idle.</p>
-      <Problem text={problem} />
+      <p class="facts">
+        Charts span {duration(timeSpanMs(moments) / 1000)}. Gaps are periods when the console was idle.
+      </p>
+      <ErrorMessage text={problem} />
       <div class="tiles">
-        {whole("Calls", "callsPerSecond", perSecond)}
-        {whole("Writes", "writesPerSecond", perSecond)}
-        {whole("Size", "sizeBytes", size)}
+        {clusterChart("Calls", "callsPerSecond", perSecond)}
+        {clusterChart("Writes", "writesPerSecond", perSecond)}
+        {clusterChart("Size", "sizeBytes", size)}
       </div>
       <div class="toolbar">
         <h2>Members</h2>
@@ -83,30 +85,31 @@ export function ClusterView(): JSX.Element {
   );
 }
 
-const roleLooks: Readonly<Record<string, string>> = { leader: "good", silent: "critical", learner: "warning" };
+const roleClasses: Readonly<Record<string, string>> = { leader: "good", silent: "critical", learner: "warning" };
 
 function Member({
   member,
   moments,
 }: {
   readonly member: MemberView;
-  readonly moments: readonly Moment[];
+  readonly moments: readonly ClusterSample[];
 }): JSX.Element {
   const { id, name, role, problem, version, lag } = member;
   // All members share one scale, so that an outlier is easy to spot.
-  const chart = (title: string, of: keyof Load, words: ChartProps["words"]): JSX.Element => {
+  const chart = (title: string, of: keyof Load, format: ChartProps["format"]): JSX.Element => {
     const most = Math.max(
       0,
       ...moments.map(({ members }) => Math.max(...Object.values(members).map((load) => load[of] ?? 0))),
     );
     const points = moments.map(({ timeMs, members }) => ({ timeMs, value: members[id]?.[of] }));
-    return <Chart title={title} now={member[of]} points={points} most={most} words={words} />;
+    return <Chart title={title} now={member[of]} points={points} most={most} format={format} />;
   };
   return (
-    <li aria-label={plain(name)}>
+    <li aria-label={printable(name)}>
       <div class="who">
         <h3>
-          {plain(name)} <span class={`badge ${roleLooks[role] ?? ""}`}>{role === "silent" ? "unreachable" : role}</span>
+          {printable(name)}{" "}
+          <span class={`badge ${roleClasses[role] ?? ""}`}>{role === "silent" ? "unreachable" : role}</span>
         </h3>
         <p class="note">
           <code>{id}</code>
@@ -115,7 +118,7 @@ function Member({
         <Addresses label="Clients" urls={member.clientUrls} />
         <Addresses label="Peers" urls={member.peerUrls} />
         {lag !== undefined && <p class="note">{lag === 0 ? "up to date" : `${counted(lag, "change")} behind`}</p>}
-        {problem !== undefined && <p class="note deleted">{plain(problem)}</p>}
+        {problem !== undefined && <p class="note deleted">{printable(problem)}</p>}
       </div>
       {chart("Calls", "callsPerSecond", perSecond)}
       {chart("Read latency", "readMs", inMs)}
@@ -130,7 +133,7 @@ function Addresses({ label, urls }: { readonly label: string; readonly urls: rea
   if (urls.length === 0) return <></>;
   return (
     <p class="note">
-      {label}: <code>{plain(urls.join(", "))}</code>
+      {label}: <code>{printable(urls.join(", "))}</code>
     </p>
   );
 }
@@ -162,19 +165,19 @@ interface ChartProps {
   readonly points: readonly Point[];
   /** The maximum of the scale. Defaults to the largest value in `points`. */
   readonly most?: number;
-  readonly words: (value: number) => string;
+  readonly format: (value: number) => string;
 }
 
-function Chart({ title, now, points, most, words }: ChartProps): JSX.Element {
+function Chart({ title, now, points, most, format }: ChartProps): JSX.Element {
   const own = Math.max(0, ...points.map(({ value }) => value ?? 0));
-  const curves = curvesOf(points, Math.max(1, most ?? own) * 1.1);
+  const curves = toCurves(points, Math.max(1, most ?? own) * 1.1);
   const lines = curves.map((curve) => curve.map(([x, y]) => `${x.toFixed(2)} ${y.toFixed(1)}`).join("L"));
   const areas = curves.map((curve, at) => `M${curve[0]?.[0]} 100L${lines[at]}V100z`);
   return (
     <div class="chart">
       <p>
-        <span>{title}</span> <b>{now === undefined ? "–" : words(now)}</b>
-        {own > (now ?? 0) && <span class="peak">peak {words(own)}</span>}
+        <span>{title}</span> <b>{now === undefined ? "–" : format(now)}</b>
+        {own > (now ?? 0) && <span class="peak">peak {format(own)}</span>}
       </p>
       <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
         <path class="area" d={areas.join("")} />

@@ -4,16 +4,16 @@
  */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { merged } from "../../../explore/values/merge.js";
-import { editedForm } from "../../../explore/values/one-line-json.js";
-import type { KeyView, ShownValue } from "../../messages.js";
+import { mergeTexts } from "../../../admin/values/merge.js";
+import { editedForm } from "../../../admin/values/one-line-json.js";
+import type { DisplayValue, KeyView } from "../../messages.js";
+import { callApi } from "../api-client.js";
+import { ConfirmButton, ErrorMessage, useWork } from "../controls/dialog.js";
 import { notify, notifyDone } from "../controls/notices.js";
-import { AnswerButton, Problem, useWork } from "../controls/question.js";
-import { type Draft, draftOf, drafts, isTyped } from "../drafts.js";
-import { ask } from "../host.js";
-import { go, keyPlace } from "../place.js";
+import { createDraft, type Draft, drafts, isModified } from "../drafts.js";
+import { printable } from "../format.js";
+import { keyRoute, navigate } from "../route.js";
 import { Difference, type Side, Value } from "../value.js";
-import { plain } from "../words.js";
 
 interface EditProps {
   readonly name: string;
@@ -33,10 +33,10 @@ interface Step {
   readonly isForced?: boolean;
 }
 
-const revisionOf = (kv: KeyView | undefined): number => kv?.modRevision ?? 0;
+const modRevisionOrZero = (kv: KeyView | undefined): number => kv?.modRevision ?? 0;
 
 function useEditing({ name, current, onOutdated }: EditProps) {
-  const latest = (): Draft => drafts.get(name) ?? draftOf(current);
+  const latest = (): Draft => drafts.get(name) ?? createDraft(current);
   const [step, setStep] = useState<Step>(() => ({ kind: "typing", draft: latest(), notice: "" }));
   const work = useWork();
   // The event for the user's own write can arrive before the response, and must not be shown as a conflict.
@@ -44,7 +44,7 @@ function useEditing({ name, current, onOutdated }: EditProps) {
   if (!work.isBusy) shown.current = current;
   const stored = shown.current;
   const begin = (kind: Step["kind"], draft = latest(), notice = ""): void => {
-    drafts.keep(name, draft);
+    drafts.update(name, draft);
     setStep({ kind, draft, notice });
   };
   const compare = (): void => {
@@ -63,10 +63,10 @@ function useEditing({ name, current, onOutdated }: EditProps) {
     if (conflicts === 0) begin("reviewing", draft);
     else begin("typing", draft, notices.unmerged);
   };
-  const onText = (text: string): void => drafts.keep(name, { ...latest(), text });
-  const isConflict = revisionOf(stored) !== revisionOf(step.draft.base);
-  const ways = { compare, save, merge, back: () => begin("typing"), drop: () => drop(name, latest()) };
-  return { step, stored, isConflict, work, onText, ...ways };
+  const onText = (text: string): void => drafts.update(name, { ...latest(), text });
+  const isConflict = modRevisionOrZero(stored) !== modRevisionOrZero(step.draft.base);
+  const actions = { compare, save, merge, back: () => begin("typing"), drop: () => drop(name, latest()) };
+  return { step, stored, isConflict, work, onText, ...actions };
 }
 
 const notices = {
@@ -86,13 +86,13 @@ interface Saving {
 /** Saves the draft. Resolves with undefined on success, and otherwise with the reason why nothing was written. */
 async function put({ name, step, stored, ttl }: Saving): Promise<Pick<Step, "notice" | "isForced"> | undefined> {
   const value = step.draft.form.stored(step.draft.text);
-  const syntax = step.isForced === true ? undefined : syntaxOf(stored);
-  const answer = await ask("put", { key: name, value, ifRevision: revisionOf(stored), syntax, ttl });
-  if (answer.kind === "conflict") return { notice: notices.overtaken };
-  if (answer.kind === "malformed") return { notice: `${answer.problem}. Fix it, or save anyway.`, isForced: true };
-  const steps = [{ parts: [{ kind: "key", name } as const], revision: answer.revision }];
+  const syntax = step.isForced === true ? undefined : requiredSyntax(stored);
+  const response = await callApi("put", { key: name, value, ifRevision: modRevisionOrZero(stored), syntax, ttl });
+  if (response.kind === "conflict") return { notice: notices.overtaken };
+  if (response.kind === "malformed") return { notice: `${response.problem}. Fix it, or save anyway.`, isForced: true };
+  const steps = [{ parts: [{ kind: "key", name } as const], revision: response.revision }];
   // No undo if a TTL was set, since the old value would be restored with the new lease.
-  notifyDone(`Saved ${plain(name)}.`, ttl === undefined ? steps : []);
+  notifyDone(`Saved ${printable(name)}.`, ttl === undefined ? steps : []);
   return undefined;
 }
 
@@ -104,18 +104,22 @@ export function EditPanel(props: EditProps): JSX.Element {
   const [seconds, setSeconds] = useState("");
   const onSave = (): void =>
     work.begin(() => editing.save(Number(seconds) > 0 ? Math.ceil(Number(seconds)) : undefined));
-  const stay = <Stay seconds={seconds} onSeconds={setSeconds} hasLease={stored?.lease !== undefined} />;
+  const ttlField = <TtlField seconds={seconds} onSeconds={setSeconds} hasLease={stored?.lease !== undefined} />;
   return (
     <form class="edit" aria-label="Edit the value" onSubmit={(event) => event.preventDefault()}>
       {step.kind === "typing" ? (
-        <Typing editing={editing}>{stay}</Typing>
+        <TypingStep editing={editing}>{ttlField}</TypingStep>
       ) : (
         // Remount when the stored value changes, so that the user must confirm again.
-        <Looking key={`${revisionOf(stored)} ${isConflict} ${step.isForced}`} editing={editing} onSave={onSave}>
-          {stay}
-        </Looking>
+        <ReviewStep
+          key={`${modRevisionOrZero(stored)} ${isConflict} ${step.isForced}`}
+          editing={editing}
+          onSave={onSave}
+        >
+          {ttlField}
+        </ReviewStep>
       )}
-      <Problem text={work.problem || step.notice} />
+      <ErrorMessage text={work.problem || step.notice} />
     </form>
   );
 }
@@ -125,7 +129,7 @@ interface StepProps {
   readonly children: JSX.Element;
 }
 
-function Typing({ editing, children }: StepProps): JSX.Element {
+function TypingStep({ editing, children }: StepProps): JSX.Element {
   const { step, stored, isConflict, onText } = editing;
   return (
     <>
@@ -155,15 +159,15 @@ function Typing({ editing, children }: StepProps): JSX.Element {
   );
 }
 
-function Looking({ editing, onSave, children }: StepProps & { readonly onSave: () => void }): JSX.Element {
+function ReviewStep({ editing, onSave, children }: StepProps & { readonly onSave: () => void }): JSX.Element {
   const { step, stored, isConflict } = editing;
   const isDisabled = editing.work.isBusy;
   const back = useRef<HTMLButtonElement>(null);
-  const isDoubtful = isConflict || step.isForced === true;
+  const isRisky = isConflict || step.isForced === true;
   useLayoutEffect(() => {
-    if (isDoubtful) back.current?.focus();
+    if (isRisky) back.current?.focus();
   }, []);
-  const sides = useMemo(() => sidesOf(stored, step.draft), [stored, step.draft]);
+  const sides = useMemo(() => diffSides(stored, step.draft), [stored, step.draft]);
   const goBack = ({ detail }: MouseEvent): unknown => detail > 1 || isDisabled || editing.back();
   return (
     <>
@@ -175,23 +179,18 @@ function Looking({ editing, onSave, children }: StepProps & { readonly onSave: (
       <Difference {...sides} />
       <p class="tools">
         {isConflict && stored?.value.raw !== undefined && (
-          <AnswerButton look="main" isDisabled={isDisabled} onPress={editing.merge}>
+          <ConfirmButton variant="main" isDisabled={isDisabled} onPress={editing.merge}>
             Merge
-          </AnswerButton>
+          </ConfirmButton>
         )}
         {isConflict && (
-          <AnswerButton isDisabled={isDisabled} onPress={editing.drop}>
+          <ConfirmButton isDisabled={isDisabled} onPress={editing.drop}>
             Keep theirs
-          </AnswerButton>
+          </ConfirmButton>
         )}
-        <AnswerButton
-          look={isDoubtful ? "danger" : "main"}
-          takesFocus={!isDoubtful}
-          {...{ isDisabled }}
-          onPress={onSave}
-        >
+        <ConfirmButton variant={isRisky ? "danger" : "main"} takesFocus={!isRisky} {...{ isDisabled }} onPress={onSave}>
           {`${isConflict ? "Overwrite" : "Save"}${step.isForced === true ? " anyway" : ""}`}
-        </AnswerButton>
+        </ConfirmButton>
         <button type="button" ref={back} aria-disabled={isDisabled} onClick={goBack}>
           Back to editing
         </button>
@@ -201,13 +200,13 @@ function Looking({ editing, onSave, children }: StepProps & { readonly onSave: (
   );
 }
 
-interface StayProps {
+interface TtlFieldProps {
   readonly seconds: string;
   readonly onSeconds: (seconds: string) => void;
   readonly hasLease: boolean;
 }
 
-function Stay({ seconds, onSeconds, hasLease }: StayProps): JSX.Element {
+function TtlField({ seconds, onSeconds, hasLease }: TtlFieldProps): JSX.Element {
   return (
     <label class="stay">
       Expires after
@@ -229,19 +228,19 @@ function drop(name: string, draft: Draft): void {
     const other = drafts.get(name);
     if (other !== undefined) return notify({ text: "The key is being edited. Save or cancel that edit first.", undo });
     drafts.begin(name, draft);
-    go(keyPlace(name));
+    navigate(keyRoute(name));
   };
   drafts.end(name);
-  if (isTyped(draft)) notify({ text: `Discarded your edits to ${plain(name)}.`, undo });
+  if (isModified(draft)) notify({ text: `Discarded your edits to ${printable(name)}.`, undo });
 }
 
-function sidesOf(stored: KeyView | undefined, { form, text, base }: Draft): Record<"before" | "after", Side> {
+function diffSides(stored: KeyView | undefined, { form, text, base }: Draft): Record<"before" | "after", Side> {
   const yours = { raw: form.stored(text), text, syntax: base?.value.syntax ?? "text" };
-  return { before: sideOf("Current value", stored?.value), after: sideOf("Yours", yours) };
+  return { before: diffSide("Current value", stored?.value), after: diffSide("Yours", yours) };
 }
 
 /** Returns one side of the diff, formatted as in the editor. */
-function sideOf(label: string, value: Pick<ShownValue, "text" | "raw" | "syntax"> | undefined): Side {
+function diffSide(label: string, value: Pick<DisplayValue, "text" | "raw" | "syntax"> | undefined): Side {
   return { label, value: value?.raw === undefined ? value : { ...value, text: editedForm(value.raw).text } };
 }
 
@@ -252,15 +251,15 @@ function mergedWith(draft: Draft, theirs: KeyView | undefined): { readonly draft
     draft.form.stored(draft.text),
     theirs?.value.raw,
   ].map((raw) => editedForm(raw ?? "").text);
-  const { text, conflicts, marks } = merged(base, ours, others, {
+  const { text, conflicts, marks } = mergeTexts(base, ours, others, {
     ours: "yours",
-    theirs: `theirs, r${revisionOf(theirs)}`,
+    theirs: `theirs, r${modRevisionOrZero(theirs)}`,
   });
-  return { draft: { ...draftOf(theirs), text, marks }, conflicts };
+  return { draft: { ...createDraft(theirs), text, marks }, conflicts };
 }
 
 /** Returns the syntax of the stored value, which the new value must also have. */
-function syntaxOf(kv: KeyView | undefined): "JSON" | "YAML" | undefined {
+function requiredSyntax(kv: KeyView | undefined): "JSON" | "YAML" | undefined {
   const syntax = kv?.value.syntax;
   return syntax === "JSON" || syntax === "YAML" ? syntax : undefined;
 }

@@ -1,34 +1,35 @@
 /** The user's favourite keys and prefixes: the star button and the list of shortcuts. */
 import { createContext, type JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
-import type { Part } from "../../../base/key-parts.js";
-import type { Asked, Chosen } from "../../messages.js";
+import type { KeyPart } from "../../../base/key-parts.js";
+import type { ApiRequest, PartList } from "../../messages.js";
+import { callApi } from "../api-client.js";
+import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
 import { Name } from "../controls/names.js";
 import { notifyFailure } from "../controls/notices.js";
-import { Problem } from "../controls/question.js";
-import { useAnswer } from "../hooks.js";
-import { ask } from "../host.js";
+import { useRequest } from "../hooks.js";
 import { isSameEntry } from "../level.js";
-import type { Choosing } from "./tree.js";
+import type { NavigationProps } from "./tree.js";
 
-interface Marked extends Chosen {
+interface FavouritesState extends PartList {
   readonly problem: string;
-  readonly change: (asked: Asked<"favourites">) => void;
+  readonly change: (request: ApiRequest<"favourites">) => void;
 }
 
-export const FavouritesContext = createContext<Marked>({ parts: [], problem: "", change: () => undefined });
+export const FavouritesContext = createContext<FavouritesState>({ parts: [], problem: "", change: () => undefined });
 
-export function useFavourites(): Marked {
-  const { answer, problem } = useAnswer("favourites", {});
-  const [changed, setChanged] = useState<Chosen>();
+export function useFavourites(): FavouritesState {
+  const { response, problem } = useRequest("favourites", {});
+  const [changed, setChanged] = useState<PartList>();
   return useMemo(() => {
-    const change: Marked["change"] = (asked) => void ask("favourites", asked).then(setChanged, notifyFailure);
-    return { parts: (changed ?? answer)?.parts ?? [], problem, change };
-  }, [answer, problem, changed]);
+    const change: FavouritesState["change"] = (request) =>
+      void callApi("favourites", request).then(setChanged, notifyFailure);
+    return { parts: (changed ?? response)?.parts ?? [], problem, change };
+  }, [response, problem, changed]);
 }
 
-export function Star({ part }: { readonly part: Part }): JSX.Element {
+export function Star({ part }: { readonly part: KeyPart }): JSX.Element {
   const { parts, change } = useContext(FavouritesContext);
   const isMarked = parts.some((one) => isSameEntry(one, part));
   return (
@@ -45,9 +46,9 @@ export function Star({ part }: { readonly part: Part }): JSX.Element {
   );
 }
 
-export function Favourites({ onEnter }: Pick<Choosing, "onEnter">): JSX.Element {
+export function Favourites({ onEnter }: Pick<NavigationProps, "onEnter">): JSX.Element {
   const { parts, problem } = useContext(FavouritesContext);
-  if (parts.length === 0) return <Problem text={problem} />;
+  if (parts.length === 0) return <ErrorMessage text={problem} />;
   return (
     <div class="shortcuts" role="group" aria-label="Favourites">
       {parts.map((part) => (

@@ -1,28 +1,28 @@
 /** The history of a key, newest first, with the diff of each revision, the other keys it changed, and a diff between any two revisions. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { Change, History, ShownValue } from "../../messages.js";
+import type { Change, DisplayValue, History } from "../../messages.js";
+import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
 import { KeyLink } from "../controls/names.js";
-import { Problem } from "../controls/question.js";
-import { useAnswer, usePast, useStill } from "../hooks.js";
+import { counted, formatTime, number, printable, size } from "../format.js";
+import { useFreezeOnHover, usePast, useRequest } from "../hooks.js";
 import { Difference, Value } from "../value.js";
-import { counted, number, plain, size, whenText } from "../words.js";
 
 interface HistoryProps {
   readonly name: string;
   readonly version: number;
   /** Opens an older value in the editor. Undefined if editing is not possible. */
-  readonly onTake: ((value: ShownValue) => void) | undefined;
+  readonly onTake: ((value: DisplayValue) => void) | undefined;
 }
 
 export function HistoryPanel({ name, version, onTake }: HistoryProps): JSX.Element {
-  const { answer, problem } = useAnswer("history", { key: name }, version);
-  const { shown = answer, pointer, release } = useStill(answer);
+  const { response, problem } = useRequest("history", { key: name }, version);
+  const { shown = response, pointer, release } = useFreezeOnHover(response);
   // Unfreeze the list when editing starts or ends, since the layout shifts anyway.
-  useEffect(release, [onTake === undefined, answer === undefined]);
+  useEffect(release, [onTake === undefined, response === undefined]);
   const { changes = [], older = 0, compacted } = shown ?? {};
-  const waiting = answer?.changes.filter(({ revision }) => revision > (changes[0]?.revision ?? 0)).length ?? 0;
+  const waiting = response?.changes.filter(({ revision }) => revision > (changes[0]?.revision ?? 0)).length ?? 0;
   if (changes.length === 0 && compacted === undefined && problem === "") return <></>;
   return (
     <section aria-label="History">
@@ -32,9 +32,9 @@ export function HistoryPanel({ name, version, onTake }: HistoryProps): JSX.Eleme
           {waiting > 0 ? waitingText(waiting) : changes.length > 1 && "Select two revisions to compare them"}
         </span>
       </div>
-      <Problem text={problem} />
+      <ErrorMessage text={problem} />
       <ol class="card history" {...pointer}>
-        <Entries name={name} changes={changes} newest={answer?.changes[0]?.revision} onTake={onTake} />
+        <Entries name={name} changes={changes} newest={response?.changes[0]?.revision} onTake={onTake} />
       </ol>
       {older > 0 && <p class="note">and {counted(older, "older change")}</p>}
       {compacted !== undefined && <p class="note">History was compacted at r{compacted}.</p>}
@@ -63,7 +63,7 @@ function Entries({ name, changes, newest, onTake }: EntriesProps): JSX.Element {
               change={change}
               isOpen={opened === revision}
               isTicked={ticked.includes(revision)}
-              onTick={() => tick(revision)}
+              onToggle={() => tick(revision)}
               onOpen={() => setOpened(opened === revision ? undefined : revision)}
             />
             {ticked[1] === revision && <Comparison name={name} revisions={ticked} />}
@@ -85,25 +85,25 @@ interface EntryProps {
   readonly isOpen: boolean;
   readonly isTicked: boolean;
   readonly onOpen: () => void;
-  readonly onTick: () => void;
+  readonly onToggle: () => void;
 }
 
-function Entry({ change, isOpen, isTicked, onOpen, onTick }: EntryProps): JSX.Element {
+function Entry({ change, isOpen, isTicked, onOpen, onToggle }: EntryProps): JSX.Element {
   const { kind, revision, bytes, summary, timeMs, doubt, author } = change;
   return (
     <div class="entry">
       <label>
-        <input type="checkbox" aria-label={`Compare r${revision}`} checked={isTicked} onChange={onTick} />
+        <input type="checkbox" aria-label={`Compare r${revision}`} checked={isTicked} onChange={onToggle} />
       </label>
       <button type="button" aria-expanded={isOpen} onClick={onOpen}>
         <span>
           {timeMs !== undefined && (
-            <span class="faint" title={[whenText(timeMs), doubt].join(" ").trim()}>
-              {whenText(timeMs, "minute") + (doubt === undefined ? "" : "?")} ·{" "}
+            <span class="faint" title={[formatTime(timeMs), doubt].join(" ").trim()}>
+              {formatTime(timeMs, "minute") + (doubt === undefined ? "" : "?")} ·{" "}
             </span>
           )}
-          {author !== undefined && `${plain(author)} · `}
-          <span class={summary === undefined ? kind : "summary"}>{plain(summary ?? kind)}</span>
+          {author !== undefined && `${printable(author)} · `}
+          <span class={summary === undefined ? kind : "summary"}>{printable(summary ?? kind)}</span>
           <span class="faint"> · r{revision}</span>
         </span>
         <span class="size">{kind === "deleted" ? "" : size(bytes)}</span>
@@ -121,15 +121,15 @@ function Comparison({
   readonly revisions: readonly number[];
 }): JSX.Element {
   const [from, to] = [Math.min(...revisions), Math.max(...revisions)];
-  const before = useAnswer("change", { key: name, revision: from });
-  const after = useAnswer("change", { key: name, revision: to });
+  const before = useRequest("change", { key: name, revision: from });
+  const after = useRequest("change", { key: name, revision: to });
   return (
     <div class="change" role="group" aria-label={`r${from} and r${to}`}>
-      <Problem text={before.problem || after.problem} />
-      {before.answer !== undefined && after.answer !== undefined && (
+      <ErrorMessage text={before.problem || after.problem} />
+      {before.response !== undefined && after.response !== undefined && (
         <Difference
-          before={{ label: `r${from}`, value: before.answer.value }}
-          after={{ label: `r${to}`, value: after.answer.value }}
+          before={{ label: `r${from}`, value: before.response.value }}
+          after={{ label: `r${to}`, value: after.response.value }}
         />
       )}
     </div>
@@ -139,11 +139,11 @@ function Comparison({
 type ChangeProps = Pick<HistoryProps, "name" | "onTake"> & Pick<EntryProps, "change">;
 
 function ChangePanel({ name, change: { revision }, onTake }: ChangeProps): JSX.Element {
-  const { answer, problem } = useAnswer("change", { key: name, revision });
-  const { lookAt } = usePast();
-  if (answer === undefined)
-    return <div class="change">{problem === "" ? <p class="note">Loading …</p> : <Problem text={problem} />}</div>;
-  const { before, value, others } = answer;
+  const { response, problem } = useRequest("change", { key: name, revision });
+  const { setPastView } = usePast();
+  if (response === undefined)
+    return <div class="change">{problem === "" ? <p class="note">Loading …</p> : <ErrorMessage text={problem} />}</div>;
+  const { before, value, others } = response;
   return (
     <div class="change">
       {before !== undefined && (
@@ -161,7 +161,7 @@ function ChangePanel({ name, change: { revision }, onTake }: ChangeProps): JSX.E
             Restore this value …
           </button>
         )}
-        <button type="button" onClick={() => lookAt({ revision: revision - 1 })}>
+        <button type="button" onClick={() => setPastView({ revision: revision - 1 })}>
           View all keys before this change
         </button>
       </p>

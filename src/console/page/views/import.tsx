@@ -1,12 +1,12 @@
 /** The import dialog, which previews the result of importing a file and then writes its keys. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Answer } from "../../messages.js";
+import type { ApiResponse } from "../../messages.js";
+import { callApi, Refusal } from "../api-client.js";
+import { Checkbox, ConfirmDialog, useWork } from "../controls/dialog.js";
 import { useNameText } from "../controls/names.js";
 import { notify } from "../controls/notices.js";
-import { Question, Tick, useWork } from "../controls/question.js";
-import { ask, Refusal } from "../host.js";
-import { counted, number, plain, size } from "../words.js";
+import { counted, number, printable, size } from "../format.js";
 
 /** Maximum file size that fits in one API request. */
 const fileBytesMax = 12_000_000;
@@ -18,49 +18,49 @@ interface ImportProps {
 }
 
 /** A file's content and the result of its dry run. */
-interface Trial {
+interface DryRun {
   readonly content: string;
-  readonly outcome: Answer<"import">;
+  readonly outcome: ApiResponse<"import">;
 }
 
-interface Wish {
+interface ImportForm {
   readonly file: File | undefined;
   readonly withLeases: boolean;
 }
 
 function useImport({ prefix, onClose }: ImportProps) {
-  const [wish, setWish] = useState<Wish>({ file: undefined, withLeases: true });
-  const [trial, setTrial] = useState<Trial>();
+  const [form, setForm] = useState<ImportForm>({ file: undefined, withLeases: true });
+  const [dryRun, setDryRun] = useState<DryRun>();
   const [overwrites, setOverwrites] = useState(false);
   const work = useWork();
-  const preview = async ({ file, withLeases }: Wish): Promise<void> => {
-    setWish({ file, withLeases });
-    setTrial(undefined);
+  const preview = async ({ file, withLeases }: ImportForm): Promise<void> => {
+    setForm({ file, withLeases });
+    setDryRun(undefined);
     setOverwrites(false);
     if (file === undefined) return;
-    const content = await contentOf(file);
-    setTrial({ content, outcome: await ask("import", { prefix, content, existing: "look", withLeases }) });
+    const content = await readAsBase64(file);
+    setDryRun({ content, outcome: await callApi("import", { prefix, content, existing: "look", withLeases }) });
   };
   const act = async (): Promise<void> => {
-    const asked = { prefix, content: trial?.content ?? "", withLeases: wish.withLeases };
-    const done = await ask("import", { ...asked, existing: overwrites ? "overwrite" : "skip" });
+    const request = { prefix, content: dryRun?.content ?? "", withLeases: form.withLeases };
+    const done = await callApi("import", { ...request, existing: overwrites ? "overwrite" : "skip" });
     const left = done.conflicts === 0 ? "" : `, ${number(done.conflicts)} skipped`;
     notify({ text: `${counted(done.written + done.replaced, "key")} imported${left}.`, stays: true });
     onClose();
   };
-  const change = (changed: Partial<Wish>): void => work.begin(() => preview({ ...wish, ...changed }));
-  return { wish, change, outcome: trial?.outcome, overwrites, setOverwrites, work, act };
+  const change = (changed: Partial<ImportForm>): void => work.begin(() => preview({ ...form, ...changed }));
+  return { wish: form, change, outcome: dryRun?.outcome, overwrites, setOverwrites, work, act };
 }
 
-export function ImportQuestion({ prefix, onClose }: ImportProps): JSX.Element {
-  const { wish, change, outcome, overwrites, setOverwrites, work, act } = useImport({ prefix, onClose });
+export function ImportDialog({ prefix, onClose }: ImportProps): JSX.Element {
+  const { wish: form, change, outcome, overwrites, setOverwrites, work, act } = useImport({ prefix, onClose });
   const { written = 0, conflicts = 0 } = outcome ?? {};
   const keys = written + (overwrites ? conflicts : 0);
   const words = `Import ${counted(keys, "key")}`;
-  const deed = { words, look: "main", act: keys === 0 ? undefined : act, about: keys } as const;
+  const action = { words, variant: "main", act: keys === 0 ? undefined : act, about: keys } as const;
   const where = useNameText()(prefix);
   return (
-    <Question title={prefix === "" ? "Import keys" : `Import keys under ${where}`} {...{ deed, work, onClose }}>
+    <ConfirmDialog title={prefix === "" ? "Import keys" : `Import keys under ${where}`} {...{ action, work, onClose }}>
       <label class="field">
         <span>
           An export file or <code>etcdctl get -w json</code> output
@@ -71,21 +71,21 @@ export function ImportQuestion({ prefix, onClose }: ImportProps): JSX.Element {
           onChange={(event) => change({ file: event.currentTarget.files?.[0] })}
         />
       </label>
-      <Tick isOn={wish.withLeases} onTick={(withLeases) => change({ withLeases })}>
+      <Checkbox isOn={form.withLeases} onToggle={(withLeases) => change({ withLeases })}>
         Include leases
-      </Tick>
+      </Checkbox>
       {outcome !== undefined && <Outcome outcome={outcome} />}
       {conflicts > 0 && (
-        <Tick isOn={overwrites} onTick={setOverwrites}>
+        <Checkbox isOn={overwrites} onToggle={setOverwrites}>
           Overwrite keys that differ
-        </Tick>
+        </Checkbox>
       )}
-    </Question>
+    </ConfirmDialog>
   );
 }
 
 /** Reads a file as base64. */
-function contentOf(file: File): Promise<string> {
+function readAsBase64(file: File): Promise<string> {
   return new Promise((resolve, reject) => {
     if (file.size > fileBytesMax)
       throw new Refusal(
@@ -98,7 +98,7 @@ function contentOf(file: File): Promise<string> {
   });
 }
 
-function Outcome({ outcome }: Pick<Trial, "outcome">): JSX.Element {
+function Outcome({ outcome }: Pick<DryRun, "outcome">): JSX.Element {
   const { written, unchanged, conflicts, firstConflict = "", leftOut, remark } = outcome;
   return (
     <ul class="outcome" aria-live="polite">
@@ -110,7 +110,7 @@ function Outcome({ outcome }: Pick<Trial, "outcome">): JSX.Element {
       </li>
       {conflicts > 0 && (
         <li>
-          <b>{number(conflicts)}</b> existing with a different value or lease, such as {plain(firstConflict)}
+          <b>{number(conflicts)}</b> existing with a different value or lease, such as {printable(firstConflict)}
         </li>
       )}
       {leftOut > 0 && (
@@ -118,7 +118,7 @@ function Outcome({ outcome }: Pick<Trial, "outcome">): JSX.Element {
           <b>{number(leftOut)}</b> skipped: outside this prefix, or with an expired lease
         </li>
       )}
-      {remark !== "" && <li>{plain(remark)}</li>}
+      {remark !== "" && <li>{printable(remark)}</li>}
     </ul>
   );
 }

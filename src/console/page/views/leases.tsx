@@ -1,58 +1,60 @@
 /** The Leases view: locks and elections with their holders and waiters, the list of leases, and the details of one lease. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { LeaseView as Lease, LeasesAnswer, Line } from "../../messages.js";
+import type { LeaseView as Lease, LeasesResponse, WaitQueue } from "../../messages.js";
+import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
-import { List } from "../controls/list.js";
 import { KeyLink, Name } from "../controls/names.js";
-import { Problem } from "../controls/question.js";
-import { useAnswer, useBeat, useStill } from "../hooks.js";
-import { addressOf, go, keyPlace, leasePlace } from "../place.js";
-import { counted, duration, number, plain } from "../words.js";
+import { List } from "../controls/virtual-list.js";
+import { counted, duration, number, printable } from "../format.js";
+import { useFreezeOnHover, usePollCounter, useRequest } from "../hooks.js";
+import { keyRoute, leaseRoute, navigate, routeHash } from "../route.js";
 
-const beatMs = 3_000;
+const pollMs = 3_000;
 /** Number of keys shown in a lease's table row. */
 const keysMax = 2;
 
 export function LeasesView(): JSX.Element {
-  const { answer, problem } = useAnswer("leases", {}, useBeat(beatMs));
-  const { shown = answer, pointer } = useStill(answer);
+  const { response, problem } = useRequest("leases", {}, usePollCounter(pollMs));
+  const { shown = response, pointer } = useFreezeOnHover(response);
   const known = new Set(shown?.leases.map(({ id }) => id));
-  const waiting = answer?.leases.filter(({ id }) => !known.has(id)).length ?? 0;
+  const waiting = response?.leases.filter(({ id }) => !known.has(id)).length ?? 0;
   return (
     <main class="page">
       <div class="title">
         <h1>Leases and locks</h1>
       </div>
-      <Problem text={problem} />
+      <ErrorMessage text={problem} />
       <div class="toolbar">
         <h2>Locks and elections</h2>
       </div>
       {shown?.lines.length === 0 && <p class="empty">No locks or elections are active.</p>}
       <div class="tiles" {...pointer}>
         {shown?.lines.map((line) => (
-          <LinePanel key={line.name} line={line} />
+          <WaitQueuePanel key={line.name} line={line} />
         ))}
       </div>
       <div class="toolbar">
         <h2>Leases</h2>
         <span class="note">{waiting > 0 && `${number(waiting)} new, shown when the pointer leaves the list`}</span>
       </div>
-      {shown !== undefined && answer !== undefined && <LeaseTable shown={shown} latest={answer} pointer={pointer} />}
+      {shown !== undefined && response !== undefined && (
+        <LeaseTable shown={shown} latest={response} pointer={pointer} />
+      )}
     </main>
   );
 }
 
-function LinePanel({ line: { name, claims } }: { readonly line: Line }): JSX.Element {
+function WaitQueuePanel({ line: { name, claims } }: { readonly line: WaitQueue }): JSX.Element {
   return (
-    <div class="card tile" role="group" aria-label={plain(name)}>
+    <div class="card tile" role="group" aria-label={printable(name)}>
       <h3>
         <Name text={name} />
       </h3>
       <ol class="claims">
         {claims.map(({ key, lease, value }, at) => (
           <li key={key}>
-            <a href={addressOf(keyPlace(key))}>{value === "" ? `lease ${lease}` : plain(value)}</a>{" "}
+            <a href={routeHash(keyRoute(key))}>{value === "" ? `lease ${lease}` : printable(value)}</a>{" "}
             <span class={at === 0 ? "badge good" : "badge"}>{at === 0 ? "holder" : "waiting"}</span>
           </li>
         ))}
@@ -63,10 +65,10 @@ function LinePanel({ line: { name, claims } }: { readonly line: Line }): JSX.Ele
 
 interface TableProps {
   /** Determines which rows are shown, and their order. */
-  readonly shown: LeasesAnswer;
+  readonly shown: LeasesResponse;
   /** Provides the current TTLs. */
-  readonly latest: LeasesAnswer;
-  readonly pointer: ReturnType<typeof useStill>["pointer"];
+  readonly latest: LeasesResponse;
+  readonly pointer: ReturnType<typeof useFreezeOnHover>["pointer"];
 }
 
 function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): JSX.Element {
@@ -88,7 +90,7 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
           {leases.map(({ id, grantedTtl, keys, keyCount }) => (
             <tr key={id}>
               <td>
-                <a class="key" href={addressOf(leasePlace(id))}>
+                <a class="key" href={routeHash(leaseRoute(id))}>
                   {id}
                 </a>
               </td>
@@ -99,7 +101,7 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
                 {keys.slice(0, keysMax).map((key) => (
                   <KeyLink key={key} name={key} />
                 ))}
-                {keyCount > keysMax && <a href={addressOf(leasePlace(id))}>all {counted(keyCount, "key")}</a>}
+                {keyCount > keysMax && <a href={routeHash(leaseRoute(id))}>all {counted(keyCount, "key")}</a>}
               </td>
             </tr>
           ))}
@@ -113,13 +115,13 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
 }
 
 export function LeaseView({ id }: { readonly id: string }): JSX.Element {
-  const { answer, problem } = useAnswer("lease", { id }, useBeat(beatMs));
-  const lease = answer?.lease;
+  const { response, problem } = useRequest("lease", { id }, usePollCounter(pollMs));
+  const lease = response?.lease;
   return (
     <main class="page filling">
       <div class="title">
         <h1>
-          <a href={addressOf(leasePlace(""))}>Leases</a> / {plain(id)}
+          <a href={routeHash(leaseRoute(""))}>Leases</a> / {printable(id)}
         </h1>
       </div>
       {lease !== undefined && (
@@ -131,8 +133,8 @@ export function LeaseView({ id }: { readonly id: string }): JSX.Element {
           <span>{counted(lease.keyCount, "key")}</span>
         </p>
       )}
-      <Problem text={problem} />
-      {answer !== undefined && lease === undefined && (
+      <ErrorMessage text={problem} />
+      {response !== undefined && lease === undefined && (
         <p class="empty">Lease not found. It may have expired or been revoked.</p>
       )}
       {lease !== undefined && <LeaseKeys lease={lease} />}
@@ -153,7 +155,7 @@ function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element 
       aria-selected={at === chosen}
       aria-posinset={at + 1}
       aria-setsize={keys.length}
-      onClick={() => go(keyPlace(key))}
+      onClick={() => navigate(keyRoute(key))}
     >
       <Icon name="key" />
       <Name text={key} />
@@ -169,7 +171,7 @@ function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element 
         label="Keys of the lease"
         {...{ chosen, line }}
         onStep={(at) => setCursor(keys[at])}
-        onKeyDown={({ key }) => key === "Enter" && cursor !== undefined && go(keyPlace(cursor))}
+        onKeyDown={({ key }) => key === "Enter" && cursor !== undefined && navigate(keyRoute(cursor))}
       />
     </div>
   );

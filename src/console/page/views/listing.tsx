@@ -1,48 +1,48 @@
 /** A sortable table of the direct children of a prefix, with sizes, value previews and multiple selection. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
-import type { Part } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/key-parts.js";
 import type { Branch, Preview } from "../../messages.js";
+import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
-import { List } from "../controls/list.js";
 import { Name } from "../controls/names.js";
 import { notify } from "../controls/notices.js";
-import { Problem } from "../controls/question.js";
-import type { Forest } from "../forest.js";
+import { List } from "../controls/virtual-list.js";
+import { counted, number, printable, size } from "../format.js";
+import type { KeyTree } from "../key-tree.js";
 import { type Entry, isSameEntry } from "../level.js";
-import { addressOf, go, partPlace } from "../place.js";
 import { usePreviews } from "../previews.js";
-import { counted, number, plain, size } from "../words.js";
+import { navigate, partRoute, routeHash } from "../route.js";
 import { gapText } from "./tree.js";
 
 /** Maximum number of selected rows. For more, the user should act on the whole prefix. */
 const selectedMax = 1_000;
 
 /** The selected keys and prefixes of one level, by name. */
-export type Selection = ReadonlyMap<string, Part>;
+export type Selection = ReadonlyMap<string, KeyPart>;
 
 interface ListingProps {
   readonly prefix: string;
-  readonly forest: Forest;
+  readonly tree: KeyTree;
   readonly selection: Selection;
   readonly onSelect: (selection: Selection) => void;
 }
 
 type Order = "Name" | "Size";
 
-function useEntries({ prefix, forest }: ListingProps, order: Order): readonly Entry[] {
-  useLayoutEffect(() => forest.list(prefix, order === "Size"), [forest, prefix, order]);
-  const { rows, sizes } = forest.versions;
+function useEntries({ prefix, tree }: ListingProps, order: Order): readonly Entry[] {
+  useLayoutEffect(() => tree.list(prefix, order === "Size"), [tree, prefix, order]);
+  const { rows, sizes } = tree.versions;
   return useMemo(() => {
-    const entries = forest.levelOf(prefix)?.entries() ?? [];
+    const entries = tree.getLevel(prefix)?.entries() ?? [];
     if (order === "Name") return entries;
-    const weighed = entries.map((entry) => ({ entry, bytes: forest.bytesOf(prefix, entry) ?? -1 }));
-    return weighed.toSorted((one, other) => other.bytes - one.bytes).map(({ entry }) => entry);
-  }, [forest, prefix, order, rows, order === "Size" && sizes]);
+    const sized = entries.map((entry) => ({ entry, bytes: tree.getBytes(prefix, entry) ?? -1 }));
+    return sized.toSorted((one, other) => other.bytes - one.bytes).map(({ entry }) => entry);
+  }, [tree, prefix, order, rows, order === "Size" && sizes]);
 }
 
 /** Returns a copy of the selection with `entries` added or removed. */
-function marked(selection: Selection, entries: readonly Entry[], isOn: boolean): Selection {
+function updateSelection(selection: Selection, entries: readonly Entry[], isOn: boolean): Selection {
   const next = new Map(selection);
   for (const { kind, name } of entries) {
     if (!isOn) next.delete(name);
@@ -68,7 +68,7 @@ function useCursor(entries: readonly Entry[], { selection, onSelect }: ListingPr
   const toggle = (at: number, { shiftKey }: MouseEvent | KeyboardEvent): void => {
     const from = shiftKey && chosen !== -1 ? chosen : at;
     const span = entries.slice(Math.min(from, at), Math.max(from, at) + 1);
-    onSelect(marked(selection, span, !selection.has(entries[at]?.name ?? "")));
+    onSelect(updateSelection(selection, span, !selection.has(entries[at]?.name ?? "")));
     step(at);
   };
   const act = (event: KeyboardEvent): void => {
@@ -77,18 +77,18 @@ function useCursor(entries: readonly Entry[], { selection, onSelect }: ListingPr
     if (entry === undefined || entry.kind === "gap" || (event.key !== " " && event.key !== "Enter")) return;
     event.preventDefault();
     if (event.key === " ") toggle(chosen, event);
-    else go(partPlace(entry));
+    else navigate(partRoute(entry));
   };
   return { chosen, step, toggle, act };
 }
 
 export function Listing(props: ListingProps): JSX.Element {
-  const { prefix, forest } = props;
+  const { prefix, tree } = props;
   const [order, setOrder] = useState<Order>("Name");
   const entries = useEntries(props, order);
   const { chosen, step, toggle, act } = useCursor(entries, props);
-  const { previewOf, see, problem } = usePreviews();
-  const level = forest.levelOf(prefix);
+  const { getPreview, setVisible, problem } = usePreviews();
+  const level = tree.getLevel(prefix);
   if (level?.isRead === true && entries.length === 0)
     return <p class="empty">There are no keys{prefix === "" ? "" : " under this prefix"}.</p>;
   const line = (entry: Entry, at: number, id: string): JSX.Element => (
@@ -96,7 +96,7 @@ export function Listing(props: ListingProps): JSX.Element {
       key={at}
       {...props}
       {...{ id, at, entry }}
-      preview={previewOf(entry.name)}
+      preview={getPreview(entry.name)}
       isChosen={at === chosen}
       onToggle={toggle}
     />
@@ -113,9 +113,9 @@ export function Listing(props: ListingProps): JSX.Element {
         {...{ chosen, head, order, line }}
         onStep={step}
         onKeyDown={act}
-        onSeen={(seen) => see(seen.flatMap(({ kind, name }) => (kind === "key" ? [name] : [])))}
+        onSeen={(seen) => setVisible(seen.flatMap(({ kind, name }) => (kind === "key" ? [name] : [])))}
       />
-      <Problem text={problem} />
+      <ErrorMessage text={problem} />
     </div>
   );
 }
@@ -145,7 +145,7 @@ function Head({ entries, order, isMeasuring, selection, onSelect, onOrder }: Hea
           aria-label="Select all"
           checked={isAny}
           indeterminate={isAny && selection.size < entries.length}
-          onChange={() => onSelect(isAny ? new Map() : marked(selection, entries, true))}
+          onChange={() => onSelect(isAny ? new Map() : updateSelection(selection, entries, true))}
         />
       </span>
       {column("Name", "ascending")}
@@ -166,7 +166,7 @@ interface LineProps extends ListingProps {
   readonly onToggle: (at: number, event: MouseEvent) => void;
 }
 
-function Line({ id, at, entry, preview, isChosen, prefix, forest, selection, onToggle }: LineProps): JSX.Element {
+function Line({ id, at, entry, preview, isChosen, prefix, tree, selection, onToggle }: LineProps): JSX.Element {
   const common = { id, role: "row", "aria-rowindex": at + 2, class: isChosen ? "line cursor" : "line" } as const;
   if (entry.kind === "gap")
     return (
@@ -178,14 +178,14 @@ function Line({ id, at, entry, preview, isChosen, prefix, forest, selection, onT
       </div>
     );
   const [name, isSelected] = [entry.name.slice(prefix.length), selection.has(entry.name)];
-  const bytes = forest.bytesOf(prefix, entry) ?? preview?.bytes;
+  const bytes = tree.getBytes(prefix, entry) ?? preview?.bytes;
   return (
     <div {...common} aria-selected={isSelected}>
       <span role="gridcell" class="mark" onClick={(event) => onToggle(at, event)}>
-        <input type="checkbox" tabIndex={-1} aria-label={`Select ${plain(name)}`} checked={isSelected} />
+        <input type="checkbox" tabIndex={-1} aria-label={`Select ${printable(name)}`} checked={isSelected} />
       </span>
       <span role="gridcell">
-        <a href={addressOf(partPlace(entry))} tabIndex={-1}>
+        <a href={routeHash(partRoute(entry))} tabIndex={-1}>
           <Icon name={entry.kind} />
           <Name text={name} />
         </a>
@@ -194,13 +194,13 @@ function Line({ id, at, entry, preview, isChosen, prefix, forest, selection, onT
         {bytes === undefined ? "" : size(bytes)}
       </span>
       <span role="gridcell" class={entry.kind === "key" ? "start" : "count"}>
-        {contentOf(entry, preview)}
+        {valueCell(entry, preview)}
       </span>
     </div>
   );
 }
 
-function contentOf({ kind, keys }: Branch, preview: Preview | undefined): JSX.Element | string {
+function valueCell({ kind, keys }: Branch, preview: Preview | undefined): JSX.Element | string {
   if (kind === "prefix") return keys === 0 ? "" : counted(keys, "key");
-  return preview?.value === "" ? <i>empty</i> : plain(preview?.value ?? "");
+  return preview?.value === "" ? <i>empty</i> : printable(preview?.value ?? "");
 }

@@ -1,50 +1,50 @@
 /** The panel for a prefix, or for all keys if nothing is selected: its contents, its changes and its actions. */
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { ConfirmDialog, NameField, useWork } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
-import { Trail } from "../controls/names.js";
-import { NameField, Question, useWork } from "../controls/question.js";
+import { Breadcrumbs } from "../controls/names.js";
 import { Switch } from "../controls/switch.js";
-import type { Forest } from "../forest.js";
-import { useAbout, useAnswer, usePast } from "../hooks.js";
-import { go, keyPlace } from "../place.js";
-import { counted, plain, size } from "../words.js";
+import { counted, printable, size } from "../format.js";
+import { useAbout, usePast, useRequest } from "../hooks.js";
+import type { KeyTree } from "../key-tree.js";
+import { keyRoute, navigate } from "../route.js";
 import { PartActions, SelectionActions } from "./actions.js";
 import { ChangeList } from "./changes.js";
 import { Star } from "./favourites.js";
 import { Listing, type Selection } from "./listing.js";
-import { ComparisonPanel } from "./past.js";
+import { ComparisonPanel } from "./past-revision.js";
 
 interface PanelProps {
   readonly prefix: string;
-  readonly forest: Forest;
+  readonly tree: KeyTree;
   /** Called with the name of a key to create, before the page navigates to that key. */
   readonly onNew: (name: string) => void;
 }
 
-export function PrefixPanel({ prefix, forest, onNew }: PanelProps): JSX.Element {
+export function PrefixPanel({ prefix, tree, onNew }: PanelProps): JSX.Element {
   const { canWrite } = useAbout();
   const { past } = usePast();
   const part = { kind: "prefix", name: prefix } as const;
-  const granted = useAnswer("rights", canWrite || past?.canRevert === true ? part : undefined).answer?.writes;
+  const granted = useRequest("rights", canWrite || past?.canRevert === true ? part : undefined).response?.writes;
   const writes = canWrite ? (granted ?? "none") : "none";
   const changes = past === undefined ? "Latest changes" : "Changed since";
-  const [way, setWay] = useState<"Contents" | typeof changes>(past === undefined ? "Contents" : changes);
+  const [mode, setMode] = useState<"Contents" | typeof changes>(past === undefined ? "Contents" : changes);
   const [selection, select] = useState<Selection>(new Map());
   return (
-    <article class={way === "Contents" ? "filling" : ""}>
+    <article class={mode === "Contents" ? "filling" : ""}>
       <div class="title">
-        <Trail part={part} />
+        <Breadcrumbs part={part} />
         {prefix !== "" && <Star part={part} />}
         <div class="tools">
           {writes !== "none" && <NewKey prefix={prefix} onNew={onNew} />}
-          <PartActions part={part} writes={writes} isThere />
+          <PartActions part={part} writes={writes} exists />
         </div>
       </div>
-      <Facts prefix={prefix} forest={forest} />
+      <Facts prefix={prefix} tree={tree} />
       <div class="toolbar">
-        <Switch label="View mode" ways={["Contents", changes]} way={way} onWay={setWay} />
-        {way === "Contents" && (
+        <Switch label="View mode" modes={["Contents", changes]} mode={mode} onMode={setMode} />
+        {mode === "Contents" && (
           <SelectionActions
             prefix={prefix}
             parts={[...selection.values()]}
@@ -53,24 +53,24 @@ export function PrefixPanel({ prefix, forest, onNew }: PanelProps): JSX.Element 
           />
         )}
       </div>
-      {way === "Contents" && <Listing prefix={prefix} forest={forest} selection={selection} onSelect={select} />}
-      {way === "Latest changes" && <ChangeList below={prefix} isPaused={false} />}
-      {way === "Changed since" && past !== undefined && (
+      {mode === "Contents" && <Listing prefix={prefix} tree={tree} selection={selection} onSelect={select} />}
+      {mode === "Latest changes" && <ChangeList below={prefix} isPaused={false} />}
+      {mode === "Changed since" && past !== undefined && (
         <ComparisonPanel prefix={prefix} past={past} mayWrite={granted !== "none"} />
       )}
     </article>
   );
 }
 
-function Facts({ prefix, forest }: Omit<PanelProps, "onNew">): JSX.Element {
+function Facts({ prefix, tree }: Omit<PanelProps, "onNew">): JSX.Element {
   const { limits } = useAbout();
-  const level = forest.levelOf(prefix);
+  const level = tree.getLevel(prefix);
   const bytes = useMemo(() => {
     return (
       level?.measuring === "done" &&
-      level.head.branches.reduce((sum, one) => sum + (forest.bytesOf(prefix, one) ?? 0), 0)
+      level.head.branches.reduce((sum, one) => sum + (tree.getBytes(prefix, one) ?? 0), 0)
     );
-  }, [level, forest.versions.sizes]);
+  }, [level, tree.versions.sizes]);
   return (
     <p class="facts">
       <span>
@@ -80,7 +80,7 @@ function Facts({ prefix, forest }: Omit<PanelProps, "onNew">): JSX.Element {
       </span>
       {bytes !== false && <span>{size(bytes)}</span>}
       {prefix === "" && limits !== undefined && (
-        <span>You may read {limits.length === 0 ? "nothing" : limits.map(plain).join(", ")}.</span>
+        <span>You may read {limits.length === 0 ? "nothing" : limits.map(printable).join(", ")}.</span>
       )}
     </p>
   );
@@ -90,23 +90,23 @@ function Facts({ prefix, forest }: Omit<PanelProps, "onNew">): JSX.Element {
 function NewKey({ prefix, onNew }: Pick<PanelProps, "prefix" | "onNew">): JSX.Element {
   const [name, setName] = useState<string>();
   const work = useWork();
-  const goOn = async (): Promise<void> => {
+  const openKey = async (): Promise<void> => {
     setName(undefined);
     onNew(name ?? "");
-    go(keyPlace(name ?? ""));
+    navigate(keyRoute(name ?? ""));
   };
-  const deed = { words: "Continue", look: "main", act: name ? goOn : undefined } as const;
+  const action = { words: "Continue", variant: "main", act: name ? openKey : undefined } as const;
   return (
     <>
       <button type="button" onClick={() => setName(prefix)}>
         <Icon name="plus" /> New key
       </button>
       {name !== undefined && (
-        <Question title="New key" deed={deed} work={work} onClose={() => setName(undefined)}>
+        <ConfirmDialog title="New key" action={action} work={work} onClose={() => setName(undefined)}>
           <NameField text={name} onText={setName}>
             Key name
           </NameField>
-        </Question>
+        </ConfirmDialog>
       )}
     </>
   );

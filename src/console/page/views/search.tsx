@@ -1,28 +1,28 @@
 /** Searches key names and values for words, or key names for a pattern, and shows the results incrementally. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Findings } from "../../messages.js";
+import type { SearchPage } from "../../messages.js";
+import { callApi } from "../api-client.js";
 import { Icon } from "../controls/icon.js";
-import { List } from "../controls/list.js";
 import { useNameText } from "../controls/names.js";
-import { keepTrying, usePast } from "../hooks.js";
-import { ask } from "../host.js";
-import { keyPlace, ownLink } from "../place.js";
+import { List } from "../controls/virtual-list.js";
+import { counted, number, printable } from "../format.js";
+import { runWithRetry, usePast } from "../hooks.js";
 import { usePreviews } from "../previews.js";
-import { counted, number, plain } from "../words.js";
-import type { Choosing } from "./tree.js";
+import { keyRoute, toLocalLink } from "../route.js";
+import type { NavigationProps } from "./tree.js";
 
 interface BoxProps {
   readonly text: string;
   readonly onText: (text: string) => void;
   /** Called to make the search box visible when the user presses "/". */
-  readonly onCall: () => void;
+  readonly onShortcut: () => void;
 }
 
-export function SearchBox({ text, onText, onCall }: BoxProps): JSX.Element {
+export function SearchBox({ text, onText, onShortcut }: BoxProps): JSX.Element {
   const box = useRef<HTMLInputElement>(null);
-  const call = useRef(onCall);
-  call.current = onCall;
+  const call = useRef(onShortcut);
+  call.current = onShortcut;
   useEffect(() => {
     const listen = (event: KeyboardEvent): void => {
       const isTyping =
@@ -37,7 +37,7 @@ export function SearchBox({ text, onText, onCall }: BoxProps): JSX.Element {
     return () => removeEventListener("keydown", listen);
   }, []);
   const take = (typed: string): void => {
-    const link = ownLink(typed);
+    const link = toLocalLink(typed);
     onText(link === undefined ? typed : "");
     if (link === undefined || box.current === null) return;
     box.current.value = "";
@@ -54,14 +54,14 @@ export function SearchBox({ text, onText, onCall }: BoxProps): JSX.Element {
         aria-label="Search names and values"
         spellcheck={false}
         onInput={(event) => take(event.currentTarget.value)}
-        onKeyDown={(event) => (event.key === "Escape" ? onText("") : leadToList(event))}
+        onKeyDown={(event) => (event.key === "Escape" ? onText("") : focusList(event))}
       />
       <kbd aria-hidden="true">/</kbd>
     </label>
   );
 }
 
-function leadToList(event: KeyboardEvent): void {
+function focusList(event: KeyboardEvent): void {
   if (event.key !== "ArrowDown" && event.key !== "Enter") return;
   event.preventDefault();
   const list = document.querySelector<HTMLElement>(".side .list");
@@ -71,16 +71,16 @@ function leadToList(event: KeyboardEvent): void {
 }
 
 interface Found {
-  readonly keys: Findings["found"];
+  readonly keys: SearchPage["found"];
   readonly looked: number;
   readonly state: "names" | "values" | "done" | "enough";
   readonly problem: string;
 }
-const nothing: Found = { keys: [], looked: 0, state: "names", problem: "" };
+const initial: Found = { keys: [], looked: 0, state: "names", problem: "" };
 
 const foundMax = 1_000;
 /** Debounce delay while the user is typing. */
-const pauseMs = 150;
+const debounceMs = 150;
 
 const isPattern = (text: string): boolean => /^\S*\*\S*$/.test(text);
 const wordsIn = (text: string): readonly string[] => [...new Set(text.split(/\s+/))];
@@ -88,36 +88,36 @@ const wordsIn = (text: string): readonly string[] => [...new Set(text.split(/\s+
 /** Searches names first, since they are fast to read and usually what the user wants. */
 async function run(
   { text, revision }: { readonly text: string; readonly revision: number | undefined },
-  tell: (found: Found) => void,
+  onProgress: (found: Found) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  await new Promise((resolve) => setTimeout(resolve, pauseMs));
-  let found = nothing;
+  await new Promise((resolve) => setTimeout(resolve, debounceMs));
+  let found = initial;
   for (const among of isPattern(text) ? (["names"] as const) : (["names", "values"] as const)) {
     let from: string | undefined;
     let looked = 0;
     do {
-      const part: Findings = await (isPattern(text)
-        ? ask("search", { text, isInValues: false, from, revision }, signal)
-        : ask("find", { words: wordsIn(text), among, from, revision }, signal));
+      const part: SearchPage = await (isPattern(text)
+        ? callApi("search", { text, isInValues: false, from, revision }, signal)
+        : callApi("find", { words: wordsIn(text), among, from, revision }, signal));
       [from, looked] = [part.next, looked + part.looked];
       found = { keys: [...found.keys, ...part.found], looked, state: among, problem: "" };
-      if (found.keys.length >= foundMax) return tell({ ...found, state: "enough" });
-      tell(found);
+      if (found.keys.length >= foundMax) return onProgress({ ...found, state: "enough" });
+      onProgress(found);
     } while (from !== undefined);
   }
-  tell({ ...found, state: "done" });
+  onProgress({ ...found, state: "done" });
 }
 
 function useFound(text: string): Found {
   const revision = usePast().past?.revision;
-  const [found, setFound] = useState(nothing);
+  const [found, setFound] = useState(initial);
   useEffect(() => {
     const abort = new AbortController();
-    setFound(nothing);
-    keepTrying(
+    setFound(initial);
+    runWithRetry(
       () => run({ text, revision }, setFound, abort.signal),
-      (problem) => setFound({ ...nothing, problem }),
+      (problem) => setFound({ ...initial, problem }),
       abort.signal,
     );
     return () => abort.abort();
@@ -125,11 +125,16 @@ function useFound(text: string): Found {
   return found;
 }
 
-export function SearchResults({ text, place, onBrowse, onEnter }: Choosing & { readonly text: string }): JSX.Element {
+export function SearchResults({
+  text,
+  route,
+  onBrowse,
+  onEnter,
+}: NavigationProps & { readonly text: string }): JSX.Element {
   const found = useFound(text);
-  const { previewOf, see } = usePreviews();
+  const { getPreview, setVisible } = usePreviews();
   const { keys } = found;
-  const chosen = place.kind === "key" ? keys.findIndex(({ key }) => key === place.name) : -1;
+  const chosen = route.kind === "key" ? keys.findIndex(({ key }) => key === route.name) : -1;
   const words = isPattern(text) ? text.split(/[*?]+|\[.*?\]/).filter((word) => word.length > 1) : wordsIn(text);
   const line = ({ key, value }: Found["keys"][number], at: number, id: string): JSX.Element => (
     <div
@@ -140,9 +145,9 @@ export function SearchResults({ text, place, onBrowse, onEnter }: Choosing & { r
       aria-selected={at === chosen}
       aria-posinset={at + 1}
       aria-setsize={keys.length}
-      onClick={() => onEnter(keyPlace(key), "pointer")}
+      onClick={() => onEnter(keyRoute(key), "pointer")}
     >
-      <Hit name={key} value={value || (previewOf(key)?.value ?? "")} words={words} />
+      <Hit name={key} value={value || (getPreview(key)?.value ?? "")} words={words} />
     </div>
   );
   return (
@@ -158,9 +163,9 @@ export function SearchResults({ text, place, onBrowse, onEnter }: Choosing & { r
         label="Search results"
         order={text}
         {...{ chosen, line }}
-        onStep={(at) => onBrowse(keyPlace(keys[at]?.key ?? ""), "replace")}
-        onKeyDown={({ key }) => key === "Enter" && chosen !== -1 && onEnter(place, "keyboard")}
-        onSeen={(seen) => see(seen.flatMap(({ key, value }) => (value === "" ? [key] : [])))}
+        onStep={(at) => onBrowse(keyRoute(keys[at]?.key ?? ""), "replace")}
+        onKeyDown={({ key }) => key === "Enter" && chosen !== -1 && onEnter(route, "keyboard")}
+        onSeen={(seen) => setVisible(seen.flatMap(({ key, value }) => (value === "" ? [key] : [])))}
       />
     </>
   );
@@ -176,22 +181,22 @@ function Hit({
     <>
       <span class="name" title={shown}>
         <bdi>
-          <Marked text={shown} words={words} />
+          <Highlighted text={shown} words={words} />
         </bdi>
       </span>
       <span class="start">
-        <Marked text={plain(value)} words={words} />
+        <Highlighted text={printable(value)} words={words} />
       </span>
     </>
   );
 }
 
-function Marked({ text, words }: { readonly text: string; readonly words: readonly string[] }): JSX.Element {
+function Highlighted({ text, words }: { readonly text: string; readonly words: readonly string[] }): JSX.Element {
   const literal = words
     .toSorted((one, other) => other.length - one.length)
     .map((word) => word.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"));
-  const pieces = words.length === 0 ? [text] : text.split(new RegExp(`(${literal.join("|")})`, "iu"));
-  return <>{pieces.map((piece, at) => (at % 2 === 0 ? piece : <mark key={at}>{piece}</mark>))}</>;
+  const segments = words.length === 0 ? [text] : text.split(new RegExp(`(${literal.join("|")})`, "iu"));
+  return <>{segments.map((segment, at) => (at % 2 === 0 ? segment : <mark key={at}>{segment}</mark>))}</>;
 }
 
 function outcome({ keys, looked, state, problem }: Found): string {

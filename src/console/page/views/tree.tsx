@@ -1,41 +1,41 @@
 /** The key tree component, with keyboard navigation. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo } from "preact/hooks";
-import type { Part } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/key-parts.js";
+import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
-import { List } from "../controls/list.js";
 import { Name } from "../controls/names.js";
-import { Problem } from "../controls/question.js";
-import { branchesMax, type Forest, type Row } from "../forest.js";
+import { List } from "../controls/virtual-list.js";
+import { counted, number, size } from "../format.js";
+import { branchesMax, type KeyTree, type Row } from "../key-tree.js";
 import { type Gap, isSameEntry } from "../level.js";
-import type { Place } from "../place.js";
-import { counted, number, size } from "../words.js";
+import type { Route } from "../route.js";
 
 /** The current selection, and the two callbacks that change it. */
-export interface Choosing {
-  readonly place: Place;
+export interface NavigationProps {
+  readonly route: Route;
   /** Selects a key or prefix, and stays in the list. */
-  readonly onBrowse: (part: Part, how?: "push" | "replace") => void;
+  readonly onBrowse: (part: KeyPart, how?: "push" | "replace") => void;
   /** Selects a key or prefix, and opens its detail pane. */
-  readonly onEnter: (part: Part, by: "keyboard" | "pointer") => void;
+  readonly onEnter: (part: KeyPart, by: "keyboard" | "pointer") => void;
 }
 
-interface TreeProps extends Choosing {
-  readonly forest: Forest;
+interface TreeProps extends NavigationProps {
+  readonly tree: KeyTree;
   readonly isHidden: boolean;
 }
 
 /** While hidden, the tree applies change events but does not follow the selection. */
 export function TreePanel(props: TreeProps): JSX.Element {
-  const { forest, place, isHidden, onBrowse, onEnter } = props;
-  const rows = useMemo(() => forest.rows(), [forest, forest.versions.rows]);
+  const { tree, route, isHidden, onBrowse, onEnter } = props;
+  const rows = useMemo(() => tree.rows(), [tree, tree.versions.rows]);
   const chosen = useMemo(
-    () => (isHidden ? -1 : rows.findIndex(({ entry }) => isSameEntry(entry, place))),
-    [rows, place, isHidden],
+    () => (isHidden ? -1 : rows.findIndex(({ entry }) => isSameEntry(entry, route))),
+    [rows, route, isHidden],
   );
   useLayoutEffect(() => {
-    if (!isHidden) forest.reveal(place);
-  }, [forest, place, isHidden]);
+    if (!isHidden) tree.reveal(route);
+  }, [tree, route, isHidden]);
   const step = (at: number): void => {
     const row = branchNear(rows, at, at > chosen ? "down" : "up");
     if (row !== undefined) onBrowse(row.entry, "replace");
@@ -52,24 +52,24 @@ export function TreePanel(props: TreeProps): JSX.Element {
         label="Key tree"
         line={(row, at, id) => <TreeLine key={at} {...props} id={id} row={row} isChosen={at === chosen} />}
         onStep={step}
-        onKeyDown={(event) => steer(event, { ...props, rows, chosen })}
+        onKeyDown={(event) => handleKeyDown(event, { ...props, rows, chosen })}
       />
-      {place.kind === "prefix" && place.name !== "" && (
-        <button type="button" class="narrow" onClick={() => onEnter(place, "keyboard")}>
-          List <Name text={place.name} /> <Icon name="right" />
+      {route.kind === "prefix" && route.name !== "" && (
+        <button type="button" class="narrow" onClick={() => onEnter(route, "keyboard")}>
+          List <Name text={route.name} /> <Icon name="right" />
         </button>
       )}
-      <Problem text={forest.problem} />
+      <ErrorMessage text={tree.problem} />
     </>
   );
 }
 
-function Top({ forest, place, onEnter }: TreeProps): JSX.Element {
-  const level = forest.levelOf("");
+function Top({ tree, route, onEnter }: TreeProps): JSX.Element {
+  const level = tree.getLevel("");
   const enter = ({ detail }: MouseEvent): void =>
     onEnter({ kind: "prefix", name: "" }, detail === 0 ? "keyboard" : "pointer");
   return (
-    <button type="button" class="all" aria-current={place.name === ""} onClick={enter}>
+    <button type="button" class="all" aria-current={route.name === ""} onClick={enter}>
       <span>All keys</span>
       <span class="count">{level?.isRead === true ? counted(level.keys, "key") : ""}</span>
     </button>
@@ -77,12 +77,12 @@ function Top({ forest, place, onEnter }: TreeProps): JSX.Element {
 }
 
 /** Returns the nearest selectable row, skipping the placeholders of unloaded branches. */
-function branchNear(rows: readonly Row[], at: number, way: "up" | "down"): BranchRow | undefined {
+function branchNear(rows: readonly Row[], at: number, direction: "up" | "down"): BranchRow | undefined {
   const [above, below] = [rows.slice(0, at + 1).findLast(isBranch), rows.slice(at).find(isBranch)];
-  return way === "down" ? (below ?? above) : (above ?? below);
+  return direction === "down" ? (below ?? above) : (above ?? below);
 }
 
-type BranchRow = Row & { readonly entry: Part };
+type BranchRow = Row & { readonly entry: KeyPart };
 
 function isBranch(row: Row): row is BranchRow {
   return row.entry.kind !== "gap";
@@ -98,8 +98,8 @@ interface LineProps extends TreeProps {
   readonly isChosen: boolean;
 }
 
-function TreeLine({ id, row, isChosen, forest, onBrowse, onEnter }: LineProps): JSX.Element {
-  const { entry, depth, above, place: posInSet, among, isOpen } = row;
+function TreeLine({ id, row, isChosen, tree, onBrowse, onEnter }: LineProps): JSX.Element {
+  const { entry, depth, above, position: posInSet, siblingCount, isOpen } = row;
   const common = { id, class: "line", role: "treeitem", "aria-level": depth + 1, style: { "--depth": depth } } as const;
   if (entry.kind === "gap")
     return (
@@ -108,27 +108,27 @@ function TreeLine({ id, row, isChosen, forest, onBrowse, onEnter }: LineProps): 
       </div>
     );
   const isPrefix = entry.kind === "prefix";
-  const bytes = forest.bytesOf(above, entry);
+  const bytes = tree.getBytes(above, entry);
   const choose = (): void => {
     if (!isPrefix) return onEnter(entry, "pointer");
-    forest.toggle(entry.name, isChosen ? !isOpen : true);
+    tree.toggle(entry.name, isChosen ? !isOpen : true);
     onBrowse(entry);
   };
-  const twist = (event: MouseEvent): void => {
+  const toggleExpanded = (event: MouseEvent): void => {
     if (!isPrefix) return;
     event.stopPropagation();
-    forest.toggle(entry.name);
+    tree.toggle(entry.name);
   };
   return (
     <div
       {...common}
       aria-posinset={posInSet}
-      aria-setsize={among}
+      aria-setsize={siblingCount}
       aria-selected={isChosen}
       {...(isPrefix ? { "aria-expanded": isOpen } : {})}
       onClick={choose}
     >
-      <span class="twist" onClick={twist}>
+      <span class="twist" onClick={toggleExpanded}>
         {isPrefix && <Icon name={isOpen ? "down" : "right"} />}
       </span>
       <Name text={entry.name.slice(above.length)} />
@@ -147,20 +147,20 @@ function Count({ keys }: { readonly keys: number }): JSX.Element {
   );
 }
 
-interface Steering extends TreeProps {
+interface KeyDownContext extends TreeProps {
   readonly rows: readonly Row[];
   readonly chosen: number;
 }
 
 /** Handles the tree-specific keys: Right expands, Left collapses or moves to the parent, and Enter opens the selection. */
-function steer(event: KeyboardEvent, { forest, rows, chosen, onBrowse, onEnter }: Steering): void {
+function handleKeyDown(event: KeyboardEvent, { tree, rows, chosen, onBrowse, onEnter }: KeyDownContext): void {
   const row = rows[chosen];
   if (row === undefined || !isBranch(row) || !["ArrowRight", "ArrowLeft", "Enter"].includes(event.key)) return;
   event.preventDefault();
   const { entry, depth, above, isOpen } = row;
   const next = rows[chosen + 1];
   if (event.key === "Enter") onEnter(entry, "keyboard");
-  else if (entry.kind === "prefix" && isOpen === (event.key === "ArrowLeft")) forest.toggle(entry.name);
+  else if (entry.kind === "prefix" && isOpen === (event.key === "ArrowLeft")) tree.toggle(entry.name);
   else if (event.key === "ArrowLeft" && depth > 0) onBrowse({ kind: "prefix", name: above }, "replace");
   else if (event.key === "ArrowRight" && next !== undefined && next.depth > depth && isBranch(next))
     onBrowse(next.entry, "replace");

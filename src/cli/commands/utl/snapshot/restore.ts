@@ -1,9 +1,10 @@
 /** `utl snapshot restore`: creates a data directory for a new cluster from a snapshot. */
-import { textName } from "../../../../base/file-names.js";
-import { goQuote } from "../../../../base/go.js";
-import { hexId } from "../../../../base/shown-numbers.js";
-import { dieOf, interruption } from "../../../../base/signals.js";
-import { badArguments, ExitCode, Failure } from "../../../../explore/failure.js";
+
+import { badArguments, ExitCode, Failure } from "../../../../admin/failure.js";
+import { utf8Path } from "../../../../base/file-names.js";
+import { hexId } from "../../../../base/format-numbers.js";
+import { goQuote } from "../../../../base/go-formats.js";
+import { abortOnInterrupt, reraiseSignal } from "../../../../base/signals.js";
 import { type Call, oclifFlags } from "../../../command.js";
 import { peerUrlProblem } from "../../../command-line/argument-checks.js";
 import { boolean, type FlagValues, integer, text } from "../../../command-line/flags.js";
@@ -54,7 +55,7 @@ export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
       tools.restoreSnapshot({
         onProgress,
         signal,
-        snapshot: textName(snapshot),
+        snapshot: utf8Path(snapshot),
         dataDir,
         walDir: values["wal-dir"] === "" ? undefined : values["wal-dir"],
         initialCluster: members,
@@ -75,7 +76,7 @@ async function withProgress<T>(
 ): Promise<T> {
   const meter = byteMeter();
   let amount: Amount = { done: 0, total: undefined };
-  const shown = (): string => {
+  const progressText = (): string => {
     return amount.done === amount.total
       ? "preparing the data directory"
       : `copying the snapshot: ${meter.text(amount)}`;
@@ -83,11 +84,15 @@ async function withProgress<T>(
   const onProgress = (done: number, total: number): void => {
     amount = { done, total };
   };
-  const signal = interruption();
+  const signal = abortOnInterrupt();
   try {
-    return await ProgressLine.during(shown, () => offline((tools) => work(tools, onProgress, signal)), "ends-itself");
+    return await ProgressLine.during(
+      progressText,
+      () => offline((tools) => work(tools, onProgress, signal)),
+      "ends-itself",
+    );
   } catch (error) {
-    if (signal.aborted) dieOf(signal);
+    if (signal.aborted) reraiseSignal(signal);
     throw error;
   }
 }
@@ -101,22 +106,22 @@ interface ClusterMember {
 /** Parses and validates the initial cluster as etcdutl does. Throws Failure (1) with etcdutl's messages. */
 function initialCluster(given: FlagValues<RestoreFlags>): readonly ClusterMember[] {
   const advertised = checkedUrls(given["initial-advertise-peer-urls"].split(","));
-  const members = membersOf(given["initial-cluster"]);
+  const members = parseMembers(given["initial-cluster"]);
   const self = members.find(({ name }) => name === given.name);
   if (self === undefined) {
-    throw wrong(`couldn't find local name ${goQuote(given.name)} in the initial cluster configuration`);
+    throw clusterError(`couldn't find local name ${goQuote(given.name)} in the initial cluster configuration`);
   }
   const problem = mismatch(self, advertised);
-  if (problem !== undefined) throw wrong(problem);
+  if (problem !== undefined) throw clusterError(problem);
   const urls = members.flatMap(({ peerUrls }) => peerUrls);
   if (new Set(urls).size < urls.length) {
-    throw wrong(`initial cluster ${clusterText(members)} has duplicate url`);
+    throw clusterError(`initial cluster ${clusterText(members)} has duplicate url`);
   }
   return members;
 }
 
 /** Parses `name=url,…`. A member with several URLs appears once per URL. */
-function membersOf(list: string): readonly ClusterMember[] {
+function parseMembers(list: string): readonly ClusterMember[] {
   const urls = new Map<string, string[]>();
   for (const item of list === "" ? [] : list.split(",")) {
     const [name = "", ...rest] = item.trim().split("=");
@@ -128,11 +133,11 @@ function membersOf(list: string): readonly ClusterMember[] {
 function checkedUrls(words: readonly string[]): readonly string[] {
   const urls = words.map((word) => word.trim());
   const problem = urls.map(peerUrlProblem).find((found) => found !== undefined);
-  if (problem !== undefined) throw wrong(problem);
+  if (problem !== undefined) throw clusterError(problem);
   return urls.toSorted();
 }
 
-function wrong(message: string): Failure {
+function clusterError(message: string): Failure {
   return new Failure(ExitCode.Error, message);
 }
 

@@ -1,6 +1,7 @@
 /** `utl snapshot status`: prints the hash, revision, size and version of a snapshot. */
-import { textName } from "../../../../base/file-names.js";
-import { badArguments } from "../../../../explore/failure.js";
+
+import { badArguments } from "../../../../admin/failure.js";
+import { utf8Path } from "../../../../base/file-names.js";
 import { type Call, oclifFlags } from "../../../command.js";
 import { offline } from "../../../tasks/offline-files.js";
 import { writeOut } from "../../../terminal/streams.js";
@@ -23,7 +24,7 @@ export default class UtlSnapshotStatus extends UtlCommand<typeof flags> {
       throw badArguments("snapshot status requires exactly one argument");
     }
     const printer = await this.printer("snapshotStatus");
-    const status = await offline((tools) => tools.snapshotStatus(textName(path)), "stat");
+    const status = await offline((tools) => tools.snapshotStatus(utf8Path(path)), "stat");
     await writeOut(printer.print({ kind: "snapshotStatus", status }));
   }
 }

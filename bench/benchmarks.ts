@@ -1,0 +1,113 @@
+/** The benchmarks by name, their setup, and the final report. */
+import { execFile } from "node:child_process";
+import { rmSync } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { constants, cpus, tmpdir, totalmem } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { etcdIn, litecd, type Program } from "../test/support/member.js";
+import { realEtcdDirectory } from "../test/support/real-etcd.js";
+import { consoleRows } from "./console.js";
+import { failoverRows } from "./failover/rows.js";
+import { largeTables } from "./large/tables.js";
+import { memberRows } from "./one-member.js";
+import { proxyRows } from "./proxy.js";
+import { formatRunInfo, type Row, table } from "./report.js";
+import { timesColumns, timesRows } from "./revision-timestamps.js";
+import { type Contender, litecdOnRuntimes } from "./runtimes.js";
+import { sdkRows } from "./sdk/rows.js";
+import { UsageError } from "./settings.js";
+import { etcdctlIn, startTable } from "./start/table.js";
+import { clusterRows } from "./three-members.js";
+
+interface Setup {
+  readonly etcd: Contender;
+  readonly etcdctl: string;
+  /** litecd on the current Node, and etcd. */
+  readonly programs: readonly [Program, Program];
+  /** Prepares litecd on all runtimes. */
+  readonly runtimes: () => Promise<Contender[]>;
+}
+
+/** Limit for process listeners: each running member adds an exit listener. */
+const membersMax = 32;
+
+/** Benchmarks by command-line name. Each resolves to Markdown tables. */
+const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> = {
+  "": (setup) =>
+    compareWithEtcd(setup, async (all) => [
+      ...(await memberRows(all, progress)),
+      ...(await clusterRows(all, progress)),
+    ]),
+  cluster: (setup) => compareWithEtcd(setup, (all) => clusterRows(all, progress)),
+  large: async ({ runtimes, etcd }) => largeTables(await runtimes(), etcd, progress),
+  console: async ({ programs }) => [table(["litecd", "etcd"], await consoleRows(programs, progress))],
+  failover: async ({ programs }) => [table(["litecd", "etcd"], await failoverRows(programs, progress))],
+  proxy: async ({ programs }) => [table(["litecd", "etcd"], await proxyRows(programs, progress))],
+  sdk: async ({ programs }) => [table(["litecd", "etcd3"], await sdkRows(programs[1], progress))],
+  times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
+  start: async ({ programs: [, etcd], etcdctl }) => [await startTable(etcd, etcdctl, progress)],
+};
+
+async function compareWithEtcd({ runtimes, etcd }: Setup, rows: (all: readonly Contender[]) => Promise<Row[]>) {
+  const all = [...(await runtimes()), etcd];
+  const columns = all.map(({ name }) => name);
+  return [table(columns, await rows(all))];
+}
+
+/** Runs the benchmark named in the arguments and returns its report. Throws a UsageError for an unknown name. */
+export async function bench([name = "", ...more]: readonly string[]): Promise<string> {
+  const benchmark = Object.hasOwn(benchmarks, name) ? benchmarks[name] : undefined;
+  if (benchmark === undefined || more.length > 0) {
+    const names = Object.keys(benchmarks).filter((known) => known !== "");
+    throw new UsageError(
+      `unknown benchmark ${[name, ...more].join(" ")}: omit the name, or use one of ${names.join(", ")}`,
+    );
+  }
+  const directory = process.env["LITECD_TEST_ETCD"] || realEtcdDirectory;
+  const version = await etcdVersion(directory);
+  process.setMaxListeners(membersMax);
+  const scratch = await mkdtemp(join(tmpdir(), "litecd-bench-"));
+  // Servers create their directories in the scratch directory, so removing it removes everything.
+  process.env["TMPDIR"] = scratch;
+  cleanUpOnSignal(scratch);
+  try {
+    const tables = await benchmark({
+      etcd: { name: "etcd", program: etcdIn(directory) },
+      etcdctl: etcdctlIn(directory),
+      programs: [litecd, etcdIn(directory)],
+      runtimes: () => litecdOnRuntimes(scratch, progress),
+    });
+    const [cpu] = cpus();
+    const machine = `${cpus().length} x ${cpu?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB`;
+    const versions = `Node ${process.versions.node}, etcd ${version}`;
+    return [formatRunInfo({ date: new Date(), machine, versions }), ...tables].join("\n\n");
+  } finally {
+    await rm(scratch, { recursive: true, force: true });
+  }
+}
+
+/** Removes the scratch directory if the run is interrupted. */
+function cleanUpOnSignal(scratch: string): void {
+  for (const signal of ["SIGINT", "SIGTERM"] as const) {
+    process.once(signal, () => {
+      // Runs after the listeners that stop the servers.
+      process.on("exit", () => rmSync(scratch, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 }));
+      process.exit(128 + constants.signals[signal]);
+    });
+  }
+}
+
+async function etcdVersion(directory: string): Promise<string> {
+  try {
+    const { stdout } = await promisify(execFile)(etcdIn(directory).command, ["--version"]);
+    return /^etcd Version: (\S+)/.exec(stdout)?.[1] ?? stdout.trim();
+  } catch (error) {
+    throw new UsageError(`failed to run the etcd in LITECD_TEST_ETCD: ${(error as Error).message.trim()}`);
+  }
+}
+
+/** Writes progress to stderr, so that stdout has only the report. */
+function progress(line: string): void {
+  process.stderr.write(`${line}\n`);
+}

@@ -1,0 +1,160 @@
+/** A server or cluster under test: starts it on empty directories, fills it, applies load, measures memory and validates its responses. */
+import { Cluster } from "../test/support/cluster.js";
+import { settled } from "../test/support/leader.js";
+import { Member } from "../test/support/member.js";
+import { rawClient } from "../test/support/raw-client.js";
+import { fillCalls } from "./keyspace.js";
+import { type Load, load, type Summary, sendAll } from "./load.js";
+import { cpuTimeUs, type Memory, memoryUsage } from "./processes.js";
+import type { Contender } from "./runtimes.js";
+import { validateCalls } from "./validation.js";
+
+export type Measurement = Omit<Load, "endpoint">;
+
+export interface Measured extends Summary {
+  /** Summed over all members. */
+  readonly cpuUsPerCall: number;
+}
+
+export interface FillOptions {
+  readonly keys: number;
+  readonly valueBytes: number;
+}
+
+/** A quota large enough for everything that a run writes. */
+export const flags: readonly string[] = ["--quota-backend-bytes=34359738368"];
+const restartMsMax = 30 * 60_000;
+const countMsMax = 10 * 60_000;
+/** A message must fit in a stream's initial flow-control window. */
+const transactionBytesMax = 48 * 1024;
+
+export class ServerUnderTest {
+  readonly name: string;
+  readonly members: readonly Member[];
+  /** The member that receives the load. */
+  readonly leader: Member;
+
+  private constructor(name: string, members: readonly Member[], leader: Member) {
+    this.name = name;
+    this.members = members;
+    this.leader = leader;
+  }
+
+  /** Starts one member. The caller disposes of it. */
+  static async start({ name, program }: Contender): Promise<ServerUnderTest> {
+    const member = await Member.create(program, flags);
+    try {
+      await member.start();
+      return new ServerUnderTest(name, [member], member);
+    } catch (error) {
+      await member.dispose();
+      throw error;
+    }
+  }
+
+  /** Wraps a cluster once it has elected a leader. The cluster's creator disposes of it. */
+  static async fromCluster(name: string, cluster: Cluster): Promise<ServerUnderTest> {
+    return new ServerUnderTest(name, cluster.members, await settled(cluster));
+  }
+
+  /** Starts a cluster. The caller disposes of it. */
+  static async startCluster({ name, program }: Contender, size: number): Promise<ServerUnderTest> {
+    const cluster = await Cluster.start({ program, size, flags });
+    return ServerUnderTest.fromCluster(name, cluster);
+  }
+
+  /** Returns the time in ms for a new process on an empty directory to log "ready to serve client requests". */
+  static async coldStartMs({ program }: Contender): Promise<number> {
+    await using member = await Member.create(program);
+    return await member.start();
+  }
+
+  /** Runs a load. Validates sample responses beforehand and the revision afterwards, so that only correct responses are measured. */
+  async measure({ onWarm, onEnd, ...measurement }: Measurement): Promise<Measured> {
+    const { endpoint } = this.leader;
+    await validateCalls(endpoint, measurement.next);
+    const before = await this.revision();
+    let [beganUs, endedUs] = [0, 0];
+    const summary = await load({
+      ...measurement,
+      endpoint,
+      onWarm: () => {
+        beganUs = this.cpuTimeUs();
+        onWarm?.();
+      },
+      onEnd: () => {
+        endedUs = this.cpuTimeUs();
+        onEnd?.();
+      },
+    });
+    const written = (await this.revision()) - before;
+    if (written < summary.writes) {
+      throw new Error(
+        `${this.name}: ${summary.writes} writes were acknowledged but the revision increased by only ${written}`,
+      );
+    }
+    return { ...summary, cpuUsPerCall: (endedUs - beganUs) / summary.calls };
+  }
+
+  /** Writes all keys in transactions of up to 100, with 16 in flight. Resolves to the elapsed time in ms. */
+  async writeAll({ keys, valueBytes }: FillOptions): Promise<number> {
+    const perTransaction = valueBytes * 100 > transactionBytesMax ? 40 : 100;
+    const tookMs = await sendAll({
+      endpoint: this.leader.endpoint,
+      next: fillCalls(keys, perTransaction, valueBytes),
+      inFlight: { connections: 4, streams: 4 },
+    });
+    const client = rawClient(this.leader.endpoint);
+    try {
+      const { count } = await client.range(
+        { key: Buffer.of(0), rangeEnd: Buffer.of(0), countOnly: true },
+        { timeoutMs: countMsMax },
+      );
+      if (Number(count) !== keys) throw new Error(`${this.name} has ${count} keys after ${keys} were written`);
+    } finally {
+      client.close();
+    }
+    return tookMs;
+  }
+
+  /** Restarts a stopped single member. Resolves to the time in ms until it has served a linearizable get. */
+  async restart(): Promise<number> {
+    const startedMs = performance.now();
+    this.leader.launch();
+    await this.leader.ready(restartMsMax);
+    await this.revision();
+    return performance.now() - startedMs;
+  }
+
+  memory(): Memory {
+    return memoryUsage(requirePid(this.leader));
+  }
+
+  async dispose(): Promise<void> {
+    await Promise.all(this.members.map((member) => member.dispose()));
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.dispose();
+  }
+
+  private cpuTimeUs(): number {
+    return cpuTimeUs(this.members.map(requirePid));
+  }
+
+  /** Returns the current revision, using a linearizable get. */
+  private async revision(): Promise<number> {
+    const client = rawClient(this.leader.endpoint);
+    try {
+      const { header } = await client.range({ key: Buffer.of(0) });
+      return Number(header?.revision);
+    } finally {
+      client.close();
+    }
+  }
+}
+
+function requirePid({ name, pid }: Member): number {
+  if (pid === undefined) throw new Error(`${name} is not running`);
+  return pid;
+}

@@ -1,0 +1,185 @@
+#!/usr/bin/env node
+/**
+ * Builds the standalone binary, which contains `litecd` and `litectl` and does not need Node, into dist/single/SYSTEM. Usage: `npm run
+ * standalone -- linux-x64 darwin-arm64`; the default is the current platform. Also writes packages.json, which lists the bundled packages.
+ */
+import { execFileSync } from "node:child_process";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cp, mkdir, readdir, readFile, rm, symlink, utimes, writeFile } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { build } from "esbuild";
+import { bundleQuickStart } from "./bundle/quick-start.mjs";
+import { buildStaticAddon } from "./standalone/addon.mjs";
+
+const folder = "scripts/standalone";
+const out = "dist/single";
+const { "better-sqlite3": sqliteVersion } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies;
+
+/** Target platforms, keyed by better-sqlite3's platform name: npm's platform fields and the suffix of the Bun package. */
+const systems = {
+  "linux-x64": { os: "linux", cpu: "x64", runtime: "linux-x64" },
+  "linux-arm64": { os: "linux", cpu: "arm64", runtime: "linux-aarch64" },
+  "linuxmusl-x64": { os: "linux", cpu: "x64", libc: "musl", runtime: "linux-x64-musl" },
+  "linuxmusl-arm64": { os: "linux", cpu: "arm64", libc: "musl", runtime: "linux-aarch64-musl" },
+  "darwin-x64": { os: "darwin", cpu: "x64", runtime: "darwin-x64" },
+  "darwin-arm64": { os: "darwin", cpu: "arm64", runtime: "darwin-aarch64" },
+  "win32-x64": { os: "win32", cpu: "x64", runtime: "windows-x64" },
+  "win32-arm64": { os: "win32", cpu: "arm64", runtime: "windows-aarch64" },
+};
+
+const quiet = { bundle: true, metafile: true, logLevel: "warning" };
+const threads = ["store-thread", "helper-thread", "range-thread"];
+const entryPoints = {
+  litecd: "src/standalone/main.ts",
+  bcryptjs: "bcryptjs",
+  ...Object.fromEntries(threads.map((name) => [name, `src/server/workers/${name}.ts`])),
+};
+
+/** Rewrites runtime `createRequire` loads so that lazily loaded packages are bundled too. */
+const embedPackages = {
+  name: "embed-packages",
+  setup({ onLoad, onResolve }) {
+    onResolve({ filter: /^\.\.\/cli\/main\.js$/ }, () => ({ path: "./cli/main.cjs", external: true }));
+    onLoad({ filter: /\/src\/server\/.*\.ts$/ }, async ({ path }) => {
+      const source = await readFile(path, "utf8");
+      if (!source.includes("createRequire(import.meta.url)")) return undefined;
+      const contents = source
+        .replace("const load = createRequire(import.meta.url);", "")
+        .replace(
+          'createRequire(import.meta.url).resolve("bcryptjs")',
+          'require("node:url").fileURLToPath(new URL("./bcryptjs.js", import.meta.url))',
+        )
+        // Bun must embed the native addon, and it only follows imports from entry points, so load SQLite through sqlite.js.
+        .replace('load("better-sqlite3/package.json")', `{ version: "${sqliteVersion}" }`)
+        .replace('load("better-sqlite3")', 'createRequire(import.meta.url)("./sqlite.js").default')
+        .replace(/createRequire\(import\.meta\.url\)\((?="\w)|\bload\((?=")/g, "require(");
+      return { contents, loader: "ts" };
+    });
+  },
+};
+
+/** Placeholder paths, which keep the build directory out of the binary. Packages find no files relative to them. */
+const placeholderPaths = { __dirname: '"/"', __filename: '"/"' };
+
+/** Resolves `import.meta` paths to the binary's entry point, so that relative lookups find the embedded files. */
+const importMetaDefines = { "import.meta.dirname": "Bun.main", "import.meta.url": "Bun.main", ...placeholderPaths };
+
+const own = `${process.platform}-${process.arch}`;
+const requested = process.argv.slice(2);
+for (const system of requested.length === 0 ? [own] : requested) {
+  if (!Object.hasOwn(systems, system)) {
+    console.error(`standalone: unknown platform ${system}: use one of ${Object.keys(systems).join(", ")}`);
+    process.exit(2);
+  }
+}
+const builder = runtimeFor(own);
+for (const system of requested.length === 0 ? [own] : requested) await make(system);
+
+async function make(system) {
+  const directory = join(out, system);
+  const code = join(directory, "code");
+  await rm(directory, { recursive: true, force: true });
+  await mkdir(directory, { recursive: true });
+  const runtime = runtimeFor(system);
+  const modules = join(runtime, "../../../..");
+  const client = await bundleQuickStart(
+    join(code, "cli"),
+    { main: "src/cli/main.ts" },
+    { plugins: [embedPackages], place: importMetaDefines },
+  );
+  const { metafile } = await build({
+    ...quiet,
+    entryPoints,
+    outdir: code,
+    splitting: true,
+    format: "esm",
+    platform: "node",
+    target: "node24",
+    minifySyntax: true,
+    minifyWhitespace: true,
+    define: placeholderPaths,
+    plugins: [embedPackages],
+  });
+  await writeFile(join(code, "sqlite.js"), sqliteEntry(system, modules));
+  const assets = ["package.json", "dist/console", "man"];
+  for (const asset of assets) await cp(asset, join(code, asset), { recursive: true });
+  // Bun embeds file timestamps, so reset them for a reproducible build.
+  for (const path of await readdir(code, { recursive: true })) await utimes(join(code, path), 0, 0);
+  const [bun, outfile] = [runtime, join(directory, "litecd")].map((path) => resolve(path));
+  execFileSync(
+    resolve(builder),
+    [
+      ...["build", "--compile", `--target=bun-${systems[system].runtime}`, "--format=esm", "--trim", "--splitting"],
+      // Ahead-of-time machine code starts and runs faster, but can only be generated for the current platform.
+      system === own ? "--aot" : "--bytecode",
+      // The binary must not load .env or bunfig.toml from the user's working directory.
+      ...["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"],
+      // Never used: the grpc-js transport and the editor prompt.
+      ...["--external", "@grpc/grpc-js", "--external", "@inquirer/external-editor"],
+      ...["--compile-executable-path", bun, "--outfile", outfile],
+      ...["package.json", "dist", "man"].flatMap((asset) => ["--asset", asset]),
+      ...[...Object.keys(entryPoints), "sqlite"].map((name) => `./${name}.js`),
+    ],
+    // Paths relative to `cwd` become the paths inside the binary. Warnings are hidden because they concern unused code.
+    { cwd: code, stdio: ["ignore", "ignore", "pipe"] },
+  );
+  await rm(code, { recursive: true });
+  if (!system.startsWith("win32")) await symlink("litecd", join(directory, "litectl"));
+  const page = await build({
+    ...quiet,
+    entryPoints: ["src/console/page/main.tsx", "src/console/page/style.css"],
+    loader: { ".woff2": "file" },
+    outdir: code,
+    platform: "browser",
+    write: false,
+  });
+  const files = [client, metafile, page.metafile].flatMap(({ inputs }) => Object.keys(inputs));
+  const inside = new Set(files.flatMap((file) => /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []));
+  const native = ["better-sqlite3", "node-addon-api", "node-api-headers", `@oven/bun-${systems[system].runtime}`];
+  for (const name of native) inside.add(join(modules, name));
+  await writeFile(join(directory, "packages.json"), `${JSON.stringify([...inside].toSorted(), undefined, 2)}\n`);
+}
+
+/** Returns the source of the module that loads SQLite. Only Bun can embed native addons, and it only follows static imports. */
+function sqliteEntry(system, modules) {
+  const sqlite = resolve(modules, "better-sqlite3");
+  const staticAddon = buildStaticAddon(system, resolve(modules));
+  const addons = [join(sqlite, "prebuilds", `${system}.node`), ...(staticAddon === undefined ? [] : [staticAddon])];
+  const { os, cpu, libc } = systems[system];
+  const muslName = `libc.musl-${cpu === "x64" ? "x86_64" : "aarch64"}.so.1`;
+  const lines = addons.map((path, at) => `import addon${at} from ${JSON.stringify(path)} with { type: "file" };`);
+  return `
+    import { driverOf } from ${JSON.stringify(resolve(folder, "sqlite.mjs"))};
+    import createDatabase from ${JSON.stringify(join(sqlite, "lib/database.js"))};
+    import SqliteError from ${JSON.stringify(join(sqlite, "lib/sqlite-error.js"))};
+    ${lines.join("\n")}
+    export default driverOf({
+      createDatabase,
+      SqliteError,
+      addons: [${addons.map((_, at) => `addon${at}`).join(", ")}],
+      load: (addon) => require(addon),
+      libc: ${os === "linux" ? JSON.stringify(libc === "musl" ? muslName : "libc.so.6") : undefined},
+    });
+  `;
+}
+
+/** Returns the path of Bun for a platform. Installs Bun with npm if it is missing or the lock file has changed. */
+function runtimeFor(system) {
+  const { os, cpu, libc, runtime } = systems[system];
+  const prefix = join("dist/runtimes", system);
+  const path = join(prefix, "node_modules/@oven", `bun-${runtime}`, "bin", os === "win32" ? "bun.exe" : "bun");
+  const wanted = readFileSync(join(folder, "package-lock.json"));
+  const lock = join(prefix, "package-lock.json");
+  if (!existsSync(path) || !readFileSync(lock).equals(wanted)) {
+    mkdirSync(prefix, { recursive: true });
+    copyFileSync(join(folder, "package.json"), join(prefix, "package.json"));
+    writeFileSync(lock, wanted);
+    const flags = [`--os=${os}`, `--cpu=${cpu}`, ...(libc === undefined ? [] : [`--libc=${libc}`])];
+    execFileSync(
+      "npm",
+      ["ci", "--prefix", prefix, "--ignore-scripts", "--no-audit", "--no-fund", "--silent", "--force", ...flags],
+      { stdio: "inherit" },
+    );
+  }
+  return path;
+}

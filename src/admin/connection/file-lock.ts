@@ -1,0 +1,91 @@
+/** A cross-process write lock on a file. The process that creates `<file>.lock` holds the lock, and releases it by removing that file. */
+import { randomUUID } from "node:crypto";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
+import { onFatalSignal } from "../../base/signals.js";
+import { isSystemError } from "../../base/system-errors.js";
+import { ExitCode, Failure } from "../failure.js";
+
+const retryMs = 20;
+
+interface LockTimeouts {
+  /** The lock is normally held for milliseconds. If its holder does not change for this long, the holder is assumed to have been killed. */
+  readonly staleMs: number;
+  readonly totalMs: number;
+}
+
+const defaultTimeouts: LockTimeouts = { staleMs: 5_000, totalMs: 15_000 };
+
+/**
+ * Runs `work` while holding the lock. `work` should call `assertLockHeld` just before committing its change; it throws if another process
+ * has since broken the lock as stale. Throws Failure (2) on timeout, and propagates system errors.
+ */
+export async function withFileLock<T>(
+  path: string,
+  work: (assertLockHeld: () => void) => Promise<T>,
+  timeouts: LockTimeouts = defaultTimeouts,
+): Promise<T> {
+  const lock = `${path}.lock`;
+  const own = randomUUID();
+  const startedMs = performance.now();
+  let seen = { holder: readHolder(lock), sinceMs: startedMs };
+  while (!tryAcquire(lock, own)) {
+    const nowMs = performance.now();
+    const holder = readHolder(lock);
+    if (holder !== seen.holder) seen = { holder, sinceMs: nowMs };
+    else if (holder !== undefined && nowMs - seen.sinceMs >= timeouts.staleMs) {
+      await remove(lock, holder, timeouts);
+      continue;
+    }
+    if (nowMs - startedMs >= timeouts.totalMs) {
+      throw new Failure(
+        ExitCode.BadConnection,
+        `${path}: timed out waiting for other processes to release the lock; try again`,
+      );
+    }
+    await delay(retryMs);
+  }
+  const unregister = onFatalSignal(() => rmSync(lock, { force: true }));
+  try {
+    return await work(() => {
+      if (readHolder(lock) === own) return;
+      throw new Failure(
+        ExitCode.BadConnection,
+        `${path}: the update took too long and another process took the lock; try again`,
+      );
+    });
+  } finally {
+    unregister();
+    if (readHolder(lock) === own) rmSync(lock, { force: true });
+  }
+}
+
+/** Removes a stale lock. This runs under a second lock, because two concurrent removers could delete the next holder's lock. */
+function remove(lock: string, holder: string, timeouts: LockTimeouts): Promise<void> {
+  return withFileLock(
+    lock,
+    async () => {
+      if (readHolder(lock) === holder) rmSync(lock, { force: true });
+    },
+    timeouts,
+  );
+}
+
+function tryAcquire(lock: string, holder: string): boolean {
+  try {
+    writeFileSync(lock, holder, { flag: "wx", mode: 0o600 });
+    return true;
+  } catch (error) {
+    if (isSystemError(error) && error.code === "EEXIST") return false;
+    throw error;
+  }
+}
+
+function readHolder(lock: string): string | undefined {
+  try {
+    return readFileSync(lock, "utf8");
+  } catch (error) {
+    if (isSystemError(error) && error.code === "ENOENT") return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Records which clusters belong to protected contexts, so that they are recognized when addressed by endpoint instead of by context name.
+ * This is a separate file because older litectl versions reject a contexts file with unknown fields.
+ */
+import { hexId } from "../../base/format-numbers.js";
+import type { CallOptions, EtcdClient } from "../../client/index.js";
+import { ExitCode, Failure } from "../failure.js";
+import type { Context, Contexts } from "./contexts.js";
+import { areAnyProtected, protectedClustersFile, readPrivateFile, updatePrivateFile } from "./private-files.js";
+
+/** The identity that a cluster reports. */
+interface Identity {
+  /** In hex. Derived from the peer URLs and the cluster token, so identically configured clusters share it. */
+  readonly clusterId?: string;
+  /** The client URLs that the members advertise. */
+  readonly clientUrls?: readonly string[];
+}
+
+/** The cluster of a context. It has no identity until it has been reached once. */
+interface ProtectedCluster extends Identity {
+  /** The context's endpoints. The record is ignored if they no longer match the context. */
+  readonly endpoints: readonly string[];
+}
+
+type ProtectedClusters = Readonly<Record<string, ProtectedCluster>>;
+
+/** Throws Failure (2) if the file is invalid, because ignoring it would silently disable protection. */
+function clustersIn(text: string | undefined): ProtectedClusters {
+  try {
+    const { clusters = {} } = JSON.parse(text ?? "{}") as { clusters?: ProtectedClusters };
+    if (Object.values(clusters).every(isCluster)) return clusters;
+  } catch {
+    // Invalid JSON gets the same error as JSON of the wrong shape.
+  }
+  const hint = "delete it, then run 'litectl context set NAME --protected' for each protected context";
+  throw new Failure(ExitCode.BadConnection, `${protectedClustersFile()} is corrupt: ${hint}`);
+}
+
+function isCluster({ endpoints, clientUrls = [] }: ProtectedCluster): boolean {
+  return [endpoints, clientUrls].every((list) => Array.isArray(list) && list.every((one) => typeof one === "string"));
+}
+
+/**
+ * Records the context's cluster if the context is protected, and removes the record otherwise. Throws Failure (2) if the file cannot be
+ * written.
+ */
+export async function rememberCluster(
+  name: string,
+  context: Context | undefined,
+  identity: Identity = {},
+): Promise<void> {
+  if (context?.protected !== true && !areAnyProtected()) return;
+  await updatePrivateFile(protectedClustersFile(), (text) => {
+    const { [name]: _, ...others } = clustersIn(text);
+    const clusters =
+      context?.protected === true ? { ...others, [name]: { endpoints: context.endpoints, ...identity } } : others;
+    return serializeClusters(clusters);
+  });
+}
+
+export async function renameCluster(from: string, to: string): Promise<void> {
+  if (!areAnyProtected()) return;
+  await updatePrivateFile(protectedClustersFile(), (text) => {
+    const { [from]: cluster, ...others } = clustersIn(text);
+    return serializeClusters(cluster === undefined ? others : { ...others, [to]: cluster });
+  });
+}
+
+function serializeClusters(clusters: ProtectedClusters): string {
+  return `${JSON.stringify({ clusters }, undefined, 2)}\n`;
+}
+
+/** Whether the context's cluster is recorded but its identity is still unknown. */
+export function isIdentityMissing(name: string, context: Context): boolean {
+  const known = areAnyProtected() ? clustersIn(readPrivateFile(protectedClustersFile()))[name] : undefined;
+  return known !== undefined && known.clusterId === undefined && isSame(known.endpoints, context.endpoints);
+}
+
+/** Fetches the identity from any member. Does not need a quorum. */
+export async function fetchIdentity(client: EtcdClient, options: CallOptions): Promise<Identity> {
+  const { header, members } = await client.raw.cluster.memberList({ linearizable: false }, options);
+  const id = header?.clusterId ?? 0n; // a proxy may omit the cluster ID
+  return id === 0n ? {} : { clusterId: hexId(id), clientUrls: members.flatMap(({ clientURLs }) => clientURLs) };
+}
+
+/**
+ * Returns the protected contexts whose cluster is at `endpoints`. If an endpoint appears in any context, that decides. Otherwise
+ * `getIdentity` is called and the cluster ID must match. Since identically configured clusters share an ID, an advertised address must
+ * match too.
+ */
+export async function findProtectedContexts(
+  endpoints: readonly string[],
+  { contexts }: Contexts,
+  getIdentity: () => Promise<Identity>,
+): Promise<readonly string[]> {
+  const clusters = Object.entries(clustersIn(readPrivateFile(protectedClustersFile()))).filter(
+    ([name, { endpoints: known }]) => {
+      const context = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
+      return context?.protected === true && isSame(context.endpoints, known);
+    },
+  );
+  if (clusters.length === 0) return [];
+  const here = new Set(endpoints.map(normalizeAddress));
+  const isHere = ({ endpoints: others }: Pick<Context, "endpoints">): boolean =>
+    others.some((one) => here.has(normalizeAddress(one)));
+  const named = clusters.filter(([, cluster]) => isHere(cluster));
+  if (named.length > 0 || Object.values(contexts).some(isHere)) return named.map(([name]) => name);
+  const { clusterId, clientUrls } = await getIdentity();
+  const advertised = new Set(clusterAddresses({ endpoints, ...(clientUrls === undefined ? {} : { clientUrls }) }));
+  return clusters
+    .filter(([, cluster]) => clusterId !== undefined && cluster.clusterId === clusterId)
+    .filter(([, cluster]) => clusterAddresses(cluster).some((address) => advertised.has(address)))
+    .map(([name]) => name);
+}
+
+const loopback = "localhost";
+
+/** Normalizes an endpoint to host and port for comparison. Loopback, wildcard and empty hosts all become localhost. */
+function normalizeAddress(endpoint: string): string {
+  const address = endpoint
+    .toLowerCase()
+    .replace(/^(?:https?|unixs?):\/*/, "")
+    .replace(/\/+$/, "");
+  return address.replace(/^(?:localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\]|)(?=:|$)/, loopback);
+}
+
+const isLocal = (address: string): boolean => address === loopback || address.startsWith(`${loopback}:`);
+
+/** Returns the normalized addresses of a cluster. Advertised loopback addresses count only if the cluster is reached on this machine. */
+function clusterAddresses({ endpoints, clientUrls = [] }: ProtectedCluster): readonly string[] {
+  const [own, advertised] = [endpoints.map(normalizeAddress), clientUrls.map(normalizeAddress)];
+  return [...own, ...(own.some(isLocal) ? advertised : advertised.filter((address) => !isLocal(address)))];
+}
+
+function isSame(one: readonly string[], other: readonly string[]): boolean {
+  return JSON.stringify(one) === JSON.stringify(other);
+}

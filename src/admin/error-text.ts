@@ -1,0 +1,94 @@
+/** Formats RPC errors as the text that etcdctl prints after "Error: ". */
+import { Code, status } from "../../proto/status.js";
+import { isEtcdError } from "../client/index.js";
+
+export const deadlineText = "context deadline exceeded";
+export const canceledText = "context canceled";
+
+/**
+ * Returns the bare server message if etcd's clients recognize it, or else gRPC's format with the code. Client-side errors use Go's text.
+ */
+export function errorText(error: unknown): string {
+  if (!isEtcdError(error)) return error instanceof Error ? error.message : String(error);
+  if (error.code === "Aborted" || error.code === "ClientClosed") return canceledText;
+  if (known.has(error.serverMessage)) return error.serverMessage;
+  if (error.grpcStatus === Code.DEADLINE_EXCEEDED || error.code === "TimedOut" || error.code === "ConnectFailed") {
+    return deadlineText;
+  }
+  // The error comes from the client itself rather than from an RPC, so use the client's message.
+  if (error.grpcStatus === Code.OK) return error.message;
+  const text = toGoMessage(error.serverMessage === "" ? transportText(error) : error.serverMessage);
+  return `rpc error: code = ${codeNames[error.grpcStatus] ?? error.grpcStatus} desc = ${text}`;
+}
+
+/** Returns the underlying cause of a deadline error, if the client has one. */
+export function deadlineCause(error: unknown): string | undefined {
+  if (!isEtcdError(error) || errorText(error) !== deadlineText) return undefined;
+  const endpoint = error.endpoint === undefined ? "" : `${error.endpoint}: `;
+  const cause = error.cause instanceof Error ? error.cause.message : "";
+  if (error.message === deadlineText && cause === "") return undefined;
+  return withFlagNames(endpoint + (cause === "" ? error.message : cause));
+}
+
+/** The hint shown when no server responds before the deadline. */
+export const deadlineAdvice =
+  "Check the server addresses in --endpoints (or ETCDCTL_ENDPOINTS), or allow more time with --command-timeout.";
+
+const codeNames: Readonly<Record<number, string>> = {
+  [Code.OK]: "OK",
+  [Code.CANCELLED]: "Canceled",
+  [Code.UNKNOWN]: "Unknown",
+  [Code.INVALID_ARGUMENT]: "InvalidArgument",
+  [Code.DEADLINE_EXCEEDED]: "DeadlineExceeded",
+  [Code.NOT_FOUND]: "NotFound",
+  [Code.ALREADY_EXISTS]: "AlreadyExists",
+  [Code.PERMISSION_DENIED]: "PermissionDenied",
+  [Code.RESOURCE_EXHAUSTED]: "ResourceExhausted",
+  [Code.FAILED_PRECONDITION]: "FailedPrecondition",
+  [Code.ABORTED]: "Aborted",
+  [Code.OUT_OF_RANGE]: "OutOfRange",
+  [Code.UNIMPLEMENTED]: "Unimplemented",
+  [Code.INTERNAL]: "Internal",
+  [Code.UNAVAILABLE]: "Unavailable",
+  [Code.DATA_LOSS]: "DataLoss",
+  [Code.UNAUTHENTICATED]: "Unauthenticated",
+};
+
+/** Messages that start with "etcdserver: " but are missing from etcd's error table, so Go's client does not recognize them. */
+const outsideTable: readonly string[] = [status.LeaderTransferTimeout.message, status.UnknownMethod.message];
+/** Messages that etcdctl prints alone, without the gRPC code. */
+const known = new Set<string>(
+  Object.values(status)
+    .map(({ message }) => message)
+    .filter((message) => message.startsWith("etcdserver: ") && !outsideTable.includes(message)),
+);
+
+/** Translates the only message that differs between the gRPC libraries of Node and Go. */
+function toGoMessage(text: string): string {
+  return text.replace(
+    /^Received message larger than max \((\d+) vs (\d+)\)$/,
+    "grpc: received message larger than max ($1 vs. $2)",
+  );
+}
+
+/** Returns the transport's message without the endpoint prefix that the client adds. */
+function transportText(error: Error): string {
+  return error.cause instanceof Error ? error.cause.message : error.message;
+}
+
+/** Replaces SDK option names in a client message with the corresponding flags. */
+export function withFlagNames(text: string): string {
+  return flagsFor.reduce((message, [option, flag]) => message.replace(option, flag), text);
+}
+
+/** Patterns that match SDK option names in client messages, and their replacements for the command line. */
+const flagsFor: readonly (readonly [option: RegExp, flag: string])[] = [
+  [/Node's root certificates \(tls\.ca is not set\)/g, "Node's root certificates (--cacert is not set)"],
+  [/: set tls\.cert and tls\.key\b/g, ""],
+  [/ \(tls\.cert, tls\.key\)/g, ""],
+  [/: see tls\.serverName\b/g, ""],
+  [/, or set the tls option\b/g, ""],
+  [/\btls\.ca \(/g, "--cacert ("],
+  [/\btls\.ca\b/g, "the system's roots"],
+  [/\btls\.(cert|key)\b/g, "--$1"],
+];

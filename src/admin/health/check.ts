@@ -1,0 +1,129 @@
+/** The `Check` type, and the functions that checks use to iterate over members and format findings. */
+
+import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { humanSize } from "../../base/format-numbers.js";
+import { memberName } from "../members/member-name.js";
+import { type Facts, type Fetched, type Finding, known, type MemberFacts, type Outcome, unknown } from "./facts.js";
+
+/** A `doctor` check: a pure function of the gathered facts. */
+export interface Check {
+  /** The check's ID. Scripts rely on it, so it must not change. */
+  readonly name: string;
+  /** "more" if the check needs more than the API, such as /metrics. Skipping such a check does not fail the diagnosis. */
+  readonly needs: "api" | "more";
+  readonly run: (facts: Facts) => Outcome;
+}
+
+export const nothing: Outcome = { findings: [], unseen: [] };
+
+export function found(...findings: readonly (Finding | undefined)[]): Outcome {
+  return { findings: findings.filter((finding) => finding !== undefined), unseen: [] };
+}
+
+/** Runs `evaluate` on a fact of each responding member. Members that do not respond are reported by another check. */
+export function checkEachMember<T>(
+  { members }: Facts,
+  getFact: (member: MemberFacts) => Fetched<T>,
+  evaluate: (value: T, member: MemberFacts) => Finding | undefined,
+): Outcome {
+  const outcomes = members.filter(isResponding).map((member): Outcome => {
+    const fact = getFact(member);
+    if (fact.kind === "known") return found(evaluate(fact.value, member));
+    return { findings: [], unseen: [{ member: memberName(member), why: fact.why }] };
+  });
+  return {
+    findings: outcomes.flatMap(({ findings }) => findings),
+    unseen: outcomes.flatMap(({ unseen }) => unseen),
+  };
+}
+
+export function isResponding({ endpoint }: MemberFacts): boolean {
+  return endpoint !== undefined;
+}
+
+/** Wraps a check that needs member status, so that it reports responding members whose status is unavailable as skipped. */
+export function withStatus(run: Check["run"]): Check["run"] {
+  return (facts) => {
+    const { findings, unseen } = run(facts);
+    const silent = checkEachMember(
+      facts,
+      ({ status }) => status,
+      () => undefined,
+    );
+    return { findings, unseen: [...silent.unseen, ...unseen] };
+  };
+}
+
+/** Returns the members whose status is known. */
+export function statuses({ members }: Facts): readonly (readonly [member: MemberFacts, status: StatusResponse])[] {
+  return members.flatMap((member) => (member.status.kind === "known" ? [[member, member.status.value] as const] : []));
+}
+
+/** Returns the highest commit index that any member reports. */
+export function newestIndex(members: readonly MemberFacts[]): bigint {
+  const indexes = members.flatMap(({ status }) => (status.kind === "known" ? [status.value.raftIndex] : []));
+  return indexes.reduce((newest, one) => (one > newest ? one : newest), 0n);
+}
+
+/** Returns the command that compacts all history. */
+export function compaction(facts: Facts): string {
+  const revisions = statuses(facts).map(([, { header }]) => header?.revision ?? 0n);
+  return `'litectl compaction ${revisions.reduce((newest, one) => (one > newest ? one : newest), 0n)}'`;
+}
+
+export function makeSpace(facts: Facts): string {
+  return (
+    `Run ${compaction(facts)} to discard old revisions and 'litectl defrag --cluster' to reclaim their space. If that ` +
+    "is not enough, restart the members with a larger --quota-backend-bytes."
+  );
+}
+
+/** Replaces advice that requires a writable cluster. */
+export const quorumFirst = "Fixing this requires a quorum, so restart the missing members first.";
+
+const quotaShareMax = 0.8;
+
+/** Returns the fraction of its quota that a member uses, or undefined if it is below the warning threshold. */
+export function highShare({ status, metrics }: MemberFacts): Fetched<number | undefined> {
+  const quota = getQuota({ status, metrics });
+  if (status.kind === "unknown") return status;
+  if (quota.kind === "unknown") return quota;
+  const share = Number(status.value.dbSize) / quota.value;
+  return known(share < quotaShareMax ? undefined : share);
+}
+
+/** Returns the quota in bytes. Servers before 3.6 report it only in their metrics. */
+export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metrics">): Fetched<number> {
+  if (status.kind === "unknown") return status;
+  if (status.value.dbSizeQuota > 0n) return known(Number(status.value.dbSizeQuota));
+  if (metrics.kind === "unknown") return metrics;
+  const quota = metrics.value.sum("etcd_server_quota_backend_bytes") ?? 0;
+  return quota > 0 ? known(quota) : unknown("the member does not report its quota");
+}
+
+/** Returns a sentence that lists the largest prefixes, or an empty string if they are unknown. */
+export function whatTakesSpace({ largest }: Facts): string {
+  if (largest?.kind !== "known" || largest.value.length === 0) return "";
+  const parts = largest.value.map(({ prefix, bytes }) => `${shellQuote(prefix)} (about ${humanSize(BigInt(bytes))})`);
+  return ` The most space, including history, is used by ${listed(parts)}; see 'litectl tree --sort history'.`;
+}
+
+/** Quotes text for a shell. Names and URLs come from the member list and are untrusted. */
+export function shellQuote(text: string): string {
+  return /^[\w@%+=:,./[\]-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
+}
+
+/** "m1", "m1 and m2", "m1, m2 and m3". */
+export function listed(names: readonly string[]): string {
+  const last = names.at(-1) ?? "";
+  return names.length < 2 ? last : `${names.slice(0, -1).join(", ")} and ${last}`;
+}
+
+/** Formats a number with thousands separators. */
+export function grouped(count: number | bigint): string {
+  return count.toLocaleString("en-US");
+}
+
+export function percent(share: number): string {
+  return `${Math.round(share * 100)} %`;
+}

@@ -1,0 +1,77 @@
+/** Compares the configured endpoints to find separate stores that share a cluster ID. */
+import { proveSeparate, type StoreCalls, separateStoresMessage } from "../../base/separate-stores.js";
+import type { EtcdClient } from "../../client/index.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { tryFetch } from "../members/survey.js";
+import type { SeparateStores } from "./facts.js";
+
+/** Timeout per call. An endpoint may be down, or a linearizable call may wait for a missing quorum; other checks report both. */
+const callMsMax = 1_000;
+/** Timeout of the first call if it includes a login. */
+const loginMsMax = 3_000;
+
+interface Compared {
+  readonly endpoint: string;
+  readonly clusterId: bigint;
+  readonly memberId: bigint;
+  readonly calls: StoreCalls;
+}
+
+/** Compares every pair of responding endpoints. Pairs with different cluster IDs are not reported. */
+export async function findSeparateStores(
+  cluster: ConnectedCluster,
+  endpoints: readonly string[],
+): Promise<readonly SeparateStores[]> {
+  const distinct = [...new Set(endpoints)];
+  if (distinct.length < 2) return [];
+  // Log in at each endpoint, because a store rejects tokens issued by another store.
+  const clients = distinct.map((endpoint) => cluster.loginAt?.(endpoint));
+  try {
+    const reached = await Promise.all(distinct.map((endpoint, at) => reach(cluster, endpoint, clients[at])));
+    const all = reached.filter((one) => one !== undefined);
+    const proofs = all.flatMap((one, at) => all.slice(at + 1).map((other) => compare(one, other)));
+    return (await Promise.all(proofs)).filter((proof) => proof !== undefined);
+  } finally {
+    await Promise.all(clients.filter((client) => client !== undefined).map((client) => client.close()));
+  }
+}
+
+/** Returns the error message for rejecting these endpoints, or undefined unless they are proven to be separate stores. */
+export async function separateStoresProblem(
+  cluster: ConnectedCluster,
+  endpoints: readonly string[],
+): Promise<string | undefined> {
+  const [first] = await findSeparateStores(cluster, endpoints);
+  return first && separateStoresMessage(first.endpoints, first.reason);
+}
+
+async function reach(
+  cluster: ConnectedCluster,
+  endpoint: string,
+  ownClient: EtcdClient | undefined,
+): Promise<Compared | undefined> {
+  const { raw } = ownClient ?? cluster.client;
+  const within = (msMax: number) => cluster.at(endpoint, { timeoutMs: Math.min(cluster.deadline().timeoutMs, msMax) });
+  const first = await responseOrUndefined(
+    raw.maintenance.status({}, within(ownClient === undefined ? callMsMax : loginMsMax)),
+  );
+  if (first?.header === undefined) return undefined;
+  const calls: StoreCalls = {
+    status: () => responseOrUndefined(raw.maintenance.status({}, within(callMsMax))),
+    memberList: (linearizable) => responseOrUndefined(raw.cluster.memberList({ linearizable }, within(callMsMax))),
+    // No lease has ID 0, so this goes through the Raft log and changes nothing.
+    advanceLog: () => responseOrUndefined(raw.lease.leaseRevoke({ ID: 0n }, within(callMsMax))),
+  };
+  return { endpoint, clusterId: first.header.clusterId, memberId: first.header.memberId, calls };
+}
+
+async function compare(one: Compared, other: Compared): Promise<SeparateStores | undefined> {
+  if (one.clusterId !== other.clusterId) return undefined;
+  const reason = await proveSeparate([one.calls, other.calls], one.memberId !== other.memberId);
+  return reason === undefined ? undefined : { endpoints: [one.endpoint, other.endpoint], reason };
+}
+
+async function responseOrUndefined<T>(call: Promise<T>): Promise<T | undefined> {
+  const result = await tryFetch(call);
+  return result.kind === "known" ? result.value : undefined;
+}

@@ -1,0 +1,61 @@
+/** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { clusterChecks, hasQuorum } from "./cluster-checks.js";
+import type { Facts, Finding, SkippedCheck } from "./facts.js";
+import { gather } from "./gather.js";
+import { resourceChecks } from "./resource-checks.js";
+import { findWithoutLogin } from "./without-login.js";
+
+// Re-exported here because another dynamically imported module would enlarge the code that every command loads.
+export { separateStoresProblem } from "./compare-stores.js";
+
+/** All checks. */
+export const checks = [...clusterChecks, ...resourceChecks];
+
+export type Named<T> = T & { readonly name: string };
+
+export interface Diagnosis {
+  /** Critical findings first. */
+  readonly findings: readonly Named<Finding>[];
+  readonly unseen: readonly Named<SkippedCheck>[];
+  /** 0 if unknown. */
+  readonly memberCount: number;
+  /** Whether a check that needs only the API could not run, so the cluster cannot be declared healthy. */
+  readonly isOpen: boolean;
+}
+
+/** Gathers facts and runs all checks. Throws Failure if no endpoint returns the member list. */
+export async function examine(cluster: ConnectedCluster): Promise<Diagnosis> {
+  return diagnose(await gather(cluster));
+}
+
+/** Runs the checks that need no login. Returns undefined if they do not explain why the login failed. */
+export async function examineWithoutLogin(cluster: ConnectedCluster): Promise<Diagnosis | undefined> {
+  const found = await findWithoutLogin(cluster);
+  if (found === undefined) return undefined;
+  const skipped = checks.filter(({ name }) => !found.findings.some((finding) => finding.name === name));
+  return { ...found, unseen: skipped.map(({ name }) => ({ name, why: "not logged in" })), isOpen: true };
+}
+
+export function diagnose(facts: Facts): Diagnosis {
+  const outcomes = checks.map(({ name, needs, run }) => ({ name, needs, ...run(facts) }));
+  const lacksQuorum = !hasQuorum(facts);
+  const findings = outcomes.flatMap(({ name, findings: found }) => {
+    return found.map(({ helpWithoutQuorum, ...finding }) => {
+      return {
+        name,
+        ...finding,
+        ...(lacksQuorum && helpWithoutQuorum !== undefined ? { help: helpWithoutQuorum } : {}),
+      };
+    });
+  });
+  return {
+    findings: [
+      ...findings.filter(({ level }) => level === "critical"),
+      ...findings.filter(({ level }) => level === "warning"),
+    ],
+    unseen: outcomes.flatMap(({ name, unseen }) => unseen.map((one) => ({ name, ...one }))),
+    memberCount: facts.members.length,
+    isOpen: outcomes.some(({ needs, unseen }) => needs === "api" && unseen.length > 0),
+  };
+}

@@ -1,0 +1,267 @@
+/** Gathers the facts for the `doctor` checks. Every request has a timeout, and a member that does not respond gets no further requests. */
+import { setTimeout as delay } from "node:timers/promises";
+import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { status as errors } from "../../../proto/status.js";
+import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { largestPrefixes } from "../keys/history-size.js";
+import { certificatesAt, ownCertificate } from "../members/certificates.js";
+import { isPaused } from "../members/disk-report.js";
+import { type Page, readPage } from "../members/http-pages.js";
+import { Metrics } from "../members/metrics.js";
+import { type Probe, type Survey, type SurveyedMember, surveyMembers, timeRead, tryFetch } from "../members/survey.js";
+import { highShare, isResponding, newestIndex } from "./check.js";
+import { findSeparateStores } from "./compare-stores.js";
+import { type Facts, type Fetched, known, type MemberFacts, type SeparateStores, unknown } from "./facts.js";
+
+/** Keys are counted only if there are at least this many leases. */
+const leasesMany = 1_000;
+
+/** Each request is limited to `--command-timeout`. Throws Failure if no endpoint returns the member list. */
+export async function gather(cluster: ConnectedCluster): Promise<Facts> {
+  const probe = { cluster, timeoutMs: cluster.deadline().timeoutMs };
+  const [survey, separateStores] = await Promise.all([
+    surveyMembers(probe),
+    findSeparateStores(cluster, cluster.endpoints),
+  ]);
+  const first = separateStores[0]?.endpoints[0];
+  await using client = first === undefined ? undefined : cluster.loginAt?.(first);
+  if (first === undefined || client === undefined) return await gatherFrom(probe, survey, separateStores);
+  // A token is valid in only one store, so the remaining checks examine only that store.
+  const alone = { ...probe, cluster: narrowed(cluster, first, client) };
+  return await gatherFrom(alone, await surveyMembers(alone), separateStores);
+}
+
+function narrowed(cluster: ConnectedCluster, endpoint: string, client: EtcdClient): ConnectedCluster {
+  return {
+    client,
+    endpoints: [endpoint],
+    name: cluster.name,
+    user: cluster.user,
+    deadline: () => cluster.deadline(),
+    longDeadline: () => cluster.longDeadline(),
+    at: (target, options) => cluster.at(target, options),
+    web: (target) => cluster.web(target),
+  };
+}
+
+async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly SeparateStores[]): Promise<Facts> {
+  const { cluster } = probe;
+  const { members, clusters, unreachableEndpoints } = survey;
+  const first = await Promise.all(members.map((surveyed) => probeMember(probe, surveyed)));
+  const quorate = first.find(({ read }) => read.kind === "known")?.endpoint;
+  const writes =
+    quorate === undefined ? unknown("there is no quorum") : await tryFetch(sendProbeWrites(probe, quorate));
+  const rescraped = await Promise.all(first.map((member) => rescrapeMetrics(probe, member)));
+  const hashed = await withHashes(probe, rescraped);
+  const chosen = quorate ?? rescraped.find(isResponding)?.endpoint;
+  const any = chosen === undefined ? undefined : cluster.at(chosen, cluster.deadline());
+  const leases = any === undefined ? unknown("no member is responding") : await tryFetch(countLeases(cluster, any));
+  const isMany = leases.kind === "known" && leases.value >= leasesMany;
+  return {
+    nowMs: Date.now(),
+    members: await withLater(probe, hashed),
+    clusters,
+    separateStores,
+    unreachableEndpoints,
+    leases,
+    writes,
+    largest:
+      any !== undefined && rescraped.some(isShortOfSpace)
+        ? await tryFetch(largestPrefixes(cluster.client, 3, any))
+        : undefined,
+    keys: isMany && any !== undefined ? await tryFetch(countKeys(cluster, any)) : undefined,
+    ownCertificate: ownCertificate(cluster.web(cluster.endpoints[0] ?? "")),
+  };
+}
+
+async function probeMember(probe: Probe, { member, urls, endpoint, status }: SurveyedMember): Promise<MemberFacts> {
+  const { ID: id, name, isLearner } = member;
+  const silent = unknown("the member is not responding");
+  const isVoter = endpoint !== undefined && !isLearner;
+  const [certificates, read, page] = await Promise.all([
+    fetchCertificates(probe, [...member.clientURLs, ...member.peerURLs]),
+    isVoter ? tryFetch(timeRead(probe, endpoint)) : silent,
+    endpoint === undefined ? undefined : pageAt(probe, endpoint),
+  ]);
+  return {
+    id,
+    name,
+    isLearner,
+    urls,
+    endpoint,
+    status,
+    read,
+    certificates,
+    later: undefined,
+    hash: silent,
+    agreementMs: isVoter && read.kind === "known" ? await tryFetch(timeAgreement(probe, endpoint)) : silent,
+    metrics: page?.metrics ?? silent,
+    earlierMetrics: silent,
+    clockAheadMs: page?.clockAheadMs ?? silent,
+  };
+}
+
+/** Number of samples, since a single read may be delayed by something else. */
+const agreementReads = 3;
+
+/** Returns how much longer a linearizable read takes than a serializable read, in ms. */
+async function timeAgreement(probe: Probe, endpoint: string): Promise<number> {
+  const [agreed, own]: [number[], number[]] = [[], []];
+  for (let at = 0; at < agreementReads; at++) {
+    own.push(await timeRead(probe, endpoint, { serializable: true }));
+    agreed.push(await timeRead(probe, endpoint));
+  }
+  return Math.max(0, Math.min(...agreed) - Math.min(...own));
+}
+
+const writesMsMin = 1_000;
+const writesMsMax = 3_000;
+const writePauseMs = 100;
+
+/**
+ * Makes the members write to disk for a while, so that an idle cluster also has fsync metrics. Revoking lease 0, which cannot exist, goes
+ * through the Raft log and changes nothing.
+ */
+async function sendProbeWrites({ cluster, timeoutMs }: Probe, endpoint: string): Promise<true> {
+  const startedMs = performance.now();
+  const passedMs = (): number => performance.now() - startedMs;
+  for (let writes = 0; passedMs() < writesMsMin || (writes < 2 && passedMs() < writesMsMax); writes++) {
+    await cluster.client.raw.lease.leaseRevoke({ ID: 0n }, cluster.at(endpoint, { timeoutMs })).catch((error) => {
+      if (!isEtcdError(error, "LeaseNotFound")) throw error;
+    });
+    await delay(writePauseMs);
+  }
+  return true;
+}
+
+/** Scrapes the metrics a second time. */
+async function rescrapeMetrics(probe: Probe, member: MemberFacts): Promise<MemberFacts> {
+  const { endpoint, metrics: earlierMetrics } = member;
+  if (endpoint === undefined || earlierMetrics.kind === "unknown") return member;
+  return { ...member, earlierMetrics, metrics: (await pageAt(probe, endpoint)).metrics };
+}
+
+function isShortOfSpace(member: MemberFacts): boolean {
+  const share = highShare(member);
+  const isAlarmed =
+    member.status.kind === "known" && member.status.value.errors.some((text) => text.includes("NOSPACE"));
+  return isAlarmed || (share.kind === "known" && share.value !== undefined);
+}
+
+function fetchCertificates(
+  { cluster, timeoutMs }: Probe,
+  urls: readonly string[],
+): Promise<MemberFacts["certificates"]> {
+  const secure = [...new Set(urls)].filter((url) => url.startsWith("https://"));
+  const { tls } = cluster.web(cluster.endpoints[0] ?? "");
+  return Promise.all(
+    secure.map(async (url) => {
+      return { url, chain: await tryFetch(certificatesAt({ url, tls }, timeoutMs)) };
+    }),
+  );
+}
+
+async function pageAt(
+  { cluster, timeoutMs }: Probe,
+  endpoint: string,
+): Promise<Pick<MemberFacts, "metrics" | "clockAheadMs">> {
+  const sentMs = Date.now();
+  const page = await tryFetch(readPage(cluster.web(endpoint), "/metrics", timeoutMs));
+  if (page.kind === "unknown") {
+    const why = unknown(`/metrics: ${page.why}`);
+    return { metrics: why, clockAheadMs: why };
+  }
+  return {
+    metrics: known(new Metrics(page.value.text)),
+    clockAheadMs: aheadMs(page.value, (sentMs + Date.now()) / 2),
+  };
+}
+
+/** The Date header is truncated to seconds, so half a second is added. */
+function aheadMs({ dateMs }: Page, nowMs: number): Fetched<number> {
+  return dateMs === undefined ? unknown("/metrics has no Date header") : known(dateMs + 500 - nowMs);
+}
+
+/** Hashes one member at a time, since hashing reads the whole store and can block writes. */
+async function withHashes(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
+  if (members.filter(isResponding).length < 2) return members;
+  // A paused member lags, possibly by more than the history that the others retain.
+  if (members.some(isPaused)) {
+    const others = await withHashes(
+      probe,
+      members.filter((member) => !isPaused(member)),
+    );
+    return members.map(
+      (member) => others.find(({ id }) => id === member.id) ?? { ...member, hash: unknown("the member is paused") },
+    );
+  }
+  const first = await hashesAt(probe, members);
+  const compactions = new Set(first.map(({ hash }) => (hash.kind === "known" ? hash.value.compactRevision : hash.why)));
+  // Hashes differ if the compact revisions differ. All members finish a compaction quickly, so retry once.
+  const isDisturbed = compactions.size > 1 || compactions.has(errors.Compacted.message);
+  return isDisturbed ? hashesAt(probe, members) : first;
+}
+
+async function hashesAt(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
+  const revisions = members.flatMap(({ status }) => {
+    return status.kind === "known" ? [status.value.header?.revision ?? 0n] : [];
+  });
+  const revision = revisions.reduce((least, one) => (one < least ? one : least), revisions[0] ?? 0n);
+  const hashed: MemberFacts[] = [];
+  for (const member of members) {
+    const { endpoint, status } = member;
+    // `revision` was computed without this member's status, so the member may not have it.
+    const canHash = endpoint !== undefined && status.kind === "known";
+    hashed.push(
+      canHash ? { ...member, hash: await hashAt(probe, endpoint, revision) } : { ...member, hash: unknownHash(status) },
+    );
+  }
+  return hashed;
+}
+
+function unknownHash(status: MemberFacts["status"]): MemberFacts["hash"] {
+  return status.kind === "unknown" ? status : unknown("the member is not responding");
+}
+
+function hashAt({ cluster, timeoutMs }: Probe, endpoint: string, revision: bigint): Promise<Fetched<HashKVResponse>> {
+  return tryFetch(cluster.client.raw.maintenance.hashKV({ revision }, cluster.at(endpoint, { timeoutMs })));
+}
+
+async function countLeases(cluster: ConnectedCluster, options: CallOptions): Promise<number> {
+  return (await cluster.client.raw.lease.leaseLeases({}, options)).leases.length;
+}
+
+async function countKeys(cluster: ConnectedCluster, options: CallOptions): Promise<number> {
+  const every = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
+  const { count } = await cluster.client.raw.kv.range({ ...every, countOnly: true, serializable: true }, options);
+  return Number(count);
+}
+
+/** Long enough for a healthy member to catch up, in ms. */
+const catchUpMs = 1_000;
+
+/** Fetches the status of lagging members again, immediately and after a pause, since every member of a busy cluster lags slightly. */
+async function withLater(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
+  const newest = newestIndex(members);
+  const isBehind = ({ status, later }: MemberFacts): boolean => {
+    const latest = later ?? (status.kind === "known" ? status.value : undefined);
+    return latest !== undefined && latest.raftAppliedIndex < newest;
+  };
+  let current = members;
+  for (const pauseMs of [0, catchUpMs]) {
+    if (!current.some(isBehind)) break;
+    await delay(pauseMs);
+    current = await Promise.all(
+      current.map(async (member) => {
+        return isBehind(member) ? { ...member, later: await fetchStatus(probe, member.endpoint ?? "") } : member;
+      }),
+    );
+  }
+  return current;
+}
+
+async function fetchStatus({ cluster, timeoutMs }: Probe, endpoint: string): Promise<StatusResponse | undefined> {
+  const result = await tryFetch(cluster.client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs })));
+  return result.kind === "known" ? result.value : undefined;
+}

@@ -1,0 +1,64 @@
+/**
+ * Estimates the space that keys use including their MVCC history. No server reports this, so it is derived from versions and value sizes.
+ */
+import { performance } from "node:perf_hooks";
+import { byteText } from "../../base/go-formats.js";
+import { CompactedError, type EtcdClient, type KeyRange, type KeyValue, type ReadOptions } from "../../client/index.js";
+import { borrowed, type KeyReader } from "./ranges.js";
+import { topLevelPrefix } from "./write-counter.js";
+
+/** Assumes that every old value had the size of the current one. Excludes versions that must have been compacted. */
+export function estimateHistoryBytes(
+  {
+    keyBytes,
+    value,
+    version,
+    modRevision,
+  }: Pick<KeyValue<Uint8Array>, "keyBytes" | "value" | "version" | "modRevision">,
+  compactRevision: bigint,
+): number {
+  const versions = Math.min(version, Math.max(1, 1 + Number(modRevision - compactRevision)));
+  return versions * (keyBytes.length + value.length);
+}
+
+/** Returns the store's compact revision, or 0n if it was never compacted. `range` must be readable by the user. */
+export async function fetchCompactRevision(reader: KeyReader, range: KeyRange, options: ReadOptions): Promise<bigint> {
+  try {
+    await reader.list(range, { ...options, revision: 1, limit: 1, keysOnly: true });
+    return 0n;
+  } catch (error) {
+    if (error instanceof CompactedError) return error.compactRevision;
+    throw error;
+  }
+}
+
+/** A prefix, or a key without a parent prefix, with its size. */
+export interface PrefixSize {
+  readonly prefix: string;
+  readonly bytes: number;
+}
+
+/** Time limit of the scan. A user is waiting, and a partial scan is good enough. */
+const readingMsMax = 10_000;
+
+/** Returns the prefixes that use the most space, largest first. Reads all values, up to the time limit. */
+export async function largestPrefixes(
+  client: EtcdClient,
+  count: number,
+  options: ReadOptions,
+): Promise<readonly PrefixSize[]> {
+  const compactRevision = await fetchCompactRevision(client, { all: true }, options);
+  const endMs = performance.now() + readingMsMax;
+  const sums = new Map<string, number>();
+  for await (const { kvs } of client.as(borrowed).scan({ all: true }, options).pages()) {
+    for (const kv of kvs) {
+      const part = topLevelPrefix(byteText(kv.keyBytes));
+      sums.set(part, (sums.get(part) ?? 0) + estimateHistoryBytes(kv, compactRevision));
+    }
+    if (performance.now() > endMs) break;
+  }
+  return [...sums]
+    .toSorted(([, one], [, other]) => other - one)
+    .slice(0, count)
+    .map(([prefix, bytes]) => ({ prefix, bytes }));
+}

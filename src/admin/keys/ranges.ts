@@ -1,0 +1,34 @@
+/** Key ranges and a zero-copy codec for paginated scans. */
+import { rangeObjectInterval } from "../../base/key-range.js";
+import { type Interval, keyBytes, rangeToInterval } from "../../base/keys.js";
+import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
+
+/** The read API: either a client, or a view that is limited to the keys that the user can read. */
+export interface KeyReader {
+  count: EtcdClient["count"];
+  list(
+    range: KeyRange,
+    options: Parameters<EtcdClient["list"]>[1],
+  ): Promise<Pick<RangeResult<unknown>, "header" | "count">>;
+  as(codec: Codec<Uint8Array>): Pick<Kv<Uint8Array>, "scan">;
+}
+
+/** A zero-copy codec, for values that are consumed before the next page is read. */
+export const borrowed: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value, borrows: true };
+
+/** Returns the SDK range for a prefix. An empty prefix means all keys. */
+export function scanRange(prefix: Uint8Array): { readonly all: true } | { readonly prefix: Uint8Array } {
+  return prefix.length === 0 ? { all: true } : { prefix };
+}
+
+/** Converts a range to an interval. */
+export function intervalIn(range: KeyRange): Interval {
+  if (typeof range === "string" || range instanceof Uint8Array)
+    return rangeToInterval(Buffer.from(range), new Uint8Array());
+  return rangeObjectInterval(range, (key) => Buffer.from(key));
+}
+
+/** Converts an interval to a range. */
+export function intervalRange({ start, end }: Interval): KeyRange {
+  return { from: keyBytes(start), ...(end === undefined ? {} : { to: keyBytes(end) }) };
+}

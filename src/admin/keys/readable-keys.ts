@@ -1,0 +1,170 @@
+/** Determines which keys a user can read and write when authentication is enabled, and provides a reader that is limited to those keys. */
+
+import { byteText } from "../../base/go-formats.js";
+import {
+  type Interval,
+  intersectIntervals,
+  isEmpty,
+  isSingleKey,
+  type KeyText,
+  keyBytes,
+  prefixInterval,
+  rangeToInterval,
+} from "../../base/keys.js";
+import { mapConcurrently } from "../../base/map-concurrently.js";
+import {
+  type CallOptions,
+  type Codec,
+  type EtcdClient,
+  isEtcdError,
+  type KeyRange,
+  type ScanPage,
+} from "../../client/index.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { ownCertificate } from "../members/certificates.js";
+import { intervalIn, intervalRange, type KeyReader } from "./ranges.js";
+
+export const everything: readonly Interval[] = [{ start: "", end: undefined }];
+
+export function isEverything([first]: readonly Interval[]): boolean {
+  return first?.start === "" && first.end === undefined;
+}
+
+const shown = (key: KeyText): string => byteText(keyBytes(key));
+
+/** Describes an interval: "under app/", "app/port", "all keys" or "from a up to but excluding b". */
+export function rangeText(interval: Interval): string {
+  const { start, end } = interval;
+  if (isSingleKey(interval)) return shown(start);
+  if (end === undefined && (start === "" || start === "\0")) return "all keys";
+  if (prefixInterval(start).end === end) return `under ${shown(start)}`;
+  return end === undefined ? `from ${shown(start)} onwards` : `from ${shown(start)} up to but excluding ${shown(end)}`;
+}
+
+/**
+ * Reads only the keys in the given intervals, which must be sorted and disjoint. A range outside all of them is sent unchanged, so that the
+ * server returns the error.
+ */
+export class ReadablePart implements KeyReader {
+  private readonly client: EtcdClient;
+  private readonly intervals: readonly Interval[];
+
+  constructor(client: EtcdClient, intervals: readonly Interval[]) {
+    this.client = client;
+    this.intervals = intervals;
+  }
+
+  readonly count: KeyReader["count"] = async (range, options = {}) => {
+    let count = 0;
+    for (const part of this.readableRanges(range)) count += await this.client.count(part, options);
+    return count;
+  };
+
+  async list(range: KeyRange, options: Parameters<KeyReader["list"]>[1]): ReturnType<KeyReader["list"]> {
+    const [first = range, ...others] = this.readableRanges(range);
+    let { header, count } = await this.client.list(first, options);
+    for (const part of others) count += (await this.client.list(part, options)).count;
+    return { header, count };
+  }
+
+  as(codec: Codec<Uint8Array>): ReturnType<KeyReader["as"]> {
+    const { client } = this;
+    const parts = (range: KeyRange) => this.readableRanges(range);
+    return {
+      scan: (range, options = {}) => {
+        async function* pages(): AsyncGenerator<ScanPage<Uint8Array>> {
+          let { revision } = options;
+          for (const part of parts(range)) {
+            for await (const page of client
+              .as(codec)
+              .scan(part, { ...options, ...(revision === undefined ? {} : { revision }) })
+              .pages()) {
+              revision = page.revision;
+              yield page;
+            }
+          }
+        }
+        return {
+          pages,
+          async *[Symbol.asyncIterator]() {
+            for await (const { kvs } of pages()) yield* kvs;
+          },
+        };
+      },
+    };
+  }
+
+  private readableRanges(range: KeyRange): readonly KeyRange[] {
+    const wanted = intervalIn(range);
+    const parts = this.intervals
+      .map((interval) => intersectIntervals(interval, wanted))
+      .filter((part) => !isEmpty(part));
+    return parts.length === 0 ? [range] : parts.map(intervalRange);
+  }
+}
+
+/**
+ * Returns all keys unless the server denies reading them, and otherwise the intervals that the user's roles grant. Propagates RPC errors.
+ */
+export async function readableBy(cluster: ConnectedCluster): Promise<readonly Interval[]> {
+  const options = cluster.deadline();
+  try {
+    // Any member can check permissions, even without a quorum, so the console can still load and report the problem.
+    const reading = { ...options, limit: 1, keysOnly: true, consistency: "serializable" } as const;
+    await cluster.client.list({ all: true }, reading);
+    return everything;
+  } catch (error) {
+    if (!isEtcdError(error, "PermissionDenied")) throw error;
+  }
+  return await grantedTo(cluster, "read", options);
+}
+
+/** Returns all keys if authentication is not in use, and otherwise the intervals that the user's roles grant. Propagates RPC errors. */
+export async function writableBy(cluster: ConnectedCluster, options: CallOptions): Promise<readonly Interval[]> {
+  if (effectiveUser(cluster) === "") return everything;
+  try {
+    if (!(await cluster.client.raw.auth.authStatus({}, options)).enabled) return everything;
+  } catch (error) {
+    // Some servers allow AuthStatus only for root, and the oldest do not support it.
+    if (!isEtcdError(error, "PermissionDenied") && !isEtcdError(error, "Unsupported")) throw error;
+  }
+  return await grantedTo(cluster, "write", options);
+}
+
+async function grantedTo(
+  cluster: ConnectedCluster,
+  operation: keyof typeof insufficientType,
+  options: CallOptions,
+): Promise<readonly Interval[]> {
+  const { roles } = await cluster.client.raw.auth.userGet({ name: effectiveUser(cluster) }, options);
+  if (roles.includes("root")) return everything;
+  const responses = await mapConcurrently(roles, (role) => cluster.client.raw.auth.roleGet({ role }, options));
+  const intervals = responses.flatMap(({ perm }) => {
+    return perm
+      .filter(({ permType }) => permType !== insufficientType[operation])
+      .map(({ key, rangeEnd }) => rangeToInterval(key, rangeEnd));
+  });
+  return merged(intervals);
+}
+
+/** Returns the name that the server authenticates this client as: the login name, or else the certificate's common name. */
+export function effectiveUser(cluster: ConnectedCluster): string {
+  const [endpoint = ""] = cluster.endpoints;
+  return cluster.user || (ownCertificate(cluster.web(endpoint))?.subject ?? "");
+}
+
+/** For each operation, the Permission.Type value that does not grant it. */
+const insufficientType = { read: 1, write: 0 } as const;
+
+/** Sorts the intervals and merges those that overlap or are adjacent. */
+function merged(intervals: readonly Interval[]): readonly Interval[] {
+  const found: Interval[] = [];
+  for (const next of intervals.toSorted((one, other) => (one.start < other.start ? -1 : 1))) {
+    const last = found.at(-1);
+    if (last === undefined || (last.end !== undefined && last.end < next.start)) found.push(next);
+    else if (last.end !== undefined && (next.end === undefined || next.end > last.end)) {
+      found[found.length - 1] = { start: last.start, end: next.end };
+    }
+  }
+  return found;
+}

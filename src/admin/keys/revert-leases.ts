@@ -1,0 +1,42 @@
+/** Decides which keys a revert must skip because of their leases. */
+import { mapConcurrently } from "../../base/map-concurrently.js";
+import { type CallOptions, type EtcdClient, formatId } from "../../client/index.js";
+import type { KeyChange } from "./key-change.js";
+
+/**
+ * The reason to skip a key:
+ *
+ * - "expired": the key was deleted and its lease has ended, so nothing would ever remove the restored key.
+ * - "lock": the key was a queue entry of a lock or an election. Its owner no longer claims it and would not release it.
+ * - "held": the key is currently such an entry. Deleting it would admit a second client while its owner is still running.
+ * - "taken": the key has moved to another lease, like a lock with a fixed name, and its old value would name the previous owner.
+ */
+export type Skipped = "expired" | "lock" | "held" | "taken";
+
+/** Returns the reason to skip each change, or undefined for changes to apply. Propagates RPC errors. */
+export async function skipReasons(
+  client: EtcdClient,
+  changes: readonly KeyChange[],
+  options: CallOptions,
+): Promise<readonly (Skipped | undefined)[]> {
+  // An existing key keeps its current lease, so it does not matter whether its earlier lease has ended.
+  const leases = [...new Set(changes.flatMap(({ before, lease }) => (before === undefined ? (lease ?? []) : [])))];
+  const times = await mapConcurrently(leases, (id) => client.leases.timeToLive(id, options));
+  const ended = new Set(leases.filter((_, at) => times[at] === undefined));
+  return changes.map(({ key, before, after, lease }) => {
+    if (before !== undefined) {
+      if (before.lease === undefined) return undefined;
+      if (after === undefined) return isNamedAfter(key, before.lease) ? "held" : undefined;
+      return lease === undefined || lease === before.lease ? undefined : "taken";
+    }
+    if (lease === undefined) return undefined;
+    if (ended.has(lease)) return "expired";
+    return isNamedAfter(key, lease) ? "lock" : undefined;
+  });
+}
+
+/** In litecd and etcd, lock and election keys end with their lease ID in hex. Shared locks and barriers add a suffix. */
+function isNamedAfter(key: Uint8Array, lease: bigint): boolean {
+  const [, id] = /\/0*(-?[0-9a-f]+)(?:-[^/]*)?$/.exec(Buffer.from(key).toString("latin1")) ?? [];
+  return id === lease.toString(16) || id === formatId(lease);
+}

@@ -1,0 +1,167 @@
+/** Searches keys by name and by value, page by page at a single revision. */
+import { createContext, Script } from "node:vm";
+import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { drainPendingEvents } from "../../base/timers.js";
+import type { KeyRange, ReadOptions } from "../../client/index.js";
+import { ExitCode, Failure, quietFailure } from "../failure.js";
+import type { Glob } from "./glob.js";
+import { borrowed, type KeyReader, scanRange } from "./ranges.js";
+
+export interface FindPlan {
+  /** The prefix of all searched keys, as byte text. The pattern applies to the rest of the key. */
+  readonly prefix: string;
+  readonly pattern: Glob;
+  /** The expression that values must match. If undefined, values are not read. */
+  readonly value: RegExp | undefined;
+  /** Time limit for matching one key, which protects against catastrophic backtracking. */
+  readonly matchMsMax: number;
+}
+
+export interface Found {
+  readonly key: Uint8Array;
+  readonly revision: bigint;
+  /** The match in the value. */
+  readonly match: Match | undefined;
+}
+
+/** The first match in a value, with its context on the same line. */
+export interface Match {
+  readonly before: string;
+  readonly text: string;
+  readonly after: string;
+  /** 1-based. */
+  readonly line: number;
+}
+
+/** A key from a scan page. Its bytes are valid only until the next page is read. */
+interface Candidate {
+  readonly keyBytes: Uint8Array;
+  readonly value: Uint8Array;
+  readonly modRevision: bigint;
+}
+
+export class Search {
+  readonly state = { done: 0, total: undefined };
+  private readonly client: KeyReader;
+  private readonly plan: FindPlan;
+
+  constructor(client: KeyReader, plan: FindPlan) {
+    this.client = client;
+    this.plan = plan;
+  }
+
+  /**
+   * Yields the matches of each page, in key order. Propagates RPC errors. Rejects with Failure if matching a key times out or is
+   * interrupted.
+   */
+  async *run(options: ReadOptions): AsyncGenerator<readonly Found[]> {
+    const { prefix, pattern, value } = this.plan;
+    const start = byteTextToBytes(prefix + pattern.start);
+    const range: KeyRange = pattern.isKey && start.length > 0 ? start : scanRange(start);
+    const pages = this.client
+      .as(borrowed)
+      .scan(range, { ...options, keysOnly: value === undefined })
+      .pages();
+    for await (const { kvs } of pages) {
+      const found = await this.matchPage(kvs);
+      if (found.length > 0) yield found;
+    }
+  }
+
+  /** Returns the matches in a page. Rejects with Failure if matching a key times out or is interrupted. */
+  async matchPage(kvs: readonly Candidate[]): Promise<readonly Found[]> {
+    const found: (Found | undefined)[] = [];
+    const doneBefore = this.state.done;
+    let at = 0;
+    const matchOne = (): void => {
+      found[at] = this.matchKey(kvs[at] as Candidate);
+      at++;
+    };
+    const matchRest = (): void => {
+      while (at < kvs.length) matchOne();
+    };
+    while (at < kvs.length) {
+      const first = at;
+      const ending = runFor(matchRest, { timeout: timeSliceMs });
+      this.state.done = doneBefore + at;
+      if (ending === "done") break;
+      await drainPendingEvents();
+      if (at > first) continue;
+      const endingOfOne = runFor(matchOne, { timeout: this.plan.matchMsMax, breakOnSigint: true });
+      if (endingOfOne === "too late") throw this.timeoutFailure(kvs[at] as Candidate);
+      if (endingOfOne === "interrupted") {
+        await drainPendingEvents();
+        throw quietFailure(interruptedCode);
+      }
+    }
+    return found.filter((one) => one !== undefined);
+  }
+
+  private matchKey({ keyBytes, value, modRevision: revision }: Candidate): Found | undefined {
+    const { prefix, pattern, value: expression } = this.plan;
+    if (!pattern.matches(byteText(keyBytes).slice(prefix.length))) return undefined;
+    const match = expression && matchIn(value, expression);
+    if (expression !== undefined && match === undefined) return undefined;
+    return { key: Uint8Array.from(keyBytes), revision, match };
+  }
+
+  private timeoutFailure({ keyBytes }: Candidate): Failure {
+    const { value, matchMsMax } = this.plan;
+    const expression = value === undefined ? "the pattern" : `--value ${goQuote(value.source)}`;
+    const text = `matching ${expression} against key ${goQuote(keyBytes)} timed out after ${matchMsMax / 1_000}s`;
+    return new Failure(ExitCode.Error, `${text}: try a simpler expression`);
+  }
+}
+
+/** Maximum time that matching blocks the event loop, which delays signals and the progress line. */
+const timeSliceMs = 500;
+/** Exit code of an interrupted command in the shell. A standalone process is killed by the signal instead. */
+const interruptedCode = 130;
+
+const sandbox: { work?: () => void } = {};
+let script: Script | undefined;
+
+/**
+ * Runs `work` with a timeout that interrupts it even inside a regular expression, while the event loop is blocked. With `breakOnSigint`,
+ * Ctrl-C also interrupts it, and the signal is then re-sent to its listeners. Node loses a signal that arrives just as the work finishes,
+ * so use `breakOnSigint` only for slow work.
+ */
+function runFor(
+  work: () => void,
+  options: { timeout: number; breakOnSigint?: true },
+): "done" | "too late" | "interrupted" {
+  script ??= new Script("work()");
+  sandbox.work = work;
+  try {
+    script.runInContext(createContext(sandbox), options);
+    return "done";
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === "ERR_SCRIPT_EXECUTION_TIMEOUT") return "too late";
+    if (code !== "ERR_SCRIPT_EXECUTION_INTERRUPTED") throw error;
+    process.kill(process.pid, "SIGINT");
+    return "interrupted";
+  }
+}
+
+/** Characters of context on each side of a match. */
+const aroundMax = 60;
+
+/** Returns the first match in a value. Invalid UTF-8 does not prevent matches in the surrounding text. */
+export function matchIn(value: Uint8Array, expression: RegExp): Match | undefined {
+  const whole = Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
+  const found = expression.exec(whole);
+  if (found === null) return undefined;
+  const lineStart = whole.lastIndexOf("\n", found.index - 1) + 1;
+  const [text = ""] = found[0].split("\n");
+  const end = found.index + text.length;
+  const lineEnd = whole.indexOf("\n", end);
+  const before = whole.slice(found.index === 0 ? 0 : lineStart, found.index);
+  const after = whole.slice(end, lineEnd === -1 ? whole.length : lineEnd);
+  return {
+    before: before.length > aroundMax ? `…${before.slice(-aroundMax)}` : before,
+    text,
+    after: after.length > aroundMax ? `${after.slice(0, aroundMax)}…` : after,
+    line: whole.slice(0, found.index).split("\n").length,
+  };
+}

@@ -1,0 +1,276 @@
+/**
+ * Summarizes the keys under a prefix as a tree, grouped by name segment, at one revision and in bounded memory.
+ *
+ * Without sizes, the tree needs no values, and for a large branch not even the keys. Once a page shows that a branch is large, its
+ * remaining keys are counted, which costs the server only an index scan, and are skipped if that is cheaper than reading them. Small
+ * branches are read in full: counting them would take one request each, and every new range request makes the server count all keys up to
+ * the end of the range. With sizes, every key must be read.
+ */
+import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
+import { type Interval, intersectIntervals, type KeyText, keyAfter, keyText, prefixInterval } from "../../base/keys.js";
+import type { KeyRange, ReadOptions, ScanPage } from "../../client/index.js";
+import { estimateHistoryBytes } from "./history-size.js";
+import { borrowed, intervalRange, type KeyReader } from "./ranges.js";
+
+export type Order = "name" | "count" | "size" | "history";
+
+export interface TreePlan {
+  readonly prefix: KeyText;
+  /** The separator between name segments. Must not be empty. */
+  readonly separator: KeyText;
+  /** Number of levels to report, at least 1. */
+  readonly depth: number;
+  /** Ascending for "name", descending for the others. */
+  readonly order: Order;
+  readonly withSizes: boolean;
+  /** The store's compact revision. If set, history sizes are estimated. */
+  readonly compactRevision?: bigint | undefined;
+  /** If set, keys outside this interval are ignored. */
+  readonly within?: Interval;
+}
+
+interface Sized {
+  readonly key: KeyText;
+  /** Size of the key and its value. */
+  readonly bytes: number;
+  /** Estimated size including old values, or 0 if not requested. */
+  readonly historyBytes: number;
+}
+
+/** A single key, or all keys with a common prefix. */
+export interface Branch extends KeyPart {
+  readonly keys: number;
+  /** Size of the keys and values, or 0 if not requested. */
+  readonly bytes: number;
+  /** Estimated size including old values, or 0 if not requested. */
+  readonly historyBytes: number;
+  readonly largest: Sized | undefined;
+}
+
+/** The count and totals of the branches that were cut from the end of a long sorted level. */
+export interface Rest extends Pick<Branch, "keys" | "bytes" | "historyBytes"> {
+  readonly kind: "rest";
+  readonly branches: number;
+  readonly below: KeyText;
+}
+
+/** Maximum descendants buffered for a branch. For a larger branch, each level is read again when it is reported. */
+const bufferedNodesMax = 10_000;
+/** Maximum branches of a level that are sorted and reported individually. */
+const orderedMax = 10_000;
+/** Number of keys to read from a branch before its remainder is counted. */
+const readBeforeCounting = 1_000;
+/** Reading one key costs about as much as counting this many. */
+const countsPerRead = 16;
+
+class Node implements Branch {
+  readonly kind: Branch["kind"];
+  readonly name: KeyText;
+  keys = 0;
+  bytes = 0;
+  historyBytes = 0;
+  largest: Sized | undefined;
+  /** Whether the remaining keys of this branch have been counted. */
+  isCounted = false;
+  /** The children, or undefined if there were too many to buffer. */
+  below: Node[] | undefined = [];
+
+  constructor({ kind, name }: KeyPart) {
+    this.kind = kind;
+    this.name = name;
+  }
+
+  add(sized: Sized): void {
+    this.keys++;
+    this.bytes += sized.bytes;
+    this.historyBytes += sized.historyBytes;
+    if (this.largest === undefined || sized.bytes > this.largest.bytes) this.largest = sized;
+  }
+}
+
+/** The key range of one level. */
+interface LevelScope {
+  /** The common prefix of the level's keys. */
+  readonly prefix: KeyText;
+  /** The offset in a key at which the level's segment starts. */
+  readonly from: number;
+  readonly keys: number;
+}
+
+/** Aggregates the keys of a level, which must be added in key order. */
+class Sums {
+  /** The branches that contain the last key, from the top of this level down. */
+  path: readonly Node[] = [];
+  last: KeyText = "";
+  private readonly plan: TreePlan;
+  private readonly from: number;
+  private readonly depth: number;
+  private bufferedNodes = 0;
+
+  constructor(plan: TreePlan, { from, depth }: { readonly from: number; readonly depth: number }) {
+    this.plan = plan;
+    this.from = from;
+    this.depth = depth;
+  }
+
+  /** Adds a key. If it starts a new top-level branch, returns the previous one, which is complete. */
+  add(sized: Sized): Node | undefined {
+    const [before] = this.path;
+    const part = keyPartAt(sized.key, this.from, this.plan.separator);
+    const isSame = before?.name === part.name && before.kind === part.kind;
+    const top = isSame ? before : new Node(part);
+    // For any order other than "name", the whole level is buffered, so the limit applies across its branches.
+    if (!isSame && this.plan.order === "name") this.bufferedNodes = 0;
+    this.path = this.buildPath(sized.key, top);
+    this.last = sized.key;
+    for (const node of this.path) node.add(sized);
+    return isSame ? undefined : before;
+  }
+
+  private buildPath(key: KeyText, top: Node): readonly Node[] {
+    const path = [top];
+    for (let node = top; path.length < this.depth && node.kind === "prefix" && top.below !== undefined; ) {
+      const part = keyPartAt(key, node.name.length, this.plan.separator);
+      let child = node.below?.at(-1);
+      if (child?.name !== part.name || child.kind !== part.kind) {
+        child = new Node(part);
+        node.below?.push(child);
+        if (++this.bufferedNodes > bufferedNodesMax) top.below = undefined;
+      }
+      path.push(child);
+      node = child;
+    }
+    return top.below === undefined ? [top] : path;
+  }
+}
+
+export class Tree {
+  /** `read` counts keys read, and `done` keys read or counted. Keys of a level that is read again count twice. */
+  readonly state = { read: 0, done: 0, total: 0, revision: 0n };
+  private readonly client: KeyReader;
+  private readonly plan: TreePlan;
+  private readonly options: ReadOptions;
+
+  /** `options` apply to every request. The default revision is the latest. */
+  constructor(client: KeyReader, plan: TreePlan, options: ReadOptions) {
+    this.client = client;
+    this.plan = plan;
+    this.options = options;
+  }
+
+  /** Yields each branch before its children. Propagates RPC errors. */
+  async *branches(): AsyncGenerator<Branch | Rest> {
+    const { prefix, separator, depth } = this.plan;
+    const all = this.clipped(prefix, prefix);
+    const { header, count } = await this.client.list(all, { ...this.options, limit: 1, keysOnly: true });
+    this.state.total = count;
+    this.state.revision = BigInt(this.options.revision ?? header.revision);
+    const parent = prefix.lastIndexOf(separator);
+    const from = parent === -1 ? 0 : parent + separator.length;
+    yield* this.level({ prefix, from, keys: count }, depth);
+  }
+
+  private async *level(scope: LevelScope, depth: number): AsyncGenerator<Branch | Rest> {
+    if (this.plan.order === "name") {
+      for await (const node of this.read(scope, depth)) yield* this.emitBranch(node, depth);
+      return;
+    }
+    const { nodes, rest } = await this.ordered(scope, depth);
+    for (const node of nodes) yield* this.emitBranch(node, depth);
+    if (rest.branches > 0) yield rest;
+  }
+
+  private async *emitBranch(node: Node, depth: number): AsyncGenerator<Branch | Rest> {
+    yield node;
+    if (node.kind === "key" || depth === 1) return;
+    const { name, keys, below } = node;
+    if (below === undefined) yield* this.level({ prefix: name, from: name.length, keys }, depth - 1);
+    else for (const child of below.toSorted(orders[this.plan.order])) yield* this.emitBranch(child, depth - 1);
+  }
+
+  /** Returns the first branches of a level in the requested order, and the totals of the rest. */
+  private async ordered(scope: LevelScope, depth: number): Promise<{ nodes: readonly Node[]; rest: Rest }> {
+    const rest = { kind: "rest" as const, branches: 0, below: scope.prefix, keys: 0, bytes: 0, historyBytes: 0 };
+    const nodes: Node[] = [];
+    const cut = (): void => {
+      nodes.sort(orders[this.plan.order]);
+      for (const { keys, bytes, historyBytes } of nodes.splice(orderedMax)) {
+        rest.branches++;
+        rest.keys += keys;
+        rest.bytes += bytes;
+        rest.historyBytes += historyBytes;
+      }
+    };
+    for await (const node of this.read(scope, depth)) if (nodes.push(node) >= 2 * orderedMax) cut();
+    cut();
+    return { nodes, rest };
+  }
+
+  /** Yields the branches of a level in key order, each as soon as it is complete. */
+  private async *read({ prefix, from, keys }: LevelScope, depth: number): AsyncGenerator<Node> {
+    const { compactRevision } = this.plan;
+    const sums = new Sums(this.plan, { from, depth });
+    let left = keys;
+    for (let start: KeyText | undefined = prefix; start !== undefined; ) {
+      const pages = this.pages(start, prefix);
+      start = undefined;
+      for await (const { kvs } of pages) {
+        for (const kv of kvs) {
+          const { keyBytes: key, value } = kv;
+          const history = compactRevision === undefined ? 0 : estimateHistoryBytes(kv, compactRevision);
+          const finished = sums.add({ key: keyText(key), bytes: key.length + value.length, historyBytes: history });
+          if (finished !== undefined) yield finished;
+        }
+        const skipped = await this.skip(sums, left - kvs.length);
+        left -= kvs.length + skipped;
+        this.state.read += kvs.length;
+        this.state.done += kvs.length + skipped;
+        if (skipped === 0) continue;
+        if (left > 0) start = prefixInterval(sums.path.at(-1)?.name ?? "").end;
+        break;
+      }
+    }
+    const [last] = sums.path;
+    if (last !== undefined) yield last;
+  }
+
+  /** Scans the keys with the prefix, starting at `start`. */
+  private pages(start: KeyText, prefix: KeyText): AsyncIterable<ScanPage<Uint8Array>> {
+    const options = { ...this.options, revision: this.state.revision, keysOnly: !this.plan.withSizes };
+    return this.client.as(borrowed).scan(this.clipped(start, prefix), options).pages();
+  }
+
+  /**
+   * Counts the remaining keys in the innermost branch of the last key instead of reading them. Returns the number skipped, or 0 if reading
+   * them is cheaper.
+   */
+  private async skip({ path, last }: Sums, left: number): Promise<number> {
+    const branch = path.at(-1);
+    const isLarge = branch?.kind === "prefix" && branch.keys >= readBeforeCounting;
+    if (this.plan.withSizes || !isLarge || branch.isCounted) return 0;
+    branch.isCounted = true;
+    const options = { ...this.options, revision: this.state.revision };
+    const count = await this.client.count(this.clipped(keyAfter(last), branch.name), options);
+    if (count * countsPerRead <= left - count) return 0;
+    for (const node of path) node.keys += count;
+    return count;
+  }
+
+  /** Returns the range of keys with the prefix, starting at `start` and limited to `within`. */
+  private clipped(start: KeyText, prefix: KeyText): KeyRange {
+    const { within } = this.plan;
+    const range = { start, end: prefixInterval(prefix).end };
+    return intervalRange(within === undefined ? range : intersectIntervals(range, within));
+  }
+}
+
+const orders: Readonly<Record<Order, (one: Branch, other: Branch) => number>> = {
+  name: byName,
+  count: (one, other) => other.keys - one.keys || byName(one, other),
+  size: (one, other) => other.bytes - one.bytes || byName(one, other),
+  history: (one, other) => other.historyBytes - one.historyBytes || byName(one, other),
+};
+
+function byName(one: Branch, other: Branch): number {
+  return one.name < other.name ? -1 : one.name > other.name ? 1 : 0;
+}

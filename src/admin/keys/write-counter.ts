@@ -1,0 +1,95 @@
+/** Finds the most written key prefixes by counting the events of a watch on all keys. */
+import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { isHistoryGone, type RawWatch } from "../../client/index.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { errorText } from "../error-text.js";
+
+/** Maximum number of prefixes tracked. Writes to further prefixes share one counter. */
+const partsMax = 10_000;
+
+export interface PrefixWrites {
+  /** A prefix, or a key without a parent prefix. Undefined for the shared counter of all prefixes over the limit. */
+  readonly prefix: Uint8Array | undefined;
+  readonly writes: number;
+}
+
+export class WriteCounter implements AsyncDisposable {
+  /** The reason why writes cannot be counted, or undefined if counting works. */
+  problem: string | undefined;
+  private readonly cluster: ConnectedCluster;
+  private counts = new Map<string, number>();
+  private others = 0;
+  private watch: RawWatch | undefined;
+  private isClosed = false;
+  private readonly ended: Promise<void>;
+
+  private constructor(cluster: ConnectedCluster, started: () => void) {
+    this.cluster = cluster;
+    this.ended = this.run(started);
+  }
+
+  /** Resolves when the watch has started or failed, or after `timeoutMs`. The caller must dispose of the counter. */
+  static async start(cluster: ConnectedCluster, timeoutMs: number): Promise<WriteCounter> {
+    let timer: NodeJS.Timeout | undefined;
+    return new Promise((resolve) => {
+      const started = (): void => {
+        clearTimeout(timer);
+        resolve(counter);
+      };
+      const counter = new WriteCounter(cluster, started);
+      timer = setTimeout(started, timeoutMs);
+    });
+  }
+
+  /** Returns the counts since the previous call, highest first, and resets them. */
+  take(): readonly PrefixWrites[] {
+    const parts = [...this.counts]
+      .toSorted(([, left], [, right]) => right - left)
+      .map(([prefix, writes]) => ({ prefix: Uint8Array.from(byteTextToBytes(prefix)), writes }));
+    const rest = this.others === 0 ? [] : [{ prefix: undefined, writes: this.others }];
+    this.counts = new Map();
+    this.others = 0;
+    return [...parts, ...rest];
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.isClosed = true;
+    await this.watch?.close();
+    await this.ended;
+  }
+
+  /** If the watch loses its history to a compaction or a restore, it restarts at the current revision. */
+  private async run(started: () => void): Promise<void> {
+    while (!this.isClosed && this.problem === undefined) {
+      try {
+        await this.count(started);
+      } catch (error) {
+        if (!isHistoryGone(error)) this.problem = errorText(error);
+      }
+    }
+    started();
+  }
+
+  private async count(started: () => void): Promise<void> {
+    const every = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
+    this.watch = this.cluster.client.raw.watch(every, { timeoutMs: Infinity, requireLeader: false });
+    for await (const { canceled, compactRevision, cancelReason, events } of this.watch) {
+      if (canceled && compactRevision === 0n) this.problem = cancelReason.replace(/^rpc error: code = \w+ desc = /, "");
+      else if (!canceled) started();
+      for (const { kv } of events) this.add(topLevelPrefix(byteText(kv?.key ?? new Uint8Array())));
+    }
+  }
+
+  private add(part: string): void {
+    const count = this.counts.get(part);
+    if (count === undefined && this.counts.size >= partsMax) this.others++;
+    else this.counts.set(part, (count ?? 0) + 1);
+  }
+}
+
+/**
+ * Returns the first two levels of a key: `/registry/pods/` for `/registry/pods/default/web`. A key without a slash is returned unchanged.
+ */
+export function topLevelPrefix(key: string): string {
+  return /^\/?(?:[^/]*\/){1,2}/.exec(key)?.[0] ?? key;
+}

@@ -1,0 +1,45 @@
+/** Detects a nearly full disk from a member's status and metrics. etcd and older litecd members do not report this. */
+import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { type DiskShortage, describeShortage, findShortage } from "../../base/disk-shortage.js";
+import type { Fetched } from "../health/facts.js";
+import { type HttpTarget, readPage } from "./http-pages.js";
+import { Metrics } from "./metrics.js";
+
+export interface MemberReports {
+  readonly status: Fetched<StatusResponse>;
+  readonly metrics: Fetched<Metrics>;
+}
+
+/** Falls back to the metrics if the status is unavailable, because a paused member cannot verify a token that is newer than its state. */
+export function getDiskShortage({ status, metrics }: MemberReports): DiskShortage | undefined {
+  if (status.kind === "known") return findShortage(status.value.errors);
+  return metrics.kind === "known" ? shortageIn(metrics.value) : undefined;
+}
+
+function shortageIn(metrics: Metrics): DiskShortage | undefined {
+  const needed = metrics.byLabel("litecd_disk_needed_bytes", "dir");
+  return [...metrics.byLabel("litecd_disk_free_bytes", "dir")]
+    .map(([dir, freeBytes]) => ({ dir, freeBytes, neededBytes: needed.get(dir) ?? 0 }))
+    .find(({ freeBytes, neededBytes }) => freeBytes < neededBytes);
+}
+
+/** Whether the member has stopped following the log because its disk is nearly full. */
+export function isPaused(member: MemberReports): boolean {
+  const { status, metrics } = member;
+  if (getDiskShortage(member) === undefined) return false;
+  if (metrics.kind === "known") return metrics.value.sum("litecd_disk_paused") === 1;
+  return status.kind === "known" && status.value.leader === 0n;
+}
+
+/** Short, because a user is waiting for the result. */
+const pageTimeoutMs = 1_000;
+
+/** Returns a message if the member at an endpoint is paused, or undefined if it is not or does not respond. Needs no login. */
+export async function describePause(web: HttpTarget): Promise<string | undefined> {
+  // An endpoint without metrics has another problem, which the caller's own request reports.
+  const page = await readPage(web, "/metrics", pageTimeoutMs).catch(() => undefined);
+  const metrics = new Metrics(page?.text ?? "");
+  const shortage = metrics.sum("litecd_disk_paused") === 1 ? shortageIn(metrics) : undefined;
+  if (shortage === undefined) return undefined;
+  return `the member at ${web.url} is paused because its disk is nearly full: ${describeShortage(shortage)}`;
+}

@@ -1,0 +1,119 @@
+/** Diagnoses an unresponsive endpoint with a connection attempt and a plain HTTP request. */
+import { get as httpGet, type RequestOptions } from "node:http";
+import { connect, type Socket } from "node:net";
+import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-urls.js";
+
+/** Timeout of each probe. Short, because a user is waiting for the result. */
+const timeoutMs = 1_000;
+
+/**
+ * Returns the problem with an endpoint URL, or undefined if none is found. For a TLS endpoint, only the connection is probed, since the
+ * client reports TLS errors.
+ */
+export async function diagnoseEndpoint(url: string): Promise<string | undefined> {
+  const problem = await diagnoseConnection(url);
+  if (problem !== undefined || /^(?:https|unixs):/.test(url)) return problem;
+  const address = toAddress(url);
+  return typeof address === "string" ? address : await diagnoseProtocol(address);
+}
+
+/** Returns the reason why connecting to an endpoint fails, or undefined if it succeeds. */
+export async function diagnoseConnection(url: string): Promise<string | undefined> {
+  const address = toAddress(url);
+  if (typeof address === "string") return address;
+  const { host, port, socketPath } = address;
+  try {
+    await connected(socketPath === undefined ? connect({ host, port }) : connect({ path: socketPath }));
+    return undefined;
+  } catch (error) {
+    return describeConnectError(error, socketPath ?? host);
+  }
+}
+
+interface SocketAddress {
+  readonly host: string;
+  readonly port: number;
+  /** Overrides host and port. */
+  readonly socketPath?: string;
+}
+
+/** Returns the endpoint's address, or an error message if the URL is invalid. */
+function toAddress(url: string): SocketAddress | string {
+  const read = tryParseEndpoint(url);
+  if (typeof read === "string") return read;
+  const { host, target } = read;
+  const socketPath = /^unix:(.*)$/.exec(target)?.[1];
+  const port = Number(/:(\d+)$/.exec(target)?.[1] ?? 443);
+  return socketPath === undefined ? { host, port } : { host, port, socketPath };
+}
+
+/** Parses an endpoint URL, or returns an error message. */
+function tryParseEndpoint(url: string): EndpointUrl | string {
+  try {
+    return parseEndpoint(url, false);
+  } catch (error) {
+    if (error instanceof EndpointError) return error.why;
+    throw error;
+  }
+}
+
+function connected(socket: Socket): Promise<void> {
+  return new Promise((resolve, reject) => {
+    socket.setTimeout(timeoutMs, () => socket.destroy(new Error("timeout")));
+    socket.once("error", reject);
+    socket.once("connect", () => {
+      socket.destroy();
+      resolve();
+    });
+  });
+}
+
+const connectErrorTexts: Readonly<Record<string, string>> = {
+  ECONNREFUSED: "connection refused (nothing is listening at that address)",
+  ECONNRESET: "connection reset",
+  EHOSTUNREACH: "no route to host",
+  ENETUNREACH: "network is unreachable",
+  ENOENT: "no such socket",
+  EACCES: "permission denied",
+};
+
+function describeConnectError(error: unknown, host: string): string {
+  const code = errorCode(error);
+  if (code === "ENOTFOUND" || code === "EAI_AGAIN") return `cannot resolve host ${host}`;
+  return connectErrorTexts[code] ?? `connection timed out after ${timeoutMs / 1_000} s`;
+}
+
+function errorCode(error: unknown): string {
+  return error instanceof Error && "code" in error ? String(error.code) : "";
+}
+
+const silent = "ETIMEDOUT";
+const notPlain =
+  "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
+
+/** Diagnoses an address that accepts connections. etcd and litecd serve HTTP on their gRPC port. */
+async function diagnoseProtocol(where: RequestOptions): Promise<string | undefined> {
+  let body: string;
+  try {
+    body = await page({ ...where, path: "/version", timeout: timeoutMs, agent: false });
+  } catch (error) {
+    // A TLS server treats the request as a handshake and closes the connection or sends an alert. A Go server responds with a plain HTTP
+    // error.
+    return errorCode(error) === silent ? "the server accepts connections but does not respond" : notPlain;
+  }
+  if (/https server|use https/i.test(body)) return notPlain;
+  return body.includes('"etcdserver"') ? undefined : "the server is not an etcd server";
+}
+
+function page(options: RequestOptions): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const request = httpGet(options, (response) => {
+      const parts: Buffer[] = [];
+      response.on("data", (part: Buffer) => parts.push(part));
+      response.once("error", reject);
+      response.once("end", () => resolve(Buffer.concat(parts).toString()));
+    });
+    request.once("timeout", () => request.destroy(Object.assign(new Error("timeout"), { code: silent })));
+    request.once("error", reject);
+  });
+}

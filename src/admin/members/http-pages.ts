@@ -1,0 +1,81 @@
+/** Fetches the HTTP pages that servers provide alongside gRPC, such as `/metrics`. */
+import { readFileSync } from "node:fs";
+import { type ClientRequest, type IncomingMessage, request as plainRequest } from "node:http";
+import { request as secureRequest } from "node:https";
+import type { Pem, TlsOptions } from "../../client/index.js";
+
+/** The base URL and TLS options of a server's HTTP pages. */
+export interface HttpTarget {
+  readonly url: string;
+  readonly tls: TlsOptions;
+}
+
+export interface Page {
+  readonly text: string;
+  /** The Date header, in ms since the Unix epoch with one-second resolution. Undefined if absent. */
+  readonly dateMs: number | undefined;
+}
+
+/** Maximum page size. The metrics of a busy member are about 256 KiB. */
+const pageBytesMax = 64 * 1024 * 1024;
+
+/** Fetches a page within a total of `timeoutMs`. Rejects unless the status is 200; redirects are not followed. */
+export async function readPage(web: HttpTarget, path: string, timeoutMs: number): Promise<Page> {
+  const { url, tls } = web;
+  const socketPath = /^unixs?:(.*)$/.exec(url)?.[1];
+  const where = new URL(path, socketPath === undefined ? url : "http://localhost");
+  const isSecure = /^(?:https|unixs):/.test(url);
+  if (isSecure) where.protocol = "https:";
+  const signal = AbortSignal.timeout(timeoutMs);
+  const options = { signal, agent: false as const, ...(socketPath === undefined ? {} : { socketPath }) };
+  try {
+    return await sendRequest(
+      isSecure ? secureRequest(where, { ...options, ...secureOptions(tls) }) : plainRequest(where, options),
+    );
+  } catch (error) {
+    if (signal.aborted) throw new Error(`timed out after ${timeoutMs / 1_000} s`, { cause: error });
+    throw error;
+  }
+}
+
+/** Converts the client's TLS options to Node's. */
+export function secureOptions({ ca, cert, key, insecureSkipVerify, serverName }: TlsOptions) {
+  return {
+    ...pemOption("ca", ca),
+    ...pemOption("cert", cert),
+    ...pemOption("key", key),
+    ...(serverName === undefined ? {} : { servername: serverName }),
+    rejectUnauthorized: insecureSkipVerify !== true,
+  };
+}
+
+function pemOption<Name extends string>(name: Name, pem: Pem | undefined): { [N in Name]?: string | Buffer } {
+  if (pem === undefined) return {};
+  const value = typeof pem === "string" ? pem : "file" in pem ? readFileSync(pem.file) : Buffer.from(pem);
+  return { [name]: value } as { [N in Name]?: string | Buffer };
+}
+
+function sendRequest(request: ClientRequest): Promise<Page> {
+  return new Promise((resolve, reject) => {
+    request.once("error", reject);
+    request.once("response", (response) => void readBody(response).then(resolve, reject));
+    request.end();
+  });
+}
+
+async function readBody(response: IncomingMessage): Promise<Page> {
+  const { statusCode, headers } = response;
+  if (statusCode !== 200) {
+    response.destroy();
+    throw new Error(`unexpected HTTP status ${statusCode}`);
+  }
+  const parts: Buffer[] = [];
+  let bytes = 0;
+  for await (const part of response as AsyncIterable<Buffer>) {
+    bytes += part.length;
+    if (bytes > pageBytesMax) throw new Error(`the page is larger than ${pageBytesMax / 1024 ** 2} MiB`);
+    parts.push(part);
+  }
+  const dateMs = Date.parse(headers.date ?? "");
+  return { text: Buffer.concat(parts).toString(), dateMs: Number.isNaN(dateMs) ? undefined : dateMs };
+}

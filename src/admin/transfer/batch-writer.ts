@@ -1,0 +1,162 @@
+/** Writes keys in batches. Each batch is a transaction that compares every key with its last observed state. */
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { goQuote } from "../../base/go-formats.js";
+import type { ClusterCalls } from "../connected-cluster.js";
+import { ExitCode, Failure } from "../failure.js";
+import { isRequestTooLarge } from "../keys/revert.js";
+
+/** The desired state of a key at the destination. */
+export interface Entry {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** 0n for none. */
+  readonly lease: bigint;
+}
+
+/** How to handle a key that already exists with a different value or lease. */
+export type Existing = "refuse" | "skip" | "overwrite";
+
+/** The result for one key. "conflict" means that the key exists and differs, and `Existing` is "refuse". */
+export type WriteOutcome = "written" | "unchanged" | "replaced" | "kept" | "conflict";
+
+/** The outcome for a key, role or user that exists at the destination and differs. */
+export const outcomeIfDifferent: Readonly<Record<Existing, WriteOutcome>> = {
+  refuse: "conflict",
+  skip: "kept",
+  overwrite: "replaced",
+};
+
+/** Maximum attempts at a batch whose keys another client keeps changing. */
+const attemptsMax = 100;
+
+/**
+ * Writes a batch of keys in a transaction that compares each key with its observed state. Concurrent writes are therefore never lost, and
+ * resending a batch is idempotent.
+ */
+export class BatchWriter {
+  private readonly cluster: ClusterCalls;
+  private readonly existing: Existing;
+
+  constructor(cluster: ClusterCalls, existing: Existing) {
+    this.cluster = cluster;
+    this.existing = existing;
+  }
+
+  /** Returns the outcomes that `write` would have, without writing. */
+  async preview(entries: readonly Entry[]): Promise<readonly WriteOutcome[]> {
+    const seen = await this.read(entries);
+    return entries.map((entry, index) => writeOutcome(entry, seen[index], this.existing));
+  }
+
+  /**
+   * Writes the entries that need writing, in one transaction unless the server rejects it as too large. If any entry conflicts, nothing is
+   * written and the entries that needed writing have no outcome. Propagates RPC errors.
+   */
+  async write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
+    try {
+      return await this.settle(entries);
+    } catch (error) {
+      if (!isRequestTooLarge(error)) throw error;
+      const [only] = entries;
+      if (entries.length === 1 && only !== undefined) return [await this.putWithoutCompare(only)];
+      const half = Math.ceil(entries.length / 2);
+      return [...(await this.write(entries.slice(0, half))), ...(await this.write(entries.slice(half)))];
+    }
+  }
+
+  /** Most keys are new, so the first transaction assumes that all are, and reads them if that fails. */
+  private async settle(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
+    let seen: readonly (KeyValue | undefined)[] = entries.map(() => undefined);
+    for (let round = 0; round < attemptsMax; round++) {
+      const outcomes = entries.map((entry, index) => writeOutcome(entry, seen[index], this.existing));
+      if (outcomes.includes("conflict")) return outcomes.map((outcome) => (isWrite(outcome) ? undefined : outcome));
+      const writes = entries.flatMap((entry, index) =>
+        isWrite(outcomes[index]) ? [{ entry, seen: seen[index] }] : [],
+      );
+      if (writes.length === 0) return outcomes;
+      const request: rpc.DeepPartial<rpc.TxnRequest> = {
+        compare: writes.map(({ entry, seen: before }) => guard(entry.key, before)),
+        success: writes.map(({ entry }) => put(entry)),
+        failure: entries.map(get),
+      };
+      // If the response is lost, the client checks the first key's history to find out whether the write committed.
+      const options = { ...this.cluster.longDeadline(), retry: "idempotent" } as const;
+      const response = await this.cluster.client.raw.kv.txn(request, options);
+      if (response.succeeded) return outcomes;
+      seen = keysIn(response);
+    }
+    throw new Failure(
+      ExitCode.Error,
+      `another client keeps modifying keys in the batch that starts at ${goQuote(entries[0]?.key ?? "")}`,
+    );
+  }
+
+  /**
+   * A value of the maximum size leaves no space for a compare, so the key is read and then put. A concurrent change in between is
+   * overwritten.
+   */
+  private async putWithoutCompare(entry: Entry): Promise<WriteOutcome> {
+    const [seen] = await this.read([entry]);
+    const outcome = writeOutcome(entry, seen, this.existing);
+    if (isWrite(outcome))
+      await this.cluster.client.raw.kv.put(entry, { ...this.cluster.longDeadline(), retry: "idempotent" });
+    return outcome;
+  }
+
+  private async read(entries: readonly Entry[]): Promise<readonly (KeyValue | undefined)[]> {
+    return keysIn(await this.cluster.client.raw.kv.txn({ success: entries.map(get) }, this.cluster.longDeadline()));
+  }
+}
+
+/** Returns the outcome for an entry. `seen` is the key at the destination, or undefined if it does not exist. */
+export function writeOutcome(
+  entry: Entry,
+  seen: Pick<KeyValue, "value" | "lease"> | undefined,
+  existing: Existing,
+): WriteOutcome {
+  if (seen === undefined) return "written";
+  const isSame = seen.lease === entry.lease && Buffer.compare(seen.value, entry.value) === 0;
+  return isSame ? "unchanged" : outcomeIfDifferent[existing];
+}
+
+function isWrite(outcome: WriteOutcome | undefined): boolean {
+  return outcome === "written" || outcome === "replaced";
+}
+
+function guard(key: Uint8Array, seen: KeyValue | undefined): rpc.DeepPartial<rpc.Compare> {
+  const result = rpc.Compare_CompareResult.EQUAL;
+  const { CREATE, MOD } = rpc.Compare_CompareTarget;
+  return seen === undefined
+    ? { key, result, target: CREATE, targetUnion: { $case: "createRevision", value: 0n } }
+    : { key, result, target: MOD, targetUnion: { $case: "modRevision", value: seen.modRevision } };
+}
+
+function put(value: Entry): rpc.DeepPartial<rpc.RequestOp> {
+  return { request: { $case: "requestPut", value } };
+}
+
+function get({ key }: Entry): rpc.DeepPartial<rpc.RequestOp> {
+  return { request: { $case: "requestRange", value: { key } } };
+}
+
+function keysIn({ responses }: rpc.TxnResponse): readonly (KeyValue | undefined)[] {
+  return responses.map(({ response }) => (response?.$case === "responseRange" ? response.value.kvs[0] : undefined));
+}
+
+/** Runs `work` on all items, and splits them in half recursively if the server rejects a request as too large. */
+export async function splitIfTooLarge<T, R>(
+  items: readonly T[],
+  work: (part: readonly T[]) => Promise<readonly R[]>,
+): Promise<readonly R[]> {
+  try {
+    return await work(items);
+  } catch (error) {
+    if (items.length < 2 || !isRequestTooLarge(error)) throw error;
+    const half = Math.ceil(items.length / 2);
+    return [
+      ...(await splitIfTooLarge(items.slice(0, half), work)),
+      ...(await splitIfTooLarge(items.slice(half), work)),
+    ];
+  }
+}

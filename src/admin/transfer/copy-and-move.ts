@@ -1,0 +1,242 @@
+/** Copies or moves keys to new names in batched transactions. A copy can also go to another cluster. */
+
+import { formatCount } from "../../base/format-numbers.js";
+import { goQuote } from "../../base/go-formats.js";
+import { bytes, cmp, type KeyValue, op } from "../../client/index.js";
+import type { ClusterCalls } from "../connected-cluster.js";
+import { ExitCode, Failure } from "../failure.js";
+import { scanRange } from "../keys/ranges.js";
+import { isRequestTooLarge } from "../keys/revert.js";
+import { BatchWriter, type Entry, splitIfTooLarge, type WriteOutcome, writeOutcome } from "./batch-writer.js";
+import { LeaseImporter } from "./leases.js";
+import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
+
+export interface Relocation {
+  readonly kind: "copy" | "move";
+  /** "key" selects only the key that equals `move.prefix`. */
+  readonly range: "key" | "prefix";
+  readonly move: PrefixMapping;
+  /** How to handle keys that exist at the destination and differ. */
+  readonly existing: "refuse" | "overwrite";
+  readonly leases: "keep" | "drop";
+  /** "look" is a dry run. */
+  readonly mode: "look" | "write";
+}
+
+/** A destination entry, with its source key and that key's mod revision. */
+interface SourceEntry extends Entry {
+  readonly from: Uint8Array;
+  readonly modRevision: bigint;
+}
+
+/** "gone" means that the key was deleted before it could be moved. */
+type Outcome = WriteOutcome | "gone";
+
+/** By default, a transaction allows 128 operations and 128 compares. A move needs two of each per key. */
+const keysInBatch = { copy: 128, move: 64 } as const;
+/** 0.5 MiB below the default request size limit of servers, since a request contains each key several times. */
+const batchBytesMax = 1024 * 1024;
+const entryBytes = 64;
+/** Maximum attempts at a batch whose keys another client keeps changing. */
+const attemptsMax = 100;
+
+/** The source and destination. They differ only for a copy to another cluster. */
+export interface Ends {
+  readonly cluster: ClusterCalls;
+  readonly destination: ClusterCalls;
+}
+
+/** Whether a key could be rejected after others have been written. If so, all keys must be checked before anything is written. */
+export async function needsPrecheck(
+  { cluster, destination }: Ends,
+  { range, move, existing }: Relocation,
+): Promise<boolean> {
+  if (range === "key") return false;
+  if (destination === cluster && Buffer.compare(move.prefix.subarray(0, move.destPrefix.length), move.destPrefix) === 0)
+    return true;
+  if (existing === "overwrite") return false;
+  return (await destination.client.count(scanRange(move.destPrefix), destination.longDeadline())) > 0;
+}
+
+/** One pass over all keys, batch by batch. */
+export class RelocationRun implements Disposable {
+  readonly counts: Record<Outcome, number> = { written: 0, unchanged: 0, replaced: 0, kept: 0, conflict: 0, gone: 0 };
+  /** The first key that exists at the destination and differs. */
+  firstConflict: Uint8Array | undefined;
+  private readonly cluster: ClusterCalls;
+  private readonly plan: Relocation;
+  private readonly writer: BatchWriter;
+  /** Grants leases in the other cluster. Undefined within a single cluster. */
+  private readonly leases: LeaseImporter | undefined;
+
+  constructor({ cluster, destination }: Ends, plan: Relocation) {
+    this.cluster = cluster;
+    this.plan = plan;
+    this.writer = new BatchWriter(destination, plan.existing);
+    if (destination !== cluster) this.leases = new LeaseImporter(destination, { time: "granted", mode: plan.mode });
+  }
+
+  [Symbol.dispose](): void {
+    this.leases?.[Symbol.dispose]();
+  }
+
+  /** Number of keys transferred, or that would be in a dry run. */
+  get done(): number {
+    return this.counts.written + this.counts.replaced + this.counts.unchanged;
+  }
+
+  /** Processes all keys. A conflict stops a real run immediately, while a dry run continues to the end. */
+  async finish(): Promise<void> {
+    for await (const taken of batches(this.cluster, this.plan, this.leases !== undefined)) {
+      const batch = this.leases === undefined ? taken : await this.withLeases(taken, this.leases);
+      const outcomes = await splitIfTooLarge(batch, (part) => this.settle(part));
+      for (const [at, outcome] of outcomes.entries()) {
+        if (outcome !== undefined) this.counts[outcome]++;
+        if (outcome === "conflict") this.firstConflict ??= batch[at]?.key;
+      }
+      if (this.firstConflict !== undefined && this.plan.mode === "write") break;
+    }
+  }
+
+  /** Replaces source lease IDs with destination lease IDs. A key whose lease has ended in the meantime is dropped and counted as gone. */
+  private async withLeases(batch: readonly SourceEntry[], leases: LeaseImporter): Promise<readonly SourceEntry[]> {
+    const arriving: SourceEntry[] = [];
+    for (const entry of batch) {
+      if (leases.destinationId(entry.lease) === "unknown") {
+        const lease = await this.cluster.client.leases.timeToLive(entry.lease, this.cluster.longDeadline());
+        const { grantedTtl = 0, ttl = 0 } = lease ?? {};
+        leases.add({ kind: "lease", id: entry.lease, grantedTtl, remainingTtl: ttl });
+      }
+      const lease = await leases.destinationId(entry.lease);
+      if (typeof lease === "bigint") arriving.push({ ...entry, lease });
+      else this.counts.gone++;
+    }
+    return arriving;
+  }
+
+  private async settle(part: readonly SourceEntry[]): Promise<readonly (Outcome | undefined)[]> {
+    if (this.plan.mode === "look") return this.writer.preview(part);
+    if (this.plan.kind === "copy") return this.writer.write(part);
+    try {
+      return await this.moveAtomically(part);
+    } catch (error) {
+      const [only] = part;
+      if (part.length > 1 || only === undefined || !isRequestTooLarge(error)) throw error;
+      return [await this.moveInSteps(only)];
+    }
+  }
+
+  /** Moves keys in one transaction that compares both the source and the destination of each key. On a conflict, nothing is moved. */
+  private async moveAtomically(entries: readonly SourceEntry[]): Promise<readonly (Outcome | undefined)[]> {
+    const store = this.cluster.client.as(bytes);
+    let states: readonly MoveState[] = entries.map((entry) => ({ entry, there: undefined }));
+    for (let round = 0; round < attemptsMax; round++) {
+      const outcomes = states.map(({ entry, there }): Outcome => {
+        if (entry === undefined) return "gone";
+        return writeOutcome(entry, there && { lease: 0n, ...there }, this.plan.existing);
+      });
+      if (outcomes.includes("conflict")) return outcomes.map((one) => (one === "conflict" ? one : undefined));
+      const present = states.flatMap(({ entry, there }) => (entry === undefined ? [] : [{ entry, there }]));
+      if (present.length === 0) return outcomes;
+      const { succeeded, results } = await store.txn(
+        {
+          if: present.flatMap(({ entry: { from, key, modRevision }, there }) => [
+            cmp.modRevision(from).equal(modRevision),
+            cmp.modRevision(key).equal(there?.modRevision ?? 0n),
+          ]),
+          // oxlint-disable-next-line unicorn/no-thenable -- the SDK's word for what is done if the guards hold
+          then: present.flatMap(({ entry: { from, key, value, lease } }) => [
+            op.put(key, value, { lease }),
+            op.delete(from),
+          ]),
+          else: entries.flatMap(({ from, key }) => [op.get(from), op.get(key)]),
+        },
+        this.cluster.longDeadline(),
+      );
+      if (succeeded) return outcomes;
+      const found = results.map(({ kvs }) => kvs[0]);
+      states = entries.map(({ key }, at) => {
+        const source = found[2 * at];
+        return { entry: source && toSourceEntry(this.plan, source, key), there: found[2 * at + 1] };
+      });
+    }
+    throw new Failure(
+      ExitCode.Error,
+      `another client keeps modifying keys in the batch that starts at ${goQuote(entries[0]?.from ?? "")}`,
+    );
+  }
+
+  /** A value of the maximum size leaves no space for compares and a delete, so it is put first and deleted in a second request. */
+  private async moveInSteps(entry: SourceEntry): Promise<Outcome | undefined> {
+    const { from, key, modRevision } = entry;
+    const [outcome] = await this.writer.write([entry]);
+    if (outcome === undefined || outcome === "conflict") return outcome;
+    const store = this.cluster.client.as(bytes);
+    const { succeeded } = await store.txn(
+      // oxlint-disable-next-line unicorn/no-thenable -- the SDK's word for what is done if the guards hold
+      { if: [cmp.modRevision(from).equal(modRevision)], then: [op.delete(from)] },
+      this.cluster.longDeadline(),
+    );
+    if (succeeded) return outcome;
+    const problem = `${goQuote(from)} was modified during the move: ${goQuote(key)} has its previous value`;
+    throw new Failure(ExitCode.Error, problem);
+  }
+}
+
+type Pair = KeyValue<Uint8Array>;
+
+/** A key to move, if it still exists, and the current key at its destination. */
+interface MoveState {
+  readonly entry: SourceEntry | undefined;
+  readonly there: Pair | undefined;
+}
+
+function toSourceEntry({ leases }: Relocation, pair: Pair, key: Uint8Array): SourceEntry {
+  const { keyBytes: from, value, modRevision, lease = 0n } = pair;
+  return { from, key, value, modRevision, lease: leases === "keep" ? lease : 0n };
+}
+
+/** Yields the keys at one revision, in batches that fit one transaction. */
+async function* batches(
+  cluster: ClusterCalls,
+  plan: Relocation,
+  isCrossCluster: boolean,
+): AsyncGenerator<readonly SourceEntry[]> {
+  let [batch, sizeBytes]: [SourceEntry[], number] = [[], 0];
+  for await (const pair of pairs(cluster, plan)) {
+    const next = toSourceEntry(plan, pair, checkedDestination(plan, pair.keyBytes, isCrossCluster));
+    const nextBytes = 2 * (next.from.length + 2 * next.key.length) + next.value.length + entryBytes;
+    if (batch.length === keysInBatch[plan.kind] || (batch.length > 0 && sizeBytes + nextBytes > batchBytesMax)) {
+      yield batch;
+      [batch, sizeBytes] = [[], 0];
+    }
+    batch.push(next);
+    sizeBytes += nextBytes;
+  }
+  if (batch.length > 0) yield batch;
+}
+
+async function* pairs(cluster: ClusterCalls, { range, move }: Relocation): AsyncGenerator<Pair> {
+  const store = cluster.client.as(bytes);
+  if (range === "prefix") return yield* store.scan(scanRange(move.prefix), cluster.longDeadline());
+  const pair = await store.get(move.prefix, cluster.deadline());
+  if (pair === undefined) throw await missing(cluster, move.prefix);
+  yield pair;
+}
+
+async function missing(cluster: ClusterCalls, key: Uint8Array): Promise<Failure> {
+  const below = await cluster.client.count({ prefix: key }, cluster.deadline());
+  const hint = below === 0 ? "" : `; use --prefix to select the ${formatCount(below, "key")} with this prefix`;
+  return new Failure(ExitCode.Error, `key ${goQuote(key)} not found${hint}`);
+}
+
+/** Returns the destination key. Throws Failure (1) if it is empty or is itself under the source prefix. */
+function checkedDestination({ range, move }: Relocation, key: Uint8Array, isCrossCluster: boolean): Uint8Array {
+  const destKey = destinationKey(move, key) ?? key;
+  if (destKey.length === 0) throw new Failure(ExitCode.Error, `the destination key for ${goQuote(key)} would be empty`);
+  if (!isCrossCluster && range === "prefix" && destinationKey(move, destKey) !== undefined) {
+    const problem = `${goQuote(key)} would become ${goQuote(destKey)}, which also starts with the source prefix ${goQuote(move.prefix)}`;
+    throw new Failure(ExitCode.Error, problem);
+  }
+  return destKey;
+}

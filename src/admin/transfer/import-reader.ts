@@ -1,0 +1,300 @@
+/** Reads the input of an import, and rejects it if it is incomplete or could be misinterpreted. */
+import { isUtf8 } from "node:buffer";
+import { createHash } from "node:crypto";
+import { formatCount } from "../../base/format-numbers.js";
+import { InputError } from "../../base/go-formats.js";
+import { utf8Chunks } from "../../base/text-encoding.js";
+import { ExitCode, Failure } from "../failure.js";
+import {
+  type ContentRecord,
+  type EndRecord,
+  type ExportRecord,
+  fieldName,
+  formatRecord,
+  parseFields,
+  recordFromFields,
+} from "./export-file.js";
+import {
+  type Container,
+  etcdKey,
+  fromConsul,
+  ignoredFields,
+  isConsulKey,
+  isEtcdKey,
+  looksEncoded,
+} from "./foreign-formats.js";
+import { type Item, ItemReader, isDocument } from "./json-documents.js";
+
+/** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB. */
+const lineBytesMaxDefault = 64 * 1024 * 1024;
+const lineFeed = 0x0a;
+/** Maximum number of unknown fields listed in the warning. */
+const ignoredMax = 5;
+
+export interface ReadOptions {
+  /** "skip" accepts an export that was filtered or edited. The last line is still required. */
+  readonly hash: "check" | "skip";
+  readonly lineBytesMax?: number;
+  /** Called after the whole input has been read without errors. */
+  readonly onEnd?: (findings: Findings) => void;
+}
+
+export interface Findings {
+  /** The evidence that the export was edited. Undefined if there is none, or no last line to check against. */
+  readonly edit: string | undefined;
+  /** Whether the keys are in strictly ascending byte order, which rules out duplicates. */
+  readonly isInOrder: boolean;
+  /** A warning about ignored fields or values that may be base64, if any. */
+  readonly warning?: string | undefined;
+}
+
+/** A record with its 1-based line number. */
+export interface Numbered<T> {
+  readonly record: T;
+  readonly line: number;
+}
+
+/**
+ * Yields the content records of an export, of hand-written lines, or of etcd's JSON output, in any common text encoding. Throws Failure (3)
+ * for an invalid line, and at the end if the export is truncated.
+ */
+export async function* readExport(
+  chunks: AsyncIterable<Uint8Array>,
+  { hash: checking, lineBytesMax = lineBytesMaxDefault, onEnd }: ReadOptions,
+): AsyncGenerator<readonly Numbered<ContentRecord>[]> {
+  const reader = new ExportReader(checking);
+  const text = await detectFormat(utf8Chunks(chunks));
+  if (text.isDocument) yield* documentRecords(text.chunks, reader, lineBytesMax);
+  else {
+    for await (const lines of splitLines(text.chunks, lineBytesMax)) {
+      const records = lines.flatMap((line) => reader.take(line));
+      if (records.length > 0) yield records;
+    }
+  }
+  const findings = reader.finish();
+  onEnd?.(findings);
+}
+
+/** Peeks at the start of the input to distinguish a JSON document from JSON lines. Anything that is not a document is parsed as lines. */
+async function detectFormat(
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<{ readonly isDocument: boolean; readonly chunks: AsyncIterable<Uint8Array> }> {
+  const rest = chunks[Symbol.asyncIterator]();
+  const seen: Uint8Array[] = [];
+  let isOne: boolean | undefined;
+  while (isOne === undefined) {
+    const { done, value } = await rest.next();
+    if (done === true) break;
+    seen.push(Uint8Array.from(value));
+    isOne = isDocument(Buffer.concat(seen).toString());
+  }
+  async function* all(): AsyncGenerator<Uint8Array> {
+    yield* seen;
+    for (let next = await rest.next(); next.done !== true; next = await rest.next()) yield next.value;
+  }
+  return { isDocument: isOne === true, chunks: all() };
+}
+
+/** Yields the records in the output of `etcdctl get -w json` or the gateway, or in an export that was converted to an array. */
+async function* documentRecords(
+  chunks: AsyncIterable<Uint8Array>,
+  reader: ExportReader,
+  bytesMax: number,
+): AsyncGenerator<readonly Numbered<ContentRecord>[]> {
+  const document = new ItemReader(bytesMax);
+  try {
+    for await (const chunk of chunks) {
+      const records = Array.from(document.take(chunk), (item) => reader.takeItem(item)).flat();
+      if (records.length > 0) yield records;
+    }
+    document.finish();
+  } catch (error) {
+    throw error instanceof InputError ? invalidExport(error.message) : error;
+  }
+  reader.documentEdit = document.edit;
+}
+
+/**
+ * Yields the complete lines of each chunk, with their line feeds. Throws at a line that is too long, after yielding the preceding lines.
+ */
+async function* splitLines(chunks: AsyncIterable<Uint8Array>, bytesMax: number): AsyncGenerator<readonly Buffer[]> {
+  let held: Buffer[] = [];
+  let heldBytes = 0;
+  for await (const chunk of chunks) {
+    const lines: Buffer[] = [];
+    let rest = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength);
+    for (let end = rest.indexOf(lineFeed); end !== -1 && heldBytes + end <= bytesMax; end = rest.indexOf(lineFeed)) {
+      const line = rest.subarray(0, end + 1);
+      lines.push(heldBytes === 0 ? line : Buffer.concat([...held, line]));
+      [held, heldBytes] = [[], 0];
+      rest = rest.subarray(end + 1);
+    }
+    if (lines.length > 0) yield lines;
+    if (rest.length > 0) held.push(rest);
+    heldBytes += rest.length;
+    if (heldBytes > bytesMax) throw invalidExport(`a line is longer than ${bytesMax} bytes`);
+  }
+  if (heldBytes > 0) yield [Buffer.concat(held)];
+}
+
+/** Reads an export line by line and verifies it against its first and last lines. */
+class ExportReader {
+  /** Set if the number of keys in an etcd response differs from its `count`. */
+  documentEdit: string | undefined;
+  private readonly ignored = new Set<string>();
+  /** Numbers of keys in etcd's base64 format, and of text keys that have revisions. */
+  private readonly forms = { etcd: 0, text: 0 };
+  /** Whether all text values so far look like base64. Undefined before the first value. */
+  private isAllEncoded: boolean | undefined;
+  /** The current document: the line of its first key in etcd's format, and whether any such key has a value. */
+  private response: { readonly document: number; line?: number; hasValue?: true } = { document: 0 };
+  private readonly checking: ReadOptions["hash"];
+  /**
+   * Hashes the lines as formatted by `formatRecord` rather than the raw input, because an editor may have changed whitespace and line endings.
+   */
+  private readonly hash = createHash("sha256");
+  private readonly found = { keys: 0, leases: 0 };
+  private line = 0;
+  /** Whether the export's header line was seen. */
+  private isExport = false;
+  private end: EndRecord | undefined;
+  /** Whether there are records before the export's first line or after its last line. */
+  private isExtended = false;
+  private isEmpty = true;
+  private isInOrder = true;
+  private lastKey: Uint8Array = new Uint8Array();
+
+  constructor(checking: ReadOptions["hash"]) {
+    this.checking = checking;
+  }
+
+  /** Parses the next line. Returns no record for a blank line or for the export's first and last lines. */
+  take(bytes: Buffer): readonly Numbered<ContentRecord>[] {
+    this.line++;
+    const record = this.read(bytes);
+    return record === undefined ? [] : this.accept(record);
+  }
+
+  /** Like `take`, for an object in a document. */
+  takeItem({ bytes, line, container, document }: Item): readonly Numbered<ContentRecord>[] {
+    if (document !== this.response.document) {
+      this.checkValues();
+      this.response = { document };
+    }
+    this.line = line;
+    try {
+      if (!isUtf8(bytes)) throw new InputError("is not valid UTF-8");
+      return this.accept(this.parse(bytes.toString(), container));
+    } catch (error) {
+      throw error instanceof InputError ? this.refusal(error.message) : error;
+    }
+  }
+
+  private parse(text: string, container: Container): ExportRecord {
+    const given = parseFields(text, container === "line" ? undefined : "has an object that is not valid JSON");
+    const members = isConsulKey(given, container) ? fromConsul(given) : given;
+    const isEtcd = !this.isExport && isEtcdKey(members, container);
+    const record = isEtcd ? etcdKey(members, text) : recordFromFields(members);
+    for (const name of ignoredFields(members, record.kind)) if (this.ignored.size < ignoredMax) this.ignored.add(name);
+    const { value = "" } = members;
+    if (!isEtcd && !this.isExport && value !== "")
+      this.isAllEncoded = this.isAllEncoded !== false && looksEncoded(value);
+    if (isEtcd) this.forms.etcd++;
+    else if ("mod_revision" in members) this.forms.text++;
+    if (isEtcd) this.response.line ??= this.line;
+    if (isEtcd && "value" in members) this.response.hasValue = true;
+    if (this.forms.etcd > 0 && this.forms.text > 0) {
+      throw new InputError("mixes base64 keys with text keys: remove mod_revision from all of them if they are text");
+    }
+    return record;
+  }
+
+  private accept(record: ExportRecord): readonly Numbered<ContentRecord>[] {
+    this.isEmpty = false;
+    if (record.kind === "end") {
+      if (this.end !== undefined) throw this.refusal("ends a second export: were two files concatenated?");
+      this.end = record;
+      return [];
+    }
+    if (record.kind === "header") {
+      if (this.isExport) throw this.refusal("starts a second export: were two files concatenated?");
+      this.isExport = true;
+    }
+    if (!this.isExport || this.end !== undefined) this.isExtended = true;
+    else if (this.checking === "check") this.hash.update(formatRecord(record));
+    if (record.kind === "header") return [];
+    if (record.kind === "key") this.count(record.key);
+    if (record.kind === "lease") this.found.leases++;
+    return [{ record, line: this.line }];
+  }
+
+  /** Throws if the export is incomplete. */
+  finish(): Findings {
+    if (this.isEmpty) throw invalidExport("it is empty");
+    if (this.isExport && this.end === undefined) {
+      throw invalidExport(`it is truncated after line ${this.line}: its last line is missing`);
+    }
+    if (!this.isExport && this.end !== undefined) throw invalidExport("it is truncated: its first line is missing");
+    this.checkValues();
+    const documentEdit = this.checking === "skip" ? undefined : this.documentEdit;
+    return {
+      edit: this.end === undefined ? documentEdit : this.detectEdit(this.end),
+      isInOrder: this.isInOrder,
+      warning: this.warning(),
+    };
+  }
+
+  private warning(): string | undefined {
+    const warnings = [
+      this.ignored.size > 0 && `unknown fields are not imported: ${[...this.ignored].map(fieldName).join(", ")}`,
+      this.isAllEncoded === true &&
+        "every value looks like base64 but is imported as text: to decode the fields, rename them to value_base64 and key_base64",
+    ];
+    return warnings.filter(Boolean).join("; ") || undefined;
+  }
+
+  /** etcd omits empty values, so only a response with no values at all indicates a keys-only read. */
+  private checkValues(): void {
+    const { line, hasValue } = this.response;
+    if (line === undefined || hasValue) return;
+    throw invalidExport(
+      `the response at line ${line} has no values, like the output of get --keys-only. If its values are really empty, convert the input with: jq -c '.kvs[] | {key_base64: .key, value_base64: (.value // "")}'`,
+    );
+  }
+
+  private detectEdit({ keys, leases, sha256 }: EndRecord): string | undefined {
+    if (this.checking === "skip") return undefined;
+    const { found } = this;
+    if (keys !== found.keys) return `it has ${formatCount(found.keys, "key")} instead of ${keys}`;
+    if (leases !== found.leases) return `it has ${formatCount(found.leases, "lease")} instead of ${leases}`;
+    return this.isExtended || this.hash.digest("hex") !== sha256 ? "its content does not match its hash" : undefined;
+  }
+
+  private count(key: Uint8Array): void {
+    this.found.keys++;
+    if (Buffer.compare(this.lastKey, key) >= 0) this.isInOrder = false;
+    this.lastKey = key;
+  }
+
+  /** Returns undefined for a blank line. */
+  private read(bytes: Buffer): ExportRecord | undefined {
+    const isCut = this.isExport && this.end === undefined && bytes.at(-1) !== lineFeed;
+    try {
+      if (!isUtf8(bytes)) throw new InputError("is not valid UTF-8");
+      // `trim` also removes a byte order mark, which concatenated files can have in the middle.
+      const text = bytes.toString().trim();
+      return text === "" ? undefined : this.parse(text, "line");
+    } catch (error) {
+      if (!(error instanceof InputError)) throw error;
+      throw isCut ? invalidExport(`it is truncated in line ${this.line}`) : this.refusal(error.message);
+    }
+  }
+
+  private refusal(problem: string): Failure {
+    return invalidExport(`line ${this.line} ${problem}`);
+  }
+}
+
+export function invalidExport(problem: string): Failure {
+  return new Failure(ExitCode.InvalidInput, `invalid export: ${problem}`);
+}

@@ -1,0 +1,241 @@
+/** Writes the records of an export to a cluster, or computes the outcome in a dry run. */
+import { createHash } from "node:crypto";
+import { goQuote } from "../../base/go-formats.js";
+import type { ClusterCalls } from "../connected-cluster.js";
+import { ExitCode, Failure } from "../failure.js";
+import { BatchWriter, type Entry, type Existing, type WriteOutcome } from "./batch-writer.js";
+import type { ContentRecord, KeyRecord } from "./export-file.js";
+import { invalidExport, type Numbered } from "./import-reader.js";
+import { LeaseImporter, type LeaseTime } from "./leases.js";
+import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
+import { AuthImporter } from "./users-and-roles.js";
+
+export interface ImportPlan {
+  readonly move: PrefixMapping;
+  readonly existing: Existing;
+  readonly leaseTime: LeaseTime;
+  readonly withAuth: boolean;
+  /** Maximum operations per transaction. */
+  readonly opsMax: number;
+  /** "look" is a dry run: it writes nothing and only counts the outcomes. */
+  readonly mode: "look" | "write";
+}
+
+/** The number of keys with each outcome. */
+export interface ImportCounts extends Record<WriteOutcome, number> {
+  /** Keys skipped because their leases had ended. */
+  expired: number;
+  /** Users and roles that match the export after the import. */
+  auth: number;
+}
+
+/** 0.5 MiB below the default request size limit of servers. */
+const batchBytesMax = 1024 * 1024;
+/** A key appears three times in a transaction: in the compare, the put, and the read in the failure branch. */
+const keyTimes = 3;
+/** Encoding overhead of an entry, in addition to its key and value. */
+const entryBytes = 64;
+const batchesInFlightMax = 4;
+
+const emptyKey = "has a key that is empty once its prefix is removed";
+const unknownLease = "refers to a lease that no earlier line defines (use --no-leases to import keys without leases)";
+
+type Records = AsyncIterable<readonly Numbered<ContentRecord>[]>;
+
+/**
+ * Validates all records without contacting the cluster, and returns the number of keys. Throws Failure for a record that `Import` would
+ * reject.
+ */
+export async function checkRecords({ move, leaseTime }: ImportPlan, input: Records): Promise<number> {
+  const leases = new Set([0n]);
+  let keys = 0;
+  for await (const records of input) {
+    for (const { record, line } of records) {
+      if (record.kind === "lease") leases.add(record.id);
+      const key = record.kind === "key" ? destinationKey(move, record.key) : undefined;
+      if (record.kind !== "key" || key === undefined) continue;
+      if (key.length === 0) throw refusal(line, emptyKey);
+      if (leaseTime !== "none" && !leases.has(record.lease)) throw refusal(line, unknownLease);
+      keys++;
+    }
+  }
+  return keys;
+}
+
+/** Throws Failure if a key appears with two different values. Uses memory for every key. Sorted input does not need this check. */
+export async function rejectConflictingDuplicates({ move }: ImportPlan, input: Records, advice: string): Promise<void> {
+  const seen = new Map<string, { readonly line: number; readonly content: string }>();
+  for await (const records of input) {
+    for (const { record, line } of records) {
+      if (record.kind !== "key" || destinationKey(move, record.key) === undefined) continue;
+      const content = createHash("sha256").update(`${record.lease} `).update(record.value).digest("base64");
+      const name = Buffer.from(record.key).toString("latin1");
+      const first = seen.get(name);
+      if (first === undefined) seen.set(name, { line, content });
+      else if (first.content !== content) {
+        throw refusal(line, `sets ${goQuote(record.key)} to a different value than line ${first.line} (${advice})`);
+      }
+    }
+  }
+}
+
+/** An entry whose lease may not have been granted yet. */
+type Waiting = Omit<Entry, "lease"> & { readonly lease: bigint | Promise<bigint> };
+
+/** Writes records in batches, with a few batches in flight at a time. */
+export class Import implements Disposable {
+  readonly counts: ImportCounts = {
+    written: 0,
+    unchanged: 0,
+    replaced: 0,
+    kept: 0,
+    conflict: 0,
+    expired: 0,
+    auth: 0,
+  };
+  /** The first key, role or user that exists at the destination and differs. */
+  firstConflict = "";
+  private readonly plan: ImportPlan;
+  private readonly writer: BatchWriter;
+  private readonly leases: LeaseImporter;
+  private readonly auth: AuthImporter;
+  private batch: Waiting[] = [];
+  private batchBytes = 0;
+  private readonly inFlight = new Set<Promise<void>>();
+  /** The keys of the current batch and of all batches in flight. */
+  private readonly unsettled = new Set<string>();
+  private failure: { readonly error: unknown } | undefined;
+
+  constructor(cluster: ClusterCalls, plan: ImportPlan) {
+    this.plan = plan;
+    this.writer = new BatchWriter(cluster, plan.existing);
+    this.leases = new LeaseImporter(cluster, { time: plan.leaseTime, mode: plan.mode });
+    this.auth = new AuthImporter(cluster, plan);
+  }
+
+  /** Number of leases granted or found at the destination. */
+  get leaseCount(): number {
+    return this.leases.count;
+  }
+
+  /** Number of keys that have an outcome. */
+  get done(): number {
+    const { written, unchanged, replaced, kept, conflict, expired } = this.counts;
+    return written + unchanged + replaced + kept + conflict + expired;
+  }
+
+  /** Queues records, and resolves when ready for more. Rejects with the first error, after which no batch is started. */
+  async take(records: readonly Numbered<ContentRecord>[]): Promise<void> {
+    for (const { record, line } of records) {
+      switch (record.kind) {
+        case "key":
+          await this.takeKey(record, line);
+          break;
+        case "lease":
+          this.leases.add(record);
+          break;
+        case "role":
+          if (this.plan.withAuth) this.takeAuth(`role ${goQuote(record.name)}`, await this.auth.role(record));
+          break;
+        case "user":
+          if (this.plan.withAuth) this.takeAuth(`user ${goQuote(record.name)}`, await this.auth.user(record));
+          break;
+      }
+    }
+  }
+
+  /** Writes the remaining records. Resolves when all requests have completed, or rejects with the first error. */
+  async finish(): Promise<void> {
+    await this.drain();
+    const isFullImport = this.plan.move.prefix.length === 0;
+    if (isFullImport) await this.leases.addIdle();
+  }
+
+  private async drain(): Promise<void> {
+    await this.dispatch();
+    await this.drained();
+  }
+
+  /** Resolves when no batch is in flight. Rejects with the first error. */
+  async drained(): Promise<void> {
+    await Promise.all(this.inFlight);
+    this.throwFailure();
+  }
+
+  [Symbol.dispose](): void {
+    this.leases[Symbol.dispose]();
+  }
+
+  private async takeKey(record: KeyRecord, line: number): Promise<void> {
+    const key = destinationKey(this.plan.move, record.key);
+    if (key === undefined) return;
+    if (key.length === 0) throw refusal(line, emptyKey);
+    const lease = this.leases.destinationId(record.lease);
+    if (lease === "unknown") {
+      throw refusal(line, unknownLease);
+    }
+    if (lease === "gone") {
+      this.counts.expired++;
+      return;
+    }
+    const name = Buffer.from(key).toString("latin1");
+    if (this.unsettled.has(name)) await this.drain(); // a duplicate key must see the value of its earlier line
+    this.unsettled.add(name);
+    const { value } = record;
+    const sizeBytes = key.length * keyTimes + value.length + entryBytes;
+    if (this.batch.length >= this.plan.opsMax || this.batchBytes + sizeBytes > batchBytesMax) await this.dispatch();
+    this.batch.push({ key, value, lease });
+    this.batchBytes += sizeBytes;
+  }
+
+  private takeAuth(what: string, outcome: WriteOutcome): void {
+    if (outcome === "conflict") this.conflict(what);
+    else if (outcome !== "kept") this.counts.auth++;
+  }
+
+  /** Sends the current batch, and waits if too many are in flight. */
+  private async dispatch(): Promise<void> {
+    const entries = this.batch;
+    [this.batch, this.batchBytes] = [[], 0];
+    this.throwFailure();
+    if (entries.length === 0) return;
+    const work = this.settle(entries).finally(() => this.inFlight.delete(work));
+    this.inFlight.add(work);
+    if (this.inFlight.size >= batchesInFlightMax) await Promise.race(this.inFlight);
+  }
+
+  /** Never rejects. An error is stored and thrown by the next `take` or `finish`. */
+  private async settle(waiting: readonly Waiting[]): Promise<void> {
+    try {
+      const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
+      const outcomes = await (this.plan.mode === "look" ? this.writer.preview(entries) : this.writer.write(entries));
+      for (const [index, outcome] of outcomes.entries()) {
+        if (outcome === "conflict") this.conflict(`key ${goQuote(entries[index]?.key ?? "")}`);
+        else if (outcome !== undefined) this.counts[outcome]++;
+      }
+    } catch (error) {
+      this.failure ??= { error };
+    }
+    for (const { key } of waiting) this.unsettled.delete(Buffer.from(key).toString("latin1"));
+  }
+
+  private conflict(what: string): void {
+    this.counts.conflict++;
+    if (this.firstConflict === "") this.firstConflict = what;
+    if (this.plan.mode === "write") this.failure ??= { error: conflictFailure(this) };
+  }
+
+  private throwFailure(): void {
+    if (this.failure !== undefined) throw this.failure.error;
+  }
+}
+
+/** The error for a conflict under `--existing=refuse`. */
+export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstConflict" | "counts">): Failure {
+  const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";
+  return new Failure(ExitCode.Error, `${firstConflict} already exists at the destination and differs${others}`);
+}
+
+function refusal(line: number, problem: string): Failure {
+  return invalidExport(`line ${line} ${problem}`);
+}

@@ -1,0 +1,169 @@
+/**
+ * A streaming parser for JSON documents that contain keys: the output of `etcdctl get -w json` or the gateway, compact or indented, or an
+ * array of its keys. A document can be as large as the store, so it is read key by key.
+ */
+
+import { formatCount } from "../../base/format-numbers.js";
+import { InputError } from "../../base/go-formats.js";
+import { fieldName } from "./export-file.js";
+import type { Container } from "./foreign-formats.js";
+
+/** An object in the document, and the line on which it ends. */
+export interface Item {
+  readonly bytes: Buffer;
+  readonly line: number;
+  readonly container: Container;
+  /** The 0-based index of the object's document in the input. */
+  readonly document: number;
+}
+
+/** Whether the input starts like a JSON document rather than an export line. Undefined if `start` is too short to decide. */
+export function isDocument(start: string): boolean | undefined {
+  const text = start.trimStart();
+  if (text.startsWith("[")) return true;
+  const [, name, end] = /^\{\s*"(\w*)("?)/.exec(text) ?? [];
+  if (end === '"') return ["header", "kvs", "more", "count"].includes(name ?? "");
+  return /^(?:\{\s*(?:"\w*)?)?$/.test(text) ? undefined : false;
+}
+
+const [quote, backslash, lineFeed] = [0x22, 0x5c, 0x0a];
+const [openBrace, closeBrace, openBracket, closeBracket] = [0x7b, 0x7d, 0x5b, 0x5d];
+
+const comma = 0x2c;
+const spaces: ReadonlySet<number> = new Set([0x20, 0x09, 0x0d, lineFeed]);
+/** Maximum size of a response, excluding its keys. */
+const envelopeBytesMax = 64 * 1024;
+
+/**
+ * Extracts the objects from each document's list, which is either the top-level array or the "kvs" field, and validates the JSON around
+ * them. Its methods throw InputError with a complete sentence.
+ */
+export class ItemReader {
+  /** Set if the number of keys in a response differs from its `count`. */
+  edit: string | undefined;
+  private line = 1;
+  private document = 0;
+  private depth = 0;
+  private isInText = false;
+  private isEscaped = false;
+  /** The last string at depth 1, truncated to the length needed to recognize "kvs". */
+  private name = "";
+  /** The nesting depth inside the list, or 0 outside it. */
+  private listDepth = 0;
+  /** The buffered start of an object that continues in the next chunk. */
+  private held: Uint8Array[] = [];
+  private heldBytes = 0;
+  /** The current document without the content of its list, and the number of objects in that list. */
+  private envelope: number[] = [];
+  private items = 0;
+  /** Number of keys that the last response omitted because of a limit. The next response may be the next page. */
+  private missing: number | undefined;
+  private readonly bytesMax: number;
+
+  constructor(bytesMax: number) {
+    this.bytesMax = bytesMax;
+  }
+
+  /** Yields each object before reading further, so that the first error in the input is reported regardless of chunking. */
+  *take(chunk: Uint8Array): Generator<Item> {
+    let start = this.held.length > 0 ? 0 : -1;
+    for (let at = 0; at < chunk.length; at++) {
+      const byte = chunk[at] ?? 0;
+      if (byte === lineFeed) this.line++;
+      if (start === -1 && this.beginsItem(byte)) start = at;
+      this.step(byte);
+      if (start === -1) continue;
+      if (this.heldBytes + at - start >= this.bytesMax)
+        throw this.refusal(`has an object of more than ${this.bytesMax} bytes`);
+      if (this.depth !== this.listDepth) continue;
+      const bytes = Buffer.concat([...this.held, chunk.subarray(start, at + 1)]);
+      const container = this.listDepth === 1 ? "array" : "kvs";
+      yield { bytes, line: this.line, container, document: this.document };
+      [this.held, this.heldBytes, start] = [[], 0, -1];
+      this.items++;
+    }
+    if (start !== -1) {
+      this.held.push(Uint8Array.from(chunk.subarray(start)));
+      this.heldBytes += chunk.length - start;
+    }
+  }
+
+  /** Throws if the input is incomplete. */
+  finish(): void {
+    if (this.depth !== 0 || this.isInText) throw new InputError(`it is truncated in line ${this.line}`);
+    if (this.missing !== undefined) throw limited();
+  }
+
+  /** Handles a byte outside the list's objects, and returns whether it starts one. */
+  private beginsItem(byte: number): boolean {
+    if (spaces.has(byte) && !this.isInText) return false;
+    if (this.listDepth > 0 && byte !== closeBracket) {
+      if (byte !== openBrace && byte !== comma) throw this.refusal("has a list element that is not an object");
+      return byte === openBrace;
+    }
+    // Concatenated files may have a byte order mark between them.
+    if (this.depth === 0 && [0xef, 0xbb, 0xbf].includes(byte)) return false;
+    if (this.depth === 0 && byte !== openBrace && byte !== openBracket) throw this.refusal("has text after the JSON");
+    if (this.envelope.push(byte) > envelopeBytesMax) throw this.refusal("has too much data outside of kvs");
+    return false;
+  }
+
+  private step(byte: number): void {
+    if (this.isInText) this.inText(byte);
+    else if (byte === quote) {
+      this.isInText = true;
+      if (this.depth === 1) this.name = "";
+    } else if (byte === openBrace || byte === openBracket) {
+      const isList = this.depth === 0 || (this.depth === 1 && this.name === "kvs" && this.listDepth === 0);
+      if (byte === openBracket && isList) this.listDepth = this.depth + 1;
+      this.depth++;
+    } else if (byte === closeBrace || byte === closeBracket) {
+      this.depth--;
+      if (this.depth < this.listDepth) this.listDepth = 0;
+      if (this.depth === 0) this.endDocument();
+    }
+  }
+
+  private inText(byte: number): void {
+    if (this.isEscaped) this.isEscaped = false;
+    else if (byte === backslash) this.isEscaped = true;
+    else if (byte === quote) this.isInText = false;
+    else if (this.depth === 1 && this.name.length < 4) this.name += String.fromCharCode(byte);
+  }
+
+  private endDocument(): void {
+    const { items } = this;
+    const { header: _, kvs, more, count: given, ...others } = this.parseEnvelope();
+    [this.envelope, this.items] = [[], 0];
+    this.document++;
+    const [unknown] = Object.keys(others);
+    if (unknown !== undefined)
+      throw this.refusal(`has the field ${fieldName(unknown)}, which the output of get -w json does not have`);
+    if (!Array.isArray(kvs ?? [])) throw this.refusal("has a kvs field that is not an array");
+    const count = Number(given ?? items);
+    if (this.missing !== undefined && count !== this.missing) throw limited();
+    if (items === 0 && count > 0)
+      throw new InputError("it has a count but no keys, like the output of get --count-only");
+    this.missing = more === true ? count - items : undefined;
+    if (more !== true && count !== items) this.edit ??= `it has ${formatCount(items, "key")} instead of ${count}`;
+  }
+
+  private parseEnvelope(): Readonly<Record<string, unknown>> {
+    try {
+      return JSON.parse(Buffer.from(this.envelope).toString()) as Record<string, unknown>;
+    } catch {
+      // The error from JSON.parse quotes the input, which may contain a secret.
+      throw this.refusal("ends a document that is not valid JSON");
+    }
+  }
+
+  private refusal(problem: string): InputError {
+    return new InputError(`line ${this.line} ${problem}`);
+  }
+}
+
+function limited(): InputError {
+  return new InputError(
+    'it contains only some of the keys ("more" is true): run get without --limit, or import just these with jq .kvs',
+  );
+}

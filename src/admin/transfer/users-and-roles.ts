@@ -1,0 +1,156 @@
+/** Reads the roles and users of one cluster, and creates them in another. */
+import { randomBytes } from "node:crypto";
+import type { Permission_Type } from "../../../proto/gen/etcd/auth.js";
+import { isEtcdError } from "../../client/index.js";
+import type { ClusterCalls } from "../connected-cluster.js";
+import { type Existing, outcomeIfDifferent, type WriteOutcome } from "./batch-writer.js";
+import {
+  type PermissionRecord,
+  permissionKinds,
+  permissionRecord,
+  type RoleRecord,
+  type UserRecord,
+} from "./export-file.js";
+
+/** The root role has all permissions, and servers refuse to change them. */
+const rootRole = "root";
+
+const passwordBytes = 32;
+
+/** Yields all roles, then all users. Requires the root role if authentication is enabled. */
+export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecord | UserRecord> {
+  const { auth } = cluster.client.raw;
+  for (const name of (await auth.roleList({}, cluster.longDeadline())).roles) {
+    const { perm } = await auth.roleGet({ role: name }, cluster.longDeadline());
+    yield { kind: "role", name, permissions: perm.map(permissionRecord) };
+  }
+  for (const name of (await auth.userList({}, cluster.longDeadline())).users) {
+    const { roles } = await auth.userGet({ name }, cluster.longDeadline());
+    yield { kind: "user", name, roles };
+  }
+}
+
+/** Copies roles and users repeatedly. Each run also deletes what an earlier run copied and the source no longer has. */
+export class AuthMirror {
+  private readonly source: ClusterCalls;
+  private readonly destination: ClusterCalls;
+  private readonly created = new Set<string>();
+  private copied = { role: new Set<string>(), user: new Set<string>() };
+
+  constructor({ source, destination }: { readonly source: ClusterCalls; readonly destination: ClusterCalls }) {
+    this.source = source;
+    this.destination = destination;
+  }
+
+  /** Numbers of roles and users in the last run. */
+  get counts(): { readonly roles: number; readonly users: number } {
+    return { roles: this.copied.role.size, users: this.copied.user.size };
+  }
+
+  /** Users that did not exist at the destination, and so got a random password. */
+  get newUsers(): readonly string[] {
+    return [...this.created].filter((name) => this.copied.user.has(name));
+  }
+
+  async run(): Promise<void> {
+    const { destination } = this;
+    const moves = new AuthImporter(destination, { existing: "overwrite", mode: "write" });
+    const copied = { role: new Set<string>(), user: new Set<string>() };
+    for await (const record of readAuth(this.source)) {
+      if (record.kind === "role") await moves.role(record);
+      else if ((await moves.user(record)) === "written") this.created.add(record.name);
+      copied[record.kind].add(record.name);
+    }
+    const { auth } = destination.client.raw;
+    for (const name of this.copied.user) {
+      if (!copied.user.has(name)) await found(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
+    }
+    for (const role of this.copied.role) {
+      if (!copied.role.has(role)) await found(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
+    }
+    this.copied = copied;
+  }
+}
+
+/** Creates roles and users, or updates existing ones to match. Passwords cannot be read from a server, so a new user gets a random one. */
+export class AuthImporter {
+  private readonly cluster: ClusterCalls;
+  private readonly existing: Existing;
+  private readonly mode: "look" | "write";
+
+  constructor(cluster: ClusterCalls, { existing, mode }: { existing: Existing; mode: "look" | "write" }) {
+    this.cluster = cluster;
+    this.existing = existing;
+    this.mode = mode;
+  }
+
+  async role({ name, permissions }: RoleRecord): Promise<WriteOutcome> {
+    const { auth } = this.cluster.client.raw;
+    const there = await found(auth.roleGet({ role: name }, this.cluster.longDeadline()), "RoleNotFound");
+    const wanted = name === rootRole ? [] : permissions;
+    const granted = name === rootRole ? [] : (there?.perm ?? []).map(permissionRecord);
+    const outcome = this.decideOutcome(
+      there !== undefined,
+      sameSet(wanted.map(permissionText), granted.map(permissionText)),
+    );
+    if (this.mode === "look") return outcome;
+    if (outcome === "written") await auth.roleAdd({ name }, this.cluster.longDeadline());
+    if (outcome !== "written" && outcome !== "replaced") return outcome;
+    for (const { key, rangeEnd } of missingFrom(wanted, granted, permissionText)) {
+      await auth.roleRevokePermission({ role: name, key, rangeEnd }, this.cluster.longDeadline());
+    }
+    for (const { permission, key, rangeEnd } of missingFrom(granted, wanted, permissionText)) {
+      const perm = { permType: permissionKinds.indexOf(permission) as Permission_Type, key, rangeEnd };
+      await auth.roleGrantPermission({ name, perm }, this.cluster.longDeadline());
+    }
+    return outcome;
+  }
+
+  /** An existing user keeps its password at the destination. */
+  async user({ name, roles }: UserRecord): Promise<WriteOutcome> {
+    const { auth } = this.cluster.client.raw;
+    const there = await found(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
+    const granted = there?.roles ?? [];
+    const outcome = this.decideOutcome(there !== undefined, sameSet(roles, granted));
+    if (this.mode === "look") return outcome;
+    const password = randomBytes(passwordBytes).toString("base64url");
+    if (outcome === "written") await auth.userAdd({ name, password }, this.cluster.longDeadline());
+    if (outcome !== "written" && outcome !== "replaced") return outcome;
+    for (const role of missingFrom(roles, granted, String)) {
+      await auth.userRevokeRole({ name, role }, this.cluster.longDeadline());
+    }
+    for (const role of missingFrom(granted, roles, String)) {
+      await auth.userGrantRole({ user: name, role }, this.cluster.longDeadline());
+    }
+    return outcome;
+  }
+
+  private decideOutcome(isThere: boolean, isSame: boolean): WriteOutcome {
+    if (!isThere) return "written";
+    return isSame ? "unchanged" : outcomeIfDifferent[this.existing];
+  }
+}
+
+function permissionText({ permission, key, rangeEnd }: PermissionRecord): string {
+  return [permission, Buffer.from(key).toString("hex"), Buffer.from(rangeEnd).toString("hex")].join(" ");
+}
+
+/** Returns the items of `all` that are not in `some`. */
+function missingFrom<T>(some: readonly T[], all: readonly T[], toKey: (one: T) => string): readonly T[] {
+  const known = new Set(some.map(toKey));
+  return all.filter((one) => !known.has(toKey(one)));
+}
+
+function sameSet(left: readonly string[], right: readonly string[]): boolean {
+  return new Set(left).size === new Set(right).size && missingFrom(left, right, String).length === 0;
+}
+
+/** Returns the response, or undefined if the role or user does not exist. */
+async function found<T>(response: Promise<T>, absent: "RoleNotFound" | "UserNotFound"): Promise<T | undefined> {
+  try {
+    return await response;
+  } catch (error) {
+    if (isEtcdError(error, absent)) return undefined;
+    throw error;
+  }
+}

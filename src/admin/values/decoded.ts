@@ -1,0 +1,92 @@
+/** Decodes values for display: JSON is indented, other text is unchanged, and binary data is described by its size and likely format. */
+import { isUtf8 } from "node:buffer";
+import { gunzipSync } from "node:zlib";
+import { humanSize } from "../../base/format-numbers.js";
+import { goQuote } from "../../base/go-formats.js";
+import { ExitCode, Failure } from "../failure.js";
+import { kubernetesObject, objectData, parseProtobufFields } from "./kubernetes.js";
+import { indentedJson } from "./one-line-json.js";
+import { reportText } from "./report-json.js";
+
+/** How a value is decoded before display. "none" leaves it unchanged. */
+export type Decoding = "json" | "k8s" | "gzip" | "none";
+
+interface Pair {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+}
+
+/** Decodes a value and, if `isReadable`, formats it for a terminal. Throws Failure (1) if it cannot be decompressed. */
+export function shownValue(pair: Pair, decoding: Decoding | undefined, isReadable: boolean): Uint8Array {
+  const value = decoded(pair, decoding);
+  return isReadable ? readable(value) : value;
+}
+
+function decoded(pair: Pair, decoding: Decoding | undefined): Uint8Array {
+  const { value } = pair;
+  switch (decoding) {
+    case "json":
+      return indented(value);
+    case "gzip":
+      return isGzip(value) ? decompress(pair) : value;
+    case "k8s": {
+      const object = kubernetesObject(value);
+      return object === undefined ? value : indented(Buffer.from(reportText(objectData(object))));
+    }
+    case "none":
+    case undefined:
+      return value;
+  }
+}
+
+function readable(value: Uint8Array): Uint8Array {
+  return isText(value) ? indented(value) : Buffer.from(`(${describeBinary(value)})`);
+}
+
+function indented(value: Uint8Array): Uint8Array {
+  const json = isUtf8(value) ? indentedJson(decodeUtf8(value)) : undefined;
+  return json === undefined ? value : Buffer.from(json);
+}
+
+function decodeUtf8(value: Uint8Array): string {
+  return Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
+}
+
+// Control characters that occur neither in text nor in terminal escape sequences: all except 0x07 to 0x0d and ESC.
+// oxlint-disable-next-line no-control-regex -- control characters are what is looked for
+const binary = /[\u0000-\u0006\u000e-\u001a\u001c-\u001f]/;
+
+export function isText(value: Uint8Array): boolean {
+  return isUtf8(value) && !binary.test(decodeUtf8(value));
+}
+
+/** Describes the size and likely format of a binary value. */
+export function describeBinary(value: Uint8Array): string {
+  const size = `binary, ${humanSize(BigInt(value.length))}`;
+  const object = kubernetesObject(value);
+  if (object !== undefined) {
+    const qualifiedName = object.namespace === "" ? object.name : `${object.namespace}/${object.name}`;
+    return `${size}, Kubernetes ${object.kind} ${qualifiedName}`;
+  }
+  const [, provider] = /^k8s:enc:(\w+):/.exec(Buffer.from(value.subarray(0, 64)).toString("latin1")) ?? [];
+  if (provider !== undefined) return `${size}, encrypted by Kubernetes with ${provider}`;
+  if (isGzip(value)) return `${size}, gzip`;
+  return value.length > 0 && parseProtobufFields(value) !== undefined ? `${size}, looks like protobuf` : size;
+}
+
+function isGzip(value: Uint8Array): boolean {
+  return value[0] === 0x1f && value[1] === 0x8b && value[2] === 0x08;
+}
+
+/** Maximum decompressed size. A value of 1.5 MiB, etcd's limit, could expand a thousandfold. */
+const decompressedBytesMax = 64 * 1024 * 1024;
+
+function decompress({ key, value }: Pair): Uint8Array {
+  try {
+    return gunzipSync(value, { maxOutputLength: decompressedBytesMax });
+  } catch (error) {
+    const isLarge = error instanceof RangeError;
+    const reason = isLarge ? `the result exceeds ${humanSize(BigInt(decompressedBytesMax))}` : (error as Error).message;
+    throw new Failure(ExitCode.Error, `failed to decompress the value of ${goQuote(key)}: ${reason}`, { cause: error });
+  }
+}

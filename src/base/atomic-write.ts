@@ -1,0 +1,123 @@
+/**
+ * Atomic file writes through a temporary file and a rename. Symlinks are preserved. Pipes, terminals and devices are written directly,
+ * because they must not be replaced by a regular file.
+ */
+import { constants } from "node:fs";
+import { type FileHandle, lstat, open, readlink, rename, rm, stat } from "node:fs/promises";
+import { dirname, isAbsolute } from "node:path";
+import { syncHandle } from "./disk-sync.js";
+
+/**
+ * Calls `work` to write a temporary file, `name` + `suffix`, and then renames it to `name`. On failure, an existing file is unchanged and
+ * the temporary file is removed. `name` need not be valid UTF-8. Opening a pipe waits for a reader. Rejects with the system error.
+ */
+export async function writeAtomically<T>(
+  name: string | Buffer,
+  suffix: string,
+  work: (pendingFile: PendingFile) => Promise<T>,
+) {
+  const given = Buffer.from(name as string);
+  if (await isSpecialFile(given)) return writeDirectly(given, work);
+  const destination = await followSymlinks(given);
+  const tempPath = Buffer.concat([destination, Buffer.from(suffix)]);
+  const file = await openTemporaryFile(tempPath);
+  try {
+    const result = await work(toPendingFile(file, tempPath));
+    await syncHandle(file);
+    await file.close();
+    await rename(tempPath, destination);
+    await syncFolder(parentDirectory(destination));
+    return result;
+  } catch (error) {
+    await file.close();
+    await rm(tempPath, { force: true });
+    throw error;
+  }
+}
+
+/** A file that is being written. */
+export interface PendingFile {
+  /** Path of the temporary file, or undefined when writing directly to a pipe or device. */
+  readonly tempPath: Buffer | undefined;
+  readonly write: (data: string | Uint8Array) => Promise<void>;
+  /** Syncs the data written so far, so that the final sync is fast. */
+  readonly sync: () => Promise<void>;
+}
+
+/** The files contain keys, values and possibly secrets. */
+const ownerOnly = 0o600;
+
+/** Creates the temporary file, replacing one left by a killed process. Fails if the name is taken by anything but a regular file. */
+async function openTemporaryFile(tempPath: Buffer): Promise<FileHandle> {
+  // The file usually does not exist. Any other error recurs in `open`, which reports it.
+  const found = await lstat(tempPath).catch(() => undefined);
+  if (found?.isFile() === true) await rm(tempPath, { force: true });
+  return open(tempPath, "wx", ownerOnly);
+}
+
+async function writeDirectly<T>(name: Buffer, work: (pendingFile: PendingFile) => Promise<T>): Promise<T> {
+  const file = await open(name, constants.O_WRONLY);
+  try {
+    const hasDisk = (await file.stat()).isBlockDevice();
+    const pendingFile = toPendingFile(file, undefined);
+    const result = await work(hasDisk ? pendingFile : { ...pendingFile, sync: () => Promise.resolve() });
+    if (hasDisk) await syncHandle(file);
+    return result;
+  } finally {
+    await file.close();
+  }
+}
+
+function toPendingFile(file: FileHandle, tempPath: Buffer | undefined): PendingFile {
+  // `FileHandle.writeFile` writes at the current position, so it appends.
+  return { tempPath, write: (data) => file.writeFile(data), sync: () => file.datasync() };
+}
+
+/** Whether the path exists and is neither a regular file nor a directory. */
+async function isSpecialFile(name: Buffer): Promise<boolean> {
+  try {
+    const found = await stat(name);
+    return !found.isFile() && !found.isDirectory();
+  } catch (error) {
+    // The file is new, or opening the temporary file will report the error. A symlink loop must fail here, or it would be followed forever.
+    if (errorCode(error) === "ELOOP") throw error;
+    return false;
+  }
+}
+
+/** Follows symlinks and returns the final target, which need not exist. */
+async function followSymlinks(name: Buffer): Promise<Buffer> {
+  let target: Buffer;
+  try {
+    target = await readlink(name, { encoding: "buffer" });
+  } catch (error) {
+    // Treating an unreadable symlink as a plain file would replace the link. The other errors mean that there is no link to follow.
+    if (errorCode(error) === "EIO") throw error;
+    return name;
+  }
+  // Do not normalize the path, because the meaning of `..` depends on symlinks.
+  const start = isAbsolute(target.toString("latin1")) ? [] : [parentDirectory(name), Buffer.from("/")];
+  return followSymlinks(Buffer.concat([...start, target]));
+}
+
+function parentDirectory(name: Buffer): Buffer {
+  return Buffer.from(dirname(name.toString("latin1")), "latin1");
+}
+
+/** Syncs a directory to make a rename durable. Skipped on Windows, which cannot open directories. */
+async function syncFolder(name: Buffer): Promise<void> {
+  if (process.platform === "win32") return;
+  try {
+    await using folder = await open(name, "r");
+    await syncHandle(folder);
+  } catch (error) {
+    if (!ignoredSyncErrors.includes(errorCode(error))) throw error;
+  }
+}
+
+/** Errors to ignore: the directory is writable but not readable, or the file system cannot sync directories. */
+const ignoredSyncErrors: readonly unknown[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "EISDIR"];
+
+function errorCode(error: unknown): unknown {
+  return error instanceof Error && "code" in error ? error.code : undefined;
+}

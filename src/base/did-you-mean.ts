@@ -1,0 +1,35 @@
+/** "Did you mean" suggestions for mistyped words. */
+
+/** Returns the names that are within two edits of `typed` or start with it, as etcdctl does to suggest commands. */
+export function suggestions(typed: string, known: readonly string[]): readonly string[] {
+  const lower = typed.toLowerCase();
+  return known
+    .filter((name) => editDistance(lower, name.toLowerCase()) <= 2 || name.toLowerCase().startsWith(lower))
+    .toSorted();
+}
+
+/** Returns the closest known word, or undefined if none is close enough for `typed` to be a typo or a unique prefix of it. */
+export function closestMatch(typed: string, known: readonly string[]): string | undefined {
+  const lower = typed.toLowerCase();
+  const near = known.map((word) => ({ word, edits: editDistance(lower, word.toLowerCase()) }));
+  // If more than half of a short word differs, it is a different word and not a typo.
+  const typos = near.filter(({ word, edits }) => edits <= 2 && edits <= Math.max(lower.length, word.length) / 2);
+  const [best] = typos.toSorted((left, right) => left.edits - right.edits);
+  if (best !== undefined) return best.word;
+  const prefixMatches = known.filter((word) => lower !== "" && word.toLowerCase().startsWith(lower));
+  return prefixMatches.length === 1 ? prefixMatches[0] : undefined;
+}
+
+/** Returns the Levenshtein distance: the number of insertions, deletions and substitutions between two words. */
+function editDistance(from: string, to: string): number {
+  let row = Array.from({ length: to.length + 1 }, (_, index) => index);
+  for (const [i, letter] of Array.from(from).entries()) {
+    const next = [i + 1];
+    for (let j = 0; j < to.length; j++) {
+      const replaced = (row[j] ?? 0) + (letter === to[j] ? 0 : 1);
+      next.push(Math.min(replaced, (row[j + 1] ?? 0) + 1, (next[j] ?? 0) + 1));
+    }
+    row = next;
+  }
+  return row.at(-1) ?? 0;
+}

@@ -1,0 +1,96 @@
+/**
+ * Verifies the peer's certificate after a TLS handshake. Node's built-in verification cannot be overridden selectively, so sockets are
+ * created without it and verified here, before any data is sent or read.
+ */
+import { checkServerIdentity, type DetailedPeerCertificate, type TLSSocket } from "node:tls";
+import { checkPurpose, type PresentedChain, type Purpose } from "./purpose.js";
+
+/** A certificate verification failure, with the OpenSSL or Node error code. */
+export class VerificationError extends Error {
+  override readonly name = "VerificationError";
+  readonly code: string;
+
+  constructor(code: string) {
+    super(messagesByCode[code] ?? code.toLowerCase().replaceAll("_", " "));
+    this.code = code;
+  }
+}
+
+/** OpenSSL's messages for the most common codes. */
+const messagesByCode: Readonly<Record<string, string>> = {
+  CERT_HAS_EXPIRED: "certificate has expired",
+  CERT_NOT_YET_VALID: "certificate is not yet valid",
+  CERT_REJECTED: "certificate rejected",
+  CERT_REVOKED: "certificate revoked",
+  CERT_SIGNATURE_FAILURE: "certificate signature failure",
+  CERT_UNTRUSTED: "certificate not trusted",
+  DEPTH_ZERO_SELF_SIGNED_CERT: "self-signed certificate",
+  ERR_TLS_CERT_ALTNAME_INVALID: "certificate has no alternative names",
+  INVALID_CA: "invalid CA certificate",
+  INVALID_PURPOSE: "unsuitable certificate purpose",
+  PATH_LENGTH_EXCEEDED: "path length constraint exceeded",
+  SELF_SIGNED_CERT_IN_CHAIN: "self-signed certificate in certificate chain",
+  UNABLE_TO_GET_ISSUER_CERT: "unable to get issuer certificate",
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: "unable to get local issuer certificate",
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: "unable to verify the first certificate",
+  // Node's fallback for errors that have no code. In practice this is a name constraint violation.
+  UNSPECIFIED: "certificate violates a constraint of its issuers, such as a name constraint",
+};
+
+/** Client socket options that leave verification to {@link verifyServer}. */
+export const manualVerification = { rejectUnauthorized: false, checkServerIdentity: () => undefined } as const;
+
+export interface ExpectedServer {
+  /** Host name or IP address that the certificate must be valid for. */
+  readonly host: string;
+  /** The CA certificates of the socket's TLS context, in PEM. Undefined means Node's default roots. */
+  readonly ca: string | Uint8Array | undefined;
+}
+
+/**
+ * Verifies the server's certificate. Returns the error, or undefined if it is trusted. The socket must have been created with
+ * {@link manualVerification}.
+ */
+export function verifyServer(socket: TLSSocket, { host, ca }: ExpectedServer): Error | undefined {
+  const certificate = socket.getPeerCertificate(true);
+  const verdict = socket.authorized ? undefined : String(socket.authorizationError ?? "UNSPECIFIED");
+  const problem = verifyChain(verdict, "server", { chain: [...certificateChain(certificate)], ca });
+  if (problem !== undefined) return problem;
+  // A chain that passes only under Go's rules must have a subject alternative name, as in Go. Node would also accept the common name.
+  const isNamed = verdict === undefined || certificate.subjectaltname !== undefined;
+  return isNamed ? checkServerIdentity(host, certificate) : new VerificationError("ERR_TLS_CERT_ALTNAME_INVALID");
+}
+
+/**
+ * Returns OpenSSL's verification error for a chain, unless it is a purpose error and Go would accept the chain. `verdict` is OpenSSL's
+ * error code, or undefined on success.
+ */
+export function verifyChain(
+  verdict: string | undefined,
+  purpose: Purpose,
+  presented: PresentedChain,
+): VerificationError | undefined {
+  if (verdict === undefined) return undefined;
+  if (verdict !== "INVALID_PURPOSE") return new VerificationError(verdict);
+  switch (checkPurpose(purpose, presented)) {
+    case "fit":
+      return undefined;
+    case "unfit":
+      return new VerificationError(verdict);
+    case "unknown":
+      // OpenSSL detected this too, but it only reports the last error.
+      return new VerificationError("UNABLE_TO_GET_ISSUER_CERT_LOCALLY");
+  }
+}
+
+/** Yields the certificate and its known issuers, in DER. */
+function* certificateChain(certificate: DetailedPeerCertificate): Generator<Buffer> {
+  const seen = new Set<string>();
+  // Node represents a missing certificate as an empty object.
+  for (let at: Partial<DetailedPeerCertificate> | undefined = certificate; at?.raw !== undefined; ) {
+    if (seen.has(at.fingerprint256 ?? "")) return;
+    seen.add(at.fingerprint256 ?? "");
+    yield at.raw;
+    at = at.issuerCertificate;
+  }
+}

@@ -1,0 +1,174 @@
+/**
+ * Parses the value of `--at`: a duration, a time of day, ISO 8601, or the output of litectl, `date` or `git log`. The formats are listed
+ * explicitly because natural-language date libraries silently skip parts that they cannot parse, such as the zone in git's format.
+ */
+
+import { badArguments } from "../../admin/failure.js";
+import { goQuote } from "../../base/go-formats.js";
+import type { PastTime } from "../../base/revision-at.js";
+
+const examples =
+  "use 14:00, '14:00 UTC', 'yesterday 14:00', '21 December 14:00', 2026-12-21T14:00:30.250Z or '10m ago'";
+
+const months = "january february march april may june july august september october november december".split(" ");
+const weekdays = "sunday monday tuesday wednesday thursday friday saturday".split(" ");
+
+const clock = String.raw`(?<hour>\d\d?):(?<minute>\d\d)(?::(?<second>\d\d)(?:[.,](?<fraction>\d+))?)?(?: ?(?<half>[ap]m))?`;
+const zone = String.raw`(?: ?(?<zone>(?:utc|gmt)?[+-]\d\d?(?::?\d\d)?|[a-z]{1,5}))?`;
+const weekday = "(?:(?<weekday>[a-z]+),? )?";
+const [day, month, year] = [String.raw`(?<day>\d\d?)`, "(?<month>[a-z]+)", String.raw`(?<year>\d{4})`];
+const forms = [
+  `(?:(?<relative>today|yesterday) )?${clock}${zone}`,
+  String.raw`${year}-(?<month>\d\d)-(?<day>\d\d)(?:[t ]${clock}${zone})?`,
+  // litectl, the console, `date -R`, and `date` in many English locales.
+  `${weekday}${day} ${month}(?: ${year})?,? ${clock}${zone}`,
+  // `date`
+  `${weekday}(?:${month} ${day}) ${clock}${zone} ${year}`,
+  `${weekday}${day} ${month} ${clock}${zone} ${year}`,
+  // `git log`
+  `${weekday}${month} ${day} ${clock} ${year}${zone}`,
+].map((form) => new RegExp(`^${form}$`));
+
+type Fields = Readonly<Record<string, string | undefined>>;
+
+const units = [
+  [/^(?:w|weeks?)$/, 604_800_000],
+  [/^(?:d|days?)$/, 86_400_000],
+  [/^(?:h|hours?)$/, 3_600_000],
+  [/^(?:m|mins?|minutes?)$/, 60_000],
+  [/^(?:s|secs?|seconds?)$/, 1000],
+  [/^ms$/, 1],
+] as const;
+
+/** Uses the local time zone unless the text names one. Throws Failure (128) for a time that is invalid, ambiguous or in the future. */
+export function parseTime(words: string, now: Date): PastTime {
+  const text = words
+    .toLowerCase()
+    .replace(/\s+/g, " ")
+    .trim()
+    .replace(/ \(uncertain\)$/, "");
+  const invalid = (reason: string): Error => badArguments(`invalid time ${goQuote(words)} for --at: ${reason}`);
+  const fields = forms.map((form) => form.exec(text === "yesterday" ? yesterday(now) : text)?.groups).find(Boolean);
+  const past = fields === undefined ? relativeTime(text, now) : calendarTime(fields, now, invalid);
+  if (past === undefined || Number.isNaN(past.time.getTime())) throw invalid(examples);
+  if (past.time <= now) return past;
+  const isToday = fields !== undefined && fields["day"] === undefined;
+  const advice = isToday ? `; for the day before, use 'yesterday ${words.trim().replace(/^today /i, "")}'` : "";
+  throw invalid(`it is in the future${advice}`);
+}
+
+/** As in `date` and git, a bare "yesterday" means the current time of day, one day ago. */
+function yesterday(now: Date): string {
+  return `yesterday ${now.toTimeString().slice(0, 8)}`;
+}
+
+/** `10m`, `1h30m ago`, `2 days ago`, `now`, and `@` with seconds since 1970. */
+function relativeTime(text: string, now: Date): PastTime | undefined {
+  if (text === "now") return { time: now, isWholeSecond: false };
+  const [, seconds, fraction] = /^@(\d+)(?:\.(\d+))?$/.exec(text) ?? [];
+  if (seconds !== undefined) {
+    return { time: new Date(Number(seconds) * 1000 + milliseconds(fraction)), isWholeSecond: fraction === undefined };
+  }
+  const duration = text.replace(/ ago$/, "");
+  const parts = [...duration.matchAll(/(\d+(?:\.\d+)?) ?([a-z]+) ?/gy)];
+  if (duration === "" || parts.map(([part]) => part).join("") !== duration) return undefined;
+  const partsMs = parts.map(
+    ([, count, unit = ""]) => Number(count) * (units.find(([name]) => name.test(unit))?.[1] ?? NaN),
+  );
+  return { time: new Date(now.getTime() - partsMs.reduce((sum, ms) => sum + ms)), isWholeSecond: false };
+}
+
+function milliseconds(fraction = ""): number {
+  return Number(fraction.padEnd(3, "0").slice(0, 3));
+}
+
+function calendarTime(fields: Fields, now: Date, invalid: (reason: string) => Error): PastTime | undefined {
+  const { zone: zoneName = "", fraction } = fields;
+  const offsetMs = zoneOffsetMs(zoneName);
+  const wallMs = wallClockMs(fields, new Date(now.getTime() + (offsetMs ?? localOffsetMs(now.getTime()))));
+  if (wallMs === undefined) return undefined;
+  const times = offsetMs === undefined ? localTimes(wallMs) : [new Date(wallMs - offsetMs)];
+  const isNamed = offsetMs === undefined && zoneName !== "";
+  const [time, other] = isNamed ? times.filter((each) => localZoneNames(each).includes(zoneName)) : times;
+  if (time === undefined && isNamed) {
+    throw invalid(
+      `${zoneName.toUpperCase()} is not the local time zone at that time; use UTC or an offset such as +0200`,
+    );
+  }
+  if (time === undefined) throw invalid("a clock change skipped that local time; add UTC or an offset such as +0200");
+  if (other !== undefined && other <= now) {
+    throw invalid(
+      `that local time occurred twice; add ${offsetText(time)} for the first or ${offsetText(other)} for the second`,
+    );
+  }
+  return { time, isWholeSecond: fraction === undefined };
+}
+
+/** Returns the date and time interpreted as UTC, as `today` is. Returns undefined if the date or time is out of range. */
+function wallClockMs(fields: Fields, today: Date): number | undefined {
+  const { hour = "0", minute = "0", second = "0", half, fraction } = fields;
+  const isHour = half === undefined ? Number(hour) < 24 : Number(hour) >= 1 && Number(hour) <= 12;
+  const dayMs = dateMs(fields, today);
+  if (dayMs === undefined || !isHour || Number(minute) > 59 || Number(second) > 59) return undefined;
+  const hours = half === undefined ? Number(hour) : (Number(hour) % 12) + (half === "pm" ? 12 : 0);
+  return dayMs + ((hours * 60 + Number(minute)) * 60 + Number(second)) * 1000 + milliseconds(fraction);
+}
+
+function dateMs(fields: Fields, today: Date): number | undefined {
+  const { relative, month: monthName, weekday: weekdayName, year: fullYear = today.getUTCFullYear() } = fields;
+  if (monthName === undefined) {
+    return Date.UTC(
+      today.getUTCFullYear(),
+      today.getUTCMonth(),
+      today.getUTCDate() - (relative === "yesterday" ? 1 : 0),
+    );
+  }
+  const monthIndex = /\d/.test(monthName) ? Number(monthName) - 1 : indexOfName(months, monthName);
+  const date = new Date(0);
+  date.setUTCFullYear(Number(fullYear), monthIndex, Number(fields["day"]));
+  const isWeekday = weekdayName === undefined || indexOfName(weekdays, weekdayName) === date.getUTCDay();
+  return date.getUTCMonth() === monthIndex && isWeekday ? date.getTime() : undefined;
+}
+
+/** A name may be abbreviated to three letters or more. */
+function indexOfName(names: readonly string[], given: string): number {
+  return names.findIndex((name) => given.length >= 3 && name.startsWith(given));
+}
+
+/** Returns undefined unless the zone is UTC or a valid offset. */
+function zoneOffsetMs(name: string): number | undefined {
+  if (["z", "utc", "gmt"].includes(name)) return 0;
+  const [, sign, hours, minutes = "0"] = /([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?$/.exec(name) ?? [];
+  return sign === undefined ? undefined : Number(`${sign}1`) * (Number(hours) * 60 + Number(minutes)) * 60_000;
+}
+
+function localOffsetMs(timeMs: number): number {
+  return -new Date(timeMs).getTimezoneOffset() * 60_000;
+}
+
+/** Returns the instants that have this local wall-clock time, in order. There are none or two at a daylight saving transition. */
+function localTimes(wallMs: number): readonly Date[] {
+  const offsets = new Set([-86_400_000, 86_400_000].map((awayMs) => localOffsetMs(wallMs + awayMs)));
+  return [...offsets]
+    .filter((offsetMs) => localOffsetMs(wallMs - offsetMs) === offsetMs)
+    .map((offsetMs) => new Date(wallMs - offsetMs));
+}
+
+/**
+ * Returns the abbreviations that `date` may print for the local zone. Others are rejected, because CST or IST can mean several zones. Each
+ * English locale has only the abbreviations of its region; the initials of the full name cover zones such as JST.
+ */
+function localZoneNames(time: Date): readonly string[] {
+  const nameIn = (locale: string, timeZoneName: "short" | "long"): string =>
+    new Intl.DateTimeFormat(locale, { timeZoneName }).formatToParts(time).find(({ type }) => type === "timeZoneName")
+      ?.value ?? "";
+  const short = ["US", "GB", "CA", "AU", "NZ", "IN", "IE", "ZA", "SG", "HK"].map((region) =>
+    nameIn(`en-${region}`, "short"),
+  );
+  const known = short.filter((name) => /^[A-Z]+$/.test(name));
+  return (known.length > 0 ? known : [nameIn("en", "long").replace(/[^A-Z]/g, "")]).map((name) => name.toLowerCase());
+}
+
+function offsetText(time: Date): string {
+  return time.toTimeString().slice(12, 17);
+}

@@ -1,0 +1,207 @@
+/** etcdctl's formatting of IDs, sizes, bytes, permissions and table rows, shared by several formats and commands. */
+import type { Permission } from "../../../proto/gen/etcd/auth.js";
+import type { AlarmType, Member } from "../../../proto/gen/etcd/rpc.js";
+import { hexId, humanSize } from "../../base/format-numbers.js";
+import { byteText, formatDuration } from "../../base/go-formats.js";
+import { prefixEnd } from "../../base/keys.js";
+import type { EndpointHash, EndpointHealth, EndpointStatus, FileHash, SnapshotSummary } from "./results.js";
+
+/** Formats the message for a membership change. Both IDs are padded to 16 columns. */
+export function memberLine(member: bigint, change: string, cluster: bigint): string {
+  return `Member ${hexId(member).padStart(16)} ${change} cluster ${hexId(cluster).padStart(16)}`;
+}
+
+export function alarmName(alarm: AlarmType): string {
+  return ["NONE", "NOSPACE", "CORRUPT"][alarm] ?? String(alarm);
+}
+
+/** Every byte as \xNN. */
+export function hexBytes(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+    .toString("hex")
+    .replace(/../g, (digits) => `\\x${digits}`);
+}
+
+/** Returns the share of the database that defragmentation would free, using integer division as etcdctl does. */
+export function percentNotInUse(sizeBytes: bigint, inUseBytes: bigint): string {
+  return `${sizeBytes === 0n ? 0n : 100n - (inUseBytes * 100n) / sizeBytes}%`;
+}
+
+export const memberColumns = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
+
+export function memberRows(members: readonly Member[]): string[][] {
+  return members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
+    const state = name === "" ? "unstarted" : "started";
+    return [hexId(ID), state, name, peerURLs.join(","), clientURLs.join(","), String(isLearner)];
+  });
+}
+
+/** A column of a terminal table. Empty columns are omitted. If the table is too wide, spare columns are dropped from left to right. */
+export interface NarrowColumn {
+  readonly heading: string;
+  readonly isSpare?: boolean;
+}
+
+export const narrowMemberColumns: readonly NarrowColumn[] = [
+  { heading: "ID" },
+  { heading: "NAME" },
+  { heading: "ROLE" },
+  { heading: "CLIENT URLS" },
+  { heading: "PEER URLS", isSpare: true },
+];
+
+export function narrowMemberRows(members: readonly Member[]): string[][] {
+  return members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
+    const role = isLearner ? "learner" : "voter";
+    return [hexId(ID), name, name === "" ? `${role}, unstarted` : role, clientURLs.join(" "), peerURLs.join(" ")];
+  });
+}
+
+export const endpointHealthColumns = ["ENDPOINT", "HEALTH", "TOOK", "ERROR"];
+
+export function endpointHealthRows(endpoints: readonly EndpointHealth[]): string[][] {
+  return endpoints.map(({ endpoint, isHealthy, tookNs, error }) => {
+    return [endpoint, String(isHealthy), formatDuration(tookNs), error];
+  });
+}
+
+export function endpointStatusColumns(endpoints: readonly EndpointStatus[]): readonly string[] {
+  const hasVersions = endpoints.some(({ litecdVersion }) => litecdVersion !== undefined);
+  return hasVersions ? [...etcdctlStatusColumns, "LITECD VERSION"] : etcdctlStatusColumns;
+}
+
+const etcdctlStatusColumns = [
+  "ENDPOINT",
+  "ID",
+  "VERSION",
+  "STORAGE VERSION",
+  "DB SIZE",
+  "IN USE",
+  "PERCENTAGE NOT IN USE",
+  "QUOTA",
+  "IS LEADER",
+  "IS LEARNER",
+  "RAFT TERM",
+  "RAFT INDEX",
+  "RAFT APPLIED INDEX",
+  "ERRORS",
+  "DOWNGRADE TARGET VERSION",
+  "DOWNGRADE ENABLED",
+];
+
+export function endpointStatusRows(endpoints: readonly EndpointStatus[]): string[][] {
+  return endpoints.map(({ endpoint, status, litecdVersion }) => {
+    const memberId = status.header?.memberId ?? 0n;
+    return [
+      endpoint,
+      hexId(memberId),
+      status.version,
+      status.storageVersion,
+      humanSize(status.dbSize),
+      humanSize(status.dbSizeInUse),
+      percentNotInUse(status.dbSize, status.dbSizeInUse),
+      humanSize(status.dbSizeQuota),
+      String(status.leader === memberId),
+      String(status.isLearner),
+      String(status.raftTerm),
+      String(status.raftIndex),
+      String(status.raftAppliedIndex),
+      status.errors.join(", "),
+      status.downgradeInfo?.targetVersion ?? "",
+      String(status.downgradeInfo?.enabled ?? false),
+      ...(litecdVersion === undefined ? [] : [litecdVersion]),
+    ];
+  });
+}
+
+export const narrowStatusColumns: readonly NarrowColumn[] = [
+  { heading: "NAME" },
+  { heading: "ENDPOINT", isSpare: true },
+  { heading: "VERSION" },
+  { heading: "LITECD" },
+  { heading: "SIZE" },
+  { heading: "IN USE" },
+  { heading: "ROLE" },
+  { heading: "TERM" },
+  { heading: "INDEX", isSpare: true },
+  { heading: "ERRORS" },
+];
+
+/** A member whose name is unknown is identified by its endpoint. */
+export function narrowStatusRows(
+  endpoints: readonly EndpointStatus[],
+  names: ReadonlyMap<bigint, string> | undefined,
+): string[][] {
+  return endpoints.map(({ endpoint, status, litecdVersion }) => {
+    const memberId = status.header?.memberId ?? 0n;
+    const name = names?.get(memberId);
+    const follower = status.isLearner ? "learner" : "follower";
+    return [
+      name ?? endpoint,
+      name === undefined ? "" : endpoint,
+      status.version,
+      litecdVersion ?? "",
+      humanSize(status.dbSize),
+      humanSize(status.dbSizeInUse),
+      status.leader === memberId ? "leader" : follower,
+      String(status.raftTerm),
+      String(status.raftAppliedIndex),
+      status.errors.join(", "),
+    ];
+  });
+}
+
+export const endpointHashColumns = ["ENDPOINT", "HASH", "HASH REVISION"];
+
+export function endpointHashRows(endpoints: readonly EndpointHash[]): string[][] {
+  return endpoints.map(({ endpoint, hash }) => [endpoint, String(hash.hash), String(hash.hashRevision)]);
+}
+
+export const snapshotColumns = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];
+
+export function snapshotRow({ hash, revision, keys, sizeBytes, version }: SnapshotSummary): string[] {
+  return [hash.toString(16), String(revision), String(keys), humanSize(BigInt(sizeBytes)), version];
+}
+
+export const fileHashColumns = ["HASH", "HASH REVISION", "COMPACT REVISION"];
+
+export function fileHashRow({ hash, hashRevision, compactRevision }: FileHash): string[] {
+  return [String(hash), String(hashRevision), String(compactRevision)];
+}
+
+/** Values of Permission.Type. The third value, READWRITE, matches neither. */
+const read = 0;
+const write = 1;
+
+/** Returns the output of `role get`. Keys are printed raw. */
+export function roleText(role: string, permissions: readonly Permission[]): string {
+  const readable = permissions.filter(({ permType }) => permType !== write);
+  const writable = permissions.filter(({ permType }) => permType !== read);
+  return [`Role ${role}\nKV Read:\n`, ...permissionLines(readable), "KV Write:\n", ...permissionLines(writable)].join(
+    "",
+  );
+}
+
+function permissionLines(permissions: readonly Permission[]): string[] {
+  return permissions.map((permission) => `\t${permissionText(permission)}\n`);
+}
+
+function permissionText({ key, rangeEnd }: Permission): string {
+  const from = byteText(key);
+  if (rangeEnd.length === 0) return from;
+  const interval = isOpenEnd(rangeEnd) ? `[${from}, <open ended>` : `[${from}, ${byteText(rangeEnd)})`;
+  const isPrefix = key.length > 0 && Buffer.compare(prefixEnd(key), rangeEnd) === 0;
+  return isPrefix ? `${interval} (prefix ${from})` : interval;
+}
+
+/** The message of `role revoke-permission`. */
+export function revokedText(role: string, key: string, rangeEnd: Uint8Array): string {
+  if (rangeEnd.length === 0) return `Permission of key ${key} is revoked from role ${role}`;
+  const end = isOpenEnd(rangeEnd) ? "<open ended>" : `${byteText(rangeEnd)})`;
+  return `Permission of range [${key}, ${end} is revoked from role ${role}`;
+}
+
+/** A single zero byte means that the range has no upper bound. */
+function isOpenEnd(rangeEnd: Uint8Array): boolean {
+  return rangeEnd.length === 1 && rangeEnd[0] === 0;
+}

@@ -1,0 +1,72 @@
+/** Output of the inspection commands that etcdctl lacks: JSON, coloured text for a terminal, or the same text with raw bytes for a pipe. */
+
+import type { ReportData } from "../../admin/values/report-json.js";
+import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { styled } from "../terminal/colours.js";
+import { escapeControls, escapeLineFeeds } from "../terminal/control-characters.js";
+import { writeOut, writeStyled } from "../terminal/streams.js";
+import { hexBytes } from "./etcdctl-text.js";
+import type { ResultPrinter } from "./formats.js";
+
+/** Formats untrusted text for output. Pass keys and values as bytes, so that `--hex` applies to them. */
+export interface TextFormatter {
+  (text: string | Uint8Array, paint?: Parameters<typeof styled>[0]): string;
+  /** Formats a value as separate lines. On a terminal they are indented, so that they cannot be mistaken for lines of the listing. */
+  readonly block: (value: Uint8Array) => string;
+}
+
+/** One result, in both text and JSON form. */
+export interface ReportItem {
+  /** Returns one or more lines, ending with a line feed. */
+  readonly text: (pen: TextFormatter) => string;
+  /** The object that `-w json` prints on its own line. */
+  readonly data: ReportData;
+}
+
+/** The output settings of a command. A session implements this interface. */
+export interface OutputSettings {
+  /** True if results are formatted for an interactive user rather than for a pipe. */
+  readonly isHumanReadable: boolean;
+  readonly values: { readonly hex: boolean };
+  readonly printer: ResultPrinter;
+}
+
+/**
+ * Creates the formatter. On a terminal it escapes control characters, including line feeds, so that text cannot inject lines into a
+ * listing. A pipe gets the raw bytes.
+ */
+export function createFormatter({
+  isHumanReadable,
+  values,
+}: Pick<OutputSettings, "isHumanReadable" | "values">): TextFormatter {
+  const withHex = (text: string | Uint8Array): string | Uint8Array => {
+    return values.hex && typeof text !== "string" ? hexBytes(text) : text;
+  };
+  const line = (text: string | Uint8Array, paint?: Parameters<typeof styled>[0]): string => {
+    const plain = withHex(text);
+    if (!isHumanReadable) return typeof plain === "string" ? plain : byteText(plain);
+    const bytes = typeof plain === "string" ? byteTextToBytes(plain) : plain;
+    return escapeLineFeeds(paint === undefined ? escapeControls(bytes) : styled(paint, bytes));
+  };
+  const block = (value: Uint8Array): string => {
+    if (!isHumanReadable) return `${line(value)}\n`;
+    return `  ${(values.hex ? line(value) : escapeControls(value)).replaceAll("\n", "\n  ")}\n`;
+  };
+  return Object.assign(line, { block });
+}
+
+/** Prints a batch of results in a single write. */
+export async function printReport(output: OutputSettings, items: readonly ReportItem[]): Promise<void> {
+  const pen = createFormatter(output);
+  if (output.isHumanReadable) return writeStyled(items.map(({ text }) => text(pen)).join(""));
+  const texts = items.map(({ text, data }) => {
+    const printed = output.printer.print({ kind: "report", text: text(pen), data });
+    return typeof printed === "string" ? printed : byteText(printed);
+  });
+  return writeOut(texts.join(""));
+}
+
+/** Prints a dimmed one-line note, for interactive users only. */
+export async function printNote(output: OutputSettings, text: string): Promise<void> {
+  if (output.isHumanReadable) await writeStyled(`${createFormatter(output)(text, "dim")}\n`);
+}

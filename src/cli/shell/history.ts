@@ -1,0 +1,75 @@
+/**
+ * The command history of `litectl shell`, stored in a file that only its owner can read. Lines that may contain a password are not saved.
+ */
+import { appendFileSync, chmodSync } from "node:fs";
+import { privateFilePath, readPrivateFile, writePrivateFile } from "../../admin/connection/private-files.js";
+import { Failure } from "../../admin/failure.js";
+import { systemErrorMessage } from "../../base/system-errors.js";
+import type { Root, TreeNode } from "../command-line/command-nodes.js";
+import { resolveCommand } from "../command-line/find-command.js";
+import { splitShellWords } from "../command-line/split-line.js";
+import { writeError } from "../terminal/streams.js";
+
+const linesMax = 1_000;
+
+export class History {
+  /** undefined if history is disabled. */
+  private path: string | undefined = privateFilePath("state", "history");
+  /** Oldest first. */
+  readonly lines: readonly string[];
+
+  private readonly tree: Root;
+
+  private constructor(tree: Root, path: string | undefined, lines: readonly string[]) {
+    this.tree = tree;
+    this.path = path;
+    this.lines = lines;
+  }
+
+  /** Opens the history file. If it is unusable, prints a warning and disables history. */
+  static async open(tree: Root): Promise<History> {
+    const path = privateFilePath("state", "history");
+    if (path === undefined) return new History(tree, undefined, []);
+    try {
+      const lines = (readPrivateFile(path) ?? "").split("\n").filter((line) => line !== "");
+      if (lines.length === 0 || lines.length > 2 * linesMax)
+        await writePrivateFile(path, lines.slice(-linesMax).map(withLineFeed).join(""));
+      chmodSync(path, 0o600);
+      return new History(tree, path, lines.slice(-linesMax));
+    } catch (error) {
+      await writeError(`History is disabled: ${error instanceof Failure ? error.message : systemErrorMessage(error)}`);
+      return new History(tree, undefined, []);
+    }
+  }
+
+  async add(line: string): Promise<void> {
+    if (this.path === undefined || !isSafeToSave(this.tree, line)) return;
+    try {
+      appendFileSync(this.path, withLineFeed(line), { mode: 0o600 });
+    } catch (error) {
+      this.path = undefined;
+      await writeError(`Failed to save history, so it is disabled: ${systemErrorMessage(error)}`);
+    }
+  }
+}
+
+function withLineFeed(line: string): string {
+  return `${line}\n`;
+}
+
+/**
+ * Returns whether a line is safe to save, meaning that it cannot contain a password. A leading space excludes a line, as in other shells.
+ * So does an unknown command, which may be a password typed at the wrong prompt.
+ */
+export function isSafeToSave(tree: Root, line: string): boolean {
+  if (/^\s|passw|secret|token|credential/i.test(line)) return false;
+  try {
+    const { path, words } = resolveCommand<TreeNode>(tree, splitShellWords(line));
+    if (path.length === 0) return false;
+    // --user, similar flags and `user add` accept NAME:PASSWORD.
+    const isUserNamed = path[0] === "user" || words.some((word) => /^--[\w-]*user\b/.test(word));
+    return !(isUserNamed && words.some((word) => word.includes(":")));
+  } catch {
+    return false; // a line that cannot be parsed could contain anything
+  }
+}

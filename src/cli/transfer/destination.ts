@@ -1,0 +1,200 @@
+/** Flags of the commands that use two clusters: the prefix mapping, and the connection to the destination. */
+
+import { areAnyProtected } from "../../admin/connection/private-files.js";
+import { badArguments } from "../../admin/failure.js";
+import type { Comparison } from "../../admin/keys/comparison.js";
+import type { KeyReader } from "../../admin/keys/ranges.js";
+import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
+import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { boolean, type FlagValue, type FlagValues, type GlobalValues, text } from "../command-line/flags.js";
+import type { Session, SessionConfig } from "../session/session.js";
+import { askPassword } from "../terminal/passwords.js";
+import { writeError } from "../terminal/streams.js";
+
+export const moveFlags = {
+  "dest-prefix": text("prefix that replaces --prefix at the destination"),
+  "no-dest-prefix": boolean("strip the prefix at the destination"),
+} as const;
+
+/** Throws Failure (128) if the flags contradict each other. */
+export function parseKeyMove(values: FlagValues<typeof moveFlags> & { readonly prefix: string }): PrefixMapping {
+  const { prefix, "dest-prefix": named, "no-dest-prefix": isStripped } = values;
+  if (named !== "" && isStripped) {
+    throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
+  }
+  return { prefix: byteTextToBytes(prefix), destPrefix: byteTextToBytes(named === "" && !isStripped ? prefix : named) };
+}
+
+/** Whether a prefix ends in a letter, a digit or a character outside ASCII, rather than in a separator such as `/`, `:` or `-`. */
+export function endsInName(prefix: string): boolean {
+  return /[a-z\d\P{ASCII}]$/iu.test(prefix);
+}
+
+/** Warns if one prefix ends in a slash and the other in a name, which joins two names or doubles the slash. */
+export async function warnOfUnevenPrefixes(move: PrefixMapping): Promise<void> {
+  const [from, to] = [byteText(move.prefix), byteText(move.destPrefix)];
+  if (!(from.endsWith("/") && endsInName(to)) && !(to.endsWith("/") && endsInName(from))) return;
+  const rest = from.endsWith("/") ? "x" : "/x";
+  await writeError(
+    `Warning: only one prefix ends in "/", so a key ${goQuote(from + rest)} becomes ${goQuote(to + rest)}`,
+  );
+}
+
+interface ComparisonPlan extends PrefixMapping {
+  readonly withLeases?: boolean;
+  readonly since?: bigint | undefined;
+  /** The revision at which to read the source. 0n or absent means the latest. */
+  readonly revision?: bigint;
+}
+
+/** Creates a comparison of the source's keys with those at the destination. */
+export async function createComparison(
+  source: Session,
+  destination: Session,
+  plan: ComparisonPlan,
+  readers: { readonly here: KeyReader; readonly there: KeyReader } = { here: source.client, there: destination.client },
+): Promise<Comparison> {
+  const { Comparison: ComparisonClass } = await import("../../admin/keys/comparison.js");
+  const { scanRange } = await import("../../admin/keys/ranges.js");
+  const { prefix, destPrefix, revision = 0n, withLeases = false, since } = plan;
+  const here = { client: readers.here, range: scanRange(prefix), options: { ...source.longDeadline(), revision } };
+  const there = { client: readers.there, range: scanRange(destPrefix), options: destination.longDeadline() };
+  return new ComparisonClass(here, there, { rename: (key) => destinationKey(plan, key) ?? key, withLeases, since });
+}
+
+/** Selects the destination by context name. */
+export const destContextFlag = { "dest-context": text("context of the destination, instead of its address") } as const;
+
+/** Connection settings and credentials for the destination. */
+export const destinationFlags = {
+  "dest-cacert": text("verify certificates of the destination with this CA bundle"),
+  "dest-cert": text("TLS client certificate file for the destination"),
+  ...destContextFlag,
+  "dest-insecure-transport": boolean("disable TLS for the destination unless its URL or a TLS file flag enables it", {
+    initial: true,
+  }),
+  "dest-key": text("TLS client key file for the destination"),
+  "dest-password": text("password for the destination; if set, --dest-user must not include one"),
+  "dest-user": text("name[:password] for the destination; prompts if the password is omitted"),
+} as const;
+
+type DestinationValues = Partial<FlagValues<typeof destinationFlags>>;
+
+/**
+ * Returns the destination address from the command line, or undefined if a context provides it. Throws Failure (128) if neither or both are
+ * given.
+ */
+export function destinationAddress(
+  address: string | undefined,
+  { "dest-context": context = "" }: DestinationValues,
+  missing: string,
+): string | undefined {
+  if (address !== undefined && context !== "")
+    throw badArguments("specify either --dest-context or a destination address, not both");
+  if (address === undefined && context === "") throw badArguments(missing);
+  return address;
+}
+
+/**
+ * Opens a session with the destination and checks that both clusters respond. The caller must close the session. `address` may be omitted
+ * if `values` name a context. Throws Failure or an RPC error.
+ */
+export async function openDestination(
+  source: Session,
+  address: string | undefined,
+  values: DestinationValues,
+): Promise<Session> {
+  const { Session: SessionClass } = await import("../session/session.js");
+  const settings =
+    address === undefined
+      ? await settingsFromContext(values, source.values)
+      : await settingsFromAddress(address, values, source.values);
+  const destination = await SessionClass.open({ ...settings, printer: source.printer });
+  try {
+    await Promise.all([source.waitUntilReachable(), destination.waitUntilReachable()]);
+    return destination;
+  } catch (error) {
+    await destination.close();
+    throw error;
+  }
+}
+
+/** Like `openDestination`, for a command that writes to the destination. Also checks whether the cluster belongs to a protected context. */
+export async function openDestinationForWrite(
+  source: Session,
+  address: string | undefined,
+  values: DestinationValues,
+): Promise<Session> {
+  const destination = await openDestination(source, address, values);
+  const mayBeProtected = destination.context?.protected === true || areAnyProtected();
+  if (!mayBeProtected) return destination;
+  try {
+    const { confirmDestinationChange } = await import("../session/protection.js");
+    await confirmDestinationChange(destination, source.given);
+    return destination;
+  } catch (error) {
+    await destination.close();
+    throw error;
+  }
+}
+
+/** Opens a session with the cluster of another context. The caller must close it. Throws Failure. */
+export async function openContext(beside: Session, name: string): Promise<Session> {
+  const { Session: SessionClass } = await import("../session/session.js");
+  return SessionClass.open({
+    ...(await settingsFromContext({ "dest-context": name }, beside.values)),
+    printer: beside.printer,
+  });
+}
+
+type DestinationSettings = Omit<SessionConfig, "printer">;
+
+/** Returns the global flag values with discovery, TLS and credentials reset, since those apply only to the source. */
+function withoutSourceSettings(common: GlobalValues): GlobalValues {
+  return {
+    ...common,
+    "discovery-srv": "",
+    "auth-jwt-token": "",
+    "insecure-transport": true,
+    "insecure-skip-tls-verify": false,
+    cacert: "",
+    cert: "",
+    key: "",
+    user: "",
+    password: "",
+  };
+}
+
+/** Flags take precedence over the context's settings. */
+async function settingsFromContext(values: DestinationValues, common: GlobalValues): Promise<DestinationSettings> {
+  const { getContext, readContexts, mergeContext } = await import("../../admin/connection/contexts.js");
+  const name = values["dest-context"] ?? "";
+  const flags = Object.entries(values).flatMap(([flag, value]): [string, FlagValue][] => {
+    return value === "" || flag === "dest-context" || !Object.hasOwn(destinationFlags, flag)
+      ? []
+      : [[flag.replace("dest-", ""), value]];
+  });
+  const { given, context } = mergeContext<FlagValue>({ name, ...getContext(name, readContexts()) }, new Map(flags));
+  return { values: { ...withoutSourceSettings(common), ...Object.fromEntries(given) }, given, context };
+}
+
+/** Builds the session settings from the destination's address, certificates and user. */
+async function settingsFromAddress(
+  address: string,
+  values: DestinationValues,
+  common: GlobalValues,
+): Promise<DestinationSettings> {
+  const { "dest-cacert": cacert = "", "dest-cert": cert = "", "dest-key": key = "" } = values;
+  const { "dest-insecure-transport": isPlain = true } = values;
+  const connectionValues = { endpoints: address.split(","), cacert, cert, key, "insecure-transport": isPlain };
+  return {
+    values: { ...withoutSourceSettings(common), ...connectionValues, ...(await userAndPassword(values)) },
+    given: new Map(),
+  };
+}
+
+async function userAndPassword(values: DestinationValues): Promise<{ user: string; password: string }> {
+  const { "dest-user": user = "", "dest-password": password = "" } = values;
+  if (user === "" || password !== "" || user.includes(":")) return { user, password };
+  return { user: `${user}:${await askPassword("Destination Password: ")}`, password: "" };
+}

@@ -1,0 +1,138 @@
+/** Builds the errors that end a call. Each names the SDK method, what went wrong and, where possible, the fix. */
+import { Code } from "../../../proto/status.js";
+import { CompactedError, EtcdError, type EtcdErrorFacts, parseOversizeError, UnsupportedError } from "../errors.js";
+import type { Endpoint } from "../transport/endpoints.js";
+import type { TransportError } from "../transport/transport.js";
+import type { FailureClassification } from "./retry.js";
+
+/** The details of a request that error messages need. */
+export interface RequestDescription {
+  /** The RPC path. */
+  readonly path: string;
+  /** The SDK method that the application called. */
+  readonly called: string;
+  /** Returns the encoded size of the request. Absent for request streams. */
+  readonly bytes?: () => number;
+  readonly requestBytesMax: number;
+}
+
+/** Call details attached to every error. */
+export type CallFacts = Pick<EtcdErrorFacts, "outcome" | "endpoint" | "attempts">;
+
+/** Converts a server or transport error to the EtcdError for the caller. */
+export function toCallError(
+  request: RequestDescription,
+  judgement: FailureClassification,
+  known: CallFacts,
+  cause: TransportError,
+): EtcdError {
+  const facts: EtcdErrorFacts = {
+    ...known,
+    code: judgement.code,
+    grpcStatus: cause.grpcStatus,
+    retryable: judgement.passing,
+    serverMessage: judgement.serverMessage,
+    cause,
+  };
+  if (facts.code === "Unsupported") return new UnsupportedError(request.path, facts);
+  // The range reader catches this error and rethrows it with the real revisions.
+  if (facts.code === "Compacted") return new CompactedError({ compactRevision: 0n, resumeRevision: 0n }, facts);
+  return new EtcdError(errorMessage(request, judgement, cause) ?? `${known.endpoint}: ${cause.message}`, facts);
+}
+
+/**
+ * Returns the error message, adding the size and the relevant option if a limit was exceeded. Returns undefined if there is no server
+ * message.
+ */
+function errorMessage(
+  { bytes, requestBytesMax }: RequestDescription,
+  { code, serverMessage }: FailureClassification,
+  { sent, message }: TransportError,
+): string | undefined {
+  if (code === "TooManyOps") return `${serverMessage}; ${serverLimitHints.operations}`;
+  const oversize = parseOversizeError(message);
+  if (bytes === undefined || (oversize === undefined && code !== "RequestTooLarge")) return serverMessage || undefined;
+  const size = bytes();
+  if (!sent) {
+    const clientLimit = `the client option requestBytesMax (${requestBytesMax})`;
+    return `the request is ${size} bytes, which exceeds ${clientLimit}; ${serverLimitHints.bytes}`;
+  }
+  if (oversize === undefined || oversize.bytes === size) {
+    return `${serverMessage}: the request is ${size} bytes; ${serverLimitHints.bytes}`;
+  }
+  const clientLimit = `the client option responseBytesMax (${oversize.bytesMax})`;
+  return `the response is ${oversize.bytes} bytes, which exceeds ${clientLimit}`;
+}
+
+/** Hints that name the server's default limits. The client cannot see the configured values. */
+const serverLimitHints = {
+  bytes: "the server flag --max-request-bytes defaults to 1572864",
+  operations: "the server flag --max-txn-ops defaults to 128",
+};
+
+interface TimeoutCauses {
+  readonly eligibleEndpoints: readonly Endpoint[];
+  /** The DNS error, if the endpoint lookup failed. */
+  readonly lookupFailure: Error | undefined;
+  readonly cause: unknown;
+}
+
+interface TimeLimit {
+  readonly timeoutMs: number;
+  readonly totalMs: number | undefined;
+  readonly everSent: boolean;
+}
+
+/** Builds a timeout error that lists each endpoint's last failure. If several failed, `cause` is an AggregateError. */
+export function timedOut(
+  { called }: RequestDescription,
+  { timeoutMs, totalMs = timeoutMs, everSent }: TimeLimit,
+  facts: CallFacts,
+  { eligibleEndpoints, lookupFailure, cause }: TimeoutCauses,
+): EtcdError {
+  const failed = eligibleEndpoints.flatMap(({ name, failure }) =>
+    failure === undefined ? [] : [{ name, ...failure }],
+  );
+  const texts = failed.map((failure) => `${failure.name}: ${failure.cause.message}`);
+  if (lookupFailure !== undefined) texts.push(lookupFailure.message);
+  const why = texts.length === 0 ? "" : ` (${texts.join("; ")})`;
+  const text = `${called}: timed out after ${totalMs} ms${why}`;
+  const causes = failed.map((failure) => failure.cause);
+  return new EtcdError(text, {
+    ...facts,
+    // A call that started with no time left never tried to connect.
+    code: everSent || timeoutMs <= 0 ? "TimedOut" : "ConnectFailed",
+    grpcStatus: Code.DEADLINE_EXCEEDED,
+    retryable: true,
+    cause:
+      causes.length > 1 ? new AggregateError(causes, "all endpoints failed") : (causes[0] ?? lookupFailure ?? cause),
+  });
+}
+
+export function clientClosed({ called }: RequestDescription, facts: CallFacts, cause: unknown): EtcdError {
+  const text = `${called}: the client is closed`;
+  return new EtcdError(text, { ...facts, code: "ClientClosed", grpcStatus: Code.CANCELLED, cause });
+}
+
+/** `reason` is the abort reason of the caller's signal. */
+export function abortedByCaller({ called }: RequestDescription, facts: CallFacts, reason: unknown): EtcdError {
+  const text = `${called}: aborted by the caller`;
+  return new EtcdError(text, { ...facts, code: "Aborted", grpcStatus: Code.CANCELLED, cause: reason });
+}
+
+export function unknownMember(memberId: bigint, facts: CallFacts): EtcdError {
+  return new EtcdError(`no endpoint belongs to member ${memberId.toString(16)}`, {
+    ...facts,
+    code: "UnknownMember",
+    grpcStatus: Code.OK,
+  });
+}
+
+/** Copies the error with the outcome "unknown", for a call whose earlier attempt may have been applied. */
+export function asUnknown(error: EtcdError): EtcdError {
+  const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = error;
+  const facts = { grpcStatus, endpoint, attempts, serverMessage, cause, outcome: "unknown" } as const;
+  return error instanceof UnsupportedError
+    ? new UnsupportedError(error.method, facts)
+    : new EtcdError(message, { ...facts, code });
+}

@@ -1,0 +1,73 @@
+/**
+ * A wait queue of keys, ordered by create revision. A waiter becomes a holder once there are fewer older keys than permits. A lock has one
+ * permit, and a semaphore can have more. Older keys may be deleted in any order, so all of them are counted.
+ */
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
+import { throwIfAborted } from "../../base/stack-traces.js";
+import { isHistoryGone, type Key, type KeyRange, type Kv, op, type RangeResult } from "../index.js";
+import type { Claim } from "./claim.js";
+import { keyIdentity, type WaitScope } from "./wait-scope.js";
+
+export interface WaitQueue {
+  /** The range in which older keys block the waiter. */
+  readonly ahead: KeyRange;
+  /** Maximum number of concurrent holders. */
+  readonly permits: number;
+}
+
+/** Resolves when the claim is held. Rejects with the abort reason of `scope`, which must abort if the claim is lost. */
+export async function waitInQueue(client: Kv, claim: Claim, queue: WaitQueue, scope: WaitScope): Promise<void> {
+  for (;;) {
+    const { older, revision } = await readQueue(client, claim, queue, scope);
+    throwIfAborted(scope.signal);
+    if (older.length < queue.permits) return;
+    await waitForDeletes(client, { older, permits: queue.permits, from: revision + 1n, ahead: queue.ahead }, scope);
+  }
+}
+
+/** Checks that the claim's key exists and reads the older keys, both at the same revision. */
+async function readQueue(
+  client: Kv,
+  claim: Claim,
+  { ahead, permits }: WaitQueue,
+  scope: WaitScope,
+): Promise<{ older: readonly Key[]; revision: bigint }> {
+  const own = op.get(claim.keyBytes, { keysOnly: true });
+  const before = op.get(ahead, {
+    keysOnly: true,
+    createRevision: { max: claim.fencingToken - 1n },
+    sort: { by: "create", order: "desc" },
+    // With one permit, wait only for the immediate predecessor. Once it is deleted, the next read finds the one before it.
+    ...(permits === 1 ? { limit: 1 } : {}),
+  });
+  const result = await scope.callWithRetry((options) =>
+    client.txn({ then: [own, before] }, { ...options, retry: "idempotent" }),
+  );
+  const [ownResult, older] = result.results as [RangeResult<string>, RangeResult<string>];
+  if (ownResult.kvs[0]?.createRevision !== claim.fencingToken) claim.lose("deleted");
+  return { older: older.kvs.map(({ keyBytes }) => keyBytes), revision: result.header.revision };
+}
+
+/** Waits until enough older keys are deleted that the claim may be held. Also returns if the watched history is no longer available. */
+async function waitForDeletes(
+  client: Kv,
+  wait: { readonly older: readonly Key[]; readonly permits: number; readonly from: bigint; readonly ahead: KeyRange },
+  scope: WaitScope,
+): Promise<void> {
+  const { permits, from } = wait;
+  const remaining = new Set(wait.older.map(keyIdentity));
+  const [next] = wait.older;
+  const range = permits === 1 && next !== undefined ? next : wait.ahead;
+  const watch = client.watch(range, { from, only: "delete", signal: scope.signal });
+  try {
+    for await (const { events } of watch) {
+      for (const event of events) if (event.type === "delete") remaining.delete(keyIdentity(event.keyBytes));
+      if (remaining.size < permits) return;
+    }
+  } catch (error) {
+    throwIfAborted(scope.signal);
+    if (!isHistoryGone(error)) throw error;
+  } finally {
+    await watch.close();
+  }
+}

@@ -1,0 +1,162 @@
+/**
+ * Limits a wait by the caller's signal and timeout, and by the loss of the waiter's lease or key. All calls made during the wait share one
+ * signal and fail with its reason. Also contains option checks and the key layout of the recipes.
+ */
+import { onAbort, sleep } from "../../base/abort.js";
+import { optionNames } from "../../base/option-names.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
+import { timerMsMax } from "../../base/timers.js";
+import { EtcdError, isEtcdError, type Key, type KeyRange, type Kv, keyBytes, utf8 } from "../index.js";
+import type { LockOptions, Name } from "./types.js";
+
+/** Maximum delay between retries. Each delay is a random fraction of this value. */
+const retryDelayMsMax = 250;
+
+const statusCancelled = 1;
+const statusDeadline = 4;
+
+/** Options that limit a wait. */
+export interface Patience {
+  /** Cancels the wait. The call rejects with code "Aborted". */
+  readonly signal?: AbortSignal | undefined;
+  /** Timeout for the whole wait, in ms, after which the call rejects with code "TimedOut". Default: no timeout. */
+  readonly timeoutMs?: number | undefined;
+}
+
+const waitOptionNames = ["signal", "timeoutMs"] as const;
+const lockOptionsChecker = optionNames<LockOptions>()("the call", [...waitOptionNames, "lease", "ttl"]).forWrite({
+  expiry: "to set an expiry, pass { ttl } in seconds",
+  condition: "to limit the wait, pass { timeoutMs }, or use tryLock()",
+});
+const waitOptionsChecker = optionNames<Patience>()("the call", waitOptionNames);
+
+/** Validates the options of a recipe that holds a lease. Throws a TypeError for a misspelled option. */
+export function checkLockOptions(options: LockOptions, client: Kv<unknown>): void {
+  lockOptionsChecker.checkArguments(options);
+  lockOptionsChecker.check(options, client);
+}
+
+/** Throws a TypeError if `options` is a bare value, such as a number of seconds. */
+export function checkLockArguments(options: unknown): void {
+  lockOptionsChecker.checkArguments(options);
+}
+
+/** Validates the options of a wait that has no lease. Throws a TypeError for a misspelled option. */
+export function checkWaitOptions(options: Patience, client: Kv): void {
+  waitOptionsChecker.check(options, client);
+}
+
+export class WaitScope {
+  readonly what: string;
+  private readonly deadlineMs: number;
+  private readonly options: Patience;
+  private readonly controller = new AbortController();
+  private readonly unsubscribes: (() => void)[] = [];
+  private timer: NodeJS.Timeout | undefined;
+
+  /** `what` is the prefix of error messages. The caller must call `dispose`. */
+  constructor(what: string, options: Patience) {
+    this.what = what;
+    this.options = options;
+    this.deadlineMs = performance.now() + (options.timeoutMs ?? Number.POSITIVE_INFINITY);
+    const { signal } = options;
+    if (signal !== undefined) this.abortOn(signal, () => this.abortedError(signal.reason));
+    if (options.timeoutMs !== undefined) this.arm();
+  }
+
+  /** Aborts with an EtcdError. */
+  get signal(): AbortSignal {
+    return this.controller.signal;
+  }
+
+  /** Also ends the wait when `signal` aborts, by default with that signal's reason. */
+  abortOn(signal: AbortSignal, reason: () => unknown = () => signal.reason): void {
+    this.unsubscribes.push(onAbort(signal, () => this.controller.abort(reason())));
+  }
+
+  /** Makes one call. Its timeout is the remaining time of the wait, or the client's default if the wait has no timeout. */
+  async call<T>(make: (options: { signal: AbortSignal; timeoutMs?: number }) => Promise<T>): Promise<T> {
+    throwIfAborted(this.signal);
+    const own = this.options.timeoutMs === undefined ? {} : { timeoutMs: this.remainingMs() };
+    try {
+      return await make({ signal: this.signal, ...own });
+    } catch (error) {
+      throwIfAborted(this.signal);
+      throw error;
+    }
+  }
+
+  /** Makes an idempotent call, and retries until it succeeds, fails with a non-retryable error, or the wait ends. */
+  async callWithRetry<T>(make: (options: { signal: AbortSignal; timeoutMs: number }) => Promise<T>): Promise<T> {
+    for (;;) {
+      try {
+        return await this.call((options) => make({ timeoutMs: Number.POSITIVE_INFINITY, ...options }));
+      } catch (error) {
+        if (this.signal.aborted || !isEtcdError(error) || !error.retryable) throw error;
+        await this.sleep(Math.random() * retryDelayMsMax);
+      }
+    }
+  }
+
+  /** Sleeps for `ms`, or until the wait ends. */
+  sleep(ms: number): Promise<void> {
+    return sleep(ms, this.signal);
+  }
+
+  dispose(): void {
+    clearTimeout(this.timer);
+    for (const each of this.unsubscribes.splice(0)) each();
+  }
+
+  private remainingMs(): number {
+    return Math.max(0, this.deadlineMs - performance.now());
+  }
+
+  private arm(): void {
+    const leftMs = this.remainingMs();
+    if (leftMs === 0) this.controller.abort(this.timeoutError());
+    else this.timer = setTimeout(() => this.arm(), Math.min(Math.ceil(leftMs), timerMsMax));
+  }
+
+  private abortedError(cause: unknown): EtcdError {
+    const facts = { code: "Aborted", grpcStatus: statusCancelled, outcome: "not-applied", cause } as const;
+    return new EtcdError(`${this.what}: aborted by the caller`, facts);
+  }
+
+  private timeoutError(): EtcdError {
+    const facts = { code: "TimedOut", grpcStatus: statusDeadline, outcome: "not-applied", retryable: true } as const;
+    return new EtcdError(`${this.what}: timed out after ${this.options.timeoutMs} ms`, facts);
+  }
+}
+
+/** Returns `name/part`. As in Go's concurrency package, all keys of a recipe have the prefix `name/`. */
+export function keyUnder(name: Name, part: string): Key {
+  if (typeof name === "string") return `${name}/${part}`;
+  const [head, tail] = [keyBytes(name), utf8.encode(`/${part}`)];
+  const key = new Uint8Array(head.length + tail.length);
+  key.set(head);
+  key.set(tail, head.length);
+  return key;
+}
+
+/** Returns the range of all keys under `name/`. */
+export function allUnder(name: Name): KeyRange {
+  return { prefix: keyUnder(name, "") };
+}
+
+/**
+ * Returns a UTF-8 view, because recipes store text regardless of a view's codec. A client is returned unchanged, since the application may
+ * have wrapped it.
+ */
+export function textView(client: Kv<unknown>): Kv {
+  return "leases" in client ? (client as Kv<unknown> as Kv) : client.as(utf8);
+}
+
+export function keyToString(key: Key): string {
+  return typeof key === "string" ? key : utf8.decode(keyBytes(key));
+}
+
+/** Returns a string for use as a map key. Two keys have the same string only if their bytes are equal. */
+export function keyIdentity(key: Key): string {
+  return keyBytes(key).join();
+}

@@ -1,0 +1,249 @@
+/**
+ * Prepares a connected socket for HTTP/2, with or without TLS. On failure, reports the certificate, the reason and the option to check.
+ * Through gRPC, the caller would only get one line of text.
+ */
+import type { X509Certificate } from "node:crypto";
+import { connect as connectTcp, type Socket } from "node:net";
+import { connect as connectTls } from "node:tls";
+import { Code } from "../../../proto/status.js";
+import { withoutZone } from "../../base/ipv6-zones.js";
+import { silent } from "../options.js";
+import type { EndpointUrl } from "./endpoint-urls.js";
+import {
+  type Explanation,
+  explainHandshake,
+  explainHangUp,
+  HandshakeError,
+  type SharedTlsOptions,
+  sharedIdentity,
+  startTls,
+  TlsIdentity,
+} from "./tls.js";
+import { type ConnectionSettings, type TlsOptions, TransportError } from "./transport.js";
+
+/** Timeout for probing whether a server uses TLS or plaintext. */
+const probeMs = 1_000;
+
+/** Successive attempts to connect to one address of an endpoint. */
+interface Attempt {
+  /** Called before each socket is created. Rejects if the connection cannot succeed. */
+  begin(): Promise<void>;
+  /** Sets up the connected socket. Rejects with the error to report to the caller. */
+  open(socket: Socket): Promise<Socket>;
+  /** Called when the address will not be tried again. */
+  end(): void;
+}
+
+/** Sets up the sockets of one Connection. */
+export interface SocketConnector {
+  readonly secure: boolean;
+  attempt(): Attempt;
+  /** Marks HTTP/2 as established, so that a later disconnect does not count as a failed attempt. */
+  connected(): void;
+  /** Returns the cause of the last failed attempt, if it is more specific than gRPC's error. */
+  diagnosis(): Promise<TransportError | undefined>;
+}
+
+/** Creates the connector for an endpoint. Warns if the options disable verification of the server's certificate. */
+export function connectorFor(url: EndpointUrl, settings: ConnectionSettings): SocketConnector {
+  if (!url.secure) return new PlainConnector();
+  const tls = settings.tls ?? {};
+  if (tls.insecureSkipVerify === true) warnInsecure(tls, settings);
+  return new TlsConnector(tls, withoutZone(url.host), settings);
+}
+
+/** TLS options that have already caused a warning, so that each client warns once. */
+const warnedOptions = new WeakSet<TlsOptions>();
+
+function warnInsecure(tls: TlsOptions, { log }: ConnectionSettings): void {
+  if (warnedOptions.has(tls)) return;
+  warnedOptions.add(tls);
+  const message =
+    "TLS: the server's certificate is not verified (tls.insecureSkipVerify): " +
+    "anyone on the network path can read and modify all traffic";
+  if (log === silent) process.emitWarning(message, { type: "SecurityWarning", code: "LITECD_TLS_NOT_VERIFIED" });
+  else log({ level: "warn", message });
+}
+
+interface AttemptState {
+  diagnosis: TransportError | undefined;
+  connected: boolean;
+}
+
+class TlsConnector implements SocketConnector {
+  readonly secure = true;
+  private readonly tls: TlsOptions;
+  private readonly host: string;
+  private readonly identity: TlsIdentity;
+  private readonly attempts = new Set<AttemptState>();
+
+  constructor(tls: SharedTlsOptions, host: string, settings: ConnectionSettings) {
+    this.tls = tls;
+    this.host = host;
+    this.identity = tls[sharedIdentity] ?? new TlsIdentity(tls, settings.log);
+  }
+
+  attempt(): Attempt {
+    const state: AttemptState = { diagnosis: undefined, connected: false };
+    this.attempts.add(state);
+    return {
+      begin: async () => {
+        state.diagnosis = undefined;
+        state.connected = false;
+        await this.identity.material().catch((error: unknown) => {
+          const message = `TLS: ${error instanceof Error ? error.message : String(error)}`;
+          state.diagnosis = connectError({ message, lasting: true }, error);
+          throw state.diagnosis;
+        });
+      },
+      open: (socket) => this.open(socket, state),
+      end: () => this.attempts.delete(state),
+    };
+  }
+
+  diagnosis(): Promise<TransportError | undefined> {
+    const [first] = [...this.attempts].flatMap(({ diagnosis }) => (diagnosis === undefined ? [] : [diagnosis]));
+    return Promise.resolve(first);
+  }
+
+  connected(): void {
+    for (const state of this.attempts) {
+      state.connected = true;
+      state.diagnosis = undefined;
+    }
+  }
+
+  private async open(socket: Socket, state: AttemptState): Promise<Socket> {
+    // An unhandled error event crashes the process, and the handshake only adds its listener once it starts.
+    let broken: Error | undefined;
+    socket.once("error", (error) => {
+      broken = error;
+    });
+    const material = await this.identity.material();
+    const { clientCert } = material;
+    const address = remoteAddressOf(socket);
+    try {
+      if (broken !== undefined) throw broken;
+      const secured = await startTls(socket, this.host, { tls: this.tls, material });
+      // In TLS 1.3, the server verifies the client's certificate after the client has finished the handshake.
+      secured.on("error", (error) => {
+        if (!state.connected) state.diagnosis ??= this.explained(error, clientCert);
+      });
+      secured.once("close", () => {
+        if (!state.connected) state.diagnosis ??= connectError(explainHangUp(this.tls, clientCert), undefined);
+      });
+      return secured;
+    } catch (error) {
+      state.diagnosis = (await this.diagnosePlaintext(error, address)) ?? this.explained(error, clientCert);
+      throw state.diagnosis;
+    }
+  }
+
+  /**
+   * Returns an error if the server uses plaintext, otherwise undefined. Some servers, including etcd, just close the connection on a
+   * ClientHello, so this probes them in plaintext.
+   */
+  private async diagnosePlaintext(error: unknown, address: Address | undefined): Promise<TransportError | undefined> {
+    const code = error instanceof HandshakeError && error.certificate === undefined ? errorCode(error.cause) : "";
+    if (code !== "ECONNRESET" || address === undefined || !(await speaksPlain(address))) return undefined;
+    const message = "TLS: the server does not use TLS: use http://";
+    return connectError({ message, lasting: true }, error);
+  }
+
+  private explained(error: unknown, clientCert: X509Certificate | undefined): TransportError {
+    const cause = error instanceof HandshakeError ? error.cause : error;
+    const certificate = error instanceof HandshakeError ? error.certificate : undefined;
+    const reason = cause instanceof Error ? cause : new Error(String(cause));
+    return connectError(explainHandshake(reason, { tls: this.tls, host: this.host, certificate, clientCert }), reason);
+  }
+}
+
+class PlainConnector implements SocketConnector {
+  readonly secure = false;
+  /** The address that accepted a connection but did not respond with HTTP/2. */
+  private silent: Address | undefined;
+
+  attempt(): Attempt {
+    return {
+      begin: async () => {
+        this.silent = undefined;
+      },
+      open: async (socket) => {
+        const address = remoteAddressOf(socket);
+        socket.once("close", () => {
+          // An HTTP/2 server would have sent at least its SETTINGS frame.
+          if (socket.bytesRead === 0 || looksLikeAlert(socket)) this.silent = address;
+        });
+        return socket;
+      },
+      end: () => {},
+    };
+  }
+
+  connected(): void {
+    this.silent = undefined;
+  }
+
+  /** Probes whether a server that closed the connection expects TLS. */
+  async diagnosis(): Promise<TransportError | undefined> {
+    const { silent: address } = this;
+    if (address === undefined || !(await speaksTls(address))) return undefined;
+    const message = "the server uses TLS: use https://, or set the tls option";
+    return connectError({ message: `TLS: ${message}`, lasting: true }, undefined);
+  }
+}
+
+function connectError({ message, lasting }: Explanation, cause: unknown): TransportError {
+  return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: false, lasting, cause });
+}
+
+interface Address {
+  readonly host: string;
+  readonly port: number;
+}
+
+/** Returns the remote address, or undefined for a Unix socket or a closed socket. */
+function remoteAddressOf({ remoteAddress: host, remotePort: port }: Socket): Address | undefined {
+  return host === undefined || port === undefined ? undefined : { host, port };
+}
+
+function errorCode(error: unknown): string {
+  return error instanceof Error && "code" in error ? String(error.code) : "";
+}
+
+/** A TLS server responds to plaintext with a 7-byte alert, whereas an HTTP/2 SETTINGS frame has at least 9 bytes. */
+function looksLikeAlert(socket: Socket): boolean {
+  return socket.bytesRead === 7;
+}
+
+/** Whether the server uses TLS, even if it rejects this client. Sends nothing after the handshake. */
+function speaksTls(address: Address): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connectTls({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });
+    const settle = (result: boolean): void => {
+      resolve(result);
+      socket.destroy();
+    };
+    socket.once("secureConnect", () => settle(true));
+    socket.once("error", (error) => settle("code" in error && /ALERT/.test(String(error.code))));
+    socket.setTimeout(probeMs, () => settle(false));
+  });
+}
+
+/** The HTTP/2 client preface, followed by an empty SETTINGS frame. */
+const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/** Whether the server responds to plaintext HTTP/2 with a SETTINGS frame (type 4). */
+function speaksPlain(address: Address): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connectTcp(address, () => void socket.write(preface, "latin1"));
+    const settle = (result: boolean): void => {
+      resolve(result);
+      socket.destroy();
+    };
+    socket.once("data", (bytes) => settle(bytes[3] === 4));
+    socket.once("error", () => settle(false));
+    socket.once("close", () => settle(false));
+    socket.setTimeout(probeMs, () => settle(false));
+  });
+}

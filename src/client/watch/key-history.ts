@@ -1,0 +1,123 @@
+/** Implements `history`: the changes of one key, read with a watch that starts in the past and ends at the current revision. */
+import { sleep } from "../../base/abort.js";
+import type { Key } from "../bytes.js";
+import type { Kv } from "../client-types.js";
+import { CompactedError, isEtcdError } from "../errors.js";
+import { withJson } from "../json-form.js";
+import type { KeyValue } from "../key-value.js";
+import { checkKey } from "../ranges.js";
+import { abortableIterable } from "./abortable-iterable.js";
+import type { Change, HistoryOptions, Moment, Watch, WatchEvent } from "./types.js";
+
+interface Source<V> {
+  readonly kv: Pick<Kv<V>, "get" | "list" | "watch">;
+  /** Returns the timestamps of revisions. Rejects with an UnsupportedError if the server does not record them. */
+  readonly moments: (revisions: readonly bigint[], options: HistoryOptions) => Promise<ReadonlyMap<bigint, Moment>>;
+}
+
+/** Delay before polling a server that has not reached the last revision. */
+const retryMs = 20;
+
+/** Reads nothing until iterated. Each loop reads the history again. */
+export function startHistory<V>(source: Source<V>, key: Key, options: HistoryOptions): AsyncIterable<Change<V>> {
+  checkKey(key, "history() takes a single key, not a range");
+  return abortableIterable((signal) => changesWithTimestamps(source, key, { ...options, signal }), options.signal);
+}
+
+type Options = HistoryOptions & { readonly signal: AbortSignal };
+
+async function* changesWithTimestamps<V>(
+  { kv, moments }: Source<V>,
+  key: Key,
+  options: Options,
+): AsyncGenerator<Change<V>, void, undefined> {
+  let hasTimestamps = true;
+  for await (const changes of readChanges(kv, key, options)) {
+    let known: ReadonlyMap<bigint, Moment> | undefined;
+    const revisions = changes.flatMap((change) => (change.type === "compacted" ? [] : eventRevision(change)));
+    try {
+      if (hasTimestamps && revisions.length > 0) known = await moments(revisions, options);
+    } catch (error) {
+      if (!isEtcdError(error, "Unsupported")) throw error;
+      hasTimestamps = false;
+    }
+    for (const change of changes) {
+      const timestamp = change.type === "compacted" ? undefined : known?.get(eventRevision(change));
+      yield timestamp === undefined ? change : Object.assign(change, timestamp);
+    }
+  }
+}
+
+/**
+ * Yields the key's changes in batches. For an existing key, the last change is at its mod revision. For a missing key, the watch must run
+ * until it passes the revision of the initial read.
+ */
+async function* readChanges<V>(
+  source: Source<V>["kv"],
+  key: Key,
+  options: Options,
+): AsyncGenerator<readonly Change<V>[], void, undefined> {
+  const { header, kvs } = await source.list(key, options);
+  const end = { revision: header.revision, last: kvs[0]?.modRevision };
+  let lastYielded = 0n;
+  for (let compactedAt: bigint | undefined; ; ) {
+    try {
+      if (compactedAt !== undefined) {
+        const oldest = await source.get(key, { ...options, revision: compactedAt });
+        if (oldest !== undefined && oldest.modRevision > lastYielded) {
+          lastYielded = oldest.modRevision;
+          yield [asEvent(oldest)];
+        }
+        if (compactedAt >= end.revision || lastYielded === end.last) return;
+      }
+      const from = (compactedAt ?? 0n) + 1n;
+      for await (const events of eventsUntil(() => source.watch(key, { ...options, from }), end, options.signal)) {
+        for (const event of events) lastYielded = eventRevision(event);
+        yield events;
+      }
+      return;
+    } catch (error) {
+      if (!(error instanceof CompactedError)) throw error;
+      compactedAt = error.compactRevision;
+      yield [withJson({ type: "compacted", revision: compactedAt })];
+    }
+  }
+}
+
+async function* eventsUntil<V>(
+  open: () => Watch<V>,
+  end: { readonly revision: bigint; readonly last: bigint | undefined },
+  signal: AbortSignal,
+): AsyncGenerator<readonly WatchEvent<V>[], void, undefined> {
+  // Do not move this into the caller's loop: once bundled, `using` in a loop rethrows an error from one iteration in all later ones.
+  await using watch = open();
+  // Events received before a watch is closed can still be read.
+  const closed = end.last === undefined ? closeAt(watch, end.revision, signal) : undefined;
+  // Awaited below, unless the loop returns first.
+  closed?.catch(() => {});
+  for await (const { events } of watch) {
+    const wanted = events.filter((event) => eventRevision(event) <= end.revision);
+    if (wanted.length > 0) yield wanted;
+    const last = wanted.at(-1);
+    if (wanted.length < events.length || (last !== undefined && eventRevision(last) === end.last)) return;
+  }
+  // Closing the client ends its watches without an error. Throw in that case, because the history would be incomplete.
+  await (closed ?? watch.requestProgress({ signal }));
+}
+
+async function closeAt(watch: Watch<unknown>, revision: bigint, signal: AbortSignal): Promise<void> {
+  try {
+    await watch.started;
+    while ((await watch.requestProgress({ signal })) < revision) await sleep(retryMs, signal);
+  } finally {
+    await watch.close();
+  }
+}
+
+function eventRevision(event: WatchEvent<unknown>): bigint {
+  return event.type === "put" ? event.kv.modRevision : event.modRevision;
+}
+
+function asEvent<V>(kv: KeyValue<V>): WatchEvent<V> {
+  return withJson({ type: "put", kv, created: kv.version === 1 });
+}

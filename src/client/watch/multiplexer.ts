@@ -1,0 +1,212 @@
+/**
+ * Multiplexes watchers on one stream, and routes each response to its watcher. Create requests are pipelined if the first response shows
+ * that the server accepts client-chosen watch ids. Otherwise (grpc-proxy) they are sent one at a time, since responses do not identify
+ * their request.
+ */
+import { WatchCreateRequest, type WatchRequest, type WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import { broadcastId, type Coverage, FragmentAssembler } from "./resume-position.js";
+import type { Watcher } from "./watcher-interface.js";
+
+/** A watcher whose create request was sent on the current gRPC stream. */
+interface StreamWatcher {
+  readonly watcher: Watcher;
+  /** The client-chosen id, or 0n to let the server assign one. */
+  readonly requestedId: bigint;
+  /** Number of progress requests sent before the create request. */
+  readonly progressRequestsBefore: number;
+  readonly fragments: FragmentAssembler;
+  /** The watch id, once the server has confirmed it. */
+  id: bigint | undefined;
+  /** The revision in the header of the `created` response. */
+  revision: bigint;
+  removed: boolean;
+}
+
+/** Server-assigned ids count from 0, so a response with an id this high means that the server accepted the client's id. */
+const firstId = 1n << 40n;
+
+export class WatcherMultiplexer {
+  private readonly send: (request: WatchRequest) => void;
+  private readonly ids: "ours" | "theirs";
+  /** All watchers. The value is set once the create request has been sent on the current gRPC stream. */
+  private readonly watchers = new Map<Watcher, StreamWatcher | undefined>();
+  private readonly byId = new Map<bigint, StreamWatcher>();
+  /** Create requests that have no response yet, in the order sent, which is also the order of the responses. */
+  private pendingCreates: StreamWatcher[] = [];
+  /** Watchers whose create request must wait for the response to an earlier one. */
+  private queue: Watcher[] = [];
+  private opened = false;
+  private takesOurIds: boolean | undefined;
+  private nextId = firstId;
+  /** Numbers of progress requests sent and responses received on the current gRPC stream. */
+  private requested = 0;
+  private progressResponses = 0;
+  /** The highest revision received from the server. */
+  private newest = 0n;
+  private fragment = false;
+
+  /** With `ids` set to "ours", the client chooses watch ids if the server supports that. */
+  constructor(ids: "ours" | "theirs", send: (request: WatchRequest) => void) {
+    this.ids = ids;
+    this.send = send;
+  }
+
+  get size(): number {
+    return this.watchers.size;
+  }
+
+  all(): readonly Watcher[] {
+    return [...this.watchers.keys()];
+  }
+
+  /** True while a create request has no response. */
+  get awaitsCreated(): boolean {
+    return this.pendingCreates.length > 0;
+  }
+
+  get wantProgress(): boolean {
+    return this.all().some((watcher) => watcher.wantsProgress);
+  }
+
+  /** True if a watcher other than `requester` may cause the server to ignore progress requests. */
+  isProgressBlocked(requester?: Watcher): boolean {
+    const others = this.all().filter((watcher) => watcher !== requester);
+    for (const watcher of others) watcher.observeRevision(this.newest);
+    return others.some((watcher) => watcher.serverMayBeSilent);
+  }
+
+  /** True if a watcher other than `requester` may still be catching up, which delays progress responses. */
+  isBusy(requester: Watcher): boolean {
+    return this.all().some((watcher) => watcher !== requester && watcher.isCatchingUp);
+  }
+
+  add(watcher: Watcher): void {
+    this.watchers.set(watcher, undefined);
+    if (this.opened) this.create(watcher);
+  }
+
+  remove(watcher: Watcher): void {
+    const entry = this.watchers.get(watcher);
+    this.watchers.delete(watcher);
+    this.queue = this.queue.filter((waiting) => waiting !== watcher);
+    if (entry === undefined) return;
+    entry.removed = true;
+    if (entry.id === undefined) return;
+    this.byId.delete(entry.id);
+    this.cancel(entry.id);
+  }
+
+  /** Creates every watcher on a new gRPC stream, at its resume revision. `messages` selects whether large responses are fragmented. */
+  open(messages: "whole" | "fragments"): void {
+    this.opened = true;
+    this.fragment = messages === "fragments";
+    this.takesOurIds = this.ids === "ours" ? undefined : false;
+    this.requested = 0;
+    this.progressResponses = 0;
+    this.newest = 0n;
+    for (const watcher of this.watchers.keys()) this.create(watcher);
+  }
+
+  /** Resets the state after the gRPC stream ends. The watchers remain for the next stream. */
+  close(): void {
+    this.opened = false;
+    this.byId.clear();
+    this.pendingCreates = [];
+    this.queue = [];
+    for (const watcher of this.watchers.keys()) this.watchers.set(watcher, undefined);
+  }
+
+  requestProgress(): void {
+    this.requested++;
+    this.send({ requestUnion: { $case: "progressRequest", value: {} } });
+  }
+
+  /** Routes a response to its watcher. An unknown id belongs to a removed watcher, and is ignored. */
+  dispatch(response: WatchResponse): void {
+    const { watchId } = response;
+    const revision = response.header?.revision ?? 0n;
+    if (revision > this.newest) this.newest = revision;
+    const entry = this.byId.get(watchId);
+    if (response.created || (watchId === broadcastId && response.canceled)) return this.onCreated(response);
+    if (watchId === broadcastId) return this.onBroadcast(response);
+    const whole = entry?.fragments.join(response);
+    if (entry === undefined || whole === undefined) return;
+    if (!whole.canceled) return entry.watcher.receive(whole, "covered");
+    this.byId.delete(watchId);
+    this.watchers.delete(entry.watcher);
+    entry.watcher.canceled(whole);
+  }
+
+  private create(watcher: Watcher): void {
+    if (this.takesOurIds !== true && this.pendingCreates.length > 0) {
+      this.queue.push(watcher);
+      return;
+    }
+    const requestedId = this.takesOurIds === false ? 0n : this.nextId++;
+    const requested = { requestedId, progressRequestsBefore: this.requested, fragments: new FragmentAssembler() };
+    const entry: StreamWatcher = { watcher, ...requested, id: undefined, revision: 0n, removed: false };
+    this.watchers.set(watcher, entry);
+    this.pendingCreates.push(entry);
+    const value = WatchCreateRequest.fromPartial({
+      ...watcher.createRequest(),
+      watchId: requestedId,
+      fragment: this.fragment,
+    });
+    this.send({ requestUnion: { $case: "createRequest", value } });
+  }
+
+  /** Handles the confirmation or rejection of a create request. */
+  private onCreated(response: WatchResponse): void {
+    const entry = this.findPendingCreate(response);
+    if (entry === undefined) return;
+    this.pendingCreates = this.pendingCreates.filter((each) => each !== entry);
+    if (response.canceled) this.onRefused(entry, response);
+    else this.onConfirmed(entry, response);
+    // Send all queued creates if the server accepts our ids, otherwise only the next one.
+    const next = this.takesOurIds === true ? this.queue.splice(0) : this.queue.splice(0, this.awaitsCreated ? 0 : 1);
+    for (const watcher of next) this.create(watcher);
+  }
+
+  /** Finds the create request for a response. A rejection has no id, but responses arrive in request order. */
+  private findPendingCreate(response: WatchResponse): StreamWatcher | undefined {
+    const [oldest] = this.pendingCreates;
+    if (response.canceled || this.takesOurIds !== true) return oldest;
+    return this.pendingCreates.find(({ requestedId }) => requestedId === response.watchId);
+  }
+
+  private onRefused(entry: StreamWatcher, response: WatchResponse): void {
+    if (entry.removed) return;
+    this.watchers.delete(entry.watcher);
+    entry.watcher.canceled(response);
+  }
+
+  private onConfirmed(entry: StreamWatcher, response: WatchResponse): void {
+    this.takesOurIds ??= entry.requestedId === response.watchId;
+    if (entry.removed) return this.cancel(response.watchId);
+    entry.id = response.watchId;
+    entry.revision = response.header?.revision ?? 0n;
+    this.byId.set(response.watchId, entry);
+    entry.watcher.confirmed(response);
+  }
+
+  private onBroadcast(response: WatchResponse): void {
+    this.progressResponses++;
+    for (const entry of this.byId.values()) {
+      if (!entry.removed) entry.watcher.receive(response, this.coverage(entry, response));
+    }
+  }
+
+  /**
+   * A progress response created before the watcher joined does not cover it. The response is certainly newer if the store's revision has
+   * advanced since, or if more responses have arrived than there were earlier requests: responses are ordered, with at most one per
+   * request.
+   */
+  private coverage(entry: StreamWatcher, response: WatchResponse): Coverage {
+    const revision = response.header?.revision ?? 0n;
+    return revision > entry.revision || this.progressResponses > entry.progressRequestsBefore ? "covered" : "unclear";
+  }
+
+  private cancel(watchId: bigint): void {
+    this.send({ requestUnion: { $case: "cancelRequest", value: { watchId } } });
+  }
+}

@@ -1,0 +1,441 @@
+/**
+ * A gRPC watch stream that reconnects whenever it breaks, after which each watcher resumes from its own position. See typed-watch.ts for
+ * how streams are shared.
+ */
+import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import { Code } from "../../../proto/status.js";
+import { linkSignals } from "../../base/abort.js";
+import { Attempts } from "../calls/attempts.js";
+import type { Calls } from "../calls/call.js";
+import { maintenanceMethods, streamMethods } from "../calls/methods.js";
+import { CallScope } from "../calls/scope.js";
+import { isEtcdError, statusName } from "../errors.js";
+import type { MonotonicClock } from "../options.js";
+import type { Endpoint } from "../transport/endpoints.js";
+import { type Duplex, TransportError } from "../transport/transport.js";
+import { CheckedProgress, statusMsMax } from "./checked-progress.js";
+import { WatcherMultiplexer } from "./multiplexer.js";
+import { ObservedHistory } from "./restore-detection.js";
+import type { ReadRange, StreamOptions, Watcher } from "./watcher-interface.js";
+
+export interface WatchStreamParts {
+  readonly calls: Calls;
+  readonly options: StreamOptions;
+  /** "own": dedicated to one watcher. */
+  readonly kind: "shared" | "own";
+  readonly timings: WatchTimings;
+  /** Reads a header with the store's current revision, or undefined if the client may not read the range. Rejects if no server responds. */
+  readonly now: (range: ReadRange, signal: AbortSignal) => Promise<ResponseHeader | undefined>;
+  /** Whether the store's history certainly differs from the observed one. Rejects if no server responds. */
+  readonly contradicts: (observed: ObservedHistory, signal: AbortSignal) => Promise<boolean>;
+}
+
+/** Intervals and limits of watch streams. */
+export interface WatchTimings {
+  /** Interval of liveness checks, and of progress requests while a watcher is waiting for progress. */
+  readonly tickMs: number;
+  /** How long a server may stay silent with a create request pending before the stream fails over. */
+  readonly confirmMs: number;
+  /** Interval for reading the store's revision while the server ignores progress requests. */
+  readonly revisionPollMs: number;
+  /** Interval of progress requests on an idle stream, so that its watchers can still resume after other keys are written and compacted. */
+  readonly idleProgressMs: number;
+  /** How long a server may stay silent despite progress requests before the stream fails over. */
+  readonly staleMs: number;
+  readonly watchersPerStream: number;
+}
+
+export const watchTimings: WatchTimings = {
+  tickMs: 1_000,
+  confirmMs: 5_000,
+  revisionPollMs: 5_000,
+  idleProgressMs: 30_000,
+  staleMs: 90_000,
+  watchersPerStream: 128,
+};
+
+export class WatchStream {
+  private readonly parts: WatchStreamParts;
+  private readonly closer = new AbortController();
+  private readonly watchers: WatcherMultiplexer;
+  private readonly liveness: LivenessCheck;
+  /** Samples of the history that the watchers have seen. */
+  private observed = new ObservedHistory();
+  /** Cancels the history check of the previous gRPC stream. */
+  private stopCheck: () => void = () => {};
+  private duplex: Duplex<WatchRequest, WatchResponse> | undefined;
+  private attempts: Attempts | undefined;
+  private kind: "shared" | "own";
+  /** The endpoint of the current or most recent gRPC stream. */
+  private lastEndpoint: Endpoint | undefined;
+  private tokenRefused = false;
+  /** Switches to fragments once a message has exceeded the size limit. */
+  private messages: "whole" | "fragments" = "whole";
+  /** True while the stream is waiting for its only reader. Silence then does not mean that the server is dead. */
+  private paused = false;
+  private readingRevision = false;
+  /** The reason, if the current gRPC stream is being cancelled on purpose. */
+  private abandonedFor: TransportError | undefined;
+
+  constructor(parts: WatchStreamParts) {
+    this.parts = parts;
+    this.kind = parts.kind;
+    this.liveness = new LivenessCheck(parts.timings, parts.calls.context.settings.clock);
+    this.watchers = new WatcherMultiplexer(parts.kind === "own" ? "theirs" : "ours", (request) => {
+      if (request.requestUnion?.$case === "createRequest") this.liveness.created();
+      this.duplex?.write(request);
+    });
+    // No need to await: the loop ends when the last watcher leaves, and reports failures to the watchers.
+    void this.run();
+  }
+
+  get endpoint(): string | undefined {
+    return this.lastEndpoint?.name;
+  }
+
+  get size(): number {
+    return this.watchers.size;
+  }
+
+  /** Whether another watcher may join. A server that has rejected the stream's token would also reject a new watcher. */
+  get acceptsWatchers(): boolean {
+    return this.kind === "shared" && !this.tokenRefused && !this.closer.signal.aborted;
+  }
+
+  /** The observed history, which a watcher carries over to another stream. */
+  get seen(): ObservedHistory {
+    return this.observed;
+  }
+
+  add(watcher: Watcher): void {
+    this.observed.join(watcher.observed);
+    this.watchers.add(watcher);
+  }
+
+  /** Removes a watcher. The stream ends when it has no watchers left. */
+  remove(watcher: Watcher): void {
+    this.watchers.remove(watcher);
+    this.endIfEmpty();
+  }
+
+  /** Dedicates the stream to this watcher if it is the only one. Returns whether it is. */
+  reserve(watcher: Watcher): boolean {
+    const alone = this.watchers.size === 1 && this.watchers.all().includes(watcher);
+    if (alone) this.kind = "own";
+    return alone;
+  }
+
+  /** True if other watchers on the stream may delay this watcher's progress responses. */
+  delaysProgressOf(watcher: Watcher): boolean {
+    return this.watchers.isProgressBlocked(watcher) || this.watchers.isBusy(watcher);
+  }
+
+  /** Sends a progress request if the stream is connected. */
+  requestProgress(): void {
+    if (this.duplex === undefined) return;
+    this.liveness.recordProbe();
+    this.watchers.requestProgress();
+  }
+
+  /** Discards the token after the server rejected a watcher for it. That watcher moves to another stream, which gets a new token. */
+  dropToken(): void {
+    this.attempts?.dropToken();
+    this.tokenRefused = true;
+  }
+
+  private async run(): Promise<void> {
+    const { calls, timings } = this.parts;
+    const { closing, settings } = calls.context;
+    const time = { timeoutMs: Number.POSITIVE_INFINITY, endless: true };
+    const scope = new CallScope(settings.clock, time, { closing, caller: this.closer.signal });
+    const timer = setInterval(() => this.tick(), timings.tickMs);
+    timer.unref();
+    try {
+      await this.reconnectLoop(scope);
+    } catch (error) {
+      this.closer.abort();
+      for (const watcher of this.watchers.all()) watcher.failed(error);
+    } finally {
+      clearInterval(timer);
+      scope.dispose();
+    }
+  }
+
+  private async reconnectLoop(scope: CallScope): Promise<void> {
+    const fresh = (): Attempts =>
+      new Attempts(this.parts.calls.context, streamMethods.watch, this.parts.options, scope);
+    let attempts = fresh();
+    for (;;) {
+      const endpoint = await attempts.choose();
+      this.lastEndpoint = endpoint;
+      this.abandonedFor = undefined;
+      let hasResponded = false;
+      const onResponse = (): void => {
+        hasResponded = true;
+      };
+      try {
+        await this.runOnce(attempts, endpoint, onResponse);
+      } catch (error) {
+        // After a deliberate cancel, the gRPC error only reports the cancellation, so use the saved reason.
+        const cause: unknown = this.abandonedFor ?? error;
+        if (this.messages === "whole" && isTooLarge(cause)) {
+          this.messages = "fragments";
+          continue;
+        }
+        this.messages = "whole";
+        for (const watcher of this.watchers.all()) watcher.detached(cause);
+        // Backoff counts consecutive failures, so a response from the server resets it.
+        if (hasResponded) attempts = fresh();
+        await attempts.recover(endpoint, cause);
+      }
+    }
+  }
+
+  /** Runs one gRPC stream until it ends. Always throws. */
+  private async runOnce(attempts: Attempts, endpoint: Endpoint, onResponse: () => void): Promise<void> {
+    const limits = this.messages === "whole" ? { responseBytesMax: wholeBytesMax } : {};
+    const duplex = new CheckedProgress(await this.parts.calls.duplex(streamMethods.watch, attempts, endpoint, limits), {
+      status: () => this.statusAt(endpoint),
+      onTokenRefused: () => attempts.dropToken(),
+    });
+    let first = true;
+    let term: bigint | undefined;
+    try {
+      await this.verifyHistory();
+      this.duplex = duplex;
+      this.attempts = attempts;
+      this.tokenRefused = false;
+      this.liveness.reset();
+      this.watchers.open(this.messages);
+      for await (const response of duplex) {
+        if (first) onResponse();
+        first = false;
+        // The leader can only have changed if the term has.
+        if (response.header !== undefined && response.header.raftTerm !== term) attempts.succeeded(endpoint, response);
+        term = response.header?.raftTerm ?? term ?? 0n;
+        this.take(response);
+        if (this.kind === "own") await this.waitForReader();
+      }
+    } finally {
+      this.duplex = undefined;
+      this.watchers.close();
+      duplex.cancel();
+    }
+    throw new TransportError("the server ended the watch stream", { grpcStatus: Code.UNAVAILABLE, sent: true });
+  }
+
+  /** Calls Status on the connection that carries streams, because another connection to the same address may reach a different member. */
+  private async statusAt(endpoint: Endpoint): Promise<StatusResponse> {
+    const { context } = this.parts.calls;
+    const { status } = maintenanceMethods;
+    const options = { ...this.parts.options, requireLeader: false };
+    const metadata = context.metadata(status, await context.token(status.path), options);
+    const wire = { metadata, deadlineMs: statusMsMax, signal: this.closer.signal };
+    return endpoint.connection("streams").unary(status, {}, wire);
+  }
+
+  /**
+   * Before watchers resume, verifies that the store still has the history that they saw, and ends them if not. The connection is already
+   * open, so replacing the server after this check breaks the stream. The check needs a leader. Watchers that do not require one wait at
+   * most `confirmMs`, and the check finishes in the background.
+   */
+  private async verifyHistory(): Promise<void> {
+    const { calls, options, timings } = this.parts;
+    this.stopCheck();
+    const returning = this.watchers.all().filter((watcher) => watcher.isResuming);
+    if (returning.length === 0) return;
+    const check = new AbortController();
+    const link = linkSignals(check.signal, this.closer.signal);
+    this.stopCheck = () => check.abort();
+    const checked = this.endIfHistoryReplaced(returning, link.signal)
+      .catch(ignoreLearner)
+      .finally(() => link.dispose());
+    if (options.requireLeader ?? calls.context.settings.requireLeader) return checked;
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise<void>((resolve) => {
+      timer = setTimeout(resolve, timings.confirmMs);
+    });
+    await Promise.race([checked, late]).finally(() => clearTimeout(timer));
+  }
+
+  private async endIfHistoryReplaced(returning: readonly Watcher[], signal: AbortSignal): Promise<void> {
+    const [one] = returning;
+    if (one === undefined) return;
+    const observed = new ObservedHistory();
+    observed.join(this.observed);
+    const [header, isReplaced] = await Promise.all([
+      this.parts.now(one.range, signal),
+      this.parts.contradicts(observed, signal),
+    ]);
+    if (!isReplaced && (header === undefined || header.revision >= observed.revision)) return;
+    this.observed = new ObservedHistory();
+    for (const watcher of returning) watcher.historyReplaced(header?.revision ?? 0n);
+  }
+
+  private take(response: WatchResponse): void {
+    this.observed.recordEvents(response);
+    this.liveness.recordMessage(response.created ? "created" : "news");
+    this.watchers.dispatch(response);
+    this.endIfEmpty();
+  }
+
+  private async waitForReader(): Promise<void> {
+    const [watcher] = this.watchers.all();
+    const capacity = watcher?.waitForCapacity();
+    if (capacity === undefined) return;
+    this.paused = true;
+    await capacity;
+    this.paused = false;
+    this.liveness.reset();
+  }
+
+  private endIfEmpty(): void {
+    if (this.watchers.size === 0) this.closer.abort();
+  }
+
+  /** Cancels the current gRPC stream so that a new one is opened. */
+  private abandon(cause: TransportError): void {
+    this.abandonedFor ??= cause;
+    this.duplex?.cancel();
+  }
+
+  private tick(): void {
+    if (this.duplex === undefined || this.paused) return;
+    if (this.watchers.awaitsCreated) {
+      if (!this.liveness.isCreateOverdue) return;
+      this.attempts?.renewToken();
+      return this.abandon(unresponsiveError("did not confirm a watch in time"));
+    }
+    if (this.liveness.isDead) return this.abandonAsStale();
+    const { tickMs, revisionPollMs, idleProgressMs } = this.parts.timings;
+    const isBlocked = this.watchers.isProgressBlocked();
+    const pauseMs = !this.watchers.wantProgress ? idleProgressMs : isBlocked ? revisionPollMs : tickMs / 2;
+    if (!this.liveness.isDueAfter(pauseMs)) return;
+    // The server ignores progress requests while a watcher starts after the store's revision. Use a read to see if the store has caught up.
+    if (isBlocked) void this.readRevision();
+    else this.requestProgress();
+  }
+
+  private abandonAsStale(): void {
+    this.liveness.extendTimeout();
+    for (const watcher of this.watchers.all()) watcher.stale();
+    this.abandon(unresponsiveError("stopped responding"));
+  }
+
+  /** Gets the store's revision with a read. On failure, a later tick tries again. */
+  private async readRevision(): Promise<void> {
+    const [watcher] = this.watchers.all();
+    if (this.readingRevision || watcher === undefined) return;
+    this.readingRevision = true;
+    this.liveness.recordRevisionRead();
+    try {
+      const header = await this.parts.now(watcher.range, this.closer.signal);
+      for (const each of this.watchers.all()) each.observeRevision(header?.revision ?? 0n);
+      if (!this.watchers.isProgressBlocked()) this.requestProgress();
+    } catch (error) {
+      const { log } = this.parts.calls.context.settings;
+      if (!this.closer.signal.aborted)
+        log({ level: "debug", message: "failed to read the revision for an idle watch", cause: error });
+    } finally {
+      this.readingRevision = false;
+    }
+  }
+}
+
+/**
+ * Fragmentation is requested only after a message exceeds this size. etcd's fragmentation takes time quadratic in the number of events:
+ * seconds of CPU for a history of many small events, and such a history is below this limit.
+ */
+const wholeBytesMax = 64 * 1024 * 1024;
+
+/** Whether the client, not the server, rejected a message as too large. */
+function isTooLarge(error: unknown): boolean {
+  const refused = error instanceof TransportError && error.grpcStatus === Code.RESOURCE_EXHAUSTED;
+  return refused && error.sent && statusName(error.message) === undefined;
+}
+
+/** A learner serves watches but rejects linearizable reads, so the history cannot be verified when the watch targets a learner. */
+function ignoreLearner(error: unknown): void {
+  if (!isEtcdError(error, "NotSupportedForLearner")) throw error;
+}
+
+function unresponsiveError(what: string): TransportError {
+  return new TransportError(`the server ${what}`, { grpcStatus: Code.UNAVAILABLE, sent: true });
+}
+
+/** Minimum number of progress requests without a response before a stream counts as dead. */
+const probesMin = 2;
+/** Maximum multiplier of `staleMs`. It grows when progress requests and reconnecting have no effect, as behind a grpc-proxy. */
+const staleFactorMax = 32;
+
+/** Distinguishes an idle stream from a dead one, by the time of the last message and the progress requests sent since. */
+class LivenessCheck {
+  private readonly timings: WatchTimings;
+  private readonly clock: MonotonicClock;
+  private lastMessageMs: number;
+  private lastProbeMs: number;
+  private createdMs = 0;
+  /** Progress requests sent since the last message. */
+  private probes = 0;
+  private staleFactor = 1;
+
+  constructor(timings: WatchTimings, clock: MonotonicClock) {
+    this.timings = timings;
+    this.clock = clock;
+    this.lastMessageMs = clock.now();
+    this.lastProbeMs = this.lastMessageMs;
+  }
+
+  /** Resets the check when a gRPC stream is opened or resumes after a pause. */
+  reset(): void {
+    this.lastMessageMs = this.clock.now();
+    this.lastProbeMs = this.lastMessageMs;
+    this.probes = 0;
+  }
+
+  /**
+   * Records a message. A `created` response proves that the server is alive. Any other message also proves that it delivers events or
+   * progress.
+   */
+  recordMessage(message: "created" | "news"): void {
+    this.lastMessageMs = this.clock.now();
+    this.probes = 0;
+    if (message === "news") this.staleFactor = 1;
+  }
+
+  recordProbe(): void {
+    this.lastProbeMs = this.clock.now();
+    this.probes++;
+  }
+
+  /** Records a revision read, which expects no response on the stream. */
+  recordRevisionRead(): void {
+    this.lastProbeMs = this.clock.now();
+  }
+
+  /** Records that a create request was sent. */
+  created(): void {
+    this.createdMs = this.clock.now();
+  }
+
+  /** True if a create request has been pending for too long. */
+  get isCreateOverdue(): boolean {
+    return this.clock.now() - Math.max(this.lastMessageMs, this.createdMs) >= this.timings.confirmMs;
+  }
+
+  /** True if the last progress request or revision read was at least `ms` ago. */
+  isDueAfter(ms: number): boolean {
+    return this.clock.now() - this.lastProbeMs >= ms;
+  }
+
+  /** True if the server has been silent for too long despite repeated progress requests. */
+  get isDead(): boolean {
+    const silentMs = this.clock.now() - this.lastMessageMs;
+    return this.probes >= probesMin && silentMs >= this.timings.staleMs * this.staleFactor;
+  }
+
+  /** Doubles the timeout after abandoning a stream. If the next stream is silent too, the server was not at fault. */
+  extendTimeout(): void {
+    this.staleFactor = Math.min(staleFactorMax, this.staleFactor * 2);
+  }
+}

@@ -1,0 +1,260 @@
+/**
+ * Detects that a store's history was replaced, by comparing it with samples that the client has seen. A cluster that was restored from an
+ * older backup, or lost its files, returns at the same addresses and often with the same ids, but with a different history. Its revisions
+ * are lower, and once they catch up they refer to different changes. A watch that resumed there would silently miss changes.
+ *
+ * The checks cannot produce a false positive on a healthy cluster. A linearizable read includes everything that any member has returned
+ * before, so its revision is never lower, and its result at a past revision never changes. A member's local state proves nothing: a lagging
+ * member has a lower revision, and one that just started may have a lower term.
+ */
+import { createHash } from "node:crypto";
+import { Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
+import {
+  type PutRequest,
+  type RangeRequest,
+  type RangeResponse,
+  type TxnRequest,
+  type TxnResponse,
+  WatchCreateRequest,
+  type WatchResponse,
+} from "../../../proto/gen/etcd/rpc.js";
+import type { Bytes } from "../bytes.js";
+import type { Calls } from "../calls/call.js";
+import type { ClientContext } from "../calls/context.js";
+import { isEtcdError } from "../errors.js";
+import type { WireRange } from "../ranges.js";
+
+/** Records that the key was set to the value at this revision. */
+interface PutMark {
+  readonly kind: "put";
+  /** The wire key, including the namespace prefix. */
+  readonly key: Bytes;
+  readonly revision: bigint;
+  /** The value, or its digest if it is long. Undefined if the key was read without its value. */
+  readonly value: Bytes | string | undefined;
+}
+
+/** Records that the key was deleted at this revision. */
+interface DeleteMark {
+  readonly kind: "delete";
+  readonly key: Bytes;
+  readonly revision: bigint;
+}
+
+/** Records the number of keys in a range at this revision. This also covers deletes from before the range was read. */
+interface CountMark extends WireRange {
+  readonly kind: "count";
+  readonly revision: bigint;
+  readonly count: bigint;
+}
+
+type Mark = PutMark | DeleteMark | CountMark;
+
+/** Maximum number of marks per kind. A single mark could match by chance, if a restored store repeats that change. */
+const marksMax = 4;
+/** Longer values are stored as a digest, unless the whole message is small enough to retain. */
+interface Retention {
+  readonly valueBytesMax: number;
+  readonly messageBytesMax: number;
+}
+const defaultRetention: Retention = { valueBytesMax: 1_024, messageBytesMax: 16_384 };
+/** Only this many leading bytes of a long value are hashed. */
+const digestedBytesMax = 65_536;
+
+export class ObservedHistory {
+  /** The highest store revision seen. */
+  revision = 0n;
+  private readonly byKind: Readonly<Record<Mark["kind"], Mark[]>> = { put: [], delete: [], count: [] };
+  private readonly retention: Retention;
+
+  constructor(retention: Retention = defaultRetention) {
+    this.retention = retention;
+  }
+
+  get marks(): readonly Mark[] {
+    return Object.values(this.byKind).flat();
+  }
+
+  observeRevision(revision: bigint): void {
+    if (revision > this.revision) this.revision = revision;
+  }
+
+  /** Records the last put and the last delete of a message. Must be called before the namespace prefix is stripped. */
+  recordEvents({ header, events }: WatchResponse): void {
+    this.observeRevision(header?.revision ?? 0n);
+    const put = events.findLast(({ type }) => type === Event_EventType.PUT)?.kv;
+    if (put !== undefined) this.recordKey(put);
+    const deleted = events.findLast(({ type }) => type === Event_EventType.DELETE)?.kv;
+    if (deleted !== undefined)
+      this.add({ kind: "delete", key: copyIfPinning(deleted.key, this.retention), revision: deleted.modRevision });
+  }
+
+  /** Records a key and its value, in wire form. */
+  recordKey({ key, modRevision, value }: KeyValue): void {
+    this.add({
+      kind: "put",
+      key: copyIfPinning(key, this.retention),
+      revision: modRevision,
+      value: valueOrDigest(value, this.retention),
+    });
+  }
+
+  add(mark: Mark): void {
+    const marks = this.byKind[mark.kind];
+    if (marks.includes(mark)) return;
+    if (marks.push(mark) > marksMax) marks.shift();
+  }
+
+  join(other: ObservedHistory): void {
+    this.observeRevision(other.revision);
+    for (const mark of other.marks) this.add(mark);
+  }
+}
+
+function valueOrDigest(value: Bytes, retention: Retention = defaultRetention): Bytes | string {
+  const isShort = value.length <= retention.valueBytesMax || value.buffer.byteLength <= retention.messageBytesMax;
+  return isShort ? copyIfPinning(value, retention) : digest(value);
+}
+
+/** Copies the bytes if they would otherwise keep a large message alive. */
+function copyIfPinning(bytes: Bytes, { messageBytesMax }: Retention = defaultRetention): Bytes {
+  return bytes.buffer.byteLength <= messageBytesMax ? bytes : new Uint8Array(bytes);
+}
+
+function digest(value: Bytes): string {
+  const beginning = value.subarray(0, digestedBytesMax);
+  return `${value.length} ${createHash("sha256").update(beginning).digest("base64")}`;
+}
+
+/** Makes a linearizable read. Rejects with an EtcdError. */
+type Read = (request: Partial<RangeRequest>) => Promise<Pick<RangeResponse, "kvs" | "count">>;
+
+/** Whether the store's history certainly differs from `observed`. Rejects if a read fails with a retryable error. */
+export async function isHistoryReplaced(observed: ObservedHistory, read: Read): Promise<boolean> {
+  const found = await Promise.all(observed.marks.map((mark) => contradictsMark(mark, read)));
+  return found.includes(true);
+}
+
+async function contradictsMark(mark: Mark, read: Read): Promise<boolean> {
+  const { key, revision } = mark;
+  try {
+    if (mark.kind !== "count") return !isSame(mark, (await read({ key, revision })).kvs[0]);
+    return (await read({ key, rangeEnd: mark.rangeEnd, revision, countOnly: true })).count !== mark.count;
+  } catch (error) {
+    if (isEtcdError(error, "FutureRev")) return true;
+    if (!isEtcdError(error, "Compacted")) return inconclusive(error);
+  }
+  if (mark.kind === "count") return false;
+  try {
+    const [now] = (await read({ key, revision: 0n })).kvs;
+    // A key that has since been changed or deleted proves nothing.
+    return now !== undefined && now.modRevision <= revision && !isSame(mark, now);
+  } catch (error) {
+    return inconclusive(error);
+  }
+}
+
+function isSame(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolean {
+  // A transaction can delete a key and then put it again.
+  if (mark.kind === "delete") return found === undefined || found.modRevision === mark.revision;
+  if (found?.modRevision !== mark.revision) return false;
+  if (mark.value === undefined) return true;
+  if (typeof mark.value === "string") return digest(found.value) === mark.value;
+  return Buffer.compare(found.value, mark.value) === 0;
+}
+
+/** A non-retryable error, such as a revoked read permission, proves nothing. Rethrows any other error. */
+function inconclusive(error: unknown): false {
+  if (isEtcdError(error) && !error.retryable) return false;
+  throw error;
+}
+
+/** Maximum number of responses remembered for watches that may start right after them. */
+const responsesMax = 32;
+
+/** Samples from each client's recent responses, by revision. A watch usually starts at the revision after a response. */
+const historiesByClient = new WeakMap<ClientContext, Map<bigint, ObservedHistory>>();
+
+/** Returns the samples for a watch that starts at `start`. They are empty unless `start` directly follows a remembered response. */
+export function historyBefore({ context }: Calls, start: bigint): ObservedHistory {
+  const observed = new ObservedHistory();
+  const result = historiesByClient.get(context)?.get(start - 1n);
+  if (result !== undefined) observed.join(result);
+  const put = lastPuts.get(context);
+  if (put?.modRevision === start - 1n) observed.add(wireMark(put.calls, put));
+  return observed;
+}
+
+/** Each client's last put. It becomes a mark only when a watch starts right after it, since many puts have no such watch. */
+const lastPuts = new WeakMap<ClientContext, Seen & { readonly calls: Calls }>();
+
+/** Remembers a put that was applied at `revision`. */
+export function rememberPut(calls: Calls, { key, value, ignoreValue }: PutRequest, revision: bigint): void {
+  if (!ignoreValue) lastPuts.set(calls.context, { calls, key, value, modRevision: revision });
+}
+
+/**
+ * Remembers and returns the most recently modified key of a response at `revision`. `before` is the result for earlier pages of the same
+ * read.
+ */
+export function rememberKeys(
+  calls: Calls,
+  { revision, before }: { readonly revision: bigint; readonly before?: KeyValue | undefined },
+  kvs: readonly KeyValue[],
+): KeyValue | undefined {
+  let newest = before;
+  for (const kv of kvs) if (newest === undefined || kv.modRevision > newest.modRevision) newest = kv;
+  if (newest !== undefined && newest !== before) remember(calls, revision, newest);
+  return newest;
+}
+
+/** Remembers the last key that a transaction put, or else the most recently modified key that it read. */
+export function rememberTxn(calls: Calls, request: Pick<TxnRequest, "success" | "failure">, result: TxnResponse): void {
+  const revision = result.header?.revision ?? 0n;
+  const puts = (result.succeeded ? request.success : request.failure).flatMap(({ request: each }) =>
+    each?.$case === "requestPut" && !each.value.ignoreValue ? [each.value] : [],
+  );
+  const put = puts.at(-1);
+  if (put !== undefined) return remember(calls, revision, { ...put, modRevision: revision });
+  const read = result.responses.flatMap(({ response }) =>
+    response?.$case === "responseRange" ? response.value.kvs : [],
+  );
+  rememberKeys(calls, { revision }, read);
+}
+
+/** Remembers the key count of a range. Call it after passing all the range's keys to {@link rememberKeys}. */
+export function rememberCount(calls: Calls, range: WireRange, revision: bigint, count: bigint): void {
+  const { key, rangeEnd } = calls.mapWatchRequest(WatchCreateRequest.fromPartial(range));
+  const withKeys = count > 0n ? historiesByClient.get(calls.context)?.get(revision) : undefined;
+  (withKeys ?? newHistoryAt(calls, revision)).add({ kind: "count", key, rangeEnd, revision, count });
+}
+
+type Seen = Pick<KeyValue, "key" | "modRevision" | "value">;
+
+function remember(calls: Calls, revision: bigint, seen: Seen): void {
+  newHistoryAt(calls, revision).add(wireMark(calls, seen));
+}
+
+function newHistoryAt(calls: Calls, revision: bigint): ObservedHistory {
+  const known = historiesByClient.get(calls.context) ?? new Map<bigint, ObservedHistory>();
+  historiesByClient.set(calls.context, known);
+  const observed = new ObservedHistory();
+  observed.observeRevision(revision);
+  known.delete(revision);
+  known.set(revision, observed);
+  const [oldest] = known.keys();
+  if (known.size > responsesMax && oldest !== undefined) known.delete(oldest);
+  return observed;
+}
+
+/** `key` is relative to the view, without the namespace prefix. */
+function wireMark(calls: Calls, { key, modRevision, value }: Seen): PutMark {
+  const wireKey = calls.mapWatchRequest(WatchCreateRequest.fromPartial({ key })).key;
+  // A keys-only response has empty values.
+  return {
+    kind: "put",
+    key: copyIfPinning(wireKey),
+    revision: modRevision,
+    value: value.length === 0 ? undefined : valueOrDigest(value),
+  };
+}

@@ -1,0 +1,185 @@
+/** Exactly-once delivery for a watch: the revision to resume from, deduplication of events, and reassembly of fragmented revisions. */
+import type { ResponseHeader, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import { SlowConsumerError } from "../errors.js";
+
+/**
+ * Whether a progress response applies to a watcher. A response covers the watchers that were on the stream when the server created it. It
+ * is "unclear" if the watcher may have joined later.
+ */
+export type Coverage = "covered" | "unclear";
+
+/** A watch's position in the store's history, preserved across streams. Never moves backward. */
+export class ResumePosition {
+  /** The first revision of the watch. */
+  first: bigint;
+  private next: bigint;
+  /** Events below this revision are duplicates on the current stream. */
+  private floor: bigint;
+  /**
+   * Revision of the last response to a progress request. It takes effect only when the next response arrives, as a precaution against
+   * servers that send progress ahead of events and that checked-progress.ts does not detect.
+   */
+  private unverified: bigint | undefined;
+  private streamStart = 0n;
+  /** Whether the next stream starts at the revision before `next`, which is known to exist. */
+  private early: boolean;
+  /** The highest server revision seen on the current stream. */
+  private seen = 0n;
+  /** The highest revision delivered, in an event or as progress. */
+  private reported = 0n;
+
+  /**
+   * `start` is the first revision to deliver. With 0n, the first `created` response determines it. Use "early" for a watch that needs
+   * progress and starts right after an existing revision, because servers send no progress to a watcher that is ahead of their store. The
+   * cost is that the server treats the watcher as unsynced, which may delay its first event.
+   */
+  constructor(start: bigint, startMode: "exactly" | "early" = "exactly") {
+    this.first = start;
+    this.next = start;
+    this.floor = start;
+    this.early = startMode === "early";
+  }
+
+  /** The revision at which a new stream must resume. */
+  get resume(): bigint {
+    return this.next;
+  }
+
+  /** Starts a new stream, and returns the start revision to request. Duplicates caused by an early start are dropped. */
+  beginStream(): bigint {
+    this.floor = this.next;
+    this.unverified = undefined;
+    this.streamStart = this.early ? this.next - 1n : this.next;
+    this.seen = 0n;
+    return this.streamStart;
+  }
+
+  /**
+   * True if the compaction removed only the extra revision of an early start. Nothing is lost, and the next stream starts exactly at
+   * `next`.
+   */
+  isHarmlessCompaction(response: WatchResponse): boolean {
+    const forgiven = this.streamStart < this.next && response.compactRevision === this.next;
+    if (forgiven) this.early = false;
+    return forgiven;
+  }
+
+  /** True while the server may not have reached the stream's start revision, in which case it ignores progress requests. */
+  get serverMayBeSilent(): boolean {
+    return this.seen < this.streamStart;
+  }
+
+  created(revision: bigint): void {
+    this.seen = revision;
+    if (this.next !== 0n) return;
+    this.first = revision + 1n;
+    this.next = this.first;
+  }
+
+  /** Records that the store has reached `revision`, as observed by another call or watch. */
+  observeRevision(revision: bigint): void {
+    if (revision > this.seen) this.seen = revision;
+  }
+
+  /** Returns the message without already delivered events, or undefined if all are duplicates. `coverage` applies to progress responses. */
+  accept(response: WatchResponse, coverage: Coverage = "covered"): WatchResponse | undefined {
+    const revision = response.header?.revision ?? 0n;
+    this.observeRevision(revision);
+    const { events } = response;
+    if (events.length === 0) {
+      if (coverage === "covered") this.onProgress(revision, response.watchId);
+      return response;
+    }
+    const last = eventRevision(events.at(-1));
+    if (last < this.floor) return undefined;
+    // Revisions never decrease within a message, so duplicates are at the front.
+    const duplicates =
+      eventRevision(events[0]) >= this.floor ? 0 : events.findIndex((each) => eventRevision(each) >= this.floor);
+    this.floor = last;
+    this.reported = last;
+    this.advance(last + 1n);
+    return duplicates === 0 ? response : { ...response, events: events.slice(duplicates) };
+  }
+
+  /**
+   * Raises the revision of a progress message so that it never goes backward. A message held by checked-progress.ts may follow later
+   * events.
+   */
+  inOrder(progress: WatchResponse): WatchResponse {
+    const { header } = progress;
+    if (header === undefined) return progress;
+    if (header.revision < this.reported) return { ...progress, header: { ...header, revision: this.reported } };
+    this.reported = header.revision;
+    return progress;
+  }
+
+  /** True if, after this message, the watch has every event that the server had when sending it. */
+  caughtUpWith(response: WatchResponse): boolean {
+    return response.events.length === 0 || this.next > (response.header?.revision ?? 0n);
+  }
+
+  /** Returns the error for a reader that is too slow to receive `response`. */
+  slowConsumer(response: WatchResponse): SlowConsumerError {
+    return new SlowConsumerError(response.events[0]?.kv?.modRevision ?? this.next);
+  }
+
+  private onProgress(revision: bigint, watchId: bigint): void {
+    if (watchId !== broadcastId) return this.advance(revision + 1n);
+    if (this.unverified !== undefined) this.advance(this.unverified + 1n);
+    this.unverified = revision;
+  }
+
+  private advance(next: bigint): void {
+    if (next > this.next) this.next = next;
+  }
+}
+
+function eventRevision(event: WatchResponse["events"][number] | undefined): bigint {
+  return event?.kv?.modRevision ?? 0n;
+}
+
+/** The watch id of a response to a progress request, which applies to all watchers on the stream. */
+export const broadcastId = -1n;
+
+/** Creates a synthetic progress message, because the server sends none while its revision is below the watch's start. */
+export function progressMessage(header: ResponseHeader): WatchResponse {
+  return {
+    header,
+    watchId: broadcastId,
+    created: false,
+    canceled: false,
+    compactRevision: 0n,
+    cancelReason: "",
+    fragment: false,
+    events: [],
+  };
+}
+
+/**
+ * Reassembles complete revisions from one watcher's fragments. Complete revisions are delivered immediately, since a message may be larger
+ * than memory. Only the last revision of a fragment waits for the next fragment. A revision that is incomplete when the stream ends is sent
+ * again on the next stream.
+ */
+export class FragmentAssembler {
+  /** Events of the last revision, which may continue in the next fragment. */
+  private tail: WatchResponse["events"] = [];
+
+  /** Adds a fragment and returns the revisions that are complete, or undefined if there are none. */
+  join(response: WatchResponse): WatchResponse | undefined {
+    const { events, fragment } = response;
+    if (!fragment && this.tail.length === 0) return response;
+    const joined = this.tail;
+    // Do not spread: a revision may have more events than the maximum number of call arguments.
+    for (const event of events) joined.push(event);
+    this.tail = fragment ? joined.splice(startOfLast(joined)) : [];
+    return joined.length === 0 && fragment ? undefined : { ...response, events: joined, fragment: false };
+  }
+}
+
+/** Returns the index of the first event of the last revision. */
+function startOfLast(events: WatchResponse["events"]): number {
+  const last = eventRevision(events.at(-1));
+  let index = events.length;
+  while (index > 0 && eventRevision(events[index - 1]) === last) index--;
+  return index;
+}

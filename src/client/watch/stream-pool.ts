@@ -1,0 +1,177 @@
+/**
+ * The pool of a client's watch streams. Watchers share streams, up to a limit per stream. A watcher gets a dedicated stream if it requests
+ * one or would block the others.
+ */
+import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
+import { onAbort } from "../../base/abort.js";
+import { Calls } from "../calls/call.js";
+import type { ClientContext } from "../calls/context.js";
+import { kvMethods } from "../calls/methods.js";
+import { isEtcdError } from "../errors.js";
+import { WatchStream, type WatchStreamParts, type WatchTimings, watchTimings } from "./reconnecting-stream.js";
+import { isHistoryReplaced } from "./restore-detection.js";
+import type { ReadRange, StreamOptions, Watcher } from "./watcher-interface.js";
+
+const pools = new WeakMap<ClientContext, WatchPool>();
+
+/** Returns the client's pool, creating it on first use. The pool lives as long as the client. */
+export function getWatchPool({ context }: Calls): WatchPool {
+  const known = pools.get(context);
+  if (known !== undefined) return known;
+  const made = new WatchPool(context);
+  pools.set(context, made);
+  return made;
+}
+
+export class WatchPool {
+  private readonly calls: Calls;
+  private readonly timings: WatchTimings;
+  private readonly revisions: RevisionReader;
+  /** Streams that other watchers may join, keyed by their options. */
+  private readonly shared = new Map<string, readonly WatchStream[]>();
+
+  constructor(context: ClientContext, timings: WatchTimings = watchTimings) {
+    // Use no namespace, because watchers of different namespaces share streams.
+    this.calls = new Calls(context);
+    this.timings = timings;
+    this.revisions = new RevisionReader(this.calls);
+  }
+
+  /** Adds the watcher to a stream, where it stays until it is removed. */
+  assign(watcher: Watcher, kind: "shared" | "own", options: StreamOptions): WatchStream {
+    const stream = kind === "own" ? this.open(kind, options) : this.sharedStream(options);
+    stream.add(watcher);
+    return stream;
+  }
+
+  /** Reads the store's current revision: see RevisionReader. `range` includes the namespace prefix. */
+  now(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
+    return this.revisions.read(range, options, signal);
+  }
+
+  private sharedStream(options: StreamOptions): WatchStream {
+    this.forgetEnded();
+    const key = optionsKey(options);
+    const streams = this.shared.get(key) ?? [];
+    const available = streams.find(({ size }) => size < this.timings.watchersPerStream);
+    if (available !== undefined) return available;
+    const opened = this.open("shared", options);
+    this.shared.set(key, [...streams, opened]);
+    return opened;
+  }
+
+  private forgetEnded(): void {
+    for (const [key, streams] of this.shared) {
+      const open = streams.filter(({ acceptsWatchers }) => acceptsWatchers);
+      if (open.length === 0) this.shared.delete(key);
+      else if (open.length < streams.length) this.shared.set(key, open);
+    }
+  }
+
+  private open(kind: "shared" | "own", options: StreamOptions): WatchStream {
+    const now: WatchStreamParts["now"] = (range, signal) => this.now(range, options, signal);
+    const contradicts: WatchStreamParts["contradicts"] = (observed, signal) => {
+      const callOptions = { ...options, signal, timeoutMs: Number.POSITIVE_INFINITY };
+      return isHistoryReplaced(observed, (request) => this.calls.unary(kvMethods.range, request, callOptions));
+    };
+    return new WatchStream({ calls: this.calls, options, kind, timings: this.timings, now, contradicts });
+  }
+}
+
+/** Resolves "now" to a revision. Watchers that are created synchronously together share one linearizable read. */
+class RevisionReader {
+  private readonly calls: Calls;
+  /** Reads that have not been sent yet. Other callers can join them, since they only need a read that starts after their call. */
+  private readonly unsent = new Map<string, SharedRead<ResponseHeader | undefined>>();
+
+  constructor(calls: Calls) {
+    this.calls = calls;
+  }
+
+  /**
+   * Returns a header with the store's revision at some point after the call, or undefined if the client may not read the range. Rejects
+   * with an EtcdError if no server is reachable.
+   */
+  async read(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
+    const { auth } = this.calls.context.settings;
+    // Permissions differ by range, so with authentication each watcher reads its own range.
+    if (auth !== undefined) return this.readHeader(range, options, signal);
+    const key = optionsKey(options);
+    const unsent = this.unsent.get(key);
+    const joined = unsent?.over === false ? unsent : this.scheduleSharedRead(key, range, options);
+    const header = await joined.join(signal);
+    return header ?? this.readHeader(range, options, signal);
+  }
+
+  private scheduleSharedRead(
+    key: string,
+    range: ReadRange,
+    options: StreamOptions,
+  ): SharedRead<ResponseHeader | undefined> {
+    const reading: SharedRead<ResponseHeader | undefined> = new SharedRead(async (signal) => {
+      await Promise.resolve();
+      if (this.unsent.get(key) === reading) this.unsent.delete(key);
+      return this.readHeader(range, options, signal);
+    });
+    this.unsent.set(key, reading);
+    return reading;
+  }
+
+  private async readHeader(
+    { key, rangeEnd }: ReadRange,
+    options: StreamOptions,
+    signal: AbortSignal,
+  ): Promise<ResponseHeader | undefined> {
+    try {
+      const callOptions = { ...options, signal, timeoutMs: Number.POSITIVE_INFINITY };
+      return (await this.calls.unary(kvMethods.range, { key, rangeEnd, countOnly: true }, callOptions)).header;
+    } catch (error) {
+      if (isEtcdError(error) && error.serverMessage !== "" && !error.retryable) return undefined;
+      throw error;
+    }
+  }
+}
+
+/** Returns a string that is equal for options with the same routing and metadata. */
+function optionsKey({ target, requireLeader, metadata }: StreamOptions): string {
+  const parts = [target, requireLeader, metadata];
+  return JSON.stringify(parts, (_, value: unknown) => (typeof value === "bigint" ? `${value}` : value));
+}
+
+/** A read shared by several callers. It is cancelled when the last of them stops waiting. */
+class SharedRead<T> {
+  private readonly controller = new AbortController();
+  private readonly result: Promise<T>;
+  private waiting = 0;
+
+  /** `read` starts immediately, and must stop when its signal aborts. */
+  constructor(read: (signal: AbortSignal) => Promise<T>) {
+    this.result = read(this.controller.signal);
+    // Avoid an unhandled rejection if all callers have stopped waiting.
+    this.result.catch(() => {});
+  }
+
+  /** True once the read was cancelled, after which no caller can join. */
+  get over(): boolean {
+    return this.controller.signal.aborted;
+  }
+
+  /** Settles with the read's result, or rejects with the signal's reason, whichever comes first. */
+  join(signal: AbortSignal): Promise<T> {
+    this.waiting++;
+    return new Promise<T>((resolve, reject) => {
+      let unsubscribe: (() => void) | undefined;
+      const leave = (): void => {
+        unsubscribe?.();
+        this.waiting--;
+        if (this.waiting === 0) this.controller.abort();
+      };
+      this.result.then(resolve, reject).finally(() => unsubscribe?.());
+      unsubscribe = onAbort(signal, () => {
+        leave();
+        // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- the abort reason is passed through unchanged
+        reject(signal.reason);
+      });
+    });
+  }
+}

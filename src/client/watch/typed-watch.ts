@@ -1,0 +1,214 @@
+/**
+ * Implements the public `Watch` with decoded events. This comment is also the overview of the watch layers.
+ *
+ * Sessions and streams. Each watch has one `WatchSession` (resumable-session.ts) for its whole lifetime. The session is one of the watchers
+ * on a `WatchStream` (reconnecting-stream.ts), a gRPC stream that reconnects, to another endpoint if necessary, when it breaks or its
+ * server stops responding. A `WatchPool` (stream-pool.ts) puts up to 128 watchers with the same target and metadata on one stream. A shared
+ * stream never waits for a reader, since that would block its other watchers. A watcher moves to a dedicated stream if its reader is too
+ * slow, or if it prevents the server from sending progress to the others. A dedicated stream is read at the reader's pace, and HTTP/2 flow
+ * control applies backpressure to the server.
+ *
+ * Position. A `ResumePosition` (resume-position.ts) holds the next revision that the watch needs, across reconnects. It advances past every
+ * delivered event, and past a progress message that certainly covers this watcher. It never moves backward. A watch from "now" first reads
+ * the store's revision, so that its start is fixed before any stream can break. Old versions of etcd report progress ahead of events, so
+ * `CheckedProgress` (checked-progress.ts) delays those messages.
+ *
+ * A position is only valid in one history. Before watchers resume after an outage, their stream verifies that the store still has the
+ * history that they saw (`ObservedHistory`, restore-detection.ts). If not, it ends them with a HistoryReplacedError.
+ *
+ * Guarantees. No event is lost, because each new stream starts at the position. If that revision was compacted, the watch ends with a
+ * CompactedError instead of skipping events. No event is repeated, because events below the position are dropped. No revision is split,
+ * because fragments are first reassembled (`FragmentAssembler`). A revision that a broken stream left incomplete does not advance the
+ * position, so the next stream sends all of it again. Unread events are buffered in the session's bounded `WatchInbox` (inbox.ts).
+ */
+import type * as wire from "../../../proto/gen/etcd/kv.js";
+import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
+import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { Code } from "../../../proto/status.js";
+import type { Calls } from "../calls/call.js";
+import type { CallOptions } from "../calls/options.js";
+import { CallScope } from "../calls/scope.js";
+import { type Codec, utf8 } from "../codecs.js";
+import { copyBytes, toKeyValue, toRevision } from "../convert.js";
+import { EtcdError } from "../errors.js";
+import { withJson } from "../json-form.js";
+import { type KeyRange, wireRange } from "../ranges.js";
+import { WatchSession } from "./resumable-session.js";
+import type { Watch, WatchBatch, WatchEvent, WatchOptions, WatchState } from "./types.js";
+
+/** How long to wait for a progress response before repeating the request. */
+const progressRetryMs = 500;
+
+/** Starts a watch, which runs immediately, even if it is not read. */
+export function startWatch<V>(
+  view: { readonly calls: Calls; readonly codec: Codec<V> },
+  range: KeyRange,
+  options: WatchOptions,
+): Watch<V> {
+  const { NOPUT, NODELETE } = rpc.WatchCreateRequest_FilterType;
+  const filters = { put: [NODELETE], delete: [NOPUT] };
+  const create = rpc.WatchCreateRequest.fromPartial({
+    ...wireRange(range),
+    startRevision: toRevision(options.from ?? 0n),
+    progressNotify: options.progress ?? false,
+    prevKv: options.previous ?? false,
+    filters: options.only === undefined ? [] : filters[options.only],
+  });
+  return new TypedWatch(
+    view,
+    new WatchSession(view.calls, create, { ...options, askProgress: options.progress, deliver: "news" }),
+  );
+}
+
+class TypedWatch<V> implements Watch<V> {
+  private readonly calls: Calls;
+  private readonly codec: Codec<V>;
+  private readonly session: WatchSession;
+
+  constructor(view: { readonly calls: Calls; readonly codec: Codec<V> }, session: WatchSession) {
+    this.calls = view.calls;
+    this.codec = view.codec;
+    this.session = session;
+  }
+
+  get started(): Promise<bigint> {
+    return this.session.started;
+  }
+
+  get resumeRevision(): bigint {
+    return this.session.unreadRevision;
+  }
+
+  get state(): WatchState {
+    return this.session.state;
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<WatchBatch<V>> {
+    return new Reader(() => this.read(), this.session);
+  }
+
+  /** Each loop takes one batch at a time from the inbox, so that another loop continues with the next batch. */
+  events(): AsyncIterable<WatchEvent<V>> {
+    const iterator = (): AsyncIterator<WatchEvent<V>> => {
+      let events: readonly WatchEvent<V>[] = [];
+      let next = 0;
+      const read = (): WatchEvent<V> | undefined => {
+        while (next >= events.length) {
+          const batch = this.read();
+          if (batch === undefined) return undefined;
+          events = batch.events;
+          next = 0;
+        }
+        return events[next++];
+      };
+      return new Reader(read, this.session);
+    };
+    return { [Symbol.asyncIterator]: iterator };
+  }
+
+  async requestProgress(options: CallOptions = {}): Promise<bigint> {
+    const { settings, closing } = this.calls.context;
+    const signals = options.signal === undefined ? { closing } : { closing, caller: options.signal };
+    const time = { timeoutMs: options.timeoutMs ?? settings.timeoutMs, endless: false };
+    const scope = new CallScope(settings.clock, time, signals);
+    try {
+      // A server that is still catching up drops progress requests, so repeat the request.
+      while (scope.remainingMs() > 0 && !scope.signal.aborted && this.session.state !== "closed") {
+        const pendingProgress = this.session.progress(Math.min(progressRetryMs, scope.remainingMs()));
+        this.session.requestProgress();
+        const revision = await scope.within(pendingProgress);
+        if (revision !== undefined) return revision;
+      }
+      throw progressFailure(scope, closing.aborted || !scope.signal.aborted);
+    } finally {
+      scope.dispose();
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.session.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Returns the next batch, or undefined if none is buffered. */
+  private read(): WatchBatch<V> | undefined {
+    const response = this.session.inbox.peek();
+    if (response === undefined) return undefined;
+    // Decode before removing the message, so that it stays unread if the codec throws.
+    const batch = this.batch(response);
+    this.session.inbox.shift();
+    return batch;
+  }
+
+  private batch(response: rpc.WatchResponse): WatchBatch<V> {
+    const { events, header } = response;
+    const last = events.at(-1)?.kv?.modRevision;
+    return withJson({
+      revision: last ?? header?.revision ?? 0n,
+      events: events.map((event) => this.event(event)),
+      progress: last === undefined,
+    });
+  }
+
+  private event(event: wire.Event): WatchEvent<V> {
+    const { kv: wireKv, prevKv } = event;
+    if (wireKv === undefined) throw new TypeError("the server sent an event without a key");
+    if (event.type === Event_EventType.PUT) {
+      const kv = toKeyValue(wireKv, this.codec);
+      const created = wireKv.createRevision === wireKv.modRevision;
+      if (prevKv === undefined) return { type: "put", kv, created };
+      return { type: "put", kv, created, previous: toKeyValue(prevKv, this.codec) };
+    }
+    const keyBytes = copyBytes(wireKv.key);
+    const gone = { type: "delete", key: utf8.decode(keyBytes), keyBytes, modRevision: wireKv.modRevision } as const;
+    return withJson(prevKv === undefined ? gone : { ...gone, previous: toKeyValue(prevKv, this.codec) });
+  }
+}
+
+/** Iterates over the items that `read` takes from the session's inbox. A generator would add two microtask ticks for each buffered item. */
+class Reader<T> implements AsyncIterator<T> {
+  private readonly read: () => T | undefined;
+  private readonly session: WatchSession;
+  private hasStopped = false;
+
+  constructor(read: () => T | undefined, session: WatchSession) {
+    this.read = read;
+    this.session = session;
+  }
+
+  async next(): Promise<IteratorResult<T>> {
+    for (;;) {
+      if (this.hasStopped) return { value: undefined, done: true };
+      const value = this.read();
+      if (value !== undefined) return { value, done: false };
+      if (!(await this.session.inbox.ready(() => this.hasStopped))) return { value: undefined, done: true };
+    }
+  }
+
+  /** Breaking out of a loop leaves the watch open. */
+  return(): Promise<IteratorResult<T>> {
+    this.hasStopped = true;
+    this.session.inbox.wakeReaders();
+    return Promise.resolve({ value: undefined, done: true });
+  }
+}
+
+/** `ended` is true if the watch or client was closed or the request timed out, and false if the caller's signal aborted. */
+function progressFailure(scope: CallScope, ended: boolean): EtcdError {
+  const timedOut = !scope.signal.aborted && scope.remainingMs() === 0;
+  return new EtcdError(
+    timedOut
+      ? `progress request timed out after ${scope.timeoutMs} ms`
+      : "the watch ended before a progress response arrived",
+    {
+      code: timedOut ? "TimedOut" : ended ? "ClientClosed" : "Aborted",
+      grpcStatus: timedOut ? Code.DEADLINE_EXCEEDED : Code.CANCELLED,
+      outcome: "not-applied",
+      retryable: timedOut,
+      cause: ended ? undefined : scope.signal.reason,
+    },
+  );
+}

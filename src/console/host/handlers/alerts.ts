@@ -1,0 +1,163 @@
+/** Builds the cluster alerts: each has a problem, its impact, and the commands that help. Pure functions. */
+
+import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
+import { listed, shellQuote } from "../../../admin/health/check.js";
+import type { Measurement, MemberLoad } from "../../../admin/members/load.js";
+import { memberName } from "../../../admin/members/member-name.js";
+import { hexId } from "../../../base/format-numbers.js";
+import type { Alert } from "../../messages.js";
+
+/** The active alarms, or the error message if they could not be listed. */
+export type Alarms = readonly { readonly alarm: string; readonly member: string }[] | string;
+
+/** Fraction of the quota above which a warning is shown. */
+export const quotaWarningUsage = 0.8;
+
+type ClusterTarget = Pick<ConnectedCluster, "name" | "endpoints">;
+
+/** Turns subcommands into litectl command lines for this cluster that work in any shell. */
+function commandsFor({ name, endpoints }: ClusterTarget, ...lines: readonly string[]): readonly string[] {
+  const targetFlag =
+    name === undefined ? `--endpoints ${shellQuote(endpoints.join(","))}` : `--context ${shellQuote(name)}`;
+  return lines.map((line) => `litectl ${line} ${targetFlag}`);
+}
+
+export function unreachableAlert(target: ClusterTarget): Alert {
+  return {
+    level: "critical",
+    what: "No member is reachable: reads and writes are unavailable",
+    remedy: "Start the members or check the network. Showing the last known state; reconnecting automatically.",
+    commands: commandsFor(target, "endpoint health"),
+  };
+}
+
+/** For members that run without a leader, but do not let the console read their status. `what` describes the lost quorum. */
+export function lockedOutAlert(what: string, target: ClusterTarget): Alert {
+  return {
+    level: "critical",
+    what,
+    remedy:
+      "Start the missing members or check the network. If the console's login has expired, no keys can be read until then, " +
+      "because a login needs a quorum. Reconnecting automatically.",
+    commands: commandsFor(target, "doctor"),
+  };
+}
+
+/** Returns the alerts, most severe first. A lost quorum is reported alone, because nothing else can be fixed without a quorum. */
+export function buildAlerts(
+  { members, revision }: Pick<Measurement, "members" | "revision">,
+  alarms: Alarms,
+  target: ClusterTarget,
+): readonly Alert[] {
+  const outage = quorumAlert(members, target);
+  if (outage !== undefined) return [outage];
+  const reclaimCommands = ["tree --sort history", `compaction ${revision ?? "REVISION"}`, "defrag --cluster"];
+  const raised = typeof alarms === "string" ? [] : alarms;
+  const isFull = raised.some(({ alarm }) => alarm === "NOSPACE");
+  return [
+    ...alarmAlerts(raised, reclaimCommands, target),
+    ...unreachableMemberAlerts(members, target),
+    ...(isFull ? [] : quotaAlerts(members, commandsFor(target, ...reclaimCommands))),
+    ...(typeof alarms === "string" ? [unknownAlarmsAlert(alarms, target)] : []),
+  ];
+}
+
+function quorumAlert(members: readonly MemberLoad[], target: ClusterTarget): Alert | undefined {
+  // A successful linearizable read proves a quorum, even if the other members are unreachable from here, for example through a tunnel.
+  if (members.some(({ readMs }) => readMs !== undefined)) return undefined;
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const missing = voters.filter(({ role }) => role === "silent");
+  const [reachable, needed] = [voters.length - missing.length, Math.floor(voters.length / 2) + 1];
+  const commands = commandsFor(target, "doctor", "endpoint status --cluster");
+  if (reachable === 0) return unreachableAlert(target);
+  if (reachable >= needed) {
+    const remedy =
+      "An election normally takes a few seconds. If this persists, check the members' logs and the network between them.";
+    return { level: "critical", what: "The cluster has no leader: writes are unavailable", remedy, commands };
+  }
+  return {
+    level: "critical",
+    what: `${reachable} of ${voters.length} members ${reachable === 1 ? "is" : "are"} reachable, a quorum needs ${needed}: writes are unavailable`,
+    remedy:
+      `Restart ${listed(missing.map(memberName))}. ` +
+      "If they are permanently lost, start one surviving member once with --force-new-cluster.",
+    commands,
+  };
+}
+
+function alarmAlerts(
+  alarms: Exclude<Alarms, string>,
+  reclaimCommands: readonly string[],
+  target: ClusterTarget,
+): readonly Alert[] {
+  return [...new Set(alarms.map(({ alarm }) => alarm))].map((kind): Alert => {
+    const who = listed(alarms.filter(({ alarm }) => alarm === kind).map(({ member }) => member));
+    if (kind === "NOSPACE") {
+      return {
+        level: "critical",
+        what: `Storage quota exceeded on ${who}: keys can be read and deleted, but not written`,
+        remedy: "Find what uses the space, compact the history, defragment, and then disarm the alarm.",
+        commands: commandsFor(target, ...reclaimCommands, "alarm disarm"),
+      };
+    }
+    return {
+      level: "critical",
+      what: `Alarm ${kind} on ${who}: the cluster rejects requests until the alarm is disarmed`,
+      remedy: "Find the member with corrupt data, and replace it before you disarm the alarm.",
+      commands: commandsFor(target, "doctor", "endpoint hashkv --cluster"),
+    };
+  });
+}
+
+function unreachableMemberAlerts(members: readonly MemberLoad[], target: ClusterTarget): readonly Alert[] {
+  const silent = members.filter(({ role }) => role === "silent");
+  const [first] = silent;
+  if (first === undefined) return [];
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const spare = voters.filter(({ role }) => role !== "silent").length - (Math.floor(voters.length / 2) + 1);
+  const who = `${listed(silent.map(memberName))} ${silent.length === 1 ? "is" : "are"} unreachable`;
+  if (spare < 0) {
+    const remedy =
+      "Their advertised URLs cannot be reached from here, for example because the console connects through a tunnel.";
+    return [
+      {
+        level: "warning",
+        what: `${who} from the console, but the cluster is available`,
+        remedy,
+        commands: commandsFor(target, "member list"),
+      },
+    ];
+  }
+  return [
+    {
+      level: "warning",
+      what: `${who}: ${spare === 0 ? "if one more member fails, writes become unavailable" : "the other members still have a quorum"}`,
+      remedy: "Restart the member and check its log. Remove it and add it again only if its data is lost.",
+      commands: commandsFor(target, "doctor", `member remove ${hexId(first.id)}`),
+    },
+  ];
+}
+
+/** Returns the fraction of its quota that a member uses, or 0 if unknown. */
+export function quotaUsage({ sizeBytes, quotaBytes }: MemberLoad): number {
+  return Number(sizeBytes ?? 0n) / Number(quotaBytes ?? Infinity);
+}
+
+function quotaAlerts(members: readonly MemberLoad[], commands: readonly string[]): readonly Alert[] {
+  const [fullest] = members.toSorted((one, other) => quotaUsage(other) - quotaUsage(one));
+  if (fullest === undefined || quotaUsage(fullest) <= quotaWarningUsage) return [];
+  const what = `${memberName(fullest)} uses ${Math.round(quotaUsage(fullest) * 100)} % of its quota: writes fail at 100 %`;
+  return [
+    {
+      level: "warning",
+      what,
+      remedy: "Find what uses the space, compact the history, and defragment.",
+      commands,
+    },
+  ];
+}
+
+function unknownAlarmsAlert(why: string, target: ClusterTarget): Alert {
+  const what = `Failed to list alarms: ${why}`;
+  return { level: "warning", what, remedy: "An alarm may be active.", commands: commandsFor(target, "alarm list") };
+}

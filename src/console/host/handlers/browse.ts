@@ -1,0 +1,178 @@
+/** Handlers for browsing keys: tree levels, sizes, value previews and search. Each response has a time limit and a continuation key. */
+
+import { compileGlob, type Glob } from "../../../admin/keys/glob.js";
+import { borrowed, intervalRange } from "../../../admin/keys/ranges.js";
+import { matchIn, Search } from "../../../admin/keys/search.js";
+import { Tree } from "../../../admin/keys/tree.js";
+import { byteText, byteTextToBytes } from "../../../base/go-formats.js";
+import { keyPartAt } from "../../../base/key-parts.js";
+import { type Interval, type KeyText, keyAfter, keyText, prefixInterval } from "../../../base/keys.js";
+import { mapConcurrently } from "../../../base/map-concurrently.js";
+import { bytes, type ScanPage } from "../../../client/index.js";
+import type { ApiRequest, ApiResponse, Branch, Level, SearchPage, Sizes, Span } from "../../messages.js";
+import { asByteText, asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import { previewValue } from "../values.js";
+
+/** Time and size limits of one response. */
+const limits = { ms: 250, branches: 5_000, found: 200 };
+/** Shorter time limit for the first page of a level, because the user is waiting for it. */
+const firstMsMax = 50;
+
+export async function listLevel({ scope, client, options }: RequestContext, span: ApiRequest<"level">): Promise<Level> {
+  const [prefix, separator] = [asKeyText(span.prefix), asKeyText(scope.separator)];
+  const limitMs = span.from === undefined || span.isAwaited === true ? firstMsMax : limits.ms;
+  // The time limit starts at the first branch, since further branches from the same page cost no extra request.
+  let endMs: number | undefined;
+  const branches: Branch[] = [];
+  let { revision } = span;
+  const intervals = readableBelow(scope, prefix, startKey(span));
+  for (const [at, within] of intervals.entries()) {
+    const plan = { prefix, separator, depth: 1, order: "name", withSizes: false, within } as const;
+    const tree = new Tree(client, plan, { ...options, ...(revision === undefined ? {} : { revision }) });
+    for await (const branch of tree.branches()) {
+      revision = Number(tree.state.revision);
+      endMs ??= performance.now() + limitMs;
+      if (branch.kind === "rest") continue; // occurs only with other sort orders
+      add(branches, { kind: branch.kind, name: asByteText(branch.name), keys: branch.keys });
+      // Return at least two branches, so that a key selected by a link has a neighbour even if this process was paused.
+      if (branches.length === 1 || (branches.length < limits.branches && performance.now() < endMs)) continue;
+      const next = branch.kind === "key" ? keyAfter(branch.name) : prefixInterval(branch.name).end;
+      const following = intervals[at + 1]?.start;
+      if (following !== undefined && (next === undefined || following < next)) continue; // the branch continues in the next range
+      return { branches, revision, next: next === undefined ? undefined : asByteText(next) };
+    }
+  }
+  return { branches, revision: revision ?? 0, next: undefined };
+}
+
+function startKey({ from }: Pick<Span, "from">): KeyText | undefined {
+  return from === undefined ? undefined : asKeyText(from);
+}
+
+/** Appends a branch, merging it with the previous one if the same branch spans several readable ranges. */
+function add(branches: Branch[], branch: Branch): void {
+  const last = branches.at(-1);
+  if (last?.name !== branch.name || last.kind !== branch.kind) branches.push(branch);
+  else branches[branches.length - 1] = { ...last, keys: last.keys + branch.keys };
+}
+
+export async function measureSizes(context: RequestContext, span: ApiRequest<"sizes">): Promise<Sizes> {
+  const [prefix, separator] = [asKeyText(span.prefix), asKeyText(context.scope.separator)];
+  const sums = new Map<string, Sizes["parts"][number]>();
+  const start = prefix.lastIndexOf(separator) === -1 ? 0 : prefix.lastIndexOf(separator) + separator.length;
+  const next = await scan(
+    context,
+    { prefix, from: startKey(span), withValues: true, revision: span.revision },
+    async ({ kvs }) => {
+      for (const { keyBytes, value } of kvs) {
+        const { kind, name } = keyPartAt(keyText(keyBytes), start, separator);
+        const sum = keyBytes.length + value.length + (sums.get(kind + name)?.bytes ?? 0);
+        sums.set(kind + name, { kind, name: asByteText(name), bytes: sum });
+      }
+      return "more";
+    },
+  );
+  return { parts: [...sums.values()], next };
+}
+
+/** Returns the size and the start of the value of each key. Keys that do not exist are omitted. */
+export async function getPreviews(
+  context: RequestContext,
+  { keys, revision = 0 }: ApiRequest<"previews">,
+): Promise<ApiResponse<"previews">> {
+  const previews = await mapConcurrently(keys, async (key) => {
+    const kv = await context.client.as(bytes).get(byteTextToBytes(key), { ...context.options, revision });
+    return kv === undefined
+      ? []
+      : [{ key, bytes: kv.keyBytes.length + kv.value.length, value: previewValue(kv.value) }];
+  });
+  return { previews: previews.flat() };
+}
+
+interface Scan {
+  readonly prefix: KeyText;
+  readonly from: KeyText | undefined;
+  readonly withValues: boolean;
+  readonly revision?: number | undefined;
+}
+
+/** Reads pages until the time limit, or until `take` returns "enough". Resolves with the continuation key, or undefined at the end. */
+async function scan(
+  { scope, client, options }: RequestContext,
+  { prefix, from, withValues, revision = 0 }: Scan,
+  take: (page: ScanPage<Uint8Array>) => Promise<"more" | "enough">,
+): Promise<string | undefined> {
+  const endMs = performance.now() + limits.ms;
+  const intervals: readonly Interval[] = readableBelow(scope, prefix, from);
+  for (const interval of intervals) {
+    const reading = client.as(borrowed).scan(intervalRange(interval), { ...options, revision, keysOnly: !withValues });
+    for await (const page of reading.pages()) {
+      const last = page.kvs.at(-1);
+      if ((await take(page)) === "more" && performance.now() < endMs) continue;
+      if (last !== undefined) return byteText(Buffer.concat([last.keyBytes, Uint8Array.of(0)]));
+    }
+  }
+  return undefined;
+}
+
+/** Maximum time for matching one key. Matching blocks all other requests. */
+const matchMsMax = 1_000;
+
+/** Plain text matches as a case-insensitive substring. Throws InputError for an invalid pattern. */
+export async function search(
+  context: RequestContext,
+  { text, isInValues, from, revision }: ApiRequest<"search">,
+): Promise<SearchPage> {
+  const expression = new RegExp(escapeRegExp(text), "iu");
+  const anywhere: Glob = { start: "", isKey: false, matches: (key) => isInValues || expression.test(key) };
+  const pattern = !isInValues && /[*?[]/.test(text) ? compileGlob(text, context.scope.separator) : anywhere;
+  const value = isInValues ? expression : undefined;
+  const searcher = new Search(context.client, { prefix: "", pattern, value, matchMsMax });
+  const found: { key: string; value: string }[] = [];
+  const span = { prefix: asKeyText(pattern.start), from: startKey({ from }), withValues: isInValues, revision };
+  const next = await scan(context, span, async ({ kvs }) => {
+    for (const { key, match } of await searcher.matchPage(kvs)) {
+      found.push({ key: byteText(key), value: match === undefined ? "" : match.before + match.text + match.after });
+    }
+    return found.length < limits.found ? "more" : "enough";
+  });
+  return { found, looked: searcher.state.done, next };
+}
+
+/** Number of characters shown before a match in a value. */
+const leadIn = 16;
+
+/** Finds keys that contain all words. The excerpt of a value shows the first word that is not in the key's name. */
+export async function find(
+  context: RequestContext,
+  { words, among, from, revision }: ApiRequest<"find">,
+): Promise<SearchPage> {
+  const expressions = words.map((word) => new RegExp(escapeRegExp(word), "iu"));
+  const found: { key: string; value: string }[] = [];
+  let looked = 0;
+  const span = { prefix: "", from: startKey({ from }), withValues: among === "values", revision };
+  const next = await scan(context, span, async ({ kvs }) => {
+    looked += kvs.length;
+    for (const { keyBytes, value } of kvs) {
+      const key = byteText(keyBytes);
+      const missing = expressions.filter((expression) => !expression.test(key));
+      const text = among === "names" ? (missing.length === 0 ? "" : undefined) : excerptWith(missing, value);
+      if (text !== undefined) found.push({ key, value: text });
+    }
+    return found.length < limits.found ? "more" : "enough";
+  });
+  return { found, looked, next };
+}
+
+/** Returns an excerpt around the first expression's match, or undefined unless the value matches all expressions. */
+function excerptWith([first, ...others]: readonly RegExp[], value: Uint8Array): string | undefined {
+  const match = first && matchIn(value, first);
+  if (match === undefined || others.some((other) => matchIn(value, other) === undefined)) return undefined;
+  const before = Array.from(match.before.trimStart());
+  return `${before.length > leadIn ? "…" : ""}${before.slice(-leadIn).join("")}${match.text}${match.after}`;
+}
+
+/** Escapes text for use in a regular expression. */
+function escapeRegExp(text: string): string {
+  return text.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&");
+}

@@ -1,0 +1,191 @@
+/** The change feed: watches all keys that the user may read while a page is polling, and buffers the latest events. */
+import { setTimeout as delay } from "node:timers/promises";
+import { summarizeEvent } from "../../../admin/keys/history.js";
+import { borrowed, intervalRange } from "../../../admin/keys/ranges.js";
+import { byteText } from "../../../base/go-formats.js";
+import { contains, type Interval } from "../../../base/keys.js";
+import { type EtcdClient, isEtcdError, isHistoryGone, type Watch, type WatchEvent } from "../../../client/index.js";
+import type { ApiRequest, KeyEvent, Updates } from "../../messages.js";
+import type { Quorum } from "../quorum.js";
+import { asKeyText, describeError } from "../request-context.js";
+import { previewValue } from "../values.js";
+import { toChangeOrigin } from "./historical-reads.js";
+
+const bufferedEventsMax = 5_000;
+/** Maximum number of events in one response. */
+const responseEventsMax = 1_000;
+/** The watches pause after this long without a request. */
+const idleMsMax = 60_000;
+/** After a longer pause, missed events are not replayed: a busy cluster would send gigabytes, and only the last events are buffered. */
+const pauseMsMax = 15 * 60_000;
+/** Maximum wait for events in a long poll. */
+const waitMsMax = 1_000;
+/** Events within this interval are batched into one response. Otherwise the page would poll a busy cluster about 100 times a second. */
+const batchMs = 100;
+/** Delay before restarting a failed watch. */
+const retryMs = 5_000;
+
+export class ChangeFeed implements AsyncDisposable {
+  private readonly client: EtcdClient;
+  private readonly intervals: readonly Interval[];
+  private readonly quorum: Pick<Quorum, "isLost">;
+  private readonly buffer: KeyEvent[] = [];
+  /** Events whose timestamps were already requested from the server. */
+  private readonly timestamped = new WeakSet<KeyEvent>();
+  private hasServerTimestamps = true;
+  /** Sequence number of the last event. */
+  private last = 0;
+  /** The buffer contains every event after this sequence number. */
+  private completeAfter = 0;
+  private problem: string | undefined;
+  private isOpen = false;
+  private watches: readonly Watch<Uint8Array>[] = [];
+  /** While the watches are paused for lack of requests: the revisions to resume from, and the deadline for resuming. */
+  private paused: { readonly revisions: readonly bigint[]; readonly untilMs: number } | undefined;
+  private retryAtMs = 0;
+  private idle: NodeJS.Timeout | undefined;
+  private wake: (() => void)[] = [];
+
+  constructor(client: EtcdClient, intervals: readonly Interval[], quorum: Pick<Quorum, "isLost"> = { isLost: false }) {
+    this.quorum = quorum;
+    this.client = client;
+    this.intervals = intervals;
+  }
+
+  /** Returns the events after `since`. Waits briefly if there are none. */
+  async since({ since, below }: ApiRequest<"news">): Promise<Omit<Updates, "health" | "hasQuorum">> {
+    this.start();
+    const from = since ?? this.last;
+    if (since !== undefined && this.last === since) await this.waitForEvents();
+    if (since !== undefined && this.last !== since) await delay(batchMs);
+    const [until, events] = [
+      this.last,
+      this.buffer.filter(({ number, key }) => number > from && key.startsWith(below)),
+    ];
+    const isWhole = from >= this.completeAfter && events.length <= responseEventsMax;
+    return {
+      until,
+      events: await this.addTimestamps(events.slice(-responseEventsMax)),
+      isWhole,
+      problem: this.problem,
+    };
+  }
+
+  /** Adds the server's timestamp and author to each event. An event without a server timestamp keeps its arrival time. */
+  private async addTimestamps(events: readonly KeyEvent[]): Promise<readonly KeyEvent[]> {
+    const unknown = events.filter((event) => !this.timestamped.has(event));
+    // Reading the times needs a quorum, and waiting for one would delay the report of the outage.
+    if (unknown.length === 0 || !this.hasServerTimestamps || this.quorum.isLost) return events;
+    for (const interval of this.intervals) {
+      const here = unknown.filter(({ key }) => contains(interval, asKeyText(key)));
+      if (here.length === 0) continue;
+      try {
+        const known = await this.client.moments(
+          intervalRange(interval),
+          here.map(({ revision }) => revision),
+        );
+        for (const event of here) {
+          const timestamp = known.get(BigInt(event.revision));
+          this.timestamped.add(event);
+          if (timestamp?.time !== undefined) Object.assign(event, toChangeOrigin(timestamp));
+        }
+      } catch (error) {
+        // Return the events anyway, with their arrival times.
+        if (!isEtcdError(error)) throw error;
+        if (error.code === "Unsupported") this.hasServerTimestamps = false;
+      }
+    }
+    return events;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    clearTimeout(this.idle);
+    const open = this.watches;
+    this.watches = [];
+    this.paused = undefined;
+    this.isOpen = false;
+    this.wakeWaiters();
+    await Promise.all(open.map((watch) => watch.close()));
+  }
+
+  private waitForEvents(): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, waitMsMax);
+      this.wake.push(() => {
+        clearTimeout(timer);
+        resolve();
+      });
+    });
+  }
+
+  private wakeWaiters(): void {
+    for (const wake of this.wake.splice(0)) wake();
+  }
+
+  /** Starts or resumes the watches. They pause after a minute without a request. */
+  start(): void {
+    clearTimeout(this.idle);
+    this.idle = setTimeout(() => this.pause(), idleMsMax).unref();
+    if (this.isOpen || performance.now() < this.retryAtMs) return;
+    this.isOpen = true;
+    const { revisions } = this.paused !== undefined && Date.now() < this.paused.untilMs ? this.paused : {};
+    if (revisions === undefined) this.markGap();
+    const watches = this.intervals.map((interval, at) => {
+      return this.client.as(borrowed).watch(intervalRange(interval), { from: revisions?.[at] });
+    });
+    this.watches = watches;
+    for (const watch of watches) void this.read(watch);
+    const onStarted = (): void => {
+      this.problem = undefined;
+      if (revisions === undefined) this.markGap();
+    };
+    // If a watch fails to start, `read` reports the error.
+    Promise.all(watches.map(({ started }) => started)).then(onStarted, () => undefined);
+  }
+
+  private pause(): void {
+    const revisions = this.watches.map(({ resumeRevision }) => resumeRevision);
+    void this[Symbol.asyncDispose]();
+    const areKnown = revisions.length > 0 && !revisions.includes(0n);
+    if (areKnown) this.paused = { revisions, untilMs: Date.now() + pauseMsMax };
+  }
+
+  /** Records that events up to this point may have been missed. */
+  private markGap(): void {
+    this.completeAfter = ++this.last;
+    this.wakeWaiters();
+  }
+
+  /** Buffers the events of a watch. After a failure, a later request restarts the watch: without delay if only its history is gone. */
+  private async read(watch: Watch<Uint8Array>): Promise<void> {
+    try {
+      for await (const { events } of watch) {
+        for (const event of events) this.append(event);
+        this.wakeWaiters();
+      }
+    } catch (error) {
+      if (!this.watches.includes(watch)) return;
+      if (!isHistoryGone(error)) {
+        this.problem = describeError(error);
+        this.retryAtMs = performance.now() + retryMs;
+      }
+      await this[Symbol.asyncDispose]();
+    }
+  }
+
+  private append(event: WatchEvent<Uint8Array>): void {
+    const isPut = event.type === "put";
+    const { kind, revision } = summarizeEvent(event);
+    this.buffer.push({
+      kind,
+      revision: Number(revision),
+      number: ++this.last,
+      timeMs: Date.now(),
+      doubt: "time observed by the console",
+      key: byteText(isPut ? event.kv.keyBytes : event.keyBytes),
+      bytes: isPut ? event.kv.keyBytes.length + event.kv.value.length : 0,
+      value: isPut ? previewValue(event.kv.value) : "",
+    });
+    if (this.buffer.length > bufferedEventsMax) this.completeAfter = this.buffer.shift()?.number ?? this.completeAfter;
+  }
+}

@@ -1,0 +1,230 @@
+/** Monitors the health and load of the cluster, with a sample every two seconds while a page is polling. */
+
+import { setTimeout as delay } from "node:timers/promises";
+import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
+import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-report.js";
+import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load.js";
+import { memberName } from "../../../admin/members/member-name.js";
+import { hexId } from "../../../base/format-numbers.js";
+import type { ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../messages.js";
+import { describeError } from "../request-context.js";
+import { type Alarms, buildAlerts, lockedOutAlert, quotaUsage, quotaWarningUsage, unreachableAlert } from "./alerts.js";
+
+const intervalMs = 2_000;
+/** One hour of samples. */
+const samplesMax = 1_800;
+const idleMsMax = 60_000;
+
+export class ClusterMonitor implements Disposable {
+  private readonly cluster: ConnectedCluster;
+  private readonly moments: ClusterSample[] = [];
+  private latest: { readonly measurement: Measurement; readonly alarms: Alarms } | undefined;
+  private problem: string | undefined;
+  /** While there is a `problem`: the lost quorum, if the endpoints' metrics show one. */
+  private lostQuorum: string | undefined;
+  private lastRequestMs = 0;
+  private stop: AbortController | undefined;
+  private readonly onReplaced: () => void;
+  private revision = 0n;
+
+  /** `onReplaced` is called when the revision decreases, which means that the data was replaced, for example by a restore. */
+  constructor(cluster: ConnectedCluster, onReplaced: () => void) {
+    this.cluster = cluster;
+    this.onReplaced = onReplaced;
+  }
+
+  get health(): Health | undefined {
+    this.start();
+    if (this.latest === undefined) return this.problem === undefined ? undefined : this.unreachableHealth(this.problem);
+    const { measurement, alarms } = this.latest;
+    const { members, revision } = measurement;
+    if (this.problem !== undefined) return { ...this.unreachableHealth(this.problem), members: members.length };
+    const leader = members.find(({ role }) => role === "leader");
+    const largest = members.toSorted((one, other) => Number((other.sizeBytes ?? 0n) - (one.sizeBytes ?? 0n)))[0];
+    return {
+      problems: [...describeProblems(members), ...alarmTexts(alarms)],
+      troubles: buildAlerts(measurement, alarms, this.cluster),
+      members: members.length,
+      leader: leader === undefined ? "" : memberName(leader),
+      revision: toNumber(revision),
+      sizeBytes: toNumber(largest?.sizeBytes),
+      quotaBytes: toNumber(largest?.quotaBytes),
+    };
+  }
+
+  /** True if the latest measurement failed, or found a member that runs but cannot serve a linearizable read. */
+  get isQuorumInDoubt(): boolean {
+    const { members = [] } = this.latest?.measurement ?? {};
+    return this.problem !== undefined || members.some(isStuck);
+  }
+
+  since(timeMs: number): ClusterResponse {
+    this.start();
+    const { measurement, alarms = [] } = this.latest ?? {};
+    const highestApplied = Math.max(
+      0,
+      ...(measurement?.members ?? []).map(({ appliedIndex }) => Number(appliedIndex ?? 0n)),
+    );
+    const members = (measurement?.members ?? []).map((member) => toMemberView(member, highestApplied));
+    const role = this.lostQuorum === undefined ? "silent" : "unknown";
+    return {
+      members:
+        this.problem === undefined
+          ? members
+          : members.map((member) => ({ ...unreachableView(member, this.problem), role })),
+      moments: this.moments.filter((sample) => sample.timeMs > timeMs),
+      alarms: alarmTexts(alarms),
+    };
+  }
+
+  [Symbol.dispose](): void {
+    this.stop?.abort();
+    this.stop = undefined;
+  }
+
+  /** Starts sampling. Sampling stops after a minute without a request. */
+  start(): void {
+    this.lastRequestMs = performance.now();
+    if (this.stop !== undefined) return;
+    this.stop = new AbortController();
+    this.latest = undefined; // it may be hours old
+    void this.run(this.stop.signal);
+  }
+
+  /** The sampling loop. A failure is reported as the cluster's health and does not end the loop, since the next sample may succeed. */
+  private async run(signal: AbortSignal): Promise<void> {
+    let measurer: LoadSampler | undefined;
+    while (!signal.aborted) {
+      try {
+        measurer ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
+        // The first sample covers a short interval, so that the page has data to show immediately.
+        await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
+        const measuring = measurer.measure();
+        this.record(...(await Promise.all([measuring, this.alarms(measuring)])));
+        this.problem = undefined;
+      } catch (error) {
+        if (signal.aborted) return;
+        this.lostQuorum = await this.findLostQuorum();
+        this.problem = describeError(error).split("\n")[0];
+        await delay(intervalMs, undefined, { signal }).catch(() => undefined);
+      }
+      if (performance.now() - this.lastRequestMs > idleMsMax) this[Symbol.dispose]();
+    }
+  }
+
+  /** The member list may need a login, and a login needs a quorum. Metrics need neither. */
+  private async findLostQuorum(): Promise<string | undefined> {
+    const { cluster } = this;
+    const reports = cluster.endpoints.map((endpoint) => metricsAt(endpoint, cluster.web(endpoint), intervalMs));
+    return describeLostQuorum(await Promise.all(reports));
+  }
+
+  /** Listing alarms needs a quorum. If it fails, returns the error message instead of the list. */
+  private async alarms(measuring: Promise<Measurement>): Promise<Alarms> {
+    const { maintenance } = this.cluster.client;
+    const alarms = await maintenance.alarms({ timeoutMs: intervalMs }).catch(describeError);
+    if (typeof alarms === "string") return alarms;
+    const { members } = await measuring;
+    return alarms.map(({ alarm, memberId }) => {
+      return { alarm, member: memberName(members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" }) };
+    });
+  }
+
+  private unreachableHealth(problem: string): Health {
+    const unknown = { revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
+    const alert =
+      this.lostQuorum === undefined ? unreachableAlert(this.cluster) : lockedOutAlert(this.lostQuorum, this.cluster);
+    return { problems: [problem], troubles: [alert], members: 0, leader: "", ...unknown };
+  }
+
+  private record(measurement: Measurement, alarms: Alarms): void {
+    this.latest = { measurement, alarms };
+    const { members, time, revisionsPerSecond, revision = this.revision } = measurement;
+    if (revision < this.revision) this.onReplaced();
+    this.revision = revision;
+    // Over a shorter interval, the console's own requests would appear as a high request rate.
+    if (measurement.seconds < 1) return;
+    const calls = defined(members.map(({ callsPerSecond }) => callsPerSecond));
+    const reads = defined(members.map(({ readMs }) => readMs));
+    const sizes = defined(members.map(({ sizeBytes }) => toNumber(sizeBytes)));
+    this.moments.push({
+      timeMs: time.getTime(),
+      callsPerSecond: calls.length === 0 ? undefined : calls.reduce((sum, rate) => sum + rate, 0),
+      writesPerSecond: revisionsPerSecond,
+      readMs: reads.length === 0 ? undefined : Math.max(...reads),
+      sizeBytes: sizes.length === 0 ? undefined : Math.max(...sizes),
+      members: Object.fromEntries(members.map((member) => [hexId(member.id), toLoad(member)])),
+    });
+    if (this.moments.length > samplesMax) this.moments.shift();
+  }
+}
+
+function isStuck({ role, isLearner, readMs }: MemberLoad): boolean {
+  return role !== "silent" && !isLearner && readMs === undefined;
+}
+
+function defined<T>(values: readonly (T | undefined)[]): T[] {
+  return values.filter((value) => value !== undefined);
+}
+
+function alarmTexts(alarms: Alarms): readonly string[] {
+  if (typeof alarms === "string") return [`Failed to list alarms: ${alarms}`];
+  return alarms.map(({ alarm, member }) => `Alarm ${alarm} on ${member}`);
+}
+
+function toLoad({ callsPerSecond, readMs, fsyncMs }: Load): Load {
+  return { callsPerSecond, readMs, fsyncMs };
+}
+
+function describeProblems(members: readonly MemberLoad[]): readonly string[] {
+  const areKnown = members.some(({ role }) => role !== "silent" && role !== "unknown");
+  const hasLeader = members.some(({ role }) => role === "leader");
+  return [
+    ...members.flatMap((member) => (member.role === "silent" ? [`${memberName(member)} is unreachable`] : [])),
+    ...(areKnown && !hasLeader ? ["No leader"] : []),
+    ...members.flatMap((member) => {
+      const share = quotaUsage(member);
+      return share > quotaWarningUsage ? [`${memberName(member)} uses ${Math.round(share * 100)} % of its quota`] : [];
+    }),
+  ];
+}
+
+function toMemberView(member: MemberLoad, highestApplied: number): MemberView {
+  const { id, role, problem, version, appliedIndex, sizeBytes, inUseBytes, quotaBytes } = member;
+  return {
+    ...toLoad(member),
+    id: hexId(id),
+    name: memberName(member),
+    clientUrls: member.clientUrls,
+    peerUrls: member.peerUrls,
+    role,
+    problem,
+    version,
+    lag: appliedIndex === undefined ? undefined : highestApplied - Number(appliedIndex),
+    sizeBytes: toNumber(sizeBytes),
+    inUseBytes: toNumber(inUseBytes),
+    quotaBytes: toNumber(quotaBytes),
+  };
+}
+
+/** Returns the view of an unreachable member, without its last measurements, which are stale. */
+function unreachableView({ id, name, clientUrls, peerUrls }: MemberView, problem: string | undefined): MemberView {
+  const unknown = { version: undefined, lag: undefined, sizeBytes: undefined };
+  const load = { callsPerSecond: undefined, readMs: undefined, fsyncMs: undefined };
+  return {
+    id,
+    name,
+    clientUrls,
+    peerUrls,
+    role: "silent",
+    problem,
+    ...unknown,
+    ...load,
+    inUseBytes: undefined,
+    quotaBytes: undefined,
+  };
+}
+
+function toNumber(value: bigint | undefined): number | undefined {
+  return value === undefined ? undefined : Number(value);
+}

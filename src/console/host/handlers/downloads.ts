@@ -1,0 +1,138 @@
+/**
+ * Serves snapshots, values and exports as downloads. A browser cannot send the secret header with a download, so each download gets an
+ * unguessable, single-use URL. The first chunk is read in advance, so that a server error is reported before the browser opens the URL.
+ */
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { PassThrough, Readable } from "node:stream";
+import { deadlineText } from "../../../admin/error-text.js";
+import { ExitCode, Failure } from "../../../admin/failure.js";
+import { ReadablePart } from "../../../admin/keys/readable-keys.js";
+import { Export } from "../../../admin/transfer/export.js";
+import { onAbort } from "../../../base/abort.js";
+import { byteTextToBytes } from "../../../base/go-formats.js";
+import { intersectIntervals, isEmpty } from "../../../base/keys.js";
+import { timerMsMax } from "../../../base/timers.js";
+import { bytes } from "../../../client/index.js";
+import type { ApiRequest, ApiResponse } from "../../messages.js";
+import { intervalOfPart, type RequestContext } from "../request-context.js";
+
+export interface Download {
+  /** File name. It contains no characters that need quoting. */
+  readonly name: string;
+  readonly content: AsyncIterable<Uint8Array>;
+}
+
+/** The source of a download. Aborting the signal ends the content. */
+interface Source {
+  readonly folder: "snapshot" | "download";
+  readonly name: string;
+  readonly open: (signal: AbortSignal) => AsyncIterable<Uint8Array>;
+}
+
+/** A download that the browser has not started within this time is discarded. */
+const unclaimedMsMax = 60_000;
+
+/** Each method rejects if the server returns an error or the first chunk times out. The remaining chunks have no deadline. */
+export class Downloads {
+  private readonly waiting = new Map<string, Download>();
+
+  snapshot(context: RequestContext): Promise<ApiResponse<"snapshot">> {
+    const open: Source["open"] = (signal) => context.client.maintenance.snapshot({ signal });
+    return this.begin(context, { folder: "snapshot", name: `snapshot-${now()}.db`, open });
+  }
+
+  async value(
+    context: RequestContext,
+    { key, revision = 0 }: ApiRequest<"download">,
+  ): Promise<ApiResponse<"download">> {
+    const kv = await context.client.as(bytes).get(byteTextToBytes(key), { ...context.options, revision });
+    if (kv === undefined) throw new RangeError("key not found");
+    const name = toFileName(key.split(context.scope.separator).at(-1) ?? "") || "value";
+    return await this.begin(context, { folder: "download", name, open: () => Readable.from([Buffer.from(kv.value)]) });
+  }
+
+  export(context: RequestContext, request: ApiRequest<"export">): Promise<ApiResponse<"export">> {
+    const [only, second] = request.parts;
+    const name = `${(second === undefined && toFileName(only?.name ?? "")) || "keys"}-${now()}.jsonl`;
+    return this.begin(context, { folder: "download", name, open: (signal) => streamExport(context, request, signal) });
+  }
+
+  /** Removes and returns the download at this path. Returns undefined if the path is unknown, used or expired. */
+  take(path: string): Download | undefined {
+    const found = this.waiting.get(path);
+    this.waiting.delete(path);
+    return found;
+  }
+
+  private async begin({ options }: RequestContext, { folder, name, open }: Source): Promise<ApiResponse<"download">> {
+    const { timeoutMs = timerMsMax, signal } = options;
+    const abort = new AbortController();
+    const unlisten = signal && onAbort(signal, () => abort.abort());
+    const timer = setTimeout(() => abort.abort(), Math.min(timeoutMs, timerMsMax));
+    const parts = open(abort.signal)[Symbol.asyncIterator]();
+    const first = await parts
+      .next()
+      .catch((error: unknown) => {
+        throw abort.signal.aborted ? new Failure(ExitCode.Error, deadlineText, { cause: error }) : error;
+      })
+      .finally(() => {
+        clearTimeout(timer);
+        unlisten?.();
+      });
+    const path = `/${folder}/${randomBytes(24).toString("base64url")}`;
+    this.waiting.set(path, { name, content: prependChunk(first, parts) });
+    setTimeout(() => {
+      if (this.waiting.delete(path)) void parts.return?.();
+    }, unclaimedMsMax).unref();
+    return { path };
+  }
+}
+
+async function* prependChunk(
+  first: IteratorResult<Uint8Array>,
+  parts: AsyncIterator<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  try {
+    for (let part = first; part.done !== true; part = await parts.next()) yield part.value;
+  } finally {
+    await parts.return?.();
+  }
+}
+
+const now = (): string => new Date().toISOString().slice(0, 19).replaceAll(":", "-");
+
+function toFileName(key: string): string {
+  return key
+    .replace(/[^\w.-]+/g, "-")
+    .replace(/^[-.]+|-+$/g, "")
+    .slice(-100);
+}
+
+/** Streams an export, with backpressure from the browser. */
+async function* streamExport(
+  { scope, client }: RequestContext,
+  { parts, revision = 0 }: ApiRequest<"export">,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
+  const intervals = parts
+    .flatMap((part) => scope.readable.map((readable) => intersectIntervals(readable, intervalOfPart(part))))
+    .filter((interval) => !isEmpty(interval))
+    .toSorted((one, other) => (one.start < other.start ? -1 : 1));
+  if (intervals.length === 0) throw new RangeError("you have no read permission on the selected keys");
+  const prefix = byteTextToBytes(parts.length === 1 && parts[0]?.kind === "prefix" ? parts[0].name : "");
+  const [lines, ended] = [new PassThrough({ signal }), new AbortController()];
+  const sink = async (text: string): Promise<void> => {
+    if (!lines.write(text)) await once(lines, "drain", { signal: ended.signal });
+  };
+  const plan = { prefix, revision: BigInt(revision), withAuth: false, withTimes: false };
+  new Export(scope.cluster, new ReadablePart(client, intervals), plan, sink).run().then(
+    () => lines.end(),
+    (error: unknown) => lines.destroy(error as Error),
+  );
+  try {
+    yield* lines;
+  } finally {
+    ended.abort();
+  }
+}

@@ -1,0 +1,88 @@
+/** Handlers for historical reads: finding the revision at a given time, and comparing a past revision with the current one. */
+
+import { Comparison, type Difference } from "../../../admin/keys/comparison.js";
+import { intervalRange } from "../../../admin/keys/ranges.js";
+import { changeSummary } from "../../../admin/values/change-summary.js";
+import { leaseId } from "../../../base/format-numbers.js";
+import { byteText } from "../../../base/go-formats.js";
+import { findRevision } from "../../../base/revision-at.js";
+import { isEtcdError, type Moment } from "../../../client/index.js";
+import type { ApiRequest, ChangeOrigin, Differences, KeyEvent, RevisionAtTime } from "../../messages.js";
+import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import { formatForDisplay } from "../values.js";
+
+function format(time: Date): string {
+  return time.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+}
+
+export async function getRevisionAt(
+  { client, options }: RequestContext,
+  { timeMs }: ApiRequest<"at">,
+): Promise<RevisionAtTime> {
+  try {
+    // The page's time input has a resolution of one second.
+    const past = { time: new Date(timeMs), isWholeSecond: timeMs % 1000 === 0 };
+    const found = await findRevision((request) => client.raw.times.revisionAt(request, options), past, format);
+    const { revision, earliest, missing, unordered } = found;
+    if (revision > 0n) {
+      const warnings = [missing, unordered].flatMap((text) => (text === undefined ? [] : [`Warning: ${text}.`]));
+      return { revision: Number(revision), note: warnings.join(" ") };
+    }
+    const known =
+      earliest === undefined ? "No revision has a timestamp yet." : `The earliest timestamp is ${format(earliest)}.`;
+    return { revision: undefined, note: `No revision found for that time. ${known}` };
+  } catch (error) {
+    if (!isEtcdError(error, "Unsupported")) throw error;
+    return { revision: undefined, note: "This server does not record revision timestamps." };
+  }
+}
+
+/** Time and size limits of one response. */
+const limits = { ms: 250, found: 200 };
+/** Maximum combined size of two values for a change summary. Larger values are only reported as changed. */
+const summarizedMax = 16 * 1024;
+
+export async function compareWithRevision(
+  { scope, client, options }: RequestContext,
+  { prefix, from, revision }: ApiRequest<"compare">,
+): Promise<Differences> {
+  const endMs = performance.now() + limits.ms;
+  const differences: Differences["differences"][number][] = [];
+  for (const interval of readableBelow(scope, asKeyText(prefix), from === undefined ? undefined : asKeyText(from))) {
+    const range = intervalRange(interval);
+    const then = { client, range, options: { ...options, revision } };
+    const comparison = new Comparison(then, { client, range, options });
+    for await (const found of comparison.run()) {
+      for (const { difference, key, here, there } of found) {
+        const summary = await summarizeChange(here?.value, there?.value);
+        differences.push({ kind: kinds[difference], key: byteText(key), summary });
+      }
+      if (performance.now() < endMs && differences.length < limits.found) continue;
+      return { differences, next: byteText(Buffer.concat([comparison.position, Uint8Array.of(0)])) };
+    }
+  }
+  return { differences, next: undefined };
+}
+
+const kinds: Readonly<Record<Difference, KeyEvent["kind"]>> = {
+  missing: "deleted",
+  surplus: "created",
+  changed: "changed",
+};
+
+/** Returns a short summary of a change, or undefined if there is no short way to describe it. */
+export async function summarizeChange(
+  before: Uint8Array | undefined,
+  after: Uint8Array | undefined,
+): Promise<string | undefined> {
+  if (before === undefined || after === undefined || before.length + after.length > summarizedMax) return undefined;
+  return changeSummary((await formatForDisplay(before)).text, (await formatForDisplay(after)).text);
+}
+
+export function toChangeOrigin({ time, uncertain, user, expired }: Moment): ChangeOrigin {
+  return {
+    timeMs: time?.getTime(),
+    doubt: uncertain === true ? "a clock in the cluster was wrong at that time" : undefined,
+    author: user ?? (expired === undefined ? undefined : `expiry of lease ${leaseId(expired)}`),
+  };
+}

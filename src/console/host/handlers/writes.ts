@@ -1,0 +1,156 @@
+/** Handlers that modify the store: put, delete, revert and undo. Loaded only with --write. */
+
+import { errorText } from "../../../admin/error-text.js";
+import { ExitCode, Failure } from "../../../admin/failure.js";
+import { intervalRange, scanRange } from "../../../admin/keys/ranges.js";
+import { progressBefore, type RevertPlan, revertKeys } from "../../../admin/keys/revert.js";
+import { splitIfTooLarge } from "../../../admin/transfer/batch-writer.js";
+import { syntaxProblem } from "../../../admin/values/syntax.js";
+import { byteText, byteTextToBytes, InputError } from "../../../base/go-formats.js";
+import type { KeyPart } from "../../../base/key-parts.js";
+import { mapConcurrently } from "../../../base/map-concurrently.js";
+import { bytes, ConflictError, cmp, isEtcdError, type KeyRange, op, type PutOptions } from "../../../client/index.js";
+import type {
+  ApiRequest,
+  Count,
+  DeleteKeysResponse,
+  PartList,
+  PutKeyResponse,
+  RevertResponse,
+  Step,
+} from "../../messages.js";
+import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import { toKeyView } from "./key.js";
+
+export async function put(
+  context: RequestContext,
+  { key, value, ifRevision, ttl, syntax }: ApiRequest<"put">,
+): Promise<PutKeyResponse> {
+  const problem = syntax === undefined ? undefined : await syntaxProblem(syntax, value);
+  if (problem !== undefined) return { kind: "malformed", problem: `Invalid ${syntax}: ${problem}` };
+  const { client, options } = context;
+  const lease = ttl === undefined ? undefined : await client.leases.grant(ttl, { ...options, keepAlive: false });
+  const bound: PutOptions = lease === undefined ? (ifRevision === 0 ? {} : { lease: "keep" }) : { lease };
+  const guarded = { ...options, ...bound, ifRevision: BigInt(ifRevision) };
+  try {
+    const { header } = await client.as(bytes).put(byteTextToBytes(key), byteTextToBytes(value), guarded);
+    return { kind: "done", revision: Number(header.revision) };
+  } catch (error) {
+    // A put whose response was lost may have been applied, in which case the key needs its lease.
+    if (isEtcdError(error) && error.outcome === "not-applied") await lease?.revoke(options);
+    if (!(error instanceof ConflictError)) throw error;
+    return { kind: "conflict", theirs: error.current && (await toKeyView(context, error.current)) };
+  }
+}
+
+/** Number of key names shown in the delete confirmation. */
+const firstMax = 8;
+
+export async function count({ client, options }: RequestContext, request: ApiRequest<"count">): Promise<Count> {
+  const [head, ...others] = requestedParts(request);
+  if (head === undefined) throw new RangeError("no keys selected");
+  const list = (part: KeyPart, revision: bigint) => {
+    return client.as(bytes).list(toKeyRange(part), { ...options, revision, limit: firstMax, keysOnly: true });
+  };
+  const first = await list(head, 0n);
+  const { revision } = first.header;
+  const lists = [first, ...(await mapConcurrently(others, (part) => list(part, revision)))];
+  return {
+    keys: lists.reduce((sum, { count: keys }) => sum + keys, 0),
+    revision: Number(revision),
+    first: lists.flatMap(({ kvs }) => kvs.map(({ keyBytes }) => byteText(keyBytes))).slice(0, firstMax),
+  };
+}
+
+/** Deletes the keys, unless any was modified or created after the given revision. `force` skips that check. */
+export async function remove(
+  { client, options }: RequestContext,
+  request: ApiRequest<"delete">,
+): Promise<DeleteKeysResponse> {
+  const seen = guardRevision(request);
+  const steps: Step[] = [];
+  let [keys, isRefused] = [0, false];
+  await splitIfTooLarge(requestedParts(request), async (parts) => {
+    if (isRefused) return [];
+    const ranges = parts.map(toKeyRange);
+    const guards = seen === undefined ? [] : ranges.map((range) => cmp.modRevision(range).less(seen + 1n));
+    const done = await client.txn({ if: guards, then: ranges.map((range) => op.delete(range)) }, options);
+    const deleted = done.succeeded ? done.results.reduce((sum, result) => sum + result.deleted, 0) : 0;
+    isRefused = !done.succeeded;
+    keys += deleted;
+    // A transaction that deleted nothing returns the revision of another client's write, which must not be undone.
+    if (deleted > 0) steps.push({ parts, revision: Number(done.header.revision) });
+    return [];
+  });
+  return { kind: isRefused ? "conflict" : "done", keys, steps };
+}
+
+/** Returns undefined for a forced delete. Throws InputError unless the request has exactly one of `revision` and `force: true`. */
+function guardRevision({
+  revision,
+  force,
+}: {
+  readonly revision?: unknown;
+  readonly force?: unknown;
+}): bigint | undefined {
+  if (force === true && revision === undefined) return undefined;
+  if (force === undefined && typeof revision === "number") return BigInt(revision);
+  throw new InputError("a delete needs either a revision or force: true");
+}
+
+function requestedParts(
+  request: { readonly key: string } | { readonly prefix: string } | PartList,
+): readonly KeyPart[] {
+  if ("key" in request) return [{ kind: "key", name: request.key }];
+  return "prefix" in request ? [{ kind: "prefix", name: request.prefix }] : request.parts;
+}
+
+function toKeyRange({ kind, name }: KeyPart): KeyRange {
+  return kind === "key" ? byteTextToBytes(name) : scanRange(byteTextToBytes(name));
+}
+
+/** Restores the keys under a prefix to their values at a revision. Rejects with a Failure if a concurrent change prevented the write. */
+export function revert(
+  context: RequestContext,
+  { prefix, revision, deletesNew }: ApiRequest<"revert">,
+): Promise<RevertResponse> {
+  const ranges = readableBelow(context.scope, asKeyText(prefix)).map(intervalRange);
+  return runReverts(
+    context,
+    ranges.map((range) => ({ range, revision: BigInt(revision), deletesNew })),
+  );
+}
+
+export function undo(context: RequestContext, { steps }: ApiRequest<"undo">): Promise<RevertResponse> {
+  const plans = steps.flatMap(({ parts, revision }) => {
+    const until = BigInt(revision);
+    return parts.map((part) => ({ range: toKeyRange(part), revision: until - 1n, until, deletesNew: true }));
+  });
+  return runReverts(context, plans);
+}
+
+async function runReverts(
+  { client, options }: RequestContext,
+  plans: readonly Omit<RevertPlan, "isDryRun" | "options">[],
+): Promise<RevertResponse> {
+  let [written, deleted] = [0, 0];
+  const conflicts: string[] = [];
+  const skipped: string[] = [];
+  try {
+    for (const plan of plans) {
+      for await (const { key, outcome } of revertKeys(client, { ...plan, isDryRun: false, options })) {
+        if (outcome === "written") written++;
+        else if (outcome === "deleted") deleted++;
+        else if (outcome === "conflict") conflicts.push(byteText(key));
+        else if (outcome !== "kept") skipped.push(byteText(key));
+      }
+    }
+  } catch (error) {
+    const progress = progressBefore(error, written + deleted);
+    if (progress === undefined) throw error;
+    throw new Failure(ExitCode.Error, `${progress} Retry to finish. Cause: ${errorText(error)}`, {
+      cause: error,
+    });
+  }
+  return { written, deleted, conflicts, skipped };
+}

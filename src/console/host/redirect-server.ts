@@ -1,0 +1,39 @@
+/**
+ * The redirect server for shareable links. Each console has its own port, so links use a well-known port, which redirects to the console of
+ * the user who opens the link. The page itself is not served on that port: browser storage is shared per port, and any local user may have
+ * listened on it before.
+ */
+import { createServer } from "node:http";
+
+/** Interval between attempts to bind the port while another console holds it. */
+const retryMs = 3_000;
+
+/** Redirects requests on `port` to `page` until disposed. If the port is in use, keeps retrying until it is free. */
+export function startRedirectServer(port: number, page: string): Disposable {
+  const server = createServer((request, response) => {
+    // Browsers preserve the URL fragment, which holds the key, across a redirect.
+    const [, query = ""] = /^[^?]*(\?context=[\w.-]+)$/.exec(request.url ?? "") ?? [];
+    response.writeHead(307, { location: page + query, "cache-control": "no-store", connection: "close" }).end();
+  });
+  let retry: NodeJS.Timeout | undefined;
+  let isDisposed = false;
+  const listen = (): void => void server.listen(port, "127.0.0.1");
+  const close = (): void => {
+    server.close();
+    server.closeAllConnections();
+  };
+  server.on("error", () => {
+    if (!isDisposed) retry = setTimeout(listen, retryMs);
+  });
+  server.on("listening", () => {
+    if (isDisposed) close();
+  });
+  listen();
+  return {
+    [Symbol.dispose]: () => {
+      isDisposed = true;
+      clearTimeout(retry);
+      close();
+    },
+  };
+}

@@ -1,0 +1,220 @@
+/** Confirmation dialogs for writes, with their form fields and with buttons that resist accidental activation. */
+import type { ComponentChildren, JSX } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { errorMessage } from "../api-client.js";
+
+/** Minimum time that a user needs to read a confirmation. */
+const readingMs = 450;
+
+interface ConfirmButtonProps {
+  readonly variant?: "main" | "danger";
+  readonly isDisabled?: boolean;
+  /** Whether pressing Enter in a field of the form activates the button. */
+  readonly submits?: boolean;
+  readonly takesFocus?: boolean;
+  readonly onPress: () => void;
+  readonly children: ComponentChildren;
+}
+
+/**
+ * A button that ignores double clicks, and stays disabled until it has been shown for `readingMs` without being pressed. The delay is
+ * needed because some keyboards, such as those of remote desktops, do not mark key repeats. Change its `key` prop to restart the delay.
+ */
+export function ConfirmButton({
+  variant,
+  isDisabled,
+  submits,
+  takesFocus,
+  onPress,
+  children,
+}: ConfirmButtonProps): JSX.Element {
+  const button = useRef<HTMLButtonElement>(null);
+  const [isArmed, setArmed] = useState(false);
+  const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
+  const wait = (): void => {
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => setArmed(true), readingMs);
+  };
+  useLayoutEffect(() => {
+    if (takesFocus === true) button.current?.focus();
+    wait();
+    return () => clearTimeout(timer.current);
+  }, []);
+  const press = (event: MouseEvent): void => {
+    event.preventDefault();
+    if (!isArmed) wait();
+    else if (event.detail <= 1 && isDisabled !== true) onPress();
+  };
+  return (
+    <button
+      type={submits === true ? "submit" : "button"}
+      ref={button}
+      class={variant}
+      aria-disabled={!isArmed || isDisabled === true}
+      onClick={press}
+    >
+      {children}
+    </button>
+  );
+}
+
+interface Work {
+  readonly isBusy: boolean;
+  readonly problem: string;
+  /** Runs `work`, unless another operation is in progress. */
+  readonly begin: (work: () => Promise<unknown>) => void;
+}
+
+/** Tracks the busy state and the error of an operation that the user started. */
+export function useWork(): Work {
+  const [state, setState] = useState({ isBusy: false, problem: "" });
+  const isBusy = useRef(false);
+  const end = (problem: string): void => {
+    isBusy.current = false;
+    setState({ isBusy: false, problem });
+  };
+  const begin: Work["begin"] = (work) => {
+    if (isBusy.current) return;
+    isBusy.current = true;
+    setState({ isBusy: true, problem: "" });
+    work().then(
+      () => end(""),
+      (error: unknown) => end(errorMessage(error)),
+    );
+  };
+  return { ...state, begin };
+}
+
+/** The primary button of a dialog. */
+interface DialogAction {
+  readonly words: string;
+  readonly variant: "main" | "danger";
+  /** Undefined disables the button. */
+  readonly act: (() => Promise<unknown>) | undefined;
+  /** Changing this value restarts the button's delay, since the user is then confirming something different. */
+  readonly about?: unknown;
+}
+
+interface ConfirmDialogProps {
+  readonly title: string;
+  readonly action: DialogAction;
+  /** The dialog cannot be closed while the operation is in progress, because closing would not cancel the operation. */
+  readonly work: Work;
+  /** An additional error message to show in the dialog. */
+  readonly objection?: string;
+  /** A riskier second choice, shown below the buttons with a warning. Pressing Enter in a field never activates it. */
+  readonly override?: (Pick<DialogAction, "words" | "act"> & { readonly warning: string }) | undefined;
+  readonly onClose: () => void;
+  readonly children: ComponentChildren;
+}
+
+/** A modal dialog that is open while it is mounted. The initial focus is on the first field, or on Cancel if there is no field. */
+export function ConfirmDialog({
+  title,
+  action,
+  work,
+  objection,
+  override,
+  onClose,
+  children,
+}: ConfirmDialogProps): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => {
+    const { current } = dialog;
+    current?.showModal();
+    return () => current?.close(); // restores the previous focus
+  }, []);
+  const { isBusy, problem, begin } = work;
+  const { words, variant, act, about } = action;
+  const stay = (event: Event): unknown => isBusy && event.preventDefault();
+  return (
+    <dialog ref={dialog} aria-label={title} aria-busy={isBusy} onClose={onClose} onCancel={stay}>
+      <form onSubmit={(event) => event.preventDefault()}>
+        <h2>{title}</h2>
+        {children}
+        <ErrorMessage text={problem || objection} />
+        <p class="tools">
+          {isBusy && <span class="note">Working …</span>}
+          <button type="button" aria-disabled={isBusy} onClick={() => isBusy || onClose()}>
+            Cancel
+          </button>
+          <ConfirmButton
+            key={about}
+            variant={variant}
+            submits
+            isDisabled={isBusy || !act}
+            onPress={() => act && begin(act)}
+          >
+            {words}
+          </ConfirmButton>
+        </p>
+        {override !== undefined && (
+          <p class="override">
+            <span class="note">{override.warning}</span>
+            <ConfirmButton
+              key={about}
+              variant="danger"
+              isDisabled={isBusy || !override.act}
+              onPress={() => override.act && begin(override.act)}
+            >
+              {override.words}
+            </ConfirmButton>
+          </p>
+        )}
+      </form>
+    </dialog>
+  );
+}
+
+export function ErrorMessage({ text }: { readonly text: string | undefined }): JSX.Element {
+  return text ? (
+    <p role="alert" class="problem">
+      {text}
+    </p>
+  ) : (
+    <></>
+  );
+}
+
+interface CheckboxProps {
+  readonly isOn: boolean;
+  readonly onToggle: (isOn: boolean) => void;
+  readonly children: ComponentChildren;
+}
+
+export function Checkbox({ isOn, onToggle, children }: CheckboxProps): JSX.Element {
+  return (
+    <label class="tick">
+      <input type="checkbox" checked={isOn} onChange={(event) => onToggle(event.currentTarget.checked)} />
+      {children}
+    </label>
+  );
+}
+
+interface FieldProps {
+  readonly text: string;
+  readonly onText: (text: string) => void;
+  readonly children: ComponentChildren;
+}
+
+/** An input for a key name. It takes the focus even if it is mounted after its dialog. */
+export function NameField({ text, onText, children }: FieldProps): JSX.Element {
+  const field = useRef<HTMLInputElement>(null);
+  useLayoutEffect(() => {
+    field.current?.focus();
+    field.current?.setSelectionRange(text.length, text.length);
+  }, []);
+  return (
+    <label class="field">
+      <span>{children}</span>
+      <input
+        ref={field}
+        value={text}
+        spellcheck={false}
+        autocomplete="off"
+        autocapitalize="off"
+        onInput={(event) => onText(event.currentTarget.value)}
+      />
+    </label>
+  );
+}

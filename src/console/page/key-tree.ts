@@ -1,0 +1,278 @@
+/** The model of the key tree. Levels are loaded on demand and kept up to date by change events. */
+import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
+import type { KeyEvent } from "../messages.js";
+import { callApi, errorMessage, isTransient } from "./api-client.js";
+import { pathTo } from "./controls/names.js";
+import { type Entry, Level } from "./level.js";
+
+/** A row of the tree. */
+export interface Row {
+  readonly entry: Entry;
+  /** Number of ancestor levels. */
+  readonly depth: number;
+  /** The parent prefix. */
+  readonly above: string;
+  /** The row's 1-based position among its siblings. */
+  readonly position: number;
+  /** Number of siblings, including this row. */
+  readonly siblingCount: number;
+  readonly isOpen: boolean;
+}
+
+/** One segment of the path to a key, and the level that contains it, if that level is loaded. */
+interface Step {
+  readonly level: Level | undefined;
+  readonly part: KeyPart;
+}
+
+/** Maximum number of branches that are loaded automatically for one level. */
+export const branchesMax = 200_000;
+/** Levels with more keys are measured only on request, because measuring reads all values. */
+const measuredKeysMax = 100_000;
+const recentMax = 5_000;
+/** Delay before reloading levels that failed to load or are stale. */
+const retryMs = 3_000;
+
+export class KeyTree {
+  problem = "";
+  /** Change counters: `rows` increments when branches are added or removed, and `sizes` when sizes change. */
+  readonly versions = { rows: 0, sizes: 0 };
+  private readonly separator: string;
+  private readonly rerender: () => void;
+  private readonly levels = new Map<string, Level>();
+  private readonly open = new Set<string>();
+  /** The level listed next to the tree, and whether its sizes are needed regardless of its key count. */
+  private listed = { prefix: "", needsSizes: false };
+  /** The path to the selected key or prefix: maps each level's prefix to the branch name in that level. */
+  private wanted = new Map<string, string>();
+  /** Priority requests that other reads wait for: first the lookup of the selected key, then the read of its neighbours. */
+  private sketching: Promise<unknown> = Promise.resolve();
+  private seeking: Promise<unknown> = Promise.resolve();
+  /** Levels that are being loaded. Size requests wait for them. */
+  private readonly filling = new Set<Promise<void>>();
+  private readonly signal: AbortSignal;
+  private reloadTimer: ReturnType<typeof setTimeout> | undefined;
+  /** Recent events, which are replayed on a level after it has loaded, since the load may have missed them. */
+  private readonly recent: KeyEvent[] = [];
+  /** The past revision being shown. Undefined for live data. */
+  private readonly past: number | undefined;
+
+  constructor(
+    { separator, past }: { readonly separator: string; readonly past: number | undefined },
+    rerender: () => void,
+    signal: AbortSignal,
+  ) {
+    this.separator = separator;
+    this.past = past;
+    this.rerender = rerender;
+    this.signal = signal;
+    void this.read("");
+  }
+
+  /** Returns undefined if the level has not been requested. */
+  getLevel(prefix: string): Level | undefined {
+    return this.levels.get(prefix);
+  }
+
+  rows(): Row[] {
+    const rows: Row[] = [];
+    const add = (above: string, depth: number): void => {
+      const entries = this.levels.get(above)?.entries() ?? [];
+      for (const [at, entry] of entries.entries()) {
+        const isOpen = entry.kind === "prefix" && this.open.has(entry.name);
+        rows.push({ entry, depth, above, position: at + 1, siblingCount: entries.length, isOpen });
+        if (isOpen) add(entry.name, depth + 1);
+      }
+    };
+    add("", 0);
+    return rows;
+  }
+
+  /** Returns the total size of an entry's keys and values, or undefined until it is measured. */
+  getBytes(above: string, { kind, name }: Entry): number | undefined {
+    return this.levels.get(above)?.bytes.get(kind + name);
+  }
+
+  toggle(prefix: string, isOpen = !this.open.has(prefix)): void {
+    if (isOpen === this.open.has(prefix)) return;
+    if (isOpen) this.open.add(prefix);
+    else this.open.delete(prefix);
+    if (isOpen && !this.levels.has(prefix)) void this.read(prefix);
+    this.changed("rows");
+  }
+
+  /** Keeps a level loaded, whether or not it is expanded, until another level is listed. */
+  list(prefix: string, needsSizes: boolean): void {
+    this.listed = { prefix, needsSizes };
+    const level = this.levels.get(prefix);
+    if (level === undefined) void this.read(prefix);
+    else if (level.isRead) this.measure(prefix, level).catch((error: unknown) => this.failAndReread(error));
+  }
+
+  /** Expands the ancestors of a key or prefix, and loads its neighbours before the branches that precede it. */
+  reveal(part: KeyPart): void {
+    const path = pathTo(part, this.separator);
+    this.wanted = new Map(path.map(({ name }, at) => [path[at - 1]?.name ?? "", name]));
+    const isKnown = [...this.wanted].every(([above, name]) => this.levels.get(above)?.covers(name) === true);
+    const sketching = isKnown || part.kind === "prefix" ? Promise.resolve() : this.sketch(part.name, path);
+    this.sketching = sketching;
+    for (const above of this.wanted.keys()) if (above !== "") this.toggle(above, true);
+    const { wanted } = this;
+    this.seeking = sketching.then(async () => {
+      if (this.wanted === wanted) await Promise.all([...wanted.keys()].map((above) => this.seek(above)));
+    });
+  }
+
+  /** Updates key counts and sizes from change events. */
+  apply(events: readonly KeyEvent[]): void {
+    this.recent.push(...events);
+    this.recent.splice(0, this.recent.length - recentMax);
+    for (const event of events) {
+      const path = pathTo({ kind: "key", name: event.key }, this.separator);
+      const steps = path.map((part, at) => ({ level: this.levels.get(path[at - 1]?.name ?? ""), part }));
+      for (const { level, part } of steps) if (level?.isRead === true) level.count(part, event);
+      updateSizes(steps, event);
+    }
+    if (events.some(({ kind }) => kind !== "changed")) this.changed("rows");
+    if (events.length > 0) this.changed("sizes");
+  }
+
+  /** Schedules a reload of all levels after events were missed. The reload is delayed because the burst of changes may continue. */
+  scheduleReload(): void {
+    this.reloadTimer ??= setTimeout(() => this.readAll(), retryMs);
+  }
+
+  private changed(what: keyof KeyTree["versions"]): void {
+    this.versions[what]++;
+    this.rerender();
+  }
+
+  private fail(error: unknown): void {
+    if (this.signal.aborted) return;
+    this.problem = errorMessage(error);
+    this.changed("rows");
+  }
+
+  /** For requests that have no retry of their own. Schedules a reload, because only a successful read clears the error. */
+  private failAndReread(error: unknown): void {
+    this.fail(error);
+    if (isTransient(error)) this.scheduleReload();
+  }
+
+  private readAll(): void {
+    this.reloadTimer = undefined;
+    if (this.signal.aborted) return;
+    for (const prefix of this.levels.keys()) {
+      if (prefix === "" || prefix === this.listed.prefix || this.open.has(prefix)) void this.read(prefix);
+      else this.levels.delete(prefix);
+    }
+  }
+
+  /**
+   * Shows the path to a key before its levels are loaded. A single-key lookup is fast, whereas servers count all keys of a range for every
+   * page. If the key exists, so do its ancestor prefixes.
+   */
+  private async sketch(key: string, path: readonly KeyPart[]): Promise<void> {
+    try {
+      const { previews } = await callApi("previews", { keys: [key], revision: this.past }, this.signal);
+      if (previews.length === 0 || ![...this.wanted.values()].includes(key)) return;
+      for (const [at, part] of path.entries()) this.levels.get(path[at - 1]?.name ?? "")?.sketch(part);
+      this.changed("rows");
+    } catch {
+      // The key's panel reports the error, and the tree works without this shortcut.
+    }
+  }
+
+  private async seek(prefix: string): Promise<void> {
+    const [from, level] = [this.wanted.get(prefix), this.levels.get(prefix)];
+    if (from === undefined || level === undefined || level.covers(from)) return;
+    try {
+      const found = await callApi("level", { prefix, from, revision: this.past, isAwaited: true }, this.signal);
+      if (this.wanted.get(prefix) !== from) return;
+      level.setIsland(from, found);
+      this.changed("rows");
+    } catch (error) {
+      this.failAndReread(error);
+    }
+  }
+
+  /** Loads a level. On a reload, the old level stays visible until the new one is complete. */
+  private async read(prefix: string): Promise<void> {
+    const before = this.levels.get(prefix);
+    const level = new Level(prefix, this.past, before?.bytes);
+    if (before === undefined) this.levels.set(prefix, level);
+    try {
+      const filling = this.fill(prefix, level);
+      this.filling.add(filling);
+      await filling.finally(() => this.filling.delete(filling));
+      this.levels.set(prefix, level);
+      this.problem = "";
+      this.changed("rows");
+      await this.seek(prefix);
+      await this.measure(prefix, level);
+    } catch (error) {
+      if (before === undefined && !level.isRead) this.levels.delete(prefix);
+      this.fail(error);
+      setTimeout(() => {
+        // The user may have expanded the level again in the meantime, which starts its own load.
+        const isTried = before === undefined && !level.isRead && this.levels.has(prefix);
+        if (!this.signal.aborted && !isTried) void this.read(prefix);
+      }, retryMs);
+    }
+  }
+
+  private async fill(prefix: string, level: Level): Promise<void> {
+    const { head } = level;
+    for (
+      let from: string | undefined;
+      head.next !== undefined && head.branches.length < branchesMax;
+      from = head.next
+    ) {
+      await (from === undefined ? this.sketching : this.seeking);
+      level.extend(await callApi("level", { prefix, from, revision: head.revision }, this.signal));
+      if (head.next !== undefined && this.levels.get(prefix) === level) this.changed("rows");
+    }
+    for (const event of this.recent) {
+      if (event.key.startsWith(prefix)) level.count(keyPartAt(event.key, prefix.length, this.separator), event);
+    }
+    level.isRead = true;
+  }
+
+  private async measure(prefix: string, level: Level): Promise<void> {
+    const isRequested = this.listed.prefix === prefix && this.listed.needsSizes;
+    if (level.measuring !== "not" || (level.keys > measuredKeysMax && !isRequested)) return;
+    level.measuring = "begun";
+    const sums = new Map<string, number>();
+    let from: string | undefined;
+    do {
+      await Promise.allSettled(this.filling);
+      const { parts, next } = await callApi("sizes", { prefix, from, revision: this.past }, this.signal).catch(
+        (error: unknown) => {
+          level.measuring = "not";
+          throw error;
+        },
+      );
+      for (const { kind, name, bytes } of parts) {
+        const sum = (sums.get(kind + name) ?? 0) + bytes;
+        sums.set(kind + name, sum);
+        level.bytes.set(kind + name, sum);
+      }
+      from = next;
+      if (from === undefined) level.measuring = "done";
+      this.changed("sizes");
+    } while (from !== undefined);
+  }
+}
+
+/** Applies an event to the sizes: sets the key's size and, if its previous size is known, adds the difference to its ancestors. */
+function updateSizes(steps: readonly Step[], { kind, bytes }: KeyEvent): void {
+  const own = steps.at(-1);
+  const before = own?.level?.bytes.get(`key${own.part.name}`) ?? (kind === "created" ? 0 : undefined);
+  for (const { level, part } of steps) {
+    const id = part.kind + part.name;
+    if (part.kind === "key") level?.bytes.set(id, bytes);
+    else if (level?.measuring === "done" && before !== undefined) {
+      level.bytes.set(id, (level.bytes.get(id) ?? 0) + bytes - before);
+    }
+  }
+}

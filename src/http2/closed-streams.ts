@@ -1,0 +1,93 @@
+/** Tracks closed streams, to decide how to handle frames that still arrive for them (RFC 9113 5.1). */
+import { protocolError } from "./frames.js";
+import { ConnectionError, errorCode } from "./protocol.js";
+
+/**
+ * Maximum number of resets to remember. All older streams count as reset, so a client that cancels many calls is treated more leniently,
+ * never more strictly.
+ */
+const resetsMax = 1_000;
+/** Maximum number of gaps in stream ids to remember. */
+const gapsMax = 16;
+
+/** Which side reset a stream. */
+type ResetBy = "this side" | "the other";
+
+interface Gap {
+  readonly from: number;
+  readonly to: number;
+}
+
+export class ClosedStreams {
+  private lastOpened = 0;
+  /** In order of occurrence. */
+  private readonly resets = new Map<number, ResetBy>();
+  /** Streams up to this id count as reset by this side. */
+  private forgotten = 0;
+  /** Ranges of ids that the client skipped. Some clients skip an id when a call is cancelled before it starts. */
+  private readonly gaps: Gap[] = [];
+  /** Gaps after this id were not recorded. */
+  private lastListed = Number.POSITIVE_INFINITY;
+
+  /** The highest stream id opened so far. */
+  get lastId(): number {
+    return this.lastOpened;
+  }
+
+  opened(id: number): void {
+    if (id > this.lastOpened + 2) this.recordGap({ from: this.lastOpened, to: id });
+    this.lastOpened = id;
+  }
+
+  /** Records a reset by this side, which may follow a reset by the peer. */
+  reset(id: number): void {
+    this.remember(id, "this side");
+  }
+
+  /**
+   * Records a reset by the peer. A stream that was never opened counts as reset by this side, so that later frames are ignored: a response
+   * would refer to a stream that may be unknown to the peer.
+   */
+  resetByPeer(id: number): void {
+    if (this.resetBy(id) === undefined) this.remember(id, id > this.lastOpened ? "this side" : "the other");
+  }
+
+  /** Whether either side is known to have reset the stream. */
+  wasReset(id: number): boolean {
+    return this.resetBy(id) !== undefined;
+  }
+
+  /**
+   * Decides how to handle headers or data for a closed stream. Frames may have been in flight when this side reset it, and some clients
+   * send the rest of a message after their own reset. Neither case may affect other streams. Throws a ConnectionError for frames after a
+   * normal close, or for a stream id that was skipped.
+   */
+  classifyLateFrame(id: number, what: "headers" | "data"): "overlook" | "reset" {
+    const resetBy = this.resetBy(id);
+    if (resetBy !== undefined) return resetBy === "this side" ? "overlook" : "reset";
+    if (what === "headers" && this.wasSkipped(id)) throw protocolError("stream ids must increase");
+    throw new ConnectionError(errorCode.streamClosed, `received ${what} on a closed stream`);
+  }
+
+  private resetBy(id: number): ResetBy | undefined {
+    return id <= this.forgotten ? "this side" : this.resets.get(id);
+  }
+
+  /** Whether this id is assumed never to have been used for a stream. */
+  private wasSkipped(id: number): boolean {
+    return id > this.lastListed || this.gaps.some(({ from, to }) => id > from && id < to);
+  }
+
+  private remember(id: number, by: ResetBy): void {
+    this.resets.set(id, by);
+    if (this.resets.size <= resetsMax) return;
+    const [oldest = 0] = this.resets.keys();
+    this.resets.delete(oldest);
+    this.forgotten = Math.max(this.forgotten, oldest);
+  }
+
+  private recordGap(gap: Gap): void {
+    if (this.gaps.length < gapsMax) this.gaps.push(gap);
+    else this.lastListed = Math.min(this.lastListed, gap.from);
+  }
+}

@@ -1,0 +1,93 @@
+/** The proxy's HTTP endpoints: health, its own metrics, and the metrics of the selected member. */
+import type { RequestListener } from "node:http";
+import { readPage } from "../admin/members/http-pages.js";
+import { parseEndpoint } from "../client/transport/endpoint-urls.js";
+import { type SharedTlsOptions, sharedIdentity } from "../client/transport/tls.js";
+import {
+  type Endpoint,
+  errorReply,
+  onlyGet,
+  profileEndpoints,
+  type Reply,
+  serveEndpoints,
+  textReply,
+} from "../server/http/handler.js";
+import type { Metric, Metrics } from "../server/metrics/definitions.js";
+import type { Logger } from "../server/runtime/logger.js";
+import { Coalescer } from "./coalescer.js";
+import type { Members } from "./members.js";
+
+export interface HttpHandlerOptions {
+  readonly members: Members;
+  readonly tls: SharedTlsOptions | undefined;
+  readonly metrics: Metrics;
+  readonly hasProfiles: boolean;
+  readonly logger: Logger;
+}
+
+const healthMsMax = 1_000;
+const metricsMsMax = 5_000;
+const metricsType = { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" };
+const ownNames = /^(?:etcd|litecd)_grpc_proxy_/;
+
+export function createHttpHandler(options: HttpHandlerOptions): RequestListener {
+  const coalescer = new Coalescer<Reply>();
+  const health = onlyGet(() => coalescer.run("health", () => checkHealth(options.members)));
+  const endpoints = new Map<string, Endpoint>([
+    ["/health", health],
+    ["/proxy/health", health],
+    ["/metrics", () => coalescer.run("metrics", () => memberMetrics(options))],
+    ["/proxy/metrics", () => ownMetrics(options.metrics)],
+    ...(options.hasProfiles ? profileEndpoints() : []),
+  ]);
+  return serveEndpoints(endpoints, options.logger);
+}
+
+/** The proxy is healthy if a linearizable read through it succeeds. */
+async function checkHealth(members: Members): Promise<Reply> {
+  const signal = AbortSignal.timeout(healthMsMax);
+  try {
+    await members.catchUp(signal);
+    return textReply(JSON.stringify({ health: "true", reason: "" }));
+  } catch (error) {
+    const why = signal.aborted || !(error instanceof Error) ? "context deadline exceeded" : error.message;
+    return errorReply(503, JSON.stringify({ health: "false", reason: `RANGE ERROR:${why}` }));
+  }
+}
+
+async function render(metrics: readonly Metric[]): Promise<string> {
+  const { renderMetrics } = await import("../server/metrics/text.js");
+  return renderMetrics(metrics);
+}
+
+async function ownMetrics(metrics: Metrics): Promise<Reply> {
+  const own = metrics.all().filter(({ name }) => ownNames.test(name) || /^grpc_server_|_client_grpc_/.test(name));
+  return textReply(await render(own), metricsType);
+}
+
+/** Returns the member's metrics plus the proxy-specific ones. Those of an upstream proxy are removed, since names must be unique. */
+async function memberMetrics({ members, tls, metrics }: HttpHandlerOptions): Promise<Reply> {
+  const { endpoint } = members;
+  if (endpoint === undefined)
+    return errorReply(502, "no member is reachable; the proxy's own metrics are at /proxy/metrics");
+  const { target, secure } = parseEndpoint(endpoint, tls !== undefined);
+  const url = target.startsWith("unix:")
+    ? target.replace("unix", secure ? "unixs" : "unix")
+    : `${secure ? "https" : "http"}://${target}`;
+  const loaded = await tls?.[sharedIdentity]?.material();
+  const page = await readPage({ url, tls: { ...tls, ...loaded?.pems } }, "/metrics", metricsMsMax).catch(
+    (error: Error) => error,
+  );
+  if (page instanceof Error) return errorReply(502, `failed to read the metrics of ${endpoint}: ${page.message}`);
+  const theirs = nonEmptyLines(page.text).filter((line) => !isOwn(line));
+  const own = nonEmptyLines(await render(metrics.all())).filter(isOwn);
+  return textReply(`${[...theirs, ...own].join("\n")}\n`, metricsType);
+}
+
+function nonEmptyLines(text: string): readonly string[] {
+  return text.split("\n").filter((line) => line !== "");
+}
+
+function isOwn(line: string): boolean {
+  return ownNames.test(line.replace(/^# \w+ /, ""));
+}

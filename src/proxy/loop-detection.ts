@@ -1,0 +1,32 @@
+/**
+ * Loop detection for the gRPC proxy. Each proxy adds its random id to a header of the requests that it forwards, and refuses a
+ * request that already has it. That works under any name or address, and through gateways and load balancers.
+ */
+import { randomUUID } from "node:crypto";
+import type { CallContext } from "../server/api/types.js";
+import { getForwardableMetadata, type Metadata, unavailable } from "./callers.js";
+
+const viaKey = "litecd-proxy-via";
+const proxyId = randomUUID();
+const loop = unavailable("request loop: the endpoint leads back to a proxy that has already forwarded this request");
+
+/** Metadata for a request that originates in this proxy. One shared object, so that its headers are compressed once. */
+export const viaThisProxy: Metadata = { [viaKey]: proxyId };
+
+export function isFromProxy({ metadata }: CallContext): boolean {
+  return metadata.has(viaKey);
+}
+
+/** Returns the metadata for forwarding a call. Throws a WireError if the call has already passed through this proxy. */
+export function forwardedMetadata(context: CallContext): Metadata {
+  const ids = context.metadata.get(viaKey)?.flatMap((value) => value.match(/[\w-]+/g) ?? []) ?? [];
+  if (ids.includes(proxyId)) throw loop;
+  const metadata = getForwardableMetadata(context);
+  if (ids.length === 0 && Object.keys(metadata).length === 0) return viaThisProxy;
+  return { ...metadata, [viaKey]: [...ids, proxyId].join(",") };
+}
+
+/** A request that fails with this error has not reached a member. */
+export function isLoop(error: unknown): boolean {
+  return error instanceof Error && error.message === loop.message;
+}

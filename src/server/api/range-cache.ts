@@ -1,0 +1,104 @@
+/**
+ * Encodes Range responses, and caches those for the latest revision. An identical request gets the cached response until the next write.
+ */
+import { encoded } from "../../../proto/encoded.js";
+import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
+import { keyText } from "../../base/keys.js";
+import type { Replica } from "../replica/types.js";
+import type { Caller } from "../state/auth-types.js";
+import { encodePairs } from "../state/range-chunks.js";
+import type { Encoded } from "./types.js";
+
+/** Size limits of the whole cache and of a single response. */
+const bytesMax = 4 * 2 ** 20;
+const responseBytesMax = 2 ** 20;
+/** Estimated memory overhead of a cache entry. */
+const overheadBytes = 500;
+
+type Generation = Map<string, Encoded>;
+
+export class RangeResponseCache {
+  private readonly replica: Replica;
+  /**
+   * The cache has two generations, and the older one is evicted as a whole. Evicting single entries would be slow, because a Map iterator
+   * has to skip all previously deleted entries to find the oldest.
+   */
+  private newer: Generation = new Map();
+  private older: Generation = new Map();
+  /** Size of the newer generation. */
+  private bytes = 0;
+  private revision = 0;
+  private term = 0;
+
+  constructor(replica: Replica) {
+    this.replica = replica;
+  }
+
+  /** Returns the cached response, if any. Throws a WireError if the caller has no read permission on the range. */
+  find(request: RangeRequest, caller: Caller): Encoded | undefined {
+    if (request.revision > 0n) return undefined;
+    const { state } = this.replica;
+    this.invalidateIfStale(state.revision());
+    const text = cacheKey(request);
+    const found = this.newer.get(text) ?? this.older.get(text);
+    if (found !== undefined && state.auth().isEnforcedFor(caller))
+      state.assertAllowed({ caller, accessType: "read" }, request);
+    return found;
+  }
+
+  /** Caches a response that was read at `revision`. */
+  store(request: RangeRequest, revision: number, response: Encoded): void {
+    const bytes = overheadBytes + response.chunks.reduce((sum, { length }) => sum + length, 0);
+    if (request.revision > 0n || bytes > responseBytesMax) return;
+    this.invalidateIfStale(this.replica.state.revision());
+    if (revision !== this.revision) return;
+    if (this.bytes + bytes > bytesMax / 2) this.startGeneration(this.newer);
+    this.newer.set(cacheKey(request), response);
+    this.bytes += bytes;
+  }
+
+  /** Clears the cache if the revision or the term has changed, since response headers contain both. */
+  private invalidateIfStale(revision: number): void {
+    const { term } = this.replica.status();
+    if (revision === this.revision && term === this.term) return;
+    this.revision = revision;
+    this.term = term;
+    if (this.newer.size + this.older.size > 0) this.startGeneration(new Map());
+  }
+
+  private startGeneration(older: Generation): void {
+    this.older = older;
+    this.newer = new Map();
+    this.bytes = 0;
+  }
+}
+
+/** Returns the cache key: equal for two requests exactly when they have the same response. */
+function cacheKey({ key, rangeEnd, limit, keysOnly }: RangeRequest): string {
+  return `${key.length} ${limit} ${keysOnly} ${keyText(key)}${keyText(rangeEnd)}`;
+}
+
+/** Maximum bytes of key-value pairs copied into one chunk. Larger buffers are slow to allocate. */
+const chunkBytesMax = 2 ** 20;
+
+/** Encodes a response as chunks. The pairs are already in wire format, so each is copied only once. `response` holds all other fields. */
+export function encodeRangeResponse(response: RangeResponse, pairs: readonly Uint8Array[]): readonly Uint8Array[] {
+  const head = encoded((writer) => RangeResponse.encode(response, writer));
+  const [first = [], ...others] = groupIntoChunks(pairs);
+  return [encodePairs(first, head), ...others.map((chunk) => encodePairs(chunk))];
+}
+
+/** Groups the pairs into chunks of at most {@link chunkBytesMax}. A larger pair gets its own chunk. */
+function groupIntoChunks(pairs: readonly Uint8Array[]): readonly (readonly Uint8Array[])[] {
+  const chunks: Uint8Array[][] = [];
+  let bytes = chunkBytesMax;
+  for (const pair of pairs) {
+    if (bytes + pair.length > chunkBytesMax) {
+      chunks.push([]);
+      bytes = 0;
+    }
+    chunks.at(-1)?.push(pair);
+    bytes += pair.length;
+  }
+  return chunks;
+}

@@ -1,0 +1,97 @@
+/** Entry point of the JSON gateway: recognizes gateway requests, checks access and loads the gateway on the first request. */
+import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:http";
+import type { Socket } from "node:net";
+import { type AccessRules, checkWebSocketAccess, errorReply, type Reply, send } from "../http/handler.js";
+import type { Upgrades } from "../http/server.js";
+import type { Logger } from "../runtime/logger.js";
+import type { Gateway, GatewayOptions } from "./gateway.js";
+
+export interface LazyGatewayOptions extends GatewayOptions {
+  readonly logger: Logger;
+  readonly access: AccessRules;
+  /** Whether the request has a client certificate whose CommonName would authenticate it over gRPC. The gateway cannot use that name. */
+  readonly hasCertificateName: (request: IncomingMessage) => boolean;
+}
+
+const nameIgnored = "CommonName of client sending a request against gateway will be ignored and not used as expected";
+
+export class LazyGateway implements Upgrades {
+  private readonly options: LazyGatewayOptions;
+  private gateway: Promise<Gateway> | undefined;
+
+  constructor(options: LazyGatewayOptions) {
+    this.options = options;
+  }
+
+  /** Serves a request that has passed the access rules. Returns false if it is not for the gateway. */
+  request(request: IncomingMessage, response: ServerResponse): boolean {
+    const path = getGatewayPath(request);
+    if (path === undefined) return false;
+    if (this.options.hasCertificateName(request)) send(response, errorReply(400, nameIgnored));
+    else void this.serve(request, response, path);
+    return true;
+  }
+
+  acceptsUpgrade(request: IncomingMessage): boolean {
+    return getGatewayPath(request) !== undefined && /^websocket$/i.test(request.headers.upgrade ?? "");
+  }
+
+  /** Checks the access rules and then serves a WebSocket upgrade request. */
+  upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    const path = getGatewayPath(request) ?? "";
+    socket.on("error", () => socket.destroy());
+    const { access, hasCertificateName } = this.options;
+    const refusal = hasCertificateName(request) ? errorReply(400, nameIgnored) : checkWebSocketAccess(access, request);
+    if (refusal === undefined) void this.serveSocket(request, socket, { head, path });
+    else refuse(socket, refusal);
+  }
+
+  private async serve(request: IncomingMessage, response: ServerResponse, path: string): Promise<void> {
+    try {
+      (await this.load()).serve(request, response, path);
+    } catch (error) {
+      send(response, this.failed(error));
+    }
+  }
+
+  private async serveSocket(
+    request: IncomingMessage,
+    socket: Socket,
+    { head, path }: { readonly head: Buffer; readonly path: string },
+  ): Promise<void> {
+    try {
+      await (await this.load()).accept({ request, socket, head }, path);
+    } catch (error) {
+      refuse(socket, isMissing(error) ? socketsMissing : this.failed(error));
+    }
+  }
+
+  private load(): Promise<Gateway> {
+    this.gateway ??= import("./gateway.js").then((module) => new module.Gateway(this.options));
+    return this.gateway;
+  }
+
+  private failed(error: unknown): Reply {
+    this.options.logger.error("gateway request failed", { error });
+    return errorReply(500, "Internal Server Error");
+  }
+}
+
+/** Returns the gateway path of a request, with `/v3beta/` mapped to `/v3/`, or undefined for other requests. */
+function getGatewayPath({ url = "" }: IncomingMessage): string | undefined {
+  const [path = ""] = url.split("?");
+  return /^\/v3(?:beta)?\//.test(path) ? path.replace(/^\/v3beta\//, "/v3/") : undefined;
+}
+
+const socketsMissing = errorReply(501, "WebSockets require the ws package, which is not installed: npm install ws");
+
+function isMissing(error: unknown): boolean {
+  return error instanceof Error && "code" in error && error.code === "ERR_MODULE_NOT_FOUND";
+}
+
+/** Writes an HTTP error response to a raw socket that Node's HTTP server released for an upgrade. */
+function refuse(socket: Socket, { httpStatus, body, headers }: Reply): void {
+  const all = { ...headers, "Content-Length": String(Buffer.byteLength(body)), Connection: "close" };
+  const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}`);
+  socket.end([`HTTP/1.1 ${httpStatus} ${STATUS_CODES[httpStatus] ?? ""}`, ...lines, "", body].join("\r\n"));
+}

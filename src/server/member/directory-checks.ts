@@ -1,0 +1,63 @@
+/** Checks the data and WAL directories before anything is opened, so that a problem is reported as one clear error. */
+import { accessSync, constants, existsSync, readdirSync } from "node:fs";
+import { join, resolve } from "node:path";
+import type { ServerConfig } from "../config/config.js";
+import { assertDataLocationUsable } from "../offline/foreign-data.js";
+import { StorageRefused } from "../sqlite/failure.js";
+import { describeSystemError, isSystemError, nearestExisting } from "../sqlite/system-errors.js";
+import { memberDirectory } from "./member.js";
+
+interface FlagDirectory {
+  readonly flag: "--data-dir" | "--wal-dir";
+  readonly directory: string;
+}
+
+/** The directory given in this flag is not accessible. */
+export class DirectoryRefused extends StorageRefused {
+  readonly flag: FlagDirectory["flag"];
+
+  constructor({ flag, directory }: FlagDirectory, cause: NodeJS.ErrnoException) {
+    const what = flag === "--data-dir" ? "data directory" : "WAL directory";
+    super("unusable", `cannot access ${what} ${directory}: ${describeSystemError(cause)}`, { cause });
+    this.flag = flag;
+  }
+}
+
+/** Changes nothing on disk. Throws {@link DirectoryRefused}, or OfflineRefused if a directory holds data of another program. */
+export function assertUsable(config: ServerConfig): void {
+  const { dataDir, walDir } = config;
+  checkDirectory({ flag: "--data-dir", directory: dataDir }, () => {
+    assertDataLocationUsable(config);
+    assertWritable(memberDirectory(config));
+  });
+  if (walDir !== undefined) checkDirectory({ flag: "--wal-dir", directory: walDir }, () => assertWritable(walDir));
+}
+
+function checkDirectory(target: FlagDirectory, check: () => void): void {
+  try {
+    check();
+  } catch (error) {
+    throw isSystemError(error) ? new DirectoryRefused(target, error) : error;
+  }
+}
+
+/** Matches the files that a member writes. Other files in the directory are not checked. */
+const memberFiles = /^(?:raft\.|state-\d+\.db)/;
+
+const { R_OK, W_OK, X_OK } = constants;
+
+/**
+ * Throws the system error if files cannot be created in the directory, or if the member's existing files are not writable. A missing
+ * directory passes if it can be created. Changes nothing on disk.
+ */
+function assertWritable(dir: string): void {
+  const path = resolve(dir);
+  const nearest = nearestExisting(path);
+  const names = nearest === path ? readdirSync(path) : [];
+  accessSync(nearest, W_OK | X_OK);
+  for (const name of names) {
+    const file = join(path, name);
+    // A dangling symlink means that the log's disk is missing, which is reported elsewhere with its own error.
+    if (memberFiles.test(name) && existsSync(file)) accessSync(file, R_OK | W_OK);
+  }
+}

@@ -1,0 +1,410 @@
+/**
+ * Read-only support for etcd databases: reports their status as etcdutl does, and converts them to litecd state files. The page format is
+ * in bbolt.ts.
+ */
+import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { Role, User } from "../../../proto/gen/etcd/auth.js";
+import { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import { Lease } from "../../../proto/gen/etcd/lease.js";
+import { createScratchDirectory, firstStateFile } from "../sqlite/files.js";
+import { permissionTypes } from "../state/auth.js";
+import { crc32c } from "../state/hash.js";
+import { openStateReader } from "../state/reader.js";
+import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/restore.js";
+import type { StoredLease } from "../state/small-tables.js";
+import type { StateReader } from "../state/types.js";
+import { BboltDamaged, BboltDatabase, type Bucket, type ByteSource, fileByteSource, type Item } from "./bbolt.js";
+import { OfflineRefused } from "./files.js";
+import type { SnapshotStatus } from "./read.js";
+
+/**
+ * Opens a database file that no running etcd is using. Rejects with OfflineRefused for any problem with the file, with system errors, and
+ * with errors from `work`.
+ */
+export async function withBackend<T>(path: string, work: (backend: EtcdBackend) => T | Promise<T>): Promise<T> {
+  const descriptor = openSync(path, "r");
+  try {
+    assertNotInUse(descriptor, path);
+    return await work(new EtcdBackend(fileByteSource(descriptor)));
+  } catch (error) {
+    throw toRefusal(error, path);
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+function toRefusal(error: unknown, path: string): unknown {
+  const cause = { cause: error };
+  if (error instanceof NoEtcd) {
+    return new OfflineRefused(
+      "damaged",
+      `${path} is a bbolt database, but not an etcd database: ${error.message}`,
+      cause,
+    );
+  }
+  if (!(error instanceof BboltDamaged)) return error;
+  return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path}: ${error.message}`, cause);
+}
+
+/** Reads the history by converting it to a temporary state file. The key index has to be on disk because the keys may not fit in memory. */
+export async function withBackendReader<T>(backend: EtcdBackend, work: (reader: StateReader) => T): Promise<T> {
+  const dir = createScratchDirectory();
+  try {
+    await convertBackend(backend, { dir, file: firstStateFile });
+    const handle = openStateReader({ dir, file: firstStateFile });
+    try {
+      return work(handle.reader);
+    } finally {
+      handle.close();
+    }
+  } finally {
+    await rm(dir, { recursive: true, force: true });
+  }
+}
+
+/** A running etcd holds a lock on its database. Only Linux lists locks; on other systems we rely on the page checks. */
+function assertNotInUse(descriptor: number, path: string): void {
+  const { ino } = fstatSync(descriptor);
+  if (!locks().some((line) => line.includes(" WRITE ") && line.includes(`:${ino} `))) return;
+  const advice = "take a snapshot with `etcdctl snapshot save`, or stop etcd first";
+  throw new OfflineRefused("place", `${path} is in use by a running etcd; ${advice}`);
+}
+
+function locks(): readonly string[] {
+  try {
+    return readFileSync("/proc/locks", "latin1").split("\n");
+  } catch (error) {
+    // Not Linux, or /proc is hidden from this process.
+    if (["ENOENT", "EACCES", "EPERM"].includes((error as NodeJS.ErrnoException).code ?? "")) return [];
+    throw error;
+  }
+}
+
+/** etcd uses ten buckets. */
+const bucketsMax = 1000;
+
+/** The file is a valid bbolt database, but was not written by etcd. */
+export class NoEtcd extends Error {
+  override readonly name = "NoEtcd";
+}
+
+/** Metadata from the `meta` bucket. */
+export interface EtcdMeta {
+  /** History below this revision is deleted or about to be. -1 if the store was never compacted. */
+  readonly compactRevision: number;
+  /** Whether the last compaction is unfinished, so that compacted changes may still be present. */
+  readonly isCompacting: boolean;
+  /** x.y.z, or empty before etcd 3.6, which introduced the field. */
+  readonly storageVersion: string;
+}
+
+export class EtcdBackend {
+  readonly meta: EtcdMeta;
+  readonly #database: BboltDatabase;
+
+  /** Throws BboltDamaged and NoEtcd. */
+  constructor(source: ByteSource) {
+    this.#database = new BboltDatabase(source);
+    const buckets = this.buckets();
+    for (const name of ["key", "meta"]) {
+      if (!buckets.has(name)) throw new NoEtcd(`it has no bucket "${name}"`);
+    }
+    this.meta = parseMeta(readPairs(buckets.get("meta")));
+  }
+
+  get sizeBytes(): number {
+    return this.#database.sizeBytes;
+  }
+
+  /** Returns all buckets, sorted bytewise by name. Each can be read only once; call this again for another pass. */
+  buckets(): ReadonlyMap<string, Bucket> {
+    const buckets = new Map<string, Bucket>();
+    for (const item of this.#database.walk().items()) {
+      if (item.kind === "pair") throw new BboltDamaged("the root bucket contains a key-value pair");
+      if (buckets.size === bucketsMax) throw new BboltDamaged(`there are more than ${bucketsMax} buckets`);
+      buckets.set(item.key.toString("latin1"), item.bucket);
+    }
+    return buckets;
+  }
+}
+
+/** Yields the pairs of a bucket, or nothing if it is undefined. Throws BboltDamaged, also for a nested bucket, which etcd never creates. */
+export function* readPairs(bucket: Bucket | undefined): Generator<Extract<Item, { kind: "pair" }>> {
+  for (const item of bucket?.items() ?? []) {
+    if (item.kind === "bucket") throw new BboltDamaged("unexpected nested bucket");
+    yield item;
+  }
+}
+
+function parseMeta(pairs: Iterable<{ readonly key: Buffer; readonly value: Buffer }>): EtcdMeta {
+  let [finished, scheduled, storageVersion] = [-1, -1, ""];
+  for (const { key, value } of pairs) {
+    const name = key.toString("latin1");
+    if (name === "finishedCompactRev") finished = parseRevisionKey(value).revision;
+    if (name === "scheduledCompactRev") scheduled = parseRevisionKey(value).revision;
+    if (name === "storageVersion") storageVersion = value.toString("latin1");
+  }
+  return {
+    // etcd resumes an interrupted compaction at startup, so the scheduled revision counts as compacted.
+    compactRevision: Math.max(finished, scheduled),
+    isCompacting: scheduled > finished,
+    storageVersion: /^\d+\.\d+\.\d+/.test(storageVersion) ? storageVersion : "",
+  };
+}
+
+/**
+ * Computes the snapshot status as etcdutl does, in one pass that checksums all buckets. `keys` is undefined if a compaction is unfinished,
+ * because counting would then need an index of all keys. Throws BboltDamaged.
+ */
+export function backendStatus(
+  backend: EtcdBackend,
+): Omit<SnapshotStatus, "keys"> & { readonly keys: number | undefined } {
+  const { meta, sizeBytes } = backend;
+  const liveKeys = new LiveKeyCounter(meta.compactRevision);
+  let [hash, revision] = [0, 0];
+  for (const [name, bucket] of backend.buckets()) {
+    hash = crc32c(Buffer.from(name, "latin1"), hash);
+    for (const pair of readPairs(bucket)) {
+      hash = crc32c(pair.value, crc32c(pair.key, hash));
+      if (name !== "key") continue;
+      revision = parseRevisionKey(pair.key).revision;
+      liveKeys.add(pair);
+    }
+  }
+  const keys = meta.isCompacting ? undefined : liveKeys.count;
+  return { hash, revision, keys, sizeBytes, version: meta.storageVersion };
+}
+
+/**
+ * Counts live keys in constant memory. Every put that survived compaction is a live key; after that, each version 1 adds a key and each
+ * tombstone removes one.
+ */
+class LiveKeyCounter {
+  readonly #compactRevision: number;
+  count = 0;
+
+  constructor(compactRevision: number) {
+    this.#compactRevision = compactRevision;
+  }
+
+  add(pair: { readonly key: Buffer; readonly value: Buffer }): void {
+    const change = parseChange(pair);
+    if (change === undefined) return;
+    const { revision, deleted, kv } = change;
+    const isCompacted = revision <= this.#compactRevision;
+    if (deleted) this.count -= isCompacted ? 0 : 1;
+    else if (isCompacted || kv.version === 1n) this.count += 1;
+  }
+}
+
+/** Revision of a store that was never written to. */
+const firstRevision = 1;
+
+/** Maximum changes and bytes per transaction. */
+const batchChangesMax = 5000;
+const batchBytesMax = 8 * 1024 * 1024;
+
+export interface ConvertOptions {
+  readonly dir: string;
+  /** Name of the state file, which must not exist. */
+  readonly file: string;
+  readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
+}
+
+/**
+ * Converts an etcd database to a litecd state file. Members, alarms, the cluster version and the applied index are dropped, since they
+ * belong to the old cluster and its log. The file is durable when the promise resolves. Rejects with BboltDamaged, OfflineRefused,
+ * StorageRefused or StorageFailure.
+ */
+export async function convertBackend(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
+  const { sizeBytes, meta } = backend;
+  const buckets = backend.buckets();
+  const loader = new StateLoader(options);
+  try {
+    const batch = new Batch(loader);
+    let [newest, doneBytes] = [firstRevision, 0];
+    for (const pair of readPairs(buckets.get("key"))) {
+      newest = parseRevisionKey(pair.key).revision;
+      const change = parseChange(pair);
+      doneBytes += pair.value.length;
+      if (change === undefined || !batch.add(toLoadedChange(change), pair.value.length)) continue;
+      batch.write();
+      options.onProgress?.(doneBytes, sizeBytes);
+      // Yield to the event loop so that signals are handled and the progress line is updated.
+      await nextTurn();
+    }
+    batch.write();
+    const revision = Math.max(newest, meta.compactRevision);
+    const leases = readLeases(buckets.get("lease"));
+    loader.finish({ revision, compactRevision: meta.compactRevision, leases, auth: readAuth(buckets) });
+    options.onProgress?.(sizeBytes, sizeBytes);
+  } finally {
+    loader.close();
+  }
+}
+
+function toLoadedChange({ revision, position, deleted, kv }: EtcdChange): LoadedChange {
+  if (!fitsInRowId(revision, position)) {
+    const limits = "revisions must be below 2^43 and have fewer than 2^20 changes each";
+    throw new OfflineRefused("unsupported", `change ${revision}_${position} cannot be stored in litecd: ${limits}`);
+  }
+  const pair = {
+    key: kv.key,
+    value: kv.value,
+    lease: kv.lease,
+    createRevision: Number(kv.createRevision),
+    modRevision: revision,
+    version: Number(kv.version),
+  };
+  return { kind: deleted ? "delete" : "put", position, pair };
+}
+
+class Batch {
+  readonly #loader: StateLoader;
+  #changes: LoadedChange[] = [];
+  #bytes = 0;
+
+  constructor(loader: StateLoader) {
+    this.#loader = loader;
+  }
+
+  /** Returns true if the batch is full and should be written. */
+  add(change: LoadedChange, bytes: number): boolean {
+    this.#changes.push(change);
+    this.#bytes += bytes;
+    return this.#changes.length >= batchChangesMax || this.#bytes >= batchBytesMax;
+  }
+
+  write(): void {
+    this.#loader.add(this.#changes);
+    this.#changes = [];
+    this.#bytes = 0;
+  }
+}
+
+/** Length of a key in the `key` bucket: 8 bytes of revision, `_`, 8 bytes of sub-revision. A tombstone's key has an extra `t`. */
+const revisionKeyBytes = 17;
+const underscore = 0x5f;
+const tombstoneMark = 0x74;
+
+export interface RevisionKey {
+  readonly revision: number;
+  /** Index of the change within its revision (etcd's sub-revision). */
+  readonly position: number;
+  readonly deleted: boolean;
+}
+
+export interface EtcdChange extends RevisionKey {
+  /** For a tombstone, only the key is meaningful. */
+  readonly kv: KeyValue;
+}
+
+/** Throws BboltDamaged. */
+export function parseRevisionKey(name: Buffer): RevisionKey {
+  const deleted = name.length === revisionKeyBytes + 1 && name[revisionKeyBytes] === tombstoneMark;
+  const revision = name.length < revisionKeyBytes ? -1 : Number(name.readBigUInt64BE(0));
+  const position = name.length < revisionKeyBytes ? -1 : Number(name.readBigUInt64BE(9));
+  const isValid =
+    (deleted || name.length === revisionKeyBytes) &&
+    name[8] === underscore &&
+    Number.isSafeInteger(revision) &&
+    Number.isSafeInteger(position);
+  if (!isValid) throw new BboltDamaged(`"${name.subarray(0, 32).toString("hex")}" is not a valid revision key`);
+  return { revision, position, deleted };
+}
+
+/** Returns undefined for the empty pair that etcdutl's `--bump-revision` writes to raise the revision. Throws BboltDamaged. */
+export function parseChange({ key, value }: { readonly key: Buffer; readonly value: Buffer }): EtcdChange | undefined {
+  const name = parseRevisionKey(key);
+  if (value.length === 0) return undefined;
+  const kv = decodeOrThrow(() => KeyValue.decode(value), `change ${name.revision}_${name.position}`);
+  const isValid =
+    kv.key.length > 0 &&
+    (name.deleted ||
+      (kv.modRevision === BigInt(name.revision) &&
+        kv.createRevision > 0n &&
+        kv.createRevision <= kv.modRevision &&
+        kv.version > 0n &&
+        kv.version <= kv.modRevision));
+  if (!isValid)
+    throw new BboltDamaged(
+      `change ${name.revision}_${name.position} has a key-value pair that is invalid for its revision`,
+    );
+  return { ...name, kv };
+}
+
+/** Runs `decode`, and throws BboltDamaged if the stored bytes are not a valid message. */
+export function decodeOrThrow<T>(decode: () => T, what: string): T {
+  try {
+    return decode();
+  } catch (error) {
+    throw new BboltDamaged(`${what} cannot be decoded`, { cause: error });
+  }
+}
+
+/** Throws BboltDamaged. */
+export function* readLeases(bucket: Bucket | undefined): Generator<StoredLease> {
+  for (const { key, value } of readPairs(bucket)) {
+    const lease = decodeOrThrow(() => Lease.decode(value), "a lease");
+    const [ttlSeconds, remainingSeconds] = [Number(lease.TTL), Number(lease.RemainingTTL)];
+    const isValid =
+      key.length === 8 &&
+      key.readBigInt64BE(0) === lease.ID &&
+      [ttlSeconds, remainingSeconds].every((seconds) => Number.isSafeInteger(seconds) && seconds >= 0);
+    if (!isValid) throw new BboltDamaged(`lease ${key.subarray(0, 8).toString("hex")} has an invalid ID or TTL`);
+    yield { id: lease.ID, ttlSeconds, remainingSeconds };
+  }
+}
+
+/** Throws BboltDamaged. */
+export function readAuth(buckets: ReadonlyMap<string, Bucket>): LoadedAuth {
+  const settings = new Map<string, Buffer>();
+  for (const { key, value } of readPairs(buckets.get("auth"))) settings.set(key.toString("latin1"), Buffer.from(value));
+  const revision = settings.get("authRevision");
+  const roles = readByName(buckets.get("authRoles"), (value) => Role.decode(value));
+  return {
+    enabled: settings.get("authEnabled")?.[0] === 1,
+    revision: revision?.length === 8 ? Number(revision.readBigUInt64BE(0)) : 1,
+    users: readByName(buckets.get("authUsers"), (value) => User.decode(value)).map(toUser),
+    roles: roles.map(({ name }) => decodeUtf8(name)),
+    permissions: roles.flatMap(toPermissions),
+  };
+}
+
+/** Decodes a bucket of users or roles, which are keyed by name. */
+function readByName<T extends { readonly name: Uint8Array }>(
+  bucket: Bucket | undefined,
+  decode: (value: Buffer) => T,
+): readonly T[] {
+  return Array.from(readPairs(bucket), ({ key, value }) => {
+    const found = decodeOrThrow(() => decode(value), "a user or role");
+    if (!key.equals(found.name)) throw new BboltDamaged("a user or role is stored under a key that is not its name");
+    return found;
+  });
+}
+
+function toPermissions({ name, keyPermission }: Role): LoadedAuth["permissions"] {
+  return keyPermission.map(({ permType, key, rangeEnd }) => {
+    if (permissionTypes[permType] === undefined) throw new BboltDamaged(`unknown permission type ${permType}`);
+    return { role: decodeUtf8(name), key, rangeEnd, type: permType };
+  });
+}
+
+/** etcd also stores passwords as bcrypt hashes, so they are copied unchanged. */
+function toUser({ name, password, roles, options }: User): LoadedAuth["users"][number] {
+  return {
+    name: decodeUtf8(name),
+    passwordHash: decodeUtf8(password),
+    noPassword: options?.noPassword === true,
+    roles: roles.toSorted((a, b) => Buffer.from(a).compare(Buffer.from(b))),
+  };
+}
+
+/** Names are sent as protobuf strings, so they must be valid UTF-8. */
+function decodeUtf8(bytes: Uint8Array): string {
+  const text = Buffer.from(bytes).toString("utf8");
+  if (!Buffer.from(text).equals(bytes)) throw new BboltDamaged("a name or a password hash is not valid UTF-8");
+  return text;
+}

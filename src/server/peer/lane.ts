@@ -1,0 +1,411 @@
+/**
+ * One lane of a peer link: dials until a stream is open, feeds the stream from a bounded queue, and redials when it breaks. Messages are
+ * dropped while there is no stream, because Raft recovers from the loss and stale messages are useless.
+ */
+import { connect } from "node:net";
+import { Receipt } from "../../../proto/gen/internal/raft.js";
+import { onAbort } from "../../base/abort.js";
+import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
+import type { MemberId, Message } from "../raft/types.js";
+import type { Clock, Random } from "../runtime/clock.js";
+import type { TlsDialer } from "../tls/dialer.js";
+import { OutgoingCall } from "./call.js";
+import { type Connection, methods, openConnection, type PeerEndpoint } from "./connection.js";
+import { dataBytes, encodeFrameChunks } from "./frames.js";
+import type { CallEnd, Refusal } from "./handshake.js";
+
+export interface LaneOptions {
+  readonly to: MemberId;
+  /** Returns the peer's endpoints. Called before each round of dialing, which tries them in order. */
+  readonly endpoints: () => readonly PeerEndpoint[];
+  readonly headers: () => Readonly<Record<string, string>>;
+  readonly dialer: TlsDialer;
+  readonly limits: QueueLimits;
+  /** Maximum wait for a ping receipt before the stream is closed. */
+  readonly pingTimeoutMs: number;
+  readonly connectTimeoutMs: number;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly events: LaneEvents;
+}
+
+export interface LaneEvents {
+  up(): void;
+  /** The stream broke. Messages in flight may be lost. The messages in `unsent` were never sent. */
+  down(end: CallEnd, unsent: readonly Message[]): void;
+  /** Dialing failed on every endpoint. */
+  failed(reason: string): void;
+  /** Every endpoint refused the connection, so the peer's process is down. Only reported if the lane has been up before. */
+  refused(): void;
+  handshakeRejected(refusal: Refusal): void;
+  sent(bytes: number): void;
+  receipt(roundTripMs: number): void;
+}
+
+const backoffMs = { first: 50, max: 1_000 };
+/**
+ * The connect timeout grows with each failure, up to this factor. Handshakes are slower on a busy machine and might never finish within a
+ * short timeout.
+ */
+const timeoutFactorMax = 3;
+/** A stream that breaks within this time counts as a failed attempt. Otherwise two members could redial in a tight loop. */
+const stableMs = 100;
+/** Maximum size of a frame that batches several messages. */
+const frameBytesMax = 512 * 1024;
+/** Maximum bytes written to the stream but not yet accepted by the OS. Two large frames, so that encoding and sending overlap. */
+const inflightBytesMax = 1024 * 1024;
+/** While less than this is queued, the next frame waits for the previous one to be sent, so that it can batch more messages. */
+const batchBytesMin = 64 * 1024;
+
+export class Lane {
+  private readonly options: LaneOptions;
+  private readonly queue: SendQueue;
+  private readonly end = new AbortController();
+  private readonly running: Promise<void>;
+  private stream: RaftStream | undefined;
+  private inflightBytes = 0;
+  private pingDue = false;
+  /** The time at which the oldest unacknowledged ping was due. */
+  private unackedSinceMs: number | undefined;
+  private wasUp = false;
+  /** Interrupts the backoff between two attempts. */
+  private wake: () => void = () => undefined;
+
+  constructor(options: LaneOptions) {
+    this.options = options;
+    this.queue = new SendQueue(options.limits);
+    this.running = this.run();
+  }
+
+  /** The connection of the open stream. */
+  get connection(): Connection | undefined {
+    return this.stream?.connection;
+  }
+
+  /** The endpoint of the open stream. */
+  get endpoint(): PeerEndpoint | undefined {
+    return this.stream?.endpoint;
+  }
+
+  push(message: Message): "queued" | "dropped" {
+    return this.stream === undefined ? "dropped" : this.queue.push(message);
+  }
+
+  /** Sends queued messages, up to the in-flight limit. */
+  flush(): void {
+    while (this.stream !== undefined && !this.queue.isEmpty && this.mayWrite()) {
+      this.write(this.stream, this.queue.take(frameBytesMax));
+    }
+  }
+
+  /** Sends a ping, or closes the stream if an earlier ping has timed out. */
+  ping(nowMs: number): void {
+    if (this.stream === undefined) return;
+    this.unackedSinceMs ??= nowMs;
+    if (nowMs - this.unackedSinceMs > this.options.pingTimeoutMs) {
+      this.stream.close(`no response to pings for ${Math.round(nowMs - this.unackedSinceMs)} ms`);
+      return;
+    }
+    this.pingDue = true;
+    if (this.inflightBytes === 0) this.write(this.stream, this.queue.take(frameBytesMax));
+  }
+
+  /** Restarts the ping timeout after this process was suspended, since a missing receipt then proves nothing. */
+  restartPingTimer(nowMs: number): void {
+    if (this.unackedSinceMs !== undefined) this.unackedSinceMs = nowMs;
+  }
+
+  disconnect(reason: string): void {
+    this.stream?.close(reason);
+  }
+
+  /** Skips the current backoff and dials immediately. */
+  dialNow(): void {
+    this.wake();
+  }
+
+  async close(): Promise<void> {
+    this.end.abort();
+    this.wake();
+    await this.running;
+  }
+
+  private mayWrite(): boolean {
+    if (this.inflightBytes === 0) return true;
+    return this.inflightBytes < inflightBytesMax && this.queue.bytes >= batchBytesMin;
+  }
+
+  private write(stream: RaftStream, messages: readonly Message[]): void {
+    const pingMs = this.pingDue ? this.options.clock.monotonicMs() : 0;
+    this.pingDue = false;
+    const [first, rest] = encodeFrameChunks({ to: this.options.to, messages, pingMs }, frameHeaderBytes);
+    writeFrameHeader(first, rest?.length);
+    const bytes = first.length + (rest?.length ?? 0);
+    this.inflightBytes += bytes;
+    this.options.events.sent(bytes);
+    if (rest !== undefined) stream.write(first, () => undefined);
+    stream.write(rest ?? first, () => {
+      if (stream !== this.stream) return;
+      this.inflightBytes -= bytes;
+      this.flush();
+    });
+  }
+
+  private async run(): Promise<void> {
+    let failures = 0;
+    while (!this.end.signal.aborted) {
+      const stream = await this.dial(failures);
+      const upSinceMs = this.options.clock.monotonicMs();
+      if (stream !== undefined) await this.serve(stream);
+      const upMs = this.options.clock.monotonicMs() - upSinceMs;
+      // Redial immediately after a stable stream breaks, to detect a dead process within milliseconds.
+      failures = stream !== undefined && upMs >= stableMs ? 0 : failures + 1;
+      if (failures > 0) await this.pause(failures);
+    }
+  }
+
+  private async serve(stream: RaftStream): Promise<void> {
+    this.stream = stream;
+    this.inflightBytes = 0;
+    this.wasUp = true;
+    this.options.events.up();
+    const end = await stream.ended;
+    this.stream = undefined;
+    const unsent = this.queue.drain();
+    this.pingDue = false;
+    this.unackedSinceMs = undefined;
+    this.options.events.down(end, unsent);
+    if (end.refusal !== undefined) this.options.events.handshakeRejected(end.refusal);
+  }
+
+  /** Tries each endpoint once, in order. */
+  private async dial(failures: number): Promise<RaftStream | undefined> {
+    const { events, clock, connectTimeoutMs } = this.options;
+    const endpoints = this.options.endpoints();
+    const openTimeoutMs = connectTimeoutMs * Math.min(1 + failures, timeoutFactorMax);
+    const { signal } = this.end;
+    let refusedCount = 0;
+    let reason = "the peer has no valid URL";
+    for (const endpoint of endpoints) {
+      const found = await probe(endpoint, { clock, timeoutMs: connectTimeoutMs, signal });
+      if (signal.aborted) return undefined;
+      if (found === "refused") refusedCount += 1;
+      if (found !== "open") {
+        reason = found === "refused" ? "connection refused" : "host unreachable";
+        continue;
+      }
+      const stream = this.open(endpoint, openTimeoutMs);
+      const opened = await stream.opened;
+      if (opened === "open") return stream;
+      reason = opened.message;
+      if (opened.refusal !== undefined) events.handshakeRejected(opened.refusal);
+    }
+    if (signal.aborted) return undefined;
+    events.failed(reason);
+    if (this.wasUp && refusedCount === endpoints.length) events.refused();
+    return undefined;
+  }
+
+  private open(endpoint: PeerEndpoint, openTimeoutMs: number): RaftStream {
+    const { clock, events, headers, dialer } = this.options;
+    return new RaftStream({
+      connection: openConnection(endpoint, dialer),
+      endpoint,
+      headers: headers(),
+      clock,
+      openTimeoutMs,
+      signal: this.end.signal,
+      onReceipt: ({ pingMs }) => {
+        this.unackedSinceMs = undefined;
+        events.receipt(Math.max(0, clock.monotonicMs() - pingMs));
+      },
+    });
+  }
+
+  private async pause(failures: number): Promise<void> {
+    const { clock, random } = this.options;
+    const longestMs = Math.min(backoffMs.first * 2 ** Math.min(failures - 1, 10), backoffMs.max);
+    // Half of the delay is jitter, so that members that disconnected together do not all redial together.
+    const delayMs = longestMs / 2 + random.below(longestMs / 2 + 1);
+    if (this.end.signal.aborted) return;
+    await new Promise<void>((resolve) => {
+      const cancel = clock.after(delayMs, resolve);
+      this.wake = () => {
+        cancel();
+        resolve();
+      };
+    });
+    this.wake = () => undefined;
+  }
+}
+
+export interface StreamOptions {
+  /** The stream takes ownership of the connection. */
+  readonly connection: Connection;
+  readonly endpoint: PeerEndpoint;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly clock: Clock;
+  /** Maximum wait for the peer to accept the stream. */
+  readonly openTimeoutMs: number;
+  readonly onReceipt: (receipt: Receipt) => void;
+  /** Closes the stream when aborted. */
+  readonly signal: AbortSignal;
+}
+
+const receiptBytesMax = 1024;
+
+/** An outgoing stream of Raft frames on a dedicated connection. */
+export class RaftStream {
+  readonly connection: Connection;
+  readonly endpoint: PeerEndpoint;
+  /** Resolves to "open" when the peer accepts the stream, or to the final status if the stream ends first. */
+  readonly opened: Promise<"open" | CallEnd>;
+  readonly ended: Promise<CallEnd>;
+  private readonly call: OutgoingCall;
+
+  constructor(options: StreamOptions) {
+    const { connection, endpoint, headers, onReceipt } = options;
+    this.connection = connection;
+    this.endpoint = endpoint;
+    this.call = new OutgoingCall({
+      connection,
+      path: methods.raft.path,
+      headers,
+      bytesMax: receiptBytesMax,
+      onMessage: (bytes) => this.receive(bytes, onReceipt),
+    });
+    this.ended = this.waitForEnd(options.signal);
+    this.opened = this.waitForOpen(options);
+  }
+
+  /**
+   * Sends a frame with its header, or part of one. Calls `written` once the OS has accepted the bytes, which depends on how fast the peer
+   * reads.
+   */
+  write(frame: Uint8Array, written: () => void): void {
+    this.call.write(frame, written);
+  }
+
+  close(reason: string): void {
+    this.call.cancel(reason);
+  }
+
+  private receive(bytes: Uint8Array, onReceipt: (receipt: Receipt) => void): void {
+    let receipt: Receipt;
+    try {
+      receipt = Receipt.decode(bytes);
+    } catch {
+      this.close("the peer sent an invalid ping receipt");
+      return;
+    }
+    onReceipt(receipt);
+  }
+
+  private async waitForEnd(signal: AbortSignal): Promise<CallEnd> {
+    const stopListening = onAbort(signal, () => this.close("closed"));
+    const end = await this.call.ended;
+    stopListening();
+    this.connection.close();
+    return end;
+  }
+
+  private async waitForOpen({ clock, openTimeoutMs }: StreamOptions): Promise<"open" | CallEnd> {
+    const cancel = clock.after(openTimeoutMs, () =>
+      this.close(`timed out after ${openTimeoutMs} ms waiting for the peer to respond`),
+    );
+    const first = await this.call.opened;
+    cancel();
+    return first === "open" ? first : await this.ended;
+  }
+}
+
+export interface QueueLimits {
+  readonly messagesMax: number;
+  readonly bytesMax: number;
+}
+
+/** Approximate size of a message in a frame, excluding its payload. */
+const headBytes = 64;
+
+/** The send queue of a lane, bounded by message count and by bytes. */
+export class SendQueue {
+  private readonly limits: QueueLimits;
+  private waiting: { readonly message: Message; readonly bytes: number }[] = [];
+  private byteCount = 0;
+
+  constructor(limits: QueueLimits) {
+    this.limits = limits;
+  }
+
+  get bytes(): number {
+    return this.byteCount;
+  }
+
+  get isEmpty(): boolean {
+    return this.waiting.length === 0;
+  }
+
+  /** Returns "dropped" if the queue is full. An empty queue accepts a message of any size. */
+  push(message: Message): "queued" | "dropped" {
+    const bytes = headBytes + dataBytes(message);
+    const full = this.waiting.length >= this.limits.messagesMax || this.byteCount + bytes > this.limits.bytesMax;
+    if (full && !this.isEmpty) return "dropped";
+    this.waiting.push({ message, bytes });
+    this.byteCount += bytes;
+    return "queued";
+  }
+
+  /** Removes and returns the oldest messages that fit in `bytesMax`, but at least one. */
+  take(bytesMax: number): readonly Message[] {
+    let count = 0;
+    let bytes = 0;
+    for (const each of this.waiting) {
+      if (count > 0 && bytes + each.bytes > bytesMax) break;
+      count += 1;
+      bytes += each.bytes;
+    }
+    this.byteCount -= bytes;
+    const taken = count === this.waiting.length ? this.waiting : this.waiting.slice(0, count);
+    this.waiting = count === this.waiting.length ? [] : this.waiting.slice(count);
+    return taken.map((each) => each.message);
+  }
+
+  /** Removes and returns all messages. */
+  drain(): readonly Message[] {
+    return this.take(Number.POSITIVE_INFINITY);
+  }
+}
+
+/** "refused" means that the host is up but the process is not. "unreachable" allows no conclusion about the process. */
+export type ProbeResult = "open" | "refused" | "unreachable";
+
+export interface ProbeOptions {
+  readonly clock: Clock;
+  readonly timeoutMs: number;
+  /** Aborts the probe, which then returns "unreachable". */
+  readonly signal: AbortSignal;
+}
+
+/** Checks whether anything listens at a peer's address, by opening a plain connection. */
+export function probe(endpoint: PeerEndpoint, { clock, timeoutMs, signal }: ProbeOptions): Promise<ProbeResult> {
+  return new Promise((resolve) => {
+    const socket = connect(endpoint.address);
+    const settle = (result: ProbeResult): void => {
+      cancel();
+      signal.removeEventListener("abort", giveUp);
+      socket.destroy();
+      resolve(result);
+    };
+    const giveUp = (): void => settle("unreachable");
+    const cancel = clock.after(timeoutMs, giveUp);
+    signal.addEventListener("abort", giveUp, { once: true });
+    socket.once("connect", () => settle("open"));
+    // Never remove this listener: a destroyed socket can still emit an error.
+    socket.on("error", (error: NodeJS.ErrnoException) => settle(isRefusal(error) ? "refused" : "unreachable"));
+  });
+}
+
+/** A missing socket file is equivalent to a closed port. */
+function isRefusal(error: NodeJS.ErrnoException): boolean {
+  return error.code === "ECONNREFUSED" || (error.code === "ENOENT" && error.syscall === "connect");
+}

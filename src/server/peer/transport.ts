@@ -1,0 +1,370 @@
+/**
+ * The peer transport. A member listens for its peers and maintains a link to each. All incoming traffic goes to one listener, the replica.
+ *
+ * A link has two lanes. Each lane is a gRPC stream on its own connection and carries messages in one direction, from the member that opened
+ * it. Only ping receipts flow back. Appends and forwarded proposals, which can be large, use the bulk lane. Heartbeats, votes, reads and
+ * all replies use the urgent lane, so that they never queue behind data: a heartbeat that is an election timeout late causes an election.
+ * Unary RPCs share the urgent lane's connection. Snapshots are rate-limited and use a dedicated connection, one at a time per peer.
+ *
+ * The transport never retransmits. A lane drops messages while it has no stream or its queue is full, and messages in flight are lost when
+ * a stream breaks. Raft recovers from the loss, and stale messages are useless. The listener gets three notifications:
+ * - `unreachable`: messages to the peer were dropped. Reported at most about once per heartbeat.
+ * - `unsent`: these forwarded proposals were definitely not sent, so they cannot have been appended. Proposals that were in flight are not
+ *   included, because their outcome is unknown.
+ * - `refused`: the peer's host is up but its process is not, so there is no need to wait for an election timeout.
+ *
+ * A broken lane redials immediately, then with exponential backoff. An incoming call from the peer cuts the backoff short. A link counts as
+ * connected while both lanes have a stream and traffic arrives in both directions.
+ *
+ * A caller must have the same cluster id and origin, and must not have been removed. It does not have to be a known member, because this
+ * member may not have applied the change that added it yet. For the same reason, callers send their own peer URLs.
+ */
+import { createServer, type Server, type Socket } from "node:net";
+import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import { invariant } from "../../base/invariant.js";
+import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../listen/port.js";
+import type { MemberId, Message } from "../raft/types.js";
+import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
+import { type Admission, RefusalLog, TlsAcceptor } from "../tls/acceptor.js";
+import { defaultDialer } from "../tls/open.js";
+import { PeerUrlError, parsePeerUrl, peerUnreachable } from "./connection.js";
+import { PeerHost } from "./host.js";
+import { Link, type LinkContext } from "./link.js";
+import { SnapshotSendError } from "./snapshot-transfer.js";
+import type { PeerNetwork, PeerOptions } from "./types.js";
+
+const frameBytesMaxDefault = 64 * 1024 * 1024;
+/** Several pings per election timeout, so that one late receipt does not make a link look dead. */
+const pingsPerElection = 4;
+
+/** Starts listening. `setMembers` opens the links. Rejects with PeerUrlError or a system error. */
+export async function startPeers(options: PeerOptions): Promise<PeerNetwork> {
+  const transport = new PeerTransport(options);
+  await transport.listen();
+  return transport;
+}
+
+class PeerTransport implements PeerNetwork {
+  private readonly options: PeerOptions;
+  private readonly linkContext: LinkContext;
+  private readonly host: PeerHost;
+  private readonly book = new AddressBook();
+  private readonly links = new Map<MemberId, Link>();
+  private readonly closing = new Set<Promise<void>>();
+  private readonly pingMs: number;
+  private ports: PeerPorts | undefined;
+  private listener: PeerListener | undefined;
+  private lastPingMs: number;
+  private cancelPing: () => void = () => undefined;
+  private isClosed = false;
+
+  constructor(options: PeerOptions) {
+    const { clusterId, memberId, origin, isStranger, ownUrls, clock, random, electionMs, observer } = options;
+    this.options = options;
+    this.listener = options.listener;
+    this.pingMs = electionMs / pingsPerElection;
+    this.lastPingMs = clock.monotonicMs();
+    const isRemoved = (id: MemberId): boolean => this.isForgotten(id) || options.isRemoved(id);
+    const gate = { clusterId, memberId, origin, isRemoved, isStranger };
+    const logger = options.logger.in("peer");
+    const listener = (): PeerListener | undefined => (this.isClosed ? undefined : this.listener);
+    const dialer = options.tls?.dialer ?? defaultDialer(logger);
+    const unsent = (messages: readonly Message[]): void => this.reportUnsent(messages);
+    this.linkContext = { gate, ownUrls, clock, random, logger, electionMs, dialer, observer, listener, unsent };
+    this.host = new PeerHost({
+      gate,
+      clock,
+      logger,
+      observer,
+      listener,
+      frameBytesMax: options.frameBytesMax ?? frameBytesMaxDefault,
+      isMember: (id) => this.book.isMember(id),
+      onStream: (from, peerUrls) => this.called(from, peerUrls),
+      onNoStream: (from) => {
+        if (this.book.removeCaller(from)) this.syncLinks();
+      },
+      onFrame: (from, nowMs) => this.links.get(from)?.frameArrived(nowMs),
+    });
+  }
+
+  get urls(): readonly string[] {
+    return this.ports?.urls ?? [];
+  }
+
+  async listen(): Promise<void> {
+    const { listenUrls, tls, logger, admit = () => "stays" } = this.options;
+    this.ports = await openPorts(listenUrls, {
+      admission: tls?.admission,
+      reusePort: this.options.reusePort === true,
+      admit,
+      complaints: new RefusalLog(logger.in("peer")),
+      onConnection: (socket) => this.host.serve(socket),
+    });
+    this.schedulePing();
+  }
+
+  attach(listener: PeerListener): void {
+    this.listener = listener;
+  }
+
+  send(messages: readonly Message[]): void {
+    const touched = new Set<Link>();
+    const unsent: Message[] = [];
+    for (const message of messages) {
+      const { memberId } = this.options;
+      invariant(message.from === memberId, "attempted to send a message on behalf of another member", {
+        from: message.from,
+        memberId,
+      });
+      const link = this.links.get(message.to);
+      if (link?.push(message) !== "queued") unsent.push(message);
+      if (link !== undefined) touched.add(link);
+    }
+    for (const link of touched) link.flush();
+    this.reportUnsent(unsent);
+  }
+
+  setMembers(others: readonly PeerAddress[]): void {
+    if (this.isClosed) return;
+    this.book.setMembers(others.filter(({ id }) => !this.isForgotten(id)));
+    this.syncLinks();
+    this.host.disconnectRemoved();
+  }
+
+  async sendSnapshot(to: MemberId, snapshot: OutgoingSnapshot): Promise<void> {
+    const link = this.links.get(to);
+    if (link === undefined) throw new SnapshotSendError("no link to this peer");
+    await link.sendSnapshot(snapshot);
+  }
+
+  async ask(to: MemberId, request: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> {
+    const link = this.links.get(to);
+    if (link === undefined) throw peerUnreachable();
+    return await link.ask(request, timeoutMs);
+  }
+
+  connectedSinceMs(id: MemberId): number | undefined {
+    return this.links.get(id)?.connectedSinceMs(this.options.clock.monotonicMs());
+  }
+
+  activeSinceMs(id: MemberId): number | undefined {
+    return this.links.get(id)?.activeSinceMs(this.options.clock.monotonicMs());
+  }
+
+  async close(): Promise<void> {
+    this.isClosed = true;
+    this.cancelPing();
+    for (const link of this.links.values()) this.retire(link);
+    this.links.clear();
+    this.host.close();
+    await Promise.all([this.ports?.close(), ...this.closing]);
+  }
+
+  private isForgotten(id: MemberId): boolean {
+    return this.options.forgotten?.has(id) === true;
+  }
+
+  /** Handles a stream opened by a peer. If the link to that peer is up, the URLs that it advertises are ignored. */
+  private called(from: MemberId, peerUrls: readonly string[]): void {
+    const isReached = this.links.get(from)?.isUp ?? false;
+    if (!isReached && from !== this.options.memberId && this.book.called(from, peerUrls)) this.syncLinks();
+    this.links.get(from)?.dialNow();
+  }
+
+  /** Opens, updates and closes links to match the address book. */
+  private syncLinks(): void {
+    if (this.isClosed) return;
+    const wanted = new Map(this.book.addresses().map((address) => [address.id, address]));
+    for (const [id, link] of this.links) {
+      const address = wanted.get(id);
+      if (address === undefined) {
+        this.links.delete(id);
+        this.retire(link);
+      } else if (!sameUrls(address, link)) link.updateUrls(address.peerUrls);
+    }
+    for (const [id, address] of wanted) {
+      if (id !== this.options.memberId && !this.links.has(id)) this.links.set(id, new Link(address, this.linkContext));
+    }
+  }
+
+  private retire(link: Link): void {
+    const closed = link.close();
+    this.closing.add(closed);
+    void closed.then(() => this.closing.delete(closed));
+  }
+
+  /**
+   * Reports only proposals, since Raft recovers from the loss of other messages. Uses a microtask, because the listener may be in the
+   * middle of sending.
+   */
+  private reportUnsent(messages: readonly Message[]): void {
+    const proposals = messages.filter((message) => message.kind === "proposeForward");
+    if (proposals.length === 0) return;
+    queueMicrotask(() => {
+      if (!this.isClosed) this.listener?.unsent(proposals);
+    });
+  }
+
+  private schedulePing(): void {
+    this.cancelPing = this.options.clock.after(this.pingMs, () => {
+      const nowMs = this.options.clock.monotonicMs();
+      // If this process was suspended, receipts may have arrived without being read yet.
+      const wasSuspended = nowMs - this.lastPingMs > this.pingMs * 2;
+      this.lastPingMs = nowMs;
+      for (const link of this.links.values()) {
+        if (wasSuspended) link.restartPingTimers(nowMs);
+        link.ping(nowMs);
+      }
+      this.schedulePing();
+    });
+  }
+}
+
+function sameUrls(address: PeerAddress, link: Link): boolean {
+  return JSON.stringify(address.peerUrls) === JSON.stringify(link.peerUrls);
+}
+
+/** Maximum number of tracked callers that are not known members. Without certificates, a caller can claim any id. */
+const unknownCallersMax = 16;
+
+/**
+ * Peer addresses, from the membership and from the URLs that callers advertise. Without the latter, a member that was offline while a peer
+ * joined or moved could not reply to that peer, even if the peer is the leader.
+ */
+export class AddressBook {
+  private members: ReadonlyMap<MemberId, PeerAddress> = new Map();
+  private readonly callers = new Map<MemberId, readonly string[]>();
+
+  setMembers(members: readonly PeerAddress[]): void {
+    this.members = new Map(members.map((address) => [address.id, address]));
+  }
+
+  isMember(id: MemberId): boolean {
+    return this.members.has(id);
+  }
+
+  /** Records the URLs that a caller advertises. Returns true if the address book changed. */
+  called(id: MemberId, peerUrls: readonly string[]): boolean {
+    const known = [...(this.members.get(id)?.peerUrls ?? []), ...(this.callers.get(id) ?? [])];
+    if (peerUrls.every((url) => known.includes(url))) return false;
+    if (!this.isMember(id) && this.unknownCallers().length >= unknownCallersMax) return false;
+    this.callers.set(id, peerUrls);
+    return true;
+  }
+
+  /** Forgets a caller's advertised URLs after its last stream has ended. Returns true if that leaves the caller without an address. */
+  removeCaller(id: MemberId): boolean {
+    return this.callers.delete(id) && !this.isMember(id);
+  }
+
+  /** Returns all members and callers, each with all of its known URLs. */
+  addresses(): readonly PeerAddress[] {
+    return [...this.members.keys(), ...this.unknownCallers()].map((id) => ({
+      id,
+      peerUrls: [...new Set([...(this.members.get(id)?.peerUrls ?? []), ...(this.callers.get(id) ?? [])])],
+    }));
+  }
+
+  private unknownCallers(): readonly MemberId[] {
+    return [...this.callers.keys()].filter((id) => !this.members.has(id));
+  }
+}
+
+/** Enough for the lanes and snapshots of any cluster, and low enough to leave file descriptors for clients. */
+const connectionsMax = 256;
+
+/** The listening sockets for peers. The code that opened them must close them. */
+export interface PeerPorts {
+  /** The bound URLs, with port 0 replaced by the port that the OS assigned. */
+  readonly urls: readonly string[];
+  /** Stops listening and closes all connections. */
+  close(): Promise<void>;
+}
+
+export interface PortOptions {
+  /** Required for TLS URLs. */
+  readonly admission: Admission | undefined;
+  readonly complaints: RefusalLog;
+  /** Whether other processes may listen on the same TCP ports. */
+  readonly reusePort: boolean;
+  readonly admit: Admit;
+  /** Takes ownership of each accepted connection. */
+  readonly onConnection: (socket: Socket) => void;
+}
+
+/** Listens on all URLs, or on none if one fails. Rejects with PeerUrlError or a system error. */
+export async function openPorts(urls: readonly string[], options: PortOptions): Promise<PeerPorts> {
+  const ports: Port[] = [];
+  const close = async (): Promise<void> => {
+    await Promise.all(ports.map((port) => port.close()));
+  };
+  try {
+    for (const url of urls) {
+      const port = new Port(url, options);
+      ports.push(port);
+      await port.open(urls);
+    }
+  } catch (error) {
+    await close();
+    throw error;
+  }
+  return { urls: ports.map((port) => port.url), close };
+}
+
+class Port {
+  private readonly givenUrl: string;
+  private readonly reusePort: boolean;
+  private readonly server: Server;
+  /** All connections, including those still in the TLS handshake. */
+  private readonly sockets = new Set<Socket>();
+
+  constructor(url: string, options: PortOptions) {
+    this.givenUrl = url;
+    this.reusePort = options.reusePort;
+    const accept = acceptorFor(url, options);
+    this.server = createServer(socketOptions, (socket) => {
+      if (options.admit(socket) === "refused") return void socket.destroy();
+      this.keep(socket);
+      accept(socket);
+    });
+    this.server.maxConnections = connectionsMax;
+  }
+
+  get url(): string {
+    return boundUrl(this.givenUrl, this.server);
+  }
+
+  async open(allUrls: readonly string[]): Promise<void> {
+    const { address } = parsePeerUrl(this.givenUrl);
+    const siblings = allUrls.map((url) => parsePeerUrl(url).address);
+    await listenAt(this.server, withReusePort(address, this.reusePort), siblings);
+  }
+
+  async close(): Promise<void> {
+    if (!this.server.listening) return;
+    const closed = new Promise<void>((resolve) => void this.server.close(() => resolve()));
+    for (const socket of this.sockets) socket.destroy();
+    await closed;
+  }
+
+  private keep(socket: Socket): void {
+    this.sockets.add(socket);
+    socket.once("close", () => this.sockets.delete(socket));
+    // Destroying the socket also ends the calls on it.
+    socket.on("error", () => socket.destroy());
+  }
+}
+
+/** Returns the handler for new connections. On a TLS URL, it passes on only the connections that `admission` accepts. */
+function acceptorFor(url: string, { admission, complaints, onConnection }: PortOptions): (socket: Socket) => void {
+  if (!parsePeerUrl(url).secure) return onConnection;
+  if (admission === undefined) throw new PeerUrlError(`cannot listen on ${url}: no certificate and key are configured`);
+  const acceptor = new TlsAcceptor({
+    admission,
+    protocols: ["h2"],
+    endpoint: "peer",
+    refusalLog: complaints,
+    onSecured: ({ socket }) => onConnection(socket),
+  });
+  return (socket) => acceptor.accept(socket);
+}

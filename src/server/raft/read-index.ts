@@ -1,0 +1,160 @@
+/**
+ * Linearizable reads with ReadIndex (thesis 6.4). One round of heartbeats to a majority confirms all reads that arrived before it. Reads
+ * never depend on a clock: a leader lease would save the round trip, but is unsafe when a process pauses or clocks drift.
+ */
+
+import { quorumSpace } from "./disk-space.js";
+import { quorumReached } from "./membership.js";
+import type { RaftState } from "./state.js";
+import type { MemberId, Message } from "./types.js";
+
+/** A read that the leader must confirm. `from` is the member that forwarded it, or undefined for a local read. */
+interface PendingRead {
+  readonly requestId: number;
+  readonly from: MemberId | undefined;
+  readonly boot: number;
+}
+
+interface ReadRound {
+  readonly number: number;
+  readonly index: number;
+  readonly reads: readonly PendingRead[];
+}
+
+interface ForwardedReads {
+  readonly requestIds: readonly number[];
+  ageTicks: number;
+}
+
+/** Pending reads: waiting for a round, in the current round, or forwarded to the leader. */
+export class ReadQueue {
+  waiting: PendingRead[] = [];
+  round: ReadRound | undefined;
+  roundCount = 0;
+  /** Follower only: local reads that have not been forwarded yet. */
+  toForward: number[] = [];
+  /** Follower only: batches forwarded to the leader, by an id that is never reused. */
+  readonly forwardedBatches = new Map<number, ForwardedReads>();
+  forwardedBatchCount = 0;
+}
+
+/** Handles a local read. It is rejected if there is no leader, and the caller may retry with a new id. */
+export function onRead(state: RaftState, requestId: number): void {
+  const { reads, outbox } = state;
+  if (state.role === "leader") {
+    if (state.isAlone && state.committedInTerm) outbox.confirm(requestId, state.log.commit);
+    else reads.waiting.push({ requestId, from: undefined, boot: 0 });
+  } else if (state.leader === undefined) {
+    outbox.reject(requestId, "noLeader");
+  } else {
+    reads.toForward.push(requestId);
+  }
+}
+
+/** Handles a read forwarded by a follower. A non-leader ignores it, since the follower will learn about the new leader. */
+export function onReadForward(state: RaftState, message: Extract<Message, { kind: "readForward" }>): void {
+  if (state.role !== "leader") return;
+  state.reads.waiting.push({ requestId: message.requestId, from: message.from, boot: message.boot });
+}
+
+export function onReadReply(state: RaftState, message: Extract<Message, { kind: "readReply" }>): void {
+  if (message.from !== state.leader || message.boot !== state.bootCount) return;
+  const forwarded = state.reads.forwardedBatches.get(message.requestId);
+  if (forwarded === undefined) return;
+  state.reads.forwardedBatches.delete(message.requestId);
+  for (const requestId of forwarded.requestIds) state.outbox.confirm(requestId, message.index);
+}
+
+/** At the end of a Ready iteration, starts the next round or forwards all new reads to the leader in one message. */
+export function flushReads(state: RaftState): void {
+  if (state.role === "leader") startRound(state);
+  else forwardReads(state);
+}
+
+/** Completes the current round once a majority, including this member, has acknowledged it. The round began after its reads arrived. */
+export function confirmReads(state: RaftState): void {
+  const { round } = state.reads;
+  if (round === undefined) return;
+  const reached = state.membership.voters.map((voter) =>
+    voter === state.id ? round.number : (state.peers.get(voter)?.readRound ?? 0),
+  );
+  if (quorumReached(reached) < round.number) return;
+  state.reads.round = undefined;
+  for (const read of round.reads) completeRead(state, read, round.index);
+}
+
+/** Rejects all pending reads after a change of leader, term or role, because their read index could be stale. */
+export function abandonReads(state: RaftState): void {
+  const { reads, outbox } = state;
+  for (const read of [...(reads.round?.reads ?? []), ...reads.waiting]) {
+    if (read.from === undefined) outbox.reject(read.requestId, "leaderChanged");
+  }
+  for (const forwarded of reads.forwardedBatches.values()) {
+    for (const requestId of forwarded.requestIds) outbox.reject(requestId, "leaderChanged");
+  }
+  for (const requestId of reads.toForward) outbox.reject(requestId, "leaderChanged");
+  reads.waiting = [];
+  reads.round = undefined;
+  reads.roundCount = 0;
+  reads.toForward = [];
+  reads.forwardedBatches.clear();
+}
+
+/** Retries a forwarded batch under a new id after an election timeout without a reply. */
+export function tickReads(state: RaftState): void {
+  for (const [number, forwarded] of state.reads.forwardedBatches) {
+    forwarded.ageTicks += 1;
+    if (forwarded.ageTicks < state.config.electionTicks) continue;
+    state.reads.forwardedBatches.delete(number);
+    state.reads.toForward.push(...forwarded.requestIds);
+  }
+}
+
+/** Starts a round if reads are waiting and none is in flight. Reads that arrive later join the next round. */
+function startRound(state: RaftState): void {
+  const { reads } = state;
+  if (reads.waiting.length === 0 || reads.round !== undefined || !state.committedInTerm) return;
+  reads.roundCount += 1;
+  reads.round = { number: reads.roundCount, index: state.log.commit, reads: reads.waiting };
+  reads.waiting = [];
+  if (state.isAlone) confirmReads(state);
+  else sendHeartbeats(state);
+}
+
+function forwardReads(state: RaftState): void {
+  const { reads, leader } = state;
+  if (leader === undefined || reads.toForward.length === 0) return;
+  reads.forwardedBatchCount += 1;
+  reads.forwardedBatches.set(reads.forwardedBatchCount, { requestIds: reads.toForward, ageTicks: 0 });
+  reads.toForward = [];
+  state.outbox.send({
+    kind: "readForward",
+    from: state.id,
+    to: leader,
+    term: state.term,
+    boot: state.bootCount,
+    requestId: reads.forwardedBatchCount,
+  });
+}
+
+function completeRead(state: RaftState, read: PendingRead, index: number): void {
+  const { requestId, from: to, boot } = read;
+  if (to === undefined) state.outbox.confirm(requestId, index);
+  else state.outbox.send({ kind: "readReply", from: state.id, to, term: state.term, boot, requestId, index });
+}
+
+/** Sends every peer a heartbeat with the latest read round. The commit index in it is capped at the peer's match index. */
+export function sendHeartbeats(state: RaftState): void {
+  const { id: from, term, log, removal, reads } = state;
+  // While a removal is pending, each broadcast gets a new round, so that a reply proves which commit index the peer received.
+  if (removal !== undefined) reads.roundCount += 1;
+  const readRound = reads.roundCount;
+  const spaceOfVoters = quorumSpace(state);
+  for (const [to, peer] of state.peers) {
+    const commit = Math.min(peer.match, log.commit);
+    if (removal !== undefined && commit >= removal.index) peer.removalSentRound ??= readRound;
+    // A quorum never needs a learner. The leader has to decide this, because a paused learner would not see its own promotion.
+    const space = state.membership.learners.includes(to) ? "enough" : spaceOfVoters;
+    state.outbox.send({ kind: "heartbeat", from, to, term, commit, readRound, space });
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * Batches linearizable reads: one ReadIndex round serves every read that arrived before the round started. A retry always uses a new
+ * request id, so that a late response cannot be mistaken for the response to a later request.
+ */
+import { status, WireError, type WireStatus } from "../../../proto/status.js";
+import type { WaitOptions } from "./types.js";
+import { errorIfAborted } from "./waiting.js";
+
+const retryAfterMs = 500;
+
+interface Reader {
+  readonly deadlineMs: number;
+  readonly options: Partial<WaitOptions>;
+  readonly resolve: () => void;
+  readonly reject: (error: WireError) => void;
+}
+
+/** Readers that share one read index. `index` is set once the leader has confirmed it. */
+interface Round {
+  readers: readonly Reader[];
+  readonly requestIds: number[];
+  requestedMs: number;
+  index: number | undefined;
+}
+
+export interface LinearizableReadsOptions {
+  readonly timeoutMs: number;
+  /** Returns a request id that no other request of this member uses. */
+  readonly nextRequestId: () => number;
+  /** Submits a ReadIndex request to the Raft core. */
+  readonly ask: (requestId: number) => void;
+}
+
+export class LinearizableReads {
+  private readonly options: LinearizableReadsOptions;
+  private arriving: Reader[] = [];
+  private rounds: Round[] = [];
+  slowCount = 0;
+  failedCount = 0;
+
+  constructor(options: LinearizableReadsOptions) {
+    this.options = options;
+  }
+
+  wait(nowMs: number, options: Partial<WaitOptions> = {}): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.arriving.push({ deadlineMs: nowMs + this.options.timeoutMs, options, resolve, reject });
+    });
+  }
+
+  /** Starts one round for all readers that have arrived. Called once per Ready iteration. */
+  startRound(nowMs: number): void {
+    if (this.arriving.length === 0) return;
+    const round: Round = { readers: this.arriving, requestIds: [], requestedMs: nowMs, index: undefined };
+    this.arriving = [];
+    this.rounds.push(round);
+    this.ask(round, nowMs);
+  }
+
+  /** Records the read index that the leader confirmed. A response to any of the round's attempts is valid. */
+  confirmed(requestId: number, index: number): void {
+    const round = this.rounds.find((candidate) => candidate.requestIds.includes(requestId));
+    if (round !== undefined) round.index ??= index;
+  }
+
+  /** Resolves every round whose read index is applied. */
+  applied(appliedIndex: number): void {
+    if (this.rounds.length === 0) return;
+    const waiting: Round[] = [];
+    for (const round of this.rounds) {
+      if (round.index === undefined || round.index > appliedIndex) waiting.push(round);
+      else for (const reader of round.readers) reader.resolve();
+    }
+    this.rounds = waiting;
+  }
+
+  /** Fails the round whose request was interrupted by a leader change. A round that found no leader waits for its retry instead. */
+  leaderChanged(requestId: number): void {
+    const round = this.rounds.find((candidate) => candidate.requestIds.includes(requestId));
+    if (round !== undefined) this.fail(round, status.LeaderChanged);
+  }
+
+  /** Retries all unconfirmed rounds immediately. Called when a leader becomes known. */
+  leaderKnown(nowMs: number): void {
+    for (const round of this.rounds) if (round.index === undefined) this.ask(round, nowMs);
+  }
+
+  /** Called on every tick. Retries unconfirmed rounds, and fails readers that timed out or were cancelled. */
+  tick(nowMs: number): void {
+    for (const round of this.rounds) {
+      round.readers = round.readers.filter((reader) => !isAborted(reader));
+      const [first] = round.readers;
+      if (first === undefined) this.rounds = this.rounds.filter((other) => other !== round);
+      else if (first.deadlineMs <= nowMs) this.fail(round, status.Timeout);
+      else if (round.index === undefined && nowMs - round.requestedMs >= retryAfterMs) {
+        this.slowCount += 1;
+        this.ask(round, nowMs);
+      }
+    }
+  }
+
+  failAll(wireStatus: WireStatus): void {
+    for (const reader of this.arriving) reader.reject(new WireError(wireStatus));
+    this.arriving = [];
+    for (const round of this.rounds) this.fail(round, wireStatus);
+  }
+
+  private ask(round: Round, nowMs: number): void {
+    const requestId = this.options.nextRequestId();
+    round.requestedMs = nowMs;
+    round.requestIds.push(requestId);
+    this.options.ask(requestId);
+  }
+
+  private fail(round: Round, wireStatus: WireStatus): void {
+    this.failedCount += 1;
+    this.rounds = this.rounds.filter((other) => other !== round);
+    for (const reader of round.readers) reader.reject(new WireError(wireStatus));
+  }
+}
+
+/** Rejects the reader and returns true if it was cancelled. */
+function isAborted({ options, reject }: Reader): boolean {
+  const abortFailure = errorIfAborted(options);
+  if (abortFailure !== undefined) reject(abortFailure);
+  return abortFailure !== undefined;
+}

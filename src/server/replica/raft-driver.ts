@@ -1,0 +1,235 @@
+/**
+ * The Raft driver, which runs the Ready loop. Once per event-loop iteration it takes the core's effects and performs them in the required
+ * order (see raft/core.ts). Incoming work only steps the core and calls {@link RaftDriver.schedule}.
+ */
+import type { RaftCore } from "../raft/core.js";
+import type {
+  Append,
+  Apply,
+  Effects,
+  Entry,
+  MemberId,
+  Message,
+  RaftEvent,
+  RoleChange,
+  SnapshotMeta,
+} from "../raft/types.js";
+import type { Applied } from "../state/types.js";
+import type { LogRunner, StateRunner } from "../workers/types.js";
+
+export interface RaftDriverOptions {
+  readonly core: RaftCore;
+  readonly log: LogRunner;
+  readonly state: StateRunner;
+  readonly schedule: (work: () => void) => void;
+  readonly send: (messages: readonly Message[]) => void;
+  /** Called at the start of each iteration, as the last chance to add work to its batch. */
+  readonly onIteration: () => void;
+  /** Called after each applied batch. `changed` is true if the batch contained a membership change. */
+  readonly onApplied: (batch: readonly Applied[], changed: boolean) => void;
+  readonly onRole: (change: RoleChange) => void;
+  readonly onRead: (read: Effects["reads"][number]) => void;
+  readonly onRejected: (rejected: Effects["rejected"][number]) => void;
+  readonly onNeedSnapshot: (peers: readonly MemberId[]) => void;
+  /** Called when a snapshot has replaced the state. */
+  readonly onInstalled: (snapshot: SnapshotMeta) => void;
+  /** Called when memory and disk may have diverged. The process must exit. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+interface Write {
+  readonly append: Append;
+  /** Raft ticks since the write started. */
+  ticks: number;
+  done: boolean;
+}
+
+export class RaftDriver {
+  private readonly options: RaftDriverOptions;
+  /** Appends not yet reported to the core as durable, in order. */
+  private readonly writes: Write[] = [];
+  /** Number of entries submitted to the state machine but not yet reported to the core as applied. */
+  private applying = 0;
+  /** Index of the last entry submitted to the state machine. */
+  private submittedIndex: number;
+  /** Results of entries that were applied before the core emitted them in an `apply` effect. */
+  private readonly early: Applied[] = [];
+  private claimEarly: (() => void) | undefined;
+  /** Applies that are deferred while applying is paused. Undefined if it is not paused. */
+  private held: Apply[] | undefined;
+  private whenIdle: (() => void)[] = [];
+  private scheduled = false;
+  private running = false;
+  private stopped = false;
+
+  constructor(options: RaftDriverOptions) {
+    this.options = options;
+    this.submittedIndex = options.core.appliedIndex;
+  }
+
+  /** Steps the core with one event and schedules an iteration. */
+  step(event: RaftEvent): void {
+    if (this.stopped) return;
+    this.guard(() => this.options.core.step(event));
+    this.schedule();
+  }
+
+  schedule(): void {
+    if (this.stopped || this.running || this.scheduled) return;
+    this.scheduled = true;
+    this.options.schedule(() => {
+      this.scheduled = false;
+      if (!this.stopped) this.run();
+    });
+  }
+
+  stop(): void {
+    this.stopped = true;
+  }
+
+  /** Called on every Raft tick. Returns the age of the oldest in-flight write in ticks, or 0 if there is none. */
+  tickWrites(): number {
+    for (const write of this.writes) write.ticks += 1;
+    return this.writes[0]?.ticks ?? 0;
+  }
+
+  /** Pauses applying. Resolves, once no apply is in flight, to a function that resumes it. Pauses must not overlap. */
+  async pauseApplying(): Promise<() => void> {
+    this.held ??= [];
+    if (this.applying > 0) await new Promise<void>((resolve) => this.whenIdle.push(resolve));
+    return () => {
+      const { held } = this;
+      this.held = undefined;
+      if (this.stopped) return;
+      for (const apply of held ?? []) this.apply(apply);
+    };
+  }
+
+  private run(): void {
+    this.running = true;
+    this.guard(() => {
+      this.options.onIteration();
+      for (let effects = this.options.core.take(); effects !== undefined; effects = this.options.core.take()) {
+        this.perform(effects);
+        if (this.stopped) return;
+      }
+    });
+    this.running = false;
+  }
+
+  private perform(effects: Effects): void {
+    if (effects.role !== undefined) this.options.onRole(effects.role);
+    // Apply before sending: clients wait for the apply, not for the messages that announce a commit.
+    if (effects.apply !== undefined) this.apply(effects.apply);
+    if (effects.send.length > 0) this.options.send(effects.send);
+    if (effects.append !== undefined) this.append(effects.append);
+    for (const read of effects.reads) this.options.onRead(read);
+    for (const rejected of effects.rejected) this.options.onRejected(rejected);
+    if (effects.needSnapshot.length > 0) this.options.onNeedSnapshot(effects.needSnapshot);
+  }
+
+  private append(append: Append): void {
+    const write: Write = { append, ticks: 0, done: false };
+    this.writes.push(write);
+    const { install } = append;
+    this.options.log.append(append, () => {
+      if (this.stopped) return;
+      if (install === undefined) this.finished(write);
+      else this.install(install, write);
+    });
+    if (this.held === undefined) this.applyEarly();
+  }
+
+  /**
+   * Submits entries that will be committed as soon as they are durable. This is safe because the state runner starts work only after all
+   * earlier log writes have finished. The results are then ready when the core emits the `apply` effect.
+   */
+  private applyEarly(): void {
+    const { core } = this.options;
+    for (
+      let next = core.committedOnceDurable(this.submittedIndex);
+      next.length > 0;
+      next = core.committedOnceDurable(this.submittedIndex)
+    ) {
+      this.submitToState(next, (batch) => {
+        this.early.push(...batch);
+        this.claimEarly?.();
+      });
+    }
+  }
+
+  /** The pointer already refers to the new file. The state switches to it after all entries submitted earlier are applied. */
+  private install(snapshot: SnapshotMeta, write: Write): void {
+    this.options.state.open(snapshot.file, () => {
+      if (this.stopped) return;
+      this.submittedIndex = snapshot.index;
+      this.guard(() => this.options.onInstalled(snapshot));
+      this.finished(write);
+    });
+  }
+
+  /** Reports writes to the core in order, so a write that follows an install waits until the state has switched. */
+  private finished(write: Write): void {
+    write.done = true;
+    for (let first = this.writes[0]; first?.done === true; first = this.writes[0]) {
+      this.writes.shift();
+      const { id, sendAfter } = first.append;
+      if (sendAfter.length > 0) this.options.send(sendAfter);
+      this.step({ kind: "durable", appendId: id });
+    }
+  }
+
+  private apply(apply: Apply): void {
+    const early = Math.min(this.submittedIndex - apply.first + 1, apply.entries.length);
+    if (early > 0) {
+      this.claim(apply, early);
+    } else if (this.held !== undefined) {
+      this.held.push(apply);
+    } else {
+      this.submitToState(apply.entries, (batch) => this.applied(apply.entries, batch));
+    }
+  }
+
+  private submitToState(entries: readonly Entry[], done: (batch: readonly Applied[]) => void): void {
+    this.submittedIndex = entries.at(-1)?.index ?? this.submittedIndex;
+    this.applying += entries.length;
+    this.options.state.apply(entries, done);
+  }
+
+  /** Completes an apply whose first `count` entries were submitted early. */
+  private claim({ entries, last }: Apply, count: number): void {
+    this.claimEarly = () => {
+      if (this.early.length < count) return;
+      this.claimEarly = undefined;
+      this.applied(entries.slice(0, count), this.early.splice(0, count));
+      const rest = entries.slice(count);
+      const [next] = rest;
+      if (next !== undefined && !this.stopped) this.apply({ first: next.index, last, entries: rest });
+    };
+    this.claimEarly();
+  }
+
+  private applied(entries: readonly Entry[], batch: readonly Applied[]): void {
+    this.step({ kind: "applied", index: entries.at(-1)?.index ?? 0 });
+    if (!this.stopped) this.guard(() => this.options.onApplied(batch, entries.some(isChange)));
+    // Do this even if the member is stopping, because a caller of `pauseApplying` holds the file lock while it waits.
+    this.applying -= entries.length;
+    if (this.applying > 0) return;
+    const waiting = this.whenIdle;
+    this.whenIdle = [];
+    for (const wake of waiting) wake();
+  }
+
+  private guard(work: () => void): void {
+    try {
+      work();
+    } catch (error) {
+      this.stop();
+      this.options.onFatal(error);
+    }
+  }
+}
+
+function isChange({ kind }: Entry): boolean {
+  return kind === "change";
+}

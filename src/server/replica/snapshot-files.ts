@@ -1,0 +1,237 @@
+/** File I/O for sending and receiving snapshots, and the lock on the next state file. */
+import { readdirSync, renameSync } from "node:fs";
+import { type FileHandle, open, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { status, WireError } from "../../../proto/status.js";
+import { syncHandle } from "../../base/disk-sync.js";
+import type { Logger } from "../runtime/logger.js";
+import { removeDatabase } from "../sqlite/files.js";
+import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
+
+/**
+ * A mutex for writing the next state file. Incoming snapshots and defragmentation use the same file name, and both end by switching the
+ * state file pointer.
+ */
+export class FileLock {
+  private taken = false;
+  private readonly waiting: (() => void)[] = [];
+
+  /** Returns the release function, or undefined if the lock is held. */
+  tryTake(): (() => void) | undefined {
+    if (this.taken) return undefined;
+    this.taken = true;
+    return () => this.release();
+  }
+
+  async take(): Promise<() => void> {
+    if (this.taken) await new Promise<void>((resolve) => this.waiting.push(resolve));
+    this.taken = true;
+    return () => this.release();
+  }
+
+  /** Passes the lock directly to the next waiter, so that it is never free in between. */
+  private release(): void {
+    const next = this.waiting.shift();
+    if (next === undefined) this.taken = false;
+    else next();
+  }
+}
+
+const fileMode = 0o600;
+/**
+ * Bytes per write and fsync. Syncing a gigabyte only at the end could hold it all in memory, and would block every other fsync on the
+ * machine for about 200 ms.
+ */
+const writeBytes = 4 * 1024 * 1024;
+const removedName = /^removed-\d+\.tmp$/;
+
+interface LocalSnapshotFiles extends SnapshotFiles {
+  /** Resolves when all background deletions have finished or failed. The next start retries the failed ones. */
+  settled(): Promise<void>;
+}
+
+/** Returns the snapshot files in a local directory. Resumes deletions that an earlier process did not finish. */
+export function snapshotFilesIn(dir: string, logger: Pick<Logger, "warn">): LocalSnapshotFiles {
+  const removals = new Removals(dir, logger);
+  const remove = (name: string): void => removals.remove(name);
+  return {
+    names: () => readdirSync(dir),
+    remove,
+    create: async (name) => {
+      remove(name);
+      const file = await open(join(dir, name), "wx", fileMode);
+      return new LocalFileWriter(file, { dir, name, remove });
+    },
+    open: async (name) => createReader(await open(join(dir, name), "r")),
+    settled: () => removals.settled(),
+  };
+}
+
+function createReader(file: FileHandle): FileReader {
+  return {
+    read: async (target, position) => {
+      for (let at = 0; at < target.length; ) {
+        const { bytesRead } = await file.read(target, at, target.length - at, position + at);
+        if (bytesRead === 0) throw new Error(`unexpected end of the state copy after ${position + at} bytes`);
+        at += bytesRead;
+      }
+    },
+    close: () => file.close(),
+  };
+}
+
+/**
+ * Deletes a file in two steps: renames it immediately, then unlinks it in the background. Freeing a gigabyte takes a file system about 250
+ * ms, which would block heartbeats.
+ */
+class Removals {
+  private readonly dir: string;
+  private readonly logger: Pick<Logger, "warn">;
+  private readonly inFlight = new Set<Promise<void>>();
+  private count = 0;
+
+  constructor(dir: string, logger: Pick<Logger, "warn">) {
+    this.dir = dir;
+    this.logger = logger;
+    for (const name of readdirSync(dir).filter((found) => removedName.test(found))) {
+      this.count = Math.max(this.count, Number(/\d+/.exec(name)));
+      this.free(join(dir, name));
+    }
+  }
+
+  /** Also removes the WAL in the background, since it can be as large as the database. */
+  remove(name: string): void {
+    for (const doomed of [name, `${name}-wal`]) this.moveAway(join(this.dir, doomed));
+    removeDatabase(join(this.dir, name));
+  }
+
+  async settled(): Promise<void> {
+    await Promise.all(this.inFlight);
+  }
+
+  private moveAway(path: string): void {
+    const away = join(this.dir, `removed-${this.count + 1}.tmp`);
+    try {
+      renameSync(path, away);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
+      throw error;
+    }
+    this.count += 1;
+    this.free(away);
+  }
+
+  private free(path: string): void {
+    const work = rm(path, { force: true })
+      .catch((error: unknown) => this.logger.warn("failed to delete a file", { path, error }))
+      .finally(() => this.inFlight.delete(work));
+    this.inFlight.add(work);
+  }
+}
+
+interface FileOptions {
+  readonly dir: string;
+  readonly name: string;
+  readonly remove: (name: string) => void;
+}
+
+class LocalFileWriter implements FileWriter {
+  private readonly file: FileHandle;
+  private readonly options: FileOptions;
+  /** Double buffering: `filling` collects incoming data while `spare` is being written. */
+  private filling = Buffer.allocUnsafeSlow(writeBytes);
+  private spare = Buffer.allocUnsafeSlow(writeBytes);
+  private filledBytes = 0;
+  /** The write in flight, including its fsync. */
+  private written: Promise<void> = Promise.resolve();
+
+  constructor(file: FileHandle, options: FileOptions) {
+    this.file = file;
+    this.options = options;
+  }
+
+  async write(chunk: Uint8Array): Promise<void> {
+    for (let from = 0; from < chunk.byteLength; ) {
+      const part = chunk.subarray(from, from + writeBytes - this.filledBytes);
+      this.filling.set(part, this.filledBytes);
+      this.filledBytes += part.byteLength;
+      from += part.byteLength;
+      if (this.filledBytes === writeBytes) await this.flush();
+    }
+  }
+
+  async finish(): Promise<void> {
+    try {
+      await this.flush();
+      await this.written;
+      await syncHandle(this.file);
+    } finally {
+      await this.file.close();
+    }
+    const directory = await open(this.options.dir, "r");
+    try {
+      await syncHandle(directory);
+    } finally {
+      await directory.close();
+    }
+  }
+
+  async discard(): Promise<void> {
+    // The result of the pending write is irrelevant.
+    await Promise.allSettled([this.written]);
+    await this.file.close();
+    this.options.remove(this.options.name);
+  }
+
+  /** Waits for the previous write, then starts writing the buffered data. Rejects if the previous write failed. */
+  private async flush(): Promise<void> {
+    await this.written;
+    const bytes = this.filling.subarray(0, this.filledBytes);
+    [this.filling, this.spare] = [this.spare, this.filling];
+    this.filledBytes = 0;
+    this.written = this.store(bytes);
+    // The next `flush` or `finish` reports the failure.
+    this.written.catch(() => undefined);
+  }
+
+  private async store(bytes: Uint8Array): Promise<void> {
+    for (let from = 0; from < bytes.byteLength; ) {
+      const { bytesWritten } = await this.file.write(bytes, from);
+      from += bytesWritten;
+    }
+    // `finish` syncs the last, partial buffer.
+    if (bytes.byteLength === writeBytes) await this.file.datasync();
+  }
+}
+
+/** Wraps runner callbacks in promises, and rejects them when the member stops, since a failed runner never calls back. */
+export class Reports {
+  private readonly stops = new Set<() => void>();
+  private stopped = false;
+
+  get closed(): boolean {
+    return this.stopped;
+  }
+
+  /** Resolves to the value passed to `done`. Rejects with Stopped if the member stops first. */
+  wait<T>(start: (done: (value: T) => void) => void): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const stop = (): void => reject(new WireError(status.Stopped));
+      if (this.stopped) {
+        stop();
+        return;
+      }
+      this.stops.add(stop);
+      start((value) => {
+        this.stops.delete(stop);
+        resolve(value);
+      });
+    });
+  }
+
+  close(): void {
+    this.stopped = true;
+    for (const stop of this.stops) stop();
+    this.stops.clear();
+  }
+}

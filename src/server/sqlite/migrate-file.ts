@@ -1,0 +1,32 @@
+/** Upgrades or downgrades the schema of a file that no process has open. */
+import { Database } from "./database.js";
+import { latestSchemaVersion, type Schema, schemaVersionFor } from "./migrations.js";
+
+/** Durable on return. Throws the same errors as opening a database. */
+export function upgradeFile(path: string, schema: Schema): void {
+  open(path, schema).close();
+}
+
+/** Downgrades a file to the schema that minor version `release` (x.y) reads. Durable on return. */
+export function downgradeFile(release: string, path: string, schema: Schema): void {
+  if (schemaVersionFor(schema, release) === latestSchemaVersion(schema)) return;
+  const database = open(path, schema);
+  try {
+    database.downgradeTo(release);
+  } finally {
+    database.close();
+  }
+}
+
+function open(path: string, schema: Schema): Database {
+  return new Database({
+    path,
+    synchronous: "FULL",
+    lockingMode: "normal",
+    walAutocheckpointPages: 1000,
+    journalSizeLimitBytes: 0,
+    cacheSizeKib: 16 * 1024,
+    busyTimeoutMs: 0,
+    schema,
+  });
+}

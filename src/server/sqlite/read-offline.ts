@@ -1,0 +1,124 @@
+/** Reads databases that no process is writing, without modifying them or their directory, which may be read-only. */
+import {
+  accessSync,
+  chmodSync,
+  closeSync,
+  constants,
+  copyFileSync,
+  existsSync,
+  openSync,
+  readSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { StorageRefused } from "./failure.js";
+import { companionPath, createScratchDirectory } from "./files.js";
+import { upgradeFile } from "./migrate-file.js";
+import type { Schema } from "./migrations.js";
+import { isSystemError } from "./system-errors.js";
+
+export interface OfflineFile {
+  readonly path: string;
+  readonly schema: Schema;
+  /** An open descriptor, if this process has locked the file. Closing a second descriptor would drop the lock. */
+  readonly descriptor?: number;
+}
+
+/**
+ * Calls `read` with the file's path, or with the path of a temporary copy if SQLite cannot read the file in place. That happens if its
+ * schema is older, or if it is in WAL mode and its -wal and -shm files cannot be created. If the file is in a data directory, the caller
+ * must hold the lock.
+ */
+export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T {
+  const { path, descriptor } = file;
+  if (descriptor === undefined) {
+    const own = openSync(path, "r");
+    try {
+      return readOffline({ ...file, descriptor: own }, read);
+    } finally {
+      closeSync(own);
+    }
+  }
+  try {
+    if (isReadableInPlace(path, descriptor)) return withCompanionCleanup(path, () => read(path));
+  } catch (error) {
+    if (!(error instanceof StorageRefused) || error.reason !== "olderVersion") throw error;
+  }
+  const dir = createScratchDirectory();
+  try {
+    const copy = join(dir, basename(path));
+    copyContent(descriptor, copy);
+    copyWal(path, copy);
+    upgradeFile(copy, file.schema);
+    return read(copy);
+  } finally {
+    rmSync(dir, { recursive: true });
+  }
+}
+
+/**
+ * Runs `read`, then deletes the empty -wal and -shm files that it created. SQLite creates them to read a database in WAL mode, and a
+ * read-only connection cannot delete them. If the file is in a data directory, the caller must hold the lock or the file must be unused by
+ * any member.
+ */
+export function withCompanionCleanup<T>(path: string, read: () => T): T {
+  const [wal, shm] = [companionPath(path, "-wal"), companionPath(path, "-shm")];
+  const created = [wal, shm].filter((companion) => !existsSync(companion));
+  try {
+    return read();
+  } finally {
+    // A reader never writes to the WAL, so if the WAL has content, both files belong to another process.
+    const isForeign = created.includes(wal) && hasWal(path);
+    if (!isForeign) for (const companion of created) rmSync(companion, { force: true });
+  }
+}
+
+/** Whether a database has a non-empty WAL, for example after its process was killed. The WAL then holds the latest commits. */
+export function hasWal(path: string): boolean {
+  return (statSync(companionPath(path, "-wal"), { throwIfNoEntry: false })?.size ?? 0) > 0;
+}
+
+/** Copies the WAL of a database, if it has one, next to a copy of that database. */
+export function copyWal(original: string, copy: string): void {
+  if (!hasWal(original)) return;
+  copyFileSync(companionPath(original, "-wal"), `${copy}-wal`);
+  // The original may be read-only.
+  chmodSync(`${copy}-wal`, 0o600);
+}
+
+/** Offset of the "read version" in SQLite's header, and its value in WAL mode. */
+const readVersionAt = 19;
+const walMode = 2;
+
+function isReadableInPlace(path: string, descriptor: number): boolean {
+  const version = Buffer.alloc(1);
+  readSync(descriptor, version, 0, 1, readVersionAt);
+  if (version[0] !== walMode) return true;
+  const companions = ["-wal", "-shm"].map((suffix) => companionPath(path, suffix));
+  return companions.every((companion) => existsSync(companion)) || isWritable(dirname(String(companions[0])));
+}
+
+function isWritable(dir: string): boolean {
+  try {
+    accessSync(dir, constants.W_OK);
+    return true;
+  } catch (error) {
+    // No permission, an immutable directory, or a read-only mount.
+    if (isSystemError(error) && ["EACCES", "EPERM", "EROFS"].includes(error.code ?? "")) return false;
+    throw error;
+  }
+}
+
+function copyContent(source: number, to: string): void {
+  const target = openSync(to, "wx", 0o600);
+  try {
+    const buffer = Buffer.allocUnsafe(1024 * 1024);
+    for (let at = 0, length = 0; (length = readSync(source, buffer, 0, buffer.length, at)) > 0; at += length) {
+      writeFileSync(target, buffer.subarray(0, length));
+    }
+  } finally {
+    closeSync(target);
+  }
+}

@@ -1,0 +1,191 @@
+/**
+ * Incremental self-check of a state file. It verifies every row against its checksum, every key against its latest change, and every change
+ * against its key and its neighbours. Each row is also looked up by key, as a reader would, to detect damage in interior B-tree pages that
+ * a scan never visits. Normal reads verify only the rows that they return and their neighbours, so only this check covers rows that a count
+ * or filter skips. Small tables are read in full after SQLite has checked their pages, since a damaged pointer could hide a row with a
+ * valid checksum.
+ */
+import type { KeyRow } from "../sqlite/checksum.js";
+import type { CheckStep } from "../sqlite/database.js";
+import { StorageFailure } from "../sqlite/failure.js";
+import {
+  assertConsistent,
+  checkCounters,
+  checkLease,
+  checkNewestChange,
+  type HistoryBounds,
+  Inconsistent,
+  mustKeepPrevious,
+  readBounds,
+} from "./consistency.js";
+import { follows } from "./history.js";
+import { decodeKey, decodePair } from "./key-value.js";
+import type { KeyRef } from "./keys.js";
+import { revisionOf, type StoredRevision } from "./revisions.js";
+import type { StateStore } from "./store.js";
+
+/** Limits of the startup check: about 40 ms for pages and 20 ms for rows. */
+const checkedAtOpenBytesMax = 64 * 1024 * 1024;
+const checkedAtOpenRowsMax = 2000;
+
+/**
+ * Checks a state file when it is opened, so that damaged data is not served. The counters are always checked, and the rest only if the file
+ * is small. For a larger file that would delay startup, so the scrubber checks it later. Throws StorageFailure `corrupt`.
+ */
+export function checkSmallState(store: StateStore): void {
+  reportInconsistency(store, () => store.read(() => checkCounters(store.tables, readBounds(store.tables))));
+  if (store.size().allocatedBytes > checkedAtOpenBytesMax) return;
+  assertIntact(store.quickCheck(), `the pages of ${store.file} are inconsistent`);
+  const check = new SelfCheck(store);
+  store.read(() => {
+    for (let rows = 0, done = false; !done && rows < checkedAtOpenRowsMax; ) {
+      const step = check.step(checkedAtOpenRowsMax - rows);
+      rows += Math.max(step.rows, 1);
+      ({ done } = step);
+    }
+  });
+}
+
+/** Approximate size of a row without a key-value pair, used to pace the check. */
+const keyRowBytes = 64;
+
+type Phase = "tables" | "moments" | "spans" | "keys" | "changes";
+
+/** Makes repeated passes over the store's current file. Writes between steps are safe. */
+export class SelfCheck {
+  readonly #source: StateStore;
+  #phase: Phase = "tables";
+  #timestampCursor = 0;
+  #key: Uint8Array = new Uint8Array(0);
+  #change = 0n;
+
+  constructor(source: StateStore) {
+    this.#source = source;
+  }
+
+  /** Checks up to `rowsMax` more rows. Must be called inside a read transaction. Throws StorageFailure `corrupt`. */
+  step(rowsMax: number): CheckStep {
+    return reportInconsistency(this.#source, () => this.#step(rowsMax, readBounds(this.#source.tables)));
+  }
+
+  #step(rowsMax: number, bounds: HistoryBounds): CheckStep {
+    switch (this.#phase) {
+      case "tables":
+        this.#phase = "moments";
+        return { ...this.#tables(bounds), done: false };
+      case "moments":
+      case "spans":
+        return { ...this.#checkTimestamps(this.#phase, rowsMax), done: false };
+      case "keys":
+        return { ...this.#keys(rowsMax, bounds), done: false };
+      case "changes":
+        return this.#changes(rowsMax, bounds);
+    }
+  }
+
+  /** Starts a new pass, for example after the file was replaced. */
+  restart(): void {
+    this.#phase = "tables";
+    this.#timestampCursor = 0;
+    this.#key = new Uint8Array(0);
+    this.#change = 0n;
+  }
+
+  /** Reading a table verifies the checksums of its rows. */
+  #tables(bounds: HistoryBounds): Omit<CheckStep, "done"> {
+    const { meta, leases, members, removed, marks, alarms, users, roles, permissions } = this.#source.tables;
+    // Only a page check can detect rows that a damaged page has lost.
+    assertIntact(this.#source.quickCheckSmallTables(), "the pages of a small table are inconsistent");
+    meta.verify();
+    checkCounters(this.#source.tables, bounds);
+    const tables = [leases, members, removed, marks, alarms, users, roles, permissions];
+    const rows = tables.reduce((sum, table) => sum + table.all().length, 0);
+    return { rows, bytes: rows * keyRowBytes };
+  }
+
+  #checkTimestamps(name: "moments" | "spans", rowsMax: number): Omit<CheckStep, "done"> {
+    const table = this.#source.tables[name];
+    const rows = table.after(this.#timestampCursor, rowsMax);
+    for (const { first } of rows)
+      assertIntact(table.of(first)?.first === first, "a lookup misses an existing revision timestamp");
+    const isDone = rows.length < rowsMax;
+    this.#timestampCursor = isDone ? 0 : (rows.at(-1)?.first ?? 0);
+    if (isDone) this.#phase = name === "moments" ? "spans" : "keys";
+    return { rows: rows.length, bytes: rows.length * keyRowBytes };
+  }
+
+  #keys(rowsMax: number, bounds: HistoryBounds): Omit<CheckStep, "done"> {
+    const { keys } = this.#source.tables;
+    const rows = keys.after(this.#key, rowsMax);
+    let bytes = 0;
+    for (const row of rows) {
+      assertIntact(Buffer.compare(row.key, this.#key) > 0, "keys are out of order");
+      checkLease(this.#source.tables, bounds, row);
+      bytes += keyRowBytes + this.#checkLatestChange(row);
+      this.#key = row.key;
+    }
+    if (rows.length < rowsMax) this.#phase = "changes";
+    return { rows: rows.length, bytes };
+  }
+
+  /** Verifies that a key points to its own latest change. Returns the size of that change in bytes. */
+  #checkLatestChange(row: KeyRow & KeyRef): number {
+    const { keys } = this.#source.tables;
+    assertIntact(keys.get(row.key)?.id === row.id, "a lookup misses an existing key");
+    const isIndexed = row.lease === 0n || keys.isAttached(row.key, row.lease);
+    assertConsistent(isIndexed, () => "a key is missing from the lease index");
+    return checkNewestChange(this.#source.tables, row).kv.length;
+  }
+
+  #changes(rowsMax: number, bounds: HistoryBounds): CheckStep {
+    const rows = this.#source.tables.revisions.after(this.#change, rowsMax);
+    let bytes = 0;
+    for (const row of rows) {
+      const former = this.#change < bounds.contiguousFrom ? bounds.contiguousFrom - 1n : this.#change;
+      const isNext = row.id < bounds.contiguousFrom || follows(row.id, former);
+      assertConsistent(isNext, () => `its history has a gap before revision ${revisionOf(row.id)}`);
+      bytes += row.kv.length + this.#checkLinks(row, bounds);
+      this.#change = row.id;
+    }
+    const done = rows.length < rowsMax;
+    if (done) this.restart();
+    return { rows: rows.length, bytes, done };
+  }
+
+  /** Checks a change against its key's row and its predecessor. Returns the predecessor's size in bytes. */
+  #checkLinks(
+    { id, previous, kv }: StoredRevision & { readonly previous: bigint | null },
+    bounds: HistoryBounds,
+  ): number {
+    const { keys, revisions } = this.#source.tables;
+    const { key, version } = decodePair(kv);
+    const change = (): string => `a change of revision ${revisionOf(id)}`;
+    assertConsistent((keys.get(key)?.id ?? 0n) >= id, () => `${change()} is newer than its key's row`);
+    if (previous === null) return 0;
+    const former = revisions.find(previous);
+    const isLinked =
+      former === undefined
+        ? !mustKeepPrevious(bounds, { id, previous, version })
+        : Buffer.compare(decodeKey(former.kv), key) === 0;
+    assertConsistent(isLinked, () => `the predecessor of ${change()} is missing`);
+    return former?.kv.length ?? 0;
+  }
+}
+
+/** Rows that have valid checksums but contradict each other are not a disk fault, so they get different advice. */
+function reportInconsistency<T>(store: StateStore, check: () => T): T {
+  try {
+    return check();
+  } catch (error) {
+    if (!(error instanceof Inconsistent)) throw error;
+    const cause = "This member may have been restored from, or have received, a torn snapshot";
+    const advice =
+      "If another member is healthy, replace this member; otherwise restore a backup that passes `litectl snapshot verify`";
+    const message = `${store.file} is inconsistent: ${error.message}. ${cause}. ${advice}`;
+    throw new StorageFailure("corrupt", message, { cause: error });
+  }
+}
+
+function assertIntact(condition: boolean, problem: string): void {
+  if (!condition) throw new StorageFailure("corrupt", `the state is damaged: ${problem}; replace this member`);
+}

@@ -1,0 +1,163 @@
+/**
+ * Records revision timestamps. The leader writes its clock to the log as a time mark, and the following revisions get that time. All
+ * members therefore agree, and only the leader's clock matters. Released members apply the same marks, so the effect of a mark on the
+ * `moment` table must not change; milliseconds.ts adds precision separately.
+ *
+ * Clocks can be wrong, but timestamps flagged as reliable never decrease with the revision. If a mark is earlier than stored timestamps,
+ * either the mark or those timestamps are wrong. The stored timestamps are considered wrong if the period that they cover is shorter than
+ * the forward jump that preceded them. Otherwise the mark is.
+ *
+ * No timestamps are recorded while the cluster may include an older litecd that writes no marks, because members would then disagree.
+ */
+import { compareVersions } from "../../base/versions.js";
+import type { Caller } from "./auth-types.js";
+import { closeGap, hasOpenGap } from "./history-gaps.js";
+import { SpanRecorder, unpackSpan } from "./milliseconds.js";
+import type { ReadPoint } from "./range.js";
+import type { StateSource, StateStore } from "./store.js";
+import type { Author, RevisionTimestamp } from "./timestamp-table.js";
+import type { CommandBody } from "./types.js";
+
+/** The first member version that supports time marks. */
+const timeMarksSince = "3.8.0";
+
+/** Whether all members support time marks. */
+export function supportsTimeMarks(clusterVersion: string | undefined): boolean {
+  return clusterVersion !== undefined && compareVersions(clusterVersion, timeMarksSince) >= 0;
+}
+
+/** 1 December 2026. An earlier clock reading must be wrong, since no litecd recorded timestamps before then. */
+const secondsMin = 1_796_083_200;
+/** How far a new leader's clock may lag the previous leader's. Timestamps do not advance until it catches up. */
+export const driftSecondsMax = 2;
+
+export class Times {
+  #isRecording = true;
+  /** The timestamp for new revisions; 0 if unknown. */
+  #seconds = 0;
+  /** The time of the latest reliable mark. A later revision has a different time only if that time is unreliable. */
+  #reliableSeconds = 0;
+  /** Revisions from this one on belong to a term with no time mark yet, and get the time of its first mark; 0 if there are none. */
+  #waitingFrom = 0;
+  #newest: RevisionTimestamp | undefined;
+  #hasOpenGap = false;
+  readonly #spans = new SpanRecorder();
+
+  load(store: StateSource): void {
+    const { meta, moments } = store.tables;
+    const version = meta.text("cluster_version");
+    // A cluster without a version has just been bootstrapped, or restored together with its timestamps.
+    this.#isRecording = version === undefined || supportsTimeMarks(version);
+    this.#seconds = meta.number("time") ?? 0;
+    this.#reliableSeconds = meta.number("time_sure") ?? 0;
+    this.#waitingFrom = meta.number("time_waiting") ?? 0;
+    this.#newest = moments.newest();
+    this.#hasOpenGap = hasOpenGap(meta);
+    this.#spans.load(store);
+  }
+
+  /** Call at the end of each transaction that applies entries. */
+  save(store: StateStore): void {
+    this.#spans.save(store);
+  }
+
+  /** Called when a new term starts. Revisions written before the new leader's first mark must not get the previous leader's time. */
+  termBegan(store: StateStore, revision: number): void {
+    if (!this.#isRecording) return;
+    this.#set(store, { seconds: 0, reliableSeconds: this.#reliableSeconds, waitingFrom: revision + 1 });
+    this.#spans.mark(store, revision, 0);
+  }
+
+  /** Sets the time of the following revisions. `span` is packed, and 0 if the leader runs a release without millisecond support. */
+  mark(store: StateStore, { revision, compactRevision }: ReadPoint, clockSeconds: number, span: number): void {
+    if (!this.#isRecording) return;
+    const seconds = this.#validateClock(store, compactRevision, clockSeconds);
+    const isDoubtful = seconds === undefined;
+    const present = {
+      seconds: seconds ?? clockSeconds,
+      reliableSeconds: seconds ?? this.#reliableSeconds,
+      waitingFrom: 0,
+    };
+    if (this.#waitingFrom > 0) {
+      const { moments } = store.tables;
+      const waiting = moments.after(this.#waitingFrom - 1, -1);
+      for (const row of waiting) moments.put({ ...row, seconds: present.seconds, isDoubtful });
+      this.#newest = moments.newest();
+    }
+    this.#set(store, present);
+    this.#spans.mark(store, revision, span);
+    if (this.#hasOpenGap && !isDoubtful) {
+      closeGap(store.tables.meta, unpackSpan(span)?.startMs ?? clockSeconds * 1000);
+      this.#hasOpenGap = false;
+    }
+  }
+
+  /** Called when the cluster version changes. Deletes all timestamps if the new version admits an older litecd. */
+  versionSet(store: StateStore, revision: number, version: string): void {
+    const isRecording = supportsTimeMarks(version);
+    if (isRecording === this.#isRecording) return;
+    this.#isRecording = isRecording;
+    store.tables.moments.clear();
+    this.#spans.clear(store);
+    this.#newest = undefined;
+    this.#set(store, { seconds: 0, reliableSeconds: 0, waitingFrom: isRecording ? revision + 1 : 0 });
+  }
+
+  /** Records the timestamp and author of a new revision. */
+  wrote(store: StateStore, revision: number, { user, lease }: Author): void {
+    if (!this.#isRecording) return;
+    this.#spans.wrote(store, revision);
+    const seconds = this.#seconds;
+    const isDoubtful = seconds === 0 || seconds !== this.#reliableSeconds;
+    const known = this.#newest;
+    // Revisions with the same second and author share a row. But revisions waiting for a mark must not join a row that will never get one.
+    const extendsRow =
+      known?.seconds === seconds && known.isDoubtful === isDoubtful && known.user === user && known.lease === lease;
+    if (extendsRow && revision !== this.#waitingFrom) return;
+    this.#newest = { seconds, isDoubtful, user, lease };
+    store.tables.moments.put({ first: revision, ...this.#newest });
+  }
+
+  /**
+   * Checks a clock reading against the stored timestamps. Returns the time to use, or undefined if the reading must be wrong. Flags
+   * timestamps from a clock that was ahead as unreliable. Must not depend on rows that compaction deletes, since its progress differs
+   * between members.
+   */
+  #validateClock({ tables: { moments } }: StateStore, compactRevision: number, seconds: number): number | undefined {
+    const reliable = this.#reliableSeconds;
+    if (seconds < secondsMin) return undefined;
+    if (seconds >= reliable) return seconds;
+    if (reliable - seconds <= driftSecondsMax) return reliable;
+    const oldest = moments.of(compactRevision)?.first ?? 0;
+    const [before, after] = [moments.until(seconds), moments.next(seconds)];
+    const beforeJump = before === undefined || before.first < oldest ? seconds : before.seconds;
+    const afterJump =
+      (after === undefined || after.first < oldest ? moments.firstReliableFrom(oldest) : after)?.seconds ?? reliable;
+    if (reliable - afterJump >= afterJump - beforeJump) return undefined;
+    for (let row = after; row !== undefined; row = moments.next(seconds)) moments.put({ ...row, isDoubtful: true });
+    this.#newest = moments.newest();
+    return seconds;
+  }
+
+  #set({ tables: { meta } }: StateStore, { seconds, reliableSeconds, waitingFrom }: Present): void {
+    if (seconds !== this.#seconds) meta.putNumber("time", seconds);
+    if (reliableSeconds !== this.#reliableSeconds) meta.putNumber("time_sure", reliableSeconds);
+    if (waitingFrom !== this.#waitingFrom) meta.putNumber("time_waiting", waitingFrom);
+    this.#seconds = seconds;
+    this.#reliableSeconds = reliableSeconds;
+    this.#waitingFrom = waitingFrom;
+  }
+}
+
+interface Present {
+  readonly seconds: number;
+  readonly reliableSeconds: number;
+  readonly waitingFrom: number;
+}
+
+/** Returns the author of a command's changes. */
+export function commandAuthor(caller: Caller, body: CommandBody): Author {
+  // Only a lease expiry is restricted to one term; a client's revocation is not.
+  if (body.$case === "leaseRevoke" && body.value.onlyInTerm !== 0n) return { user: "", lease: body.value.id };
+  return { user: caller.kind === "user" ? caller.name : "", lease: 0n };
+}

@@ -1,0 +1,130 @@
+/** The `moment` table: the timestamp and author of each revision. A row covers all revisions up to the next row. */
+import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
+import type { Database, Statement } from "../sqlite/database.js";
+
+/** The author of a revision: a user, a lease expiry, or unknown. */
+export interface Author {
+  /** Empty if the write was not authenticated. */
+  readonly user: string;
+  /** ID of the expired lease, or 0n. */
+  readonly lease: bigint;
+}
+
+/** The timestamp and author of a revision. */
+export interface RevisionTimestamp extends Author {
+  /** Unix time, or 0 if unknown. */
+  readonly seconds: number;
+  /** Whether the time is unreliable, because a clock was wrong or the time is unknown. */
+  readonly isDoubtful: boolean;
+}
+
+/** A timestamp and the first revision that it applies to. */
+export interface StoredTimestamp extends RevisionTimestamp {
+  readonly first: number;
+}
+
+type Row = [first: bigint, time: bigint, doubt: bigint, user: string, lease: bigint, crc: bigint | null];
+
+export class TimestampTable {
+  readonly #check: RowCheck;
+  readonly #newest: Statement<[], Row>;
+  readonly #of: Statement<[number], Row>;
+  readonly #after: Statement<[number, number], Row>;
+  readonly #until: Statement<[number], Row>;
+  readonly #next: Statement<[number], Row>;
+  readonly #firstReliableFrom: Statement<[number], Row>;
+  readonly #put: Statement<[number, number, number, string, bigint, number]>;
+  readonly #touched: Statement<[{ readonly from: bigint; readonly to: bigint }], [first: bigint | null]>;
+  readonly #removeEmpty: Statement<[{ readonly first: bigint; readonly before: number }]>;
+  readonly #clear: Statement<[]>;
+
+  constructor(database: Database) {
+    this.#check = new RowCheck(database, "moment");
+    this.#newest = database.rawStatement(timestampSql.newest);
+    this.#of = database.rawStatement(timestampSql.of);
+    this.#after = database.rawStatement(timestampSql.after);
+    this.#until = database.rawStatement(timestampSql.until);
+    this.#next = database.rawStatement(timestampSql.next);
+    this.#firstReliableFrom = database.rawStatement(timestampSql.firstReliableFrom);
+    this.#put = database.statement(timestampSql.put);
+    this.#touched = database.rawStatement(timestampSql.touched);
+    this.#removeEmpty = database.statement(timestampSql.removeEmpty);
+    this.#clear = database.statement("DELETE FROM moment");
+  }
+
+  newest(): StoredTimestamp | undefined {
+    return this.#checked(this.#newest.get());
+  }
+
+  /** Returns the row that covers a revision, or undefined if the revision precedes the first row. */
+  of(revision: number): StoredTimestamp | undefined {
+    return this.#checked(this.#of.get(revision));
+  }
+
+  /** Returns the rows that start after a revision. */
+  after(revision: number, rowsMax: number): readonly StoredTimestamp[] {
+    return this.#after.all(revision, rowsMax).map((row) => this.#verify(row));
+  }
+
+  /** Returns the latest row with a reliable time at or before `seconds`. */
+  until(seconds: number): StoredTimestamp | undefined {
+    return this.#checked(this.#until.get(seconds));
+  }
+
+  /** Returns the first row with a reliable time after `seconds`. */
+  next(seconds: number): StoredTimestamp | undefined {
+    return this.#checked(this.#next.get(seconds));
+  }
+
+  /** Returns the first row with a reliable time that starts at or after `revision`. */
+  firstReliableFrom(revision: number): StoredTimestamp | undefined {
+    return this.#checked(this.#firstReliableFrom.get(revision));
+  }
+
+  put({ first, seconds, isDoubtful, user, lease }: StoredTimestamp): void {
+    const fields = [first, seconds, isDoubtful ? 1 : 0, user, lease] as const;
+    this.#put.run(...fields, rowChecksum(fields));
+  }
+
+  /** Returns the first revision of each row that covers a change in [from, to] or the predecessor of such a change. */
+  touched(from: bigint, to: bigint): readonly bigint[] {
+    return this.#touched.all({ from, to }).flatMap(([first]) => first ?? []);
+  }
+
+  /** Removes a row if all of its revisions precede `before` and none of their changes remain. The previous row then covers its range. */
+  removeEmpty(first: bigint, before: number): void {
+    this.#removeEmpty.run({ first, before });
+  }
+
+  clear(): void {
+    this.#clear.run();
+  }
+
+  #checked(row: Row | undefined): StoredTimestamp | undefined {
+    return row === undefined ? undefined : this.#verify(row);
+  }
+
+  #verify([first, time, doubt, user, lease, crc]: Row): StoredTimestamp {
+    this.#check.assert(crc, [first, time, doubt, user, lease]);
+    return { first: Number(first), seconds: Number(time), isDoubtful: doubt !== 0n, user, lease };
+  }
+}
+
+const columns = "first, time, doubt, user, lease, crc";
+const nextRow = "(SELECT min(first) FROM moment WHERE first > @first)";
+
+/** Tests pin the query plans of these statements. */
+export const timestampSql = {
+  newest: `SELECT ${columns} FROM moment ORDER BY first DESC LIMIT 1`,
+  of: `SELECT ${columns} FROM moment WHERE first <= ? ORDER BY first DESC LIMIT 1`,
+  after: `SELECT ${columns} FROM moment WHERE first > ? ORDER BY first LIMIT ?`,
+  until: `SELECT ${columns} FROM moment WHERE doubt = 0 AND time <= ? ORDER BY time DESC, first DESC LIMIT 1`,
+  next: `SELECT ${columns} FROM moment WHERE doubt = 0 AND time > ? ORDER BY time, first LIMIT 1`,
+  firstReliableFrom: `SELECT ${columns} FROM moment WHERE first >= ? AND doubt = 0 ORDER BY first LIMIT 1`,
+  put: `REPLACE INTO moment(${columns}) VALUES (?, ?, ?, ?, ?, ?)`,
+  touched: `SELECT max(first) FROM moment WHERE first <= @from >> 20
+    UNION SELECT first FROM moment WHERE first > @from >> 20 AND first <= @to >> 20
+    UNION SELECT (SELECT max(first) FROM moment WHERE first <= prev >> 20) FROM rev WHERE id BETWEEN @from AND @to AND prev IS NOT NULL`,
+  removeEmpty: `DELETE FROM moment WHERE first = @first AND ${nextRow} <= @before
+    AND NOT EXISTS (SELECT 1 FROM rev WHERE id >= @first << 20 AND id < ${nextRow} << 20)`,
+} as const;

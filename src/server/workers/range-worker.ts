@@ -1,0 +1,82 @@
+/** The main thread's client for the range thread. */
+import { availableParallelism } from "node:os";
+import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { Caller } from "../state/auth-types.js";
+import type { ReadOutcome, WholeRead, WorkerRangeRequest, WorkerRangeResult } from "../state/types.js";
+import type { RangeWork } from "./range-thread.js";
+import type { ThreadLink } from "./thread-link.js";
+
+/** Maximum reads queued for the range thread. The main thread handles further reads itself. */
+const inFlightMax = 4;
+
+interface RangeWorkerOptions {
+  readonly thread: ThreadLink<RangeWork>;
+  readonly dir: string;
+  /** The state file. */
+  readonly file: string;
+  /** Called before each response, which may come from a commit that the main thread has not seen yet. */
+  readonly onRead: () => void;
+}
+
+/** Offloads range reads to a worker thread, which doubles their throughput if there are enough CPUs. */
+export class RangeWorker {
+  private readonly options: RangeWorkerOptions;
+  /** The state file, which the thread opens on its first request. */
+  private file: string;
+  private isOpen = false;
+  private inFlight = 0;
+  /** Number of whole reads in flight. They may take a long time. */
+  private wholeReads = 0;
+  private closed = false;
+
+  constructor(options: RangeWorkerOptions) {
+    this.options = options;
+    this.file = options.file;
+  }
+
+  /** Returns false if the range thread did not take the read. */
+  read(request: RangeRequest, chunk: WorkerRangeRequest, done: (result: WorkerRangeResult) => void): boolean {
+    if (this.closed || this.wholeReads > 0 || this.inFlight >= inFlightMax || availableParallelism() === 1)
+      return false;
+    this.inFlight += 1;
+    this.opened().call("read", { request, continuation: chunk }, (result) => {
+      this.inFlight -= 1;
+      this.options.onRead();
+      done(result);
+    });
+    return true;
+  }
+
+  /** Each service sends at most one whole read at a time. */
+  readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
+    if (this.closed) return done(undefined);
+    this.wholeReads += 1;
+    this.opened().call("readWhole", { read, caller }, (outcome) => {
+      this.wholeReads -= 1;
+      this.options.onRead();
+      done(outcome);
+    });
+  }
+
+  /** The old file is already deleted, so the thread must close it. */
+  switchFile(file: string): void {
+    this.file = file;
+    if (this.isOpen && !this.closed) this.open();
+  }
+
+  close(done: () => void): void {
+    this.closed = true;
+    this.options.thread.close(done);
+  }
+
+  private opened(): ThreadLink<RangeWork> {
+    if (!this.isOpen) this.open();
+    return this.options.thread;
+  }
+
+  private open(): void {
+    const { thread, dir } = this.options;
+    this.isOpen = true;
+    thread.call("open", { dir, file: this.file }, () => undefined);
+  }
+}

@@ -1,0 +1,446 @@
+/** Tests every check of `doctor` with synthetic cluster facts. */
+import { stripVTControlCharacters } from "node:util";
+import { describe, expect, it } from "vitest";
+import { checks, diagnose } from "../../../src/admin/health/diagnosis.js";
+import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts.js";
+import { diagnosisExitCode, styledText, toReport } from "../../../src/cli/commands/doctor.js";
+import { cluster, dayMs, hash, member, metrics, nowMs, type StatusChange, silent, status } from "./fake-facts.js";
+
+const three = [member(1), member(2), member(3)];
+
+/** Returns "level name: what" for each finding. */
+function findingsIn(facts: Facts): readonly string[] {
+  return diagnose(facts).findings.map(({ level, name, what }) => `${level} ${name}: ${what}`);
+}
+
+/** Returns the facts of three members, with `change` applied to the first member's status. */
+function withStatus(change: StatusChange): Facts {
+  return cluster([member(1, { status: status(1, change) }), member(2), member(3)]);
+}
+
+function certified(leftDays: number, lifeDays: number): Facts {
+  const untilMs = nowMs + leftDays * dayMs;
+  const chain = known([{ subject: "etcd", fromMs: untilMs - lifeDays * dayMs, untilMs }]);
+  const certificates = [2379, 2380].map((port) => ({ url: `https://m1:${port}`, chain }));
+  return cluster([member(1, { certificates })]);
+}
+
+const bucket = (le: string, count: number): string => `${fsync}_bucket{le="${le}"} ${count}`;
+/** Returns an fsync histogram with `quick` samples of at most 128 ms and `slow` samples above that. */
+function disk(quick: number, slow: number): MemberFacts["metrics"] {
+  return metrics([bucket("0.064", quick), bucket("0.128", quick), bucket("+Inf", quick + slow)].join("\n"));
+}
+
+const fsync = "etcd_disk_wal_fsync_duration_seconds";
+const startedAt = (hours: number): string => `process_start_time_seconds ${(nowMs - hours * 3_600_000) / 1_000}`;
+const leader = "etcd_server_leader_changes_seen_total";
+
+const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings: readonly string[]])[] = [
+  [
+    "no-quorum",
+    cluster([member(1, { read: unknown("timeout") }), silent(2), silent(3)]),
+    [
+      "critical no-quorum: 1 of 3 voters is responding; a quorum needs 2",
+      "critical member-silent: m2 is not responding at http://m2:2379: nobody is there",
+      "critical member-silent: m3 is not responding at http://m3:2379: nobody is there",
+    ],
+  ],
+  [
+    "no-quorum",
+    cluster([
+      member(1, { read: unknown("timeout") }),
+      silent(2),
+      member(3, {
+        status: unknown("etcdserver: no leader"),
+        read: unknown("etcdserver: no leader"),
+        metrics: metrics(
+          'litecd_disk_paused 1\nlitecd_disk_free_bytes{dir="/d"} 7000000\nlitecd_disk_needed_bytes{dir="/d"} 13000000',
+        ),
+      }),
+    ]),
+    [
+      "critical no-quorum: 1 of 3 voters is responding, not counting m3 (paused for lack of disk space); a quorum needs 2",
+      "critical member-silent: m2 is not responding at http://m2:2379: nobody is there",
+      'critical disk-full: The disk of m3 is nearly full: 7.0 MB free in "/d", 13 MB needed',
+    ],
+  ],
+  [
+    "no-leader",
+    cluster([member(1), member(2), member(3, { read: unknown("etcdserver: no leader") })]),
+    ["critical no-leader: m3 responds, but a linearizable read failed: etcdserver: no leader"],
+  ],
+  [
+    "alarm",
+    withStatus({ errors: ["etcdserver: no leader", "memberID:2  alarm:NOSPACE "] }),
+    ["critical alarm: m2 has an active NOSPACE alarm"],
+  ],
+  [
+    "clusters-differ",
+    cluster(three, {
+      clusters: [
+        { endpoint: "a:2379", clusterId: 7n },
+        { endpoint: "b:2379", clusterId: 8n },
+      ],
+    }),
+    ["critical clusters-differ: b:2379 and a:2379 belong to different clusters"],
+  ],
+  [
+    "separate-stores",
+    cluster(three, { separateStores: [{ endpoints: ["a:2379", "b:2379"], reason: "they list different members" }] }),
+    [
+      "critical separate-stores: a:2379 and b:2379 are separate stores with the same cluster id: they list different members",
+    ],
+  ],
+  [
+    "data-differs",
+    cluster([member(1), member(2, { hash: hash(2) }), member(3)]),
+    ["critical data-differs: The data of m2 differs from that of m1 and m3 at the same revision"],
+  ],
+  [
+    "endpoint-silent",
+    cluster(three, { unreachableEndpoints: [{ endpoint: "old:2379", why: "nobody is there" }] }),
+    ["warning endpoint-silent: The configured endpoint old:2379 is not responding: nobody is there"],
+  ],
+  [
+    "member-silent",
+    cluster([...three, member(4), silent(5)]),
+    ["warning member-silent: m5 is not responding at http://m5:2379: nobody is there"],
+  ],
+  [
+    "member-unstarted",
+    cluster([...three, silent(0xabc, { name: "", urls: [] })]),
+    ["warning member-unstarted: Member abc has not joined the cluster yet"],
+  ],
+  [
+    "member-lags",
+    cluster([
+      member(1, { status: status(1, { raftIndex: 9_000n, raftAppliedIndex: 9_000n }) }),
+      laggard(2, 9_000n),
+      laggard(3, 7_000n),
+    ]),
+    ["warning member-lags: m3 lags the other members by more than a second: 2,000 log entries"],
+  ],
+  [
+    "learner",
+    cluster([...three, member(4, { isLearner: true, read: unknown("it is a learner") })]),
+    ["warning learner: m4 is a learner and has caught up"],
+  ],
+  ["two-voters", cluster([member(1), member(2)]), ["warning two-voters: The cluster has two voters"]],
+  [
+    "url-unreachable",
+    cluster([member(1, { urls: [{ url: "http://localhost:2379", problem: "another member answers there" }] })]),
+    [
+      "warning url-unreachable: m1 advertises http://localhost:2379, which is unreachable from this machine: another member answers there",
+    ],
+  ],
+  [
+    "versions-differ",
+    withStatus({ version: "3.5.30" }),
+    ["warning versions-differ: The members run different versions: m1 3.5.30, m2 3.6.5, m3 3.6.5"],
+  ],
+  [
+    "downgrade-open",
+    withStatus({ downgradeInfo: { enabled: true, targetVersion: "3.5" } }),
+    ["warning downgrade-open: A downgrade to 3.5 is in progress"],
+  ],
+  [
+    "disk-full",
+    cluster([
+      member(1),
+      member(2),
+      member(3, {
+        status: unknown("etcdserver: no leader"),
+        read: unknown("etcdserver: no leader"),
+        hash: unknown("it is paused"),
+        metrics: metrics(
+          'litecd_disk_paused 1\nlitecd_disk_free_bytes{dir="/a \\"b"} 7000000\nlitecd_disk_needed_bytes{dir="/a \\"b"} 13000000',
+        ),
+      }),
+    ]),
+    ['critical disk-full: The disk of m3 is nearly full: 7.0 MB free in "/a \\"b", 13 MB needed'],
+  ],
+  [
+    "space-low",
+    withStatus({ dbSize: 1_700_000_000n, dbSizeInUse: 1_600_000_000n }),
+    ["warning space-low: m1 uses 85 % of its quota: 1.7 GB of 2.0 GB"],
+  ],
+  [
+    "fragmented",
+    withStatus({ dbSize: 1_000_000_000n, dbSizeInUse: 400_000_000n }),
+    ["warning fragmented: The database of m1 is fragmented: 400 MB of 1.0 GB in use"],
+  ],
+  [
+    "history-grows",
+    cluster([
+      member(1, {
+        status: status(1, { header: { revision: 123_456n, memberId: 1n, clusterId: 7n } }),
+        hash: hash(1, -1n),
+      }),
+    ]),
+    ["warning history-grows: The history has never been compacted and has 123,456 revisions"],
+  ],
+  [
+    "leases-pile-up",
+    cluster(three, { leases: known(5_000), keys: known(200) }),
+    ["warning leases-pile-up: There are 5,000 leases, at least 4,800 of them without keys"],
+  ],
+  [
+    "certificate-expires",
+    certified(20, 365),
+    [
+      'warning certificate-expires: The certificate "etcd" at https://m1:2379 and https://m1:2380 expires on 2026-06-21 12:00 UTC',
+    ],
+  ],
+  [
+    "disk-slow",
+    cluster([member(1, { earlierMetrics: disk(90_000, 0), metrics: disk(90_002, 7) })]),
+    ["warning disk-slow: 7 of 9 recent fsyncs on m1 took more than 128 ms"],
+  ],
+  [
+    "network-slow",
+    cluster([member(1), member(2, { agreementMs: known(204.6) }), member(3)]),
+    ["warning network-slow: A linearizable read on m2 takes 205 ms longer than a serializable read"],
+  ],
+  [
+    "many-elections",
+    cluster([member(1, { metrics: metrics(`${startedAt(10)}\n${leader} 90`) })]),
+    ["warning many-elections: m1 has seen 90 leader changes in 10 hours"],
+  ],
+  [
+    "clock-off",
+    cluster([member(1), member(2, { clockAheadMs: known(-65_000) }), member(3)]),
+    ["warning clock-off: The clock of m2 is 65 s behind that of another member"],
+  ],
+  [
+    "files-run-out",
+    cluster([member(1, { metrics: metrics("os_fd_used 950\nos_fd_limit 1024") })]),
+    ["warning files-run-out: m1 has 950 files open, of a maximum of 1,024"],
+  ],
+];
+
+/** Returns a member that was behind, and reached the index `applied` one second later. */
+function laggard(number: number, applied: bigint): MemberFacts {
+  const later = status(number, { raftAppliedIndex: applied });
+  return member(number, { status: status(number), later: later.kind === "known" ? later.value : undefined });
+}
+
+describe("the checks", () => {
+  it("each have a test case in this file", () => {
+    expect([...new Set(unhealthyCases.map(([name]) => name))]).toEqual(checks.map(({ name }) => name));
+  });
+
+  it.each(unhealthyCases)("include %s, which reports its finding", (_, facts, findings) => {
+    const compacted = { ...facts, members: facts.members.map(withCompaction) };
+    expect(findingsIn(compacted)).toEqual(findings);
+  });
+
+  it.each([
+    ["one member", cluster([member(1)])],
+    ["three members", cluster(three)],
+    ["a one-day certificate with half a day left", certified(0.5, 1)],
+    ["a one-year certificate with 31 days left", certified(31, 365)],
+    ["a small database with much free space", withStatus({ dbSize: 99_000_000n, dbSizeInUse: 1_000n })],
+    ["many leases that have keys", cluster(three, { leases: known(5_000), keys: known(5_000) })],
+    ["a disk with one slow fsync", cluster([member(1, { metrics: disk(20, 1) })])],
+    ["a disk that was slow last week", cluster([member(1, { earlierMetrics: disk(9, 900), metrics: disk(99, 900) })])],
+    ["a single member with slow linearizable reads", cluster([member(1, { agreementMs: known(900) })])],
+    [
+      "three leader changes since startup",
+      cluster([member(1, { metrics: metrics(`${startedAt(0.1)}\n${leader} 3`) })]),
+    ],
+    ["a member that has caught up", cluster([member(1), laggard(2, 500n), member(3)])],
+    [
+      "a learner that is far behind",
+      cluster([...three, member(4, { isLearner: true, status: status(4, { raftAppliedIndex: 10n }) })]),
+    ],
+  ])("find no problem with %s", (_, facts) => {
+    expect(findingsIn({ ...facts, members: facts.members.map(withCompaction) })).toEqual([]);
+  });
+});
+
+/** Gives a reachable member a hash with a compact revision, since the synthetic metrics have none. */
+function withCompaction(one: MemberFacts): MemberFacts {
+  return one.hash.kind === "known" || one.endpoint === undefined ? one : { ...one, hash: hash(1) };
+}
+
+describe("certificates", () => {
+  it.each([
+    [-1, 365, "critical", "expired"],
+    [2, 365, "critical", "expires"],
+    [0.15, 1, "warning", "expires"],
+  ])("with %s of %s days left are %s", (left, life, level, word) => {
+    expect(findingsIn(certified(left, life))).toEqual([expect.stringMatching(`^${level} .* ${word} on `)]);
+  });
+
+  it("include the client certificate in --cert", () => {
+    const ownCertificate = { subject: "ada", fromMs: nowMs - 300 * dayMs, untilMs: nowMs + dayMs };
+    expect(findingsIn(cluster(three, { ownCertificate }))).toEqual([
+      'critical certificate-expires: The certificate "ada" of --cert expires on 2026-06-02 12:00 UTC',
+    ]);
+  });
+});
+
+describe("the local clock", () => {
+  it("is reported as wrong if the members agree with each other", () => {
+    const late = three.map((one) => ({ ...one, clockAheadMs: known(40_000) }));
+    expect(findingsIn(cluster(late))).toEqual([
+      "warning clock-off: The clock of this machine is 40 s behind those of the members",
+    ]);
+  });
+});
+
+describe("one of two member clocks", () => {
+  it.each([
+    [0, 65_000, "m2 is 65 s ahead of"],
+    [-65_000, 0, "m1 is 65 s behind"],
+  ])("is reported as wrong if the other agrees with the local clock", (first, second, what) => {
+    const members = [member(1, { clockAheadMs: known(first) }), member(2, { clockAheadMs: known(second) }), silent(3)];
+    const clocks = findingsIn(cluster(members)).filter((finding) => finding.includes("clock-off"));
+    expect(clocks).toEqual([`warning clock-off: The clock of ${what} that of another member`]);
+  });
+});
+
+describe("member data", () => {
+  it("is not compared during a compaction", () => {
+    const diagnosis = diagnose(cluster([member(1), member(2, { hash: hash(2, 80n) }), member(3)]));
+    expect(diagnosis.findings).toEqual([]);
+    expect(diagnosis.unseen).toEqual([{ name: "data-differs", why: "a compaction is in progress" }]);
+    expect(diagnosisExitCode(diagnosis)).toBe(2);
+  });
+});
+
+describe("an unreachable member", () => {
+  it.each([
+    [
+      "leaves a five-member cluster able to tolerate one more failure",
+      4,
+      "The cluster is available and can tolerate the loss of 1 more.",
+    ],
+    [
+      "leaves a three-member cluster without fault tolerance",
+      2,
+      "The cluster is available, but loses its quorum if one more member fails.",
+    ],
+  ])("%s", (_, others, meaning) => {
+    const members = Array.from({ length: others }, (_unused, at) => member(at + 1));
+    expect(diagnose(cluster([...members, silent(9)])).findings[0]?.meaning).toBe(meaning);
+  });
+
+  it("may be unreachable only from this machine", () => {
+    const { findings } = diagnose(cluster([member(1), silent(2), silent(3)]));
+    expect(findings.map(({ level, meaning }) => [level, meaning])).toEqual([
+      ["warning", "The cluster has a quorum, so other members can reach this one."],
+      ["warning", "The cluster has a quorum, so other members can reach this one."],
+    ]);
+  });
+});
+
+describe("the report", () => {
+  const why = unknown("/metrics: no answer");
+
+  it("lists skipped checks, and still exits with 0 if they need more than the API", () => {
+    const diagnosis = diagnose(cluster([member(1, { metrics: why, clockAheadMs: why }), member(2), member(3)]));
+    expect(diagnosisExitCode(diagnosis)).toBe(0);
+    expect(toReport(diagnosis).text).toBe(
+      "not checked (m1, /metrics: no answer): disk-slow, many-elections, clock-off, files-run-out\n" +
+        "3 members: no problems found.\n",
+    );
+  });
+
+  it("lists the disk check as skipped if the test writes failed", () => {
+    const diagnosis = diagnose(cluster([member(1)], { writes: unknown("permission denied") }));
+    expect(diagnosis.unseen).toEqual([
+      { name: "disk-slow", member: "m1", why: "the test writes failed: permission denied" },
+    ]);
+  });
+
+  it("suggests only steps that work without a quorum, and names the largest prefixes", () => {
+    const errors = ["memberID:1 alarm:NOSPACE "];
+    const largest = known([
+      { prefix: "jobs/", bytes: 24_000_000 },
+      { prefix: "my app/", bytes: 1_000 },
+    ]);
+    const alone = member(1, { read: unknown("timeout"), status: status(1, { errors }) });
+    const { findings } = diagnose(cluster([alone, silent(2), silent(3, { name: "" })], { largest }));
+    const advised = findings.map(({ help }) => help).join("\n");
+    expect(advised).toContain("--force-new-cluster");
+    expect(advised).not.toMatch(/member remove|compaction|disarm/);
+    expect(findings.find(({ name }) => name === "alarm")?.meaning).toContain(
+      "is used by jobs/ (about 24 MB) and 'my app/' (about 1.0 kB); see 'litectl tree --sort history'.",
+    );
+  });
+
+  it("blames a NOSPACE alarm on the quota only if the database is near it", () => {
+    const errors = ["memberID:1 alarm:NOSPACE"];
+    const helpAt = (dbSize: bigint) => diagnose(withStatus({ dbSize, errors })).findings[0]?.help;
+    expect(helpAt(40_000n)).toMatch(/^Check the free space on the disk/);
+    expect(helpAt(2_000_000_000n)).toContain("--quota-backend-bytes");
+  });
+
+  it("lists the checks that were skipped because permission for the status was denied", () => {
+    const refused = unknown("etcdserver: permission denied");
+    const diagnosis = diagnose(cluster([member(1, { status: refused })]));
+    expect(diagnosis.findings).toEqual([]);
+    expect(diagnosis.unseen.map(({ name }) => name)).toEqual([
+      "alarm",
+      "member-lags",
+      "learner",
+      "versions-differ",
+      "downgrade-open",
+      "space-low",
+      "fragmented",
+      "history-grows",
+    ]);
+    expect(diagnosisExitCode(diagnosis)).toBe(2);
+  });
+
+  it("is inconclusive if an API request failed", () => {
+    const diagnosis = diagnose(cluster(three, { leases: unknown("etcdserver: permission denied") }));
+    expect(diagnosisExitCode(diagnosis)).toBe(2);
+    expect(toReport(diagnosis)).toMatchObject({
+      data: {
+        well: false,
+        members: 3,
+        findings: [],
+        unseen: [{ name: "leases-pile-up", why: "etcdserver: permission denied" }],
+      },
+      text:
+        "not checked (etcdserver: permission denied): leases-pile-up\n" +
+        "3 members: some checks could not run; the others found no problems.\n",
+    });
+  });
+
+  it("lists critical findings first", () => {
+    const facts = cluster([member(1, { hash: hash(2) }), member(2)]);
+    expect(diagnose(facts).findings.map(({ name }) => name)).toEqual(["data-differs", "two-voters"]);
+    expect(
+      String(toReport(diagnose(facts)).text)
+        .split("\n")
+        .at(-2),
+    ).toBe("2 members: 1 critical and 1 warning.");
+  });
+
+  it("wraps at words on a terminal, but keeps each command on one line", () => {
+    const { isTTY, columns } = process.stdout;
+    Object.assign(process.stdout, { isTTY: true, columns: 80 });
+    const text = stripVTControlCharacters(styledText(diagnose(cluster([member(1), member(2), silent(3)]))));
+    Object.assign(process.stdout, { isTTY, columns });
+    expect(text).toContain(
+      "\n  Restart the member and check its log. If its data is lost, run\n" +
+        "  'litectl member remove 3', then 'litectl member add'.\n",
+    );
+  });
+
+  it("does not let a member name inject a line on a terminal", () => {
+    const text = styledText(diagnose(cluster([member(1), member(2), silent(3, { name: "x\nAll is well" })])));
+    expect(text).toContain("x\\x0aAll");
+    expect(stripVTControlCharacters(text)).not.toMatch(/^ *All is well/m);
+  });
+
+  it("shell-quotes an advertised URL, since it is untrusted", () => {
+    const endpoint = "http://$(reboot):2379";
+    const size = { dbSize: 1_000_000_000n, dbSizeInUse: 400_000_000n };
+    const { findings } = diagnose(cluster([member(1, { endpoint, status: status(1, size) })]));
+    expect(findings[0]?.help).toContain("--endpoints 'http://$(reboot):2379'");
+  });
+});

@@ -1,0 +1,81 @@
+/** Builders of synthetic cluster facts for the tests of `doctor`. Everything is healthy unless a test overrides it. */
+import { type DeepPartial, HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts.js";
+import { Metrics } from "../../../src/admin/members/metrics.js";
+
+export const nowMs = Date.parse("2026-06-01T12:00:00Z");
+export const dayMs = 86_400_000;
+
+export type StatusChange = DeepPartial<StatusResponse>;
+
+export function status(number: number, change: StatusChange = {}): MemberFacts["status"] {
+  const common = { version: "3.6.5", dbSize: 40_000n, dbSizeInUse: 30_000n, dbSizeQuota: 2_000_000_000n };
+  const header = { memberId: BigInt(number), clusterId: 7n, revision: 100n };
+  const raft = { leader: 1n, raftIndex: 500n, raftAppliedIndex: 500n };
+  return known(StatusResponse.fromPartial({ header, ...common, ...raft, ...change }));
+}
+
+export function hash(value: number, compactRevision = 50n): MemberFacts["hash"] {
+  return known(HashKVResponse.fromPartial({ hash: value, compactRevision }));
+}
+
+export function metrics(page: string): MemberFacts["metrics"] {
+  return known(new Metrics(page));
+}
+
+/** Returns a healthy member. Member 1 is named `m1` and listens at `http://m1:2379`. */
+export function member(number: number, change: Partial<MemberFacts> = {}): MemberFacts {
+  const name = `m${number}`;
+  const url = `http://${name}:2379`;
+  return {
+    id: BigInt(number),
+    name,
+    isLearner: false,
+    urls: [{ url, problem: undefined }],
+    endpoint: url,
+    status: status(number),
+    later: undefined,
+    read: known(1),
+    hash: hash(1),
+    metrics: metrics("etcd_debugging_mvcc_compact_revision 50"),
+    earlierMetrics: metrics(""),
+    agreementMs: known(0),
+    clockAheadMs: known(0),
+    certificates: [],
+    ...change,
+  };
+}
+
+/** Returns a member that does not respond. */
+export function silent(number: number, change: Partial<MemberFacts> = {}): MemberFacts {
+  const problem = "nobody is there";
+  const unavailable = unknown(problem);
+  const url = `http://m${number}:2379`;
+  return member(number, {
+    endpoint: undefined,
+    status: unavailable,
+    read: unavailable,
+    hash: unavailable,
+    metrics: unavailable,
+    agreementMs: unavailable,
+    clockAheadMs: unavailable,
+    urls: [{ url, problem }],
+    ...change,
+  });
+}
+
+export function cluster(members: readonly MemberFacts[], change: Partial<Facts> = {}): Facts {
+  const clusters = [{ endpoint: "m1:2379", clusterId: 7n }];
+  return {
+    nowMs,
+    members,
+    clusters,
+    unreachableEndpoints: [],
+    leases: known(3),
+    writes: known(true),
+    largest: undefined,
+    keys: undefined,
+    ownCertificate: undefined,
+    ...change,
+  };
+}

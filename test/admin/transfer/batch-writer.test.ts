@@ -1,0 +1,91 @@
+/** Tests that batches stay within the server's limits and never overwrite a concurrent write unless requested. */
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import type { ClusterCalls } from "../../../src/admin/connected-cluster.js";
+import { BatchWriter, type Entry, type Existing } from "../../../src/admin/transfer/batch-writer.js";
+import type { EtcdClient } from "../../../src/client/index.js";
+import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+
+const limits = { maxTxnOps: 4, maxRequestBytes: 10_000 };
+let server: TestServer;
+let client: EtcdClient;
+
+beforeAll(async () => {
+  server = await startTestServer({ config: limits });
+  client = server.client();
+});
+afterAll(() => server[Symbol.asyncDispose]());
+beforeEach(() => client.delete({ all: true }));
+
+/** Returns a writer that calls `before` once, just before its first transaction. */
+function writer(existing: Existing, before?: () => Promise<unknown>): BatchWriter {
+  let meanwhile = before;
+  const txn: EtcdClient["raw"]["kv"]["txn"] = async (request, options) => {
+    const first = meanwhile;
+    meanwhile = undefined;
+    await first?.();
+    return client.raw.kv.txn(request, options);
+  };
+  const raw = { ...client.raw, kv: { ...client.raw.kv, txn } };
+  return new BatchWriter(
+    { client: { raw }, longDeadline: () => ({ timeoutMs: 10_000 }) } as unknown as ClusterCalls,
+    existing,
+  );
+}
+
+const entry = (key: string, value = "new"): Entry => ({ key: Buffer.from(key), value: Buffer.from(value), lease: 0n });
+const storedPairs = async (): Promise<string[]> => {
+  return (await client.list({ all: true })).kvs.map(({ key, value }) => `${key}=${value}`);
+};
+
+describe("a batch", () => {
+  it("is split until the server accepts each transaction", async () => {
+    const names = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
+    const outcomes = await writer("refuse").write(names.map((name) => entry(name, name.repeat(4_000))));
+    expect(outcomes).toEqual(names.map(() => "written"));
+    await expect(client.count({ all: true })).resolves.toBe(names.length);
+  });
+
+  it("accepts the largest value that fits in a put", async () => {
+    const key = "k".repeat(500);
+    const largest = await largestValue(key);
+    await client.delete({ all: true });
+    await expect(writer("refuse").write([entry(key, largest)])).resolves.toEqual(["written"]);
+    await expect(writer("refuse").write([entry(key, largest)])).resolves.toEqual(["unchanged"]);
+    await expect(writer("overwrite").write([entry(key, `${largest}x`)])).rejects.toMatchObject({
+      code: "RequestTooLarge",
+    });
+  });
+
+  it("handles a concurrent write according to the policy for existing keys", async () => {
+    const entries = [entry("a"), entry("b"), entry("c")];
+    await expect(writer("refuse", () => client.put("b", "theirs")).write(entries)).resolves.toEqual([
+      undefined,
+      "conflict",
+      undefined,
+    ]);
+    await expect(storedPairs()).resolves.toEqual(["b=theirs"]);
+    await expect(writer("skip").write(entries)).resolves.toEqual(["written", "kept", "written"]);
+    await expect(storedPairs()).resolves.toEqual(["a=new", "b=theirs", "c=new"]);
+    await expect(writer("overwrite", () => client.put("a", "theirs")).write(entries)).resolves.toEqual([
+      "replaced",
+      "replaced",
+      "unchanged",
+    ]);
+    await expect(storedPairs()).resolves.toEqual(["a=new", "b=new", "c=new"]);
+  });
+});
+
+/** Returns the largest value that a put of `key` accepts, found by binary search. */
+async function largestValue(key: string): Promise<string> {
+  let [fits, fails] = [0, limits.maxRequestBytes + 1];
+  while (fails - fits > 1) {
+    const length = Math.floor((fits + fails) / 2);
+    const isTaken = await client.put(key, "x".repeat(length)).then(
+      () => true,
+      () => false,
+    );
+    if (isTaken) fits = length;
+    else fails = length;
+  }
+  return "x".repeat(fits);
+}

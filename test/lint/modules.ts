@@ -1,0 +1,280 @@
+/**
+ * The modules of the source tree: what each may import, where each package may be used, and which modules are pure or
+ * synchronous. A file belongs to the module with the longest matching prefix. A file without a module is a violation.
+ */
+
+export interface Module {
+  readonly prefix: string;
+  /** Path prefixes that the module may import, in addition to its own. */
+  readonly mayImport: readonly string[];
+}
+
+const base = "src/base/";
+const runtime = "src/server/runtime/";
+const sdk = "src/client/index.ts";
+const admin = "src/admin/";
+/** The layers below litectl and the console. */
+const below = [base, sdk, admin, "proto/"];
+const raftTypes = "src/server/raft/types.ts";
+const sqlite = "src/server/sqlite/";
+const metrics = ["src/server/metrics/definitions.ts", "src/server/metrics/instruments.ts"];
+
+function cli(...names: readonly string[]): readonly string[] {
+  return names.map((name) => `src/cli/${name}/`);
+}
+/** The CLI modules that a command needs to call a cluster. */
+const session = cli("terminal", "command-line", "output", "session");
+
+const modules: readonly Module[] = [
+  { prefix: "proto/", mayImport: [] },
+  { prefix: base, mayImport: [] },
+  { prefix: "src/http2/", mayImport: [] },
+  { prefix: "src/certificates/", mayImport: [] },
+  // gRPC framing, shared by the client, the server and peer connections.
+  { prefix: "src/grpc/", mayImport: ["src/http2/", "proto/"] },
+
+  {
+    prefix: "src/client/",
+    mayImport: [base, "src/certificates/", "src/http2/", "src/grpc/", "proto/"],
+  },
+  // Libraries built on the SDK use only its public API.
+  ...["cache", "concurrency", "discovery", "mirror", "otel"].map((name) => ({
+    prefix: `src/client/${name}/`,
+    mayImport: ["src/client/index.ts", base],
+  })),
+  // Logic shared by litectl and the console.
+  { prefix: admin, mayImport: [base, sdk, "src/client/transport/endpoint-urls.ts", "proto/"] },
+  // The modules of litectl, lowest layer first.
+  { prefix: "src/cli/terminal/", mayImport: [base, "src/admin/failure.ts"] },
+  { prefix: "src/cli/command-line/", mayImport: [base, "src/admin/failure.ts"] },
+  { prefix: "src/cli/output/", mayImport: [...below, "src/cli/terminal/", "src/cli/command-line/flags.ts"] },
+  { prefix: "src/cli/session/", mayImport: [...below, ...cli("terminal", "command-line", "output")] },
+  // Tasks use the server only through its API for offline data files.
+  { prefix: "src/cli/tasks/", mayImport: [...below, ...session, "src/server/offline/index.ts"] },
+  { prefix: "src/cli/transfer/", mayImport: [...below, ...session] },
+  { prefix: "src/cli/completion/", mayImport: [...below, ...session] },
+  { prefix: "src/cli/shell/", mayImport: [...below, ...session, "src/cli/completion/"] },
+  { prefix: "src/cli/advice/", mayImport: [...below, ...session] },
+  ...["command", "utl-command"].map((file) => ({
+    prefix: `src/cli/${file}.ts`,
+    mayImport: [...below, ...session, "src/client/transport/endpoint-urls.ts", "src/cli/command.ts"],
+  })),
+  {
+    prefix: "src/cli/commands/",
+    mayImport: [
+      ...below,
+      ...session,
+      ...cli("tasks", "transfer", "completion", "shell"),
+      ...["command", "utl-command", "version"].map((file) => `src/cli/${file}.ts`),
+      "src/console/host/",
+    ],
+  },
+  // The entry point, the command tree and the dispatcher.
+  { prefix: "src/cli/", mayImport: [base, admin, "src/cli/"] },
+
+  // The page runs in a browser and shares only the message types with its host.
+  { prefix: "src/console/messages.ts", mayImport: [base] },
+  { prefix: "src/console/host/", mayImport: [...below, "src/console/messages.ts"] },
+  {
+    prefix: "src/console/page/",
+    // The page edits and merges values with the same code as litectl.
+    mayImport: [
+      "src/base/key-parts.ts",
+      "src/console/messages.ts",
+      "src/admin/values/merge.ts",
+      "src/admin/values/one-line-json.ts",
+    ],
+  },
+
+  { prefix: runtime, mayImport: [base] },
+  { prefix: "src/server/raft/", mayImport: [base] },
+  { prefix: sqlite, mayImport: [base] },
+  { prefix: "src/server/raft-log/", mayImport: [base, sqlite, raftTypes] },
+  // raft/membership.ts and raft-log/types.ts are pure, so the state machine may import them.
+  {
+    prefix: "src/server/state/",
+    mayImport: [base, sqlite, raftTypes, "src/server/raft/membership.ts", "src/server/raft-log/types.ts", "proto/"],
+  },
+  {
+    prefix: "src/server/workers/",
+    mayImport: [base, runtime, raftTypes, sqlite, "src/server/raft-log/", "src/server/state/", "proto/"],
+  },
+  {
+    prefix: "src/server/replica/",
+    mayImport: [
+      base,
+      runtime,
+      "src/server/raft/",
+      sqlite,
+      "src/server/raft-log/types.ts",
+      "src/server/state/",
+      "src/server/workers/types.ts",
+      "proto/",
+    ],
+  },
+  { prefix: "src/server/watch/", mayImport: [base, "src/server/state/", "proto/"] },
+  {
+    prefix: "src/server/api/",
+    mayImport: [base, runtime, "src/server/replica/", "src/server/state/", "src/server/watch/", "proto/"],
+  },
+  {
+    prefix: "src/server/peer/",
+    mayImport: [
+      base,
+      "src/http2/",
+      runtime,
+      raftTypes,
+      "src/grpc/",
+      "src/server/raft-log/origin.ts",
+      "src/server/replica/types.ts",
+      "src/server/tls/",
+      "src/server/listen/",
+      "proto/",
+    ],
+  },
+  {
+    prefix: "src/server/grpc/",
+    mayImport: [base, "src/http2/", "src/grpc/", runtime, ...metrics, "src/server/api/types.ts", "proto/"],
+  },
+  { prefix: "src/server/http/", mayImport: [base, "src/http2/", runtime, "src/server/metrics/"] },
+  {
+    prefix: "src/server/json-gateway/",
+    mayImport: [base, "src/http2/", "src/grpc/", runtime, "src/server/grpc/", "src/server/http/", "proto/"],
+  },
+  { prefix: "src/server/listen/", mayImport: [base] },
+  { prefix: "src/server/tls/", mayImport: [base, "src/certificates/", runtime] },
+  // The configuration includes the TLS options, but not the TLS implementation.
+  { prefix: "src/server/config/", mayImport: [base, runtime, "src/server/tls/files.ts"] },
+  {
+    prefix: "src/server/discovery/",
+    mayImport: [base, runtime, "src/server/config/", "src/client/index.ts", "src/client/transport/endpoint-urls.ts"],
+  },
+  // Metrics and tracing wrap the other modules, which import only the metric definitions.
+  ...["metrics", "tracing"].map((name) => ({
+    prefix: `src/server/${name}/`,
+    mayImport: [
+      base,
+      runtime,
+      "src/server/config/config.ts",
+      "src/server/api/",
+      "src/server/metrics/",
+      "src/server/replica/",
+      "src/server/state/",
+      "src/server/workers/types.ts",
+      "proto/",
+    ],
+  })),
+  // No threads, no network, no Raft.
+  {
+    prefix: "src/server/offline/",
+    mayImport: [base, runtime, "src/server/config/", sqlite, "src/server/raft-log/", "src/server/state/", "proto/"],
+  },
+  { prefix: "src/server/dev/", mayImport: [base, "src/server/config/"] },
+  { prefix: "src/server/testing/", mayImport: [base, "src/server/", "src/client/index.ts", "proto/"] },
+  // The code that assembles a member may import the whole server.
+  ...["client-ports.ts", "index.ts", "log-output.ts", "member/", "server.ts"].map((file) => ({
+    prefix: `src/server/${file}`,
+    mayImport: [base, "src/server/", "proto/"],
+  })),
+  { prefix: "src/server/main.ts", mayImport: [base, "src/server/", "src/proxy/main.ts"] },
+  // The proxy uses the client and the server's network layers, but no storage code.
+  {
+    prefix: "src/proxy/",
+    mayImport: [
+      base,
+      runtime,
+      "proto/",
+      "src/grpc/",
+      "src/client/",
+      "src/cli/command-line/",
+      "src/admin/members/http-pages.ts",
+      ...["grpc/", "http/", "listen/", "metrics/", "tls/", "watch/", "config/parse.ts"].map(
+        (part) => `src/server/${part}`,
+      ),
+      ...["api/types", "member/security", "replica/waiting"].map((file) => `src/server/${file}.ts`),
+    ],
+  },
+  { prefix: "src/standalone/", mayImport: ["src/cli/main.ts", "src/server/main.ts"] },
+];
+
+const pagePackages = [
+  "@codemirror/lang-json",
+  "@codemirror/lang-yaml",
+  "@codemirror/language",
+  "@codemirror/merge",
+  "@codemirror/state",
+  "@lezer/highlight",
+  "codemirror",
+  "preact",
+];
+
+/** Path prefixes that may import each package. An unlisted package may not be imported at all. */
+export const packages: Readonly<Record<string, readonly string[]>> = {
+  // These are bundled into the page, so users of litecd do not install them.
+  ...Object.fromEntries(pagePackages.map((name) => [name, ["src/console/page/"]])),
+  "@bufbuild/protobuf": ["proto/", "src/"],
+  // The resolver registers with grpc-js for the user's own gRPC clients.
+  // The server uses grpc-js only to export traces.
+  "@grpc/grpc-js": [
+    "src/client/transport/grpc-js.ts",
+    "src/client/transport/grpc-js-channel.ts",
+    "src/client/discovery/resolver.ts",
+    "src/server/tracing/tracing.ts",
+  ],
+  // An optional peer dependency, needed only by litecd/otel.
+  "@opentelemetry/api": ["src/client/otel/"],
+  // Commands use oclif only through the base class.
+  "@oclif/core": ["src/cli/command.ts", "src/cli/command-line/command-nodes.ts", "src/cli/program.ts"],
+  "@peculiar/x509": ["src/server/tls/self-signed.ts", "src/server/testing/"],
+  "better-sqlite3": ["src/server/sqlite/"],
+  "cli-table3": ["src/cli/output/"],
+  inquirer: ["src/cli/terminal/prompts.ts"],
+  // A server without JWT authentication never loads jose.
+  jose: ["src/server/api/jwt-tokens.ts"],
+  "prom-client": ["src/server/metrics/text.ts"],
+  "reflect-metadata": ["src/server/tls/self-signed.ts"],
+  tinyqueue: ["src/server/replica/"],
+  ws: ["src/server/json-gateway/call.ts", "src/server/json-gateway/gateway.ts"],
+  yaml: ["src/admin/values/syntax.ts", "src/server/config/"],
+};
+
+/** Modules without clocks, unseeded randomness or I/O. */
+export const pureModules: readonly string[] = ["src/server/raft/", "src/server/state/"];
+
+/** Files of pure modules that may import `node:fs`, because they manage the state files. */
+export const mayUseFs: readonly string[] = ["src/server/state/inspect.ts", "src/server/state/store.ts"];
+
+/** Modules that never yield to the event loop, so no other code runs in the middle of their functions. */
+export const synchronousModules: readonly string[] = [
+  "src/server/raft/",
+  "src/server/sqlite/",
+  "src/server/raft-log/",
+  "src/server/state/",
+  "src/server/watch/",
+];
+
+/** Modules that must have no import cycles even when type-only and lazy imports are counted. */
+export const acyclicModules: readonly string[] = [base, admin, "src/cli/", "src/console/", "src/client/"];
+
+/** The only CLI files that may write to stdout and stderr. */
+export const outputFiles: readonly string[] = [
+  "src/cli/main.ts",
+  "src/cli/terminal/streams.ts",
+  "src/cli/terminal/prompts.ts",
+  "src/cli/terminal/passwords.ts",
+  "src/cli/terminal/full-screen.ts",
+  "src/cli/terminal/progress-line.ts",
+  "src/cli/shell/line-editor.ts",
+];
+
+/** The module with the longest prefix that matches the path. */
+export function findModule(path: string): Module | undefined {
+  return modules
+    .filter(({ prefix }) => path.startsWith(prefix))
+    .toSorted((a, b) => b.prefix.length - a.prefix.length)
+    .at(0);
+}
+
+export function isUnder(path: string, prefixes: readonly string[]): boolean {
+  return prefixes.some((prefix) => path.startsWith(prefix));
+}

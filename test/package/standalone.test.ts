@@ -1,0 +1,187 @@
+/**
+ * The standalone binary in a chroot that contains only the C library. Needs permission to chroot. Builds the binary unless
+ * LITECD_TEST_PROGRAMS points to one.
+ */
+
+import { type ChildProcessByStdio, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { copyFile, mkdir, mkdtemp, readdir, rename, rm, symlink } from "node:fs/promises";
+import { Agent, type IncomingMessage, request } from "node:http";
+import { tmpdir } from "node:os";
+import { basename, dirname, join } from "node:path";
+import type { Readable } from "node:stream";
+import { text } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { freePorts } from "../support/free-ports.js";
+import { programsDirectory } from "../support/settings.js";
+
+const run = promisify(execFile);
+const root = fileURLToPath(new URL("../..", import.meta.url));
+const system = `${process.platform}-${process.arch}`;
+const skipReason = process.getuid?.() === 0 && process.platform === "linux" ? undefined : "requires root on Linux";
+
+/** PATH is needed only to find chroot. */
+const env = { PATH: process.env["PATH"] };
+let chrootDir: string;
+const running = new Set<ChildProcessByStdio<null, Readable, Readable>>();
+
+beforeAll(async () => {
+  if (skipReason !== undefined) return;
+  const folder = programsDirectory ?? join(root, "dist/single", system);
+  if (programsDirectory === undefined)
+    await run(process.execPath, [join(root, "scripts/standalone.mjs")], {
+      cwd: root,
+      // Optimizing SQLite takes a minute of CPU time.
+      env: { ...process.env, CFLAGS: "-O0" },
+    });
+  chrootDir = await mkdtemp(join(tmpdir(), "litecd-bare-"));
+  for (const name of ["bin", "tmp", "data"]) await mkdir(join(chrootDir, name));
+  await copyFile(join(folder, "litecd"), join(chrootDir, "bin/litecd"));
+  await symlink("litecd", join(chrootDir, "bin/litectl"));
+  const { stdout } = await run("ldd", [join(folder, "litecd")]);
+  for (const [library] of stdout.matchAll(/\/\S+\/[\w.-]+\.so[\w.]*/g)) {
+    await mkdir(join(chrootDir, dirname(library)), { recursive: true });
+    await copyFile(library, join(chrootDir, library));
+  }
+}, 900_000);
+
+afterAll(async () => {
+  for (const child of running) child.kill("SIGKILL");
+  if (skipReason === undefined) await rm(chrootDir, { recursive: true, force: true });
+});
+
+/** Runs a command in the chroot and resolves to its stdout. */
+async function inChroot(...args: readonly string[]): Promise<string> {
+  return (await run("chroot", [chrootDir, ...args], { env })).stdout;
+}
+
+/** Starts a server in the chroot, and waits until its output matches `ready`. */
+async function start(args: readonly string[], ready: RegExp, variables: Readonly<Record<string, string>> = {}) {
+  const child = spawn("chroot", [chrootDir, "/bin/litecd", ...args], {
+    env: { ...env, ...variables },
+    stdio: ["ignore", "pipe", "pipe"],
+  });
+  running.add(child);
+  let output = "";
+  const found = new Promise<void>((resolve, reject) => {
+    const read = (chunk: Buffer): void => {
+      output += chunk.toString();
+      if (ready.test(output)) resolve();
+    };
+    child.stdout.on("data", read);
+    child.stderr.on("data", read);
+    child.once("close", () => reject(new Error(output)));
+  });
+  await found;
+  const end = async (): Promise<number | null> => {
+    const closed = once(child, "close");
+    child.kill("SIGTERM");
+    const [code] = (await closed) as [number | null];
+    running.delete(child);
+    return code;
+  };
+  return { output: () => output, end };
+}
+
+/** Reads the key "greeting" three times on one connection, with the h2c upgrade headers that Java's HttpClient and `curl --http2` send. */
+async function rangesOfferingUpgrades(port: number): Promise<readonly unknown[]> {
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  const body = JSON.stringify({ key: btoa("greeting") });
+  const values: unknown[] = [];
+  for (const framing of [{ "Content-Length": body.length }, { "Transfer-Encoding": "chunked" }, {}]) {
+    const headers = { Connection: "Upgrade, HTTP2-Settings", Upgrade: "h2c", "HTTP2-Settings": "AAMAAABk", ...framing };
+    const sent = request(`http://127.0.0.1:${port}/v3/kv/range`, { method: "POST", agent, headers }).end(body);
+    const [response] = (await once(sent, "response")) as [IncomingMessage];
+    values.push((JSON.parse(await text(response)) as { kvs: { value: string }[] }).kvs[0]?.value);
+  }
+  agent.destroy();
+  return values;
+}
+
+describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot with only the C library", () => {
+  it("serves requests, and saves and restores a snapshot", async () => {
+    const [client = 0, peer = 0] = await freePorts(2);
+    const flags = (dir: string) => [
+      `--data-dir=/data/${dir}`,
+      "--enable-pprof",
+      `--listen-client-urls=http://127.0.0.1:${client}`,
+      `--advertise-client-urls=http://127.0.0.1:${client}`,
+      `--listen-peer-urls=http://127.0.0.1:${peer}`,
+      `--initial-advertise-peer-urls=http://127.0.0.1:${peer}`,
+      `--initial-cluster=default=http://127.0.0.1:${peer}`,
+    ];
+    const litectl = (...args: string[]) => inChroot("/bin/litectl", `--endpoints=127.0.0.1:${client}`, ...args);
+    const first = await start(flags("first"), /ready to serve client requests/);
+    expect(await litectl("put", "greeting", "hello")).toBe("OK\n");
+    expect(await litectl("get", "greeting")).toBe("greeting\nhello\n");
+    expect(await rangesOfferingUpgrades(client)).toEqual(["aGVsbG8=", "aGVsbG8=", "aGVsbG8="]);
+    const profile = (name: string) => fetch(`http://127.0.0.1:${client}/debug/pprof/${name}?seconds=0.1`);
+    expect((await profile("profile")).status).toBe(200);
+    expect(await (await profile("heap")).text()).toMatch(/does not support heap profiles: run litecd on Node/);
+    await litectl("user", "add", "root:secret");
+    await litectl("user", "grant-role", "root", "root");
+    expect(await litectl("auth", "enable")).toBe("Authentication Enabled\n");
+    expect(await litectl("--user=root:secret", "snapshot", "save", "/data/backup.db")).toMatch(/^Snapshot saved/m);
+    expect(await first.end()).toBe(0);
+    await inChroot("/bin/litectl", "utl", "snapshot", "restore", "/data/backup.db", "--data-dir=/data/second");
+    const second = await start(flags("second"), /ready to serve client requests/);
+    expect(await litectl("--user=root:secret", "get", "greeting", "--print-value-only")).toBe("hello\n");
+    expect(await second.end()).toBe(0);
+  });
+
+  it("suggests /proc or TMPDIR when it cannot load SQLite from either, and starts with TMPDIR", async () => {
+    const [client = 0, peer = 0] = await freePorts(2);
+    const flags = [
+      "--data-dir=/data/without-tmp",
+      `--listen-client-urls=http://127.0.0.1:${client}`,
+      `--advertise-client-urls=http://127.0.0.1:${client}`,
+      `--listen-peer-urls=http://127.0.0.1:${peer}`,
+    ];
+    const ready = /ready to serve client requests/;
+    await rename(join(chrootDir, "tmp"), join(chrootDir, "scratch"));
+    try {
+      const failure = await start(flags, ready).catch(String);
+      expect(failure).toMatch(/cannot load its embedded SQLite library: mount \/proc, or set TMPDIR/);
+      expect(failure).not.toContain("npm");
+      expect(await (await start(flags, ready, { TMPDIR: "/scratch" })).end()).toBe(0);
+    } finally {
+      await rename(join(chrootDir, "scratch"), join(chrootDir, "tmp"));
+    }
+  });
+
+  it("runs a development cluster that survives the loss of its leader", async () => {
+    const cluster = await start(["--dev", "3"], /litectl console/);
+    const [, endpoints = ""] = /ETCDCTL_ENDPOINTS=(\S+)/.exec(cluster.output()) ?? [];
+    const [, leader = ""] = /process (\d+), the leader/.exec(cluster.output()) ?? [];
+    const litectl = (...args: string[]) => inChroot("/bin/litectl", `--endpoints=${endpoints}`, ...args);
+    await litectl("put", "stock/apples", "3");
+    process.kill(Number(leader), "SIGKILL");
+    expect(await litectl("put", "stock/pears", "5")).toBe("OK\n");
+    expect(await litectl("get", "stock/", "--prefix", "--print-value-only")).toBe("3\n5\n");
+    await cluster.end();
+  });
+
+  it("embeds the man pages, shell completion and the console's page", async () => {
+    expect(await inChroot("/bin/litectl", "man", "--to", "/data/man")).toBe(
+      `${(await readdir(join(root, "man"))).length} pages written to /data/man\n`,
+    );
+    expect((await readdir(join(chrootDir, "data/man/man8"))).map((path) => basename(path))).toEqual(["litecd.8"]);
+    expect(await inChroot("/bin/litectl", "completion", "bash")).toContain("complete");
+    const server = await start(["--dev", "1"], /litectl console/);
+    const [endpoints = ""] = /(?<=ETCDCTL_ENDPOINTS=)\S+/.exec(server.output()) ?? [];
+    const args = [chrootDir, "/bin/litectl", "console", "--no-open", "--link-port=0", `--endpoints=${endpoints}`];
+    const console = spawn("chroot", args, { env, stdio: ["ignore", "pipe", "pipe"] });
+    running.add(console);
+    const [line] = (await once(console.stdout, "data")) as [Buffer];
+    const [, origin = ""] = /(http:\/\/[^/\s]+)\//.exec(line.toString()) ?? [];
+    const page = await fetch(origin);
+    expect([page.status, await page.text()]).toEqual([200, expect.stringContaining("<script")]);
+    const closed = once(console, "close");
+    console.kill("SIGTERM");
+    await closed;
+    running.delete(console);
+    await server.end();
+  });
+});

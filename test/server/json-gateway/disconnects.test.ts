@@ -1,0 +1,52 @@
+/** A stream must end when its client disconnects, even if its handler always has another response ready. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { expect, it } from "vitest";
+import { WebSocket } from "ws";
+import { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import { startGateway } from "./harness.js";
+
+const request = '{"create_request":{}}';
+const response = WatchResponse.fromPartial({ events: [{ kv: { value: Buffer.alloc(64 * 1024) } }] });
+/** Far more responses than fit into a socket's buffers. */
+const responsesPerIterationMax = 1000;
+
+async function resetHttp(port: number) {
+  const socket = connect({ port, host: "127.0.0.1" });
+  socket.write(`POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: ${request.length}\r\n\r\n${request}`);
+  await once(socket, "data");
+  socket.resetAndDestroy();
+}
+
+async function leaveWebSocket(port: number, how: "close" | "terminate") {
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/v3/watch`);
+  await once(socket, "open");
+  socket.send(request);
+  await once(socket, "message");
+  socket[how]();
+  await once(socket, "close");
+}
+
+it.each([
+  { how: "resets its HTTP connection", leave: resetHttp },
+  { how: "closes its WebSocket", leave: (port: number) => leaveWebSocket(port, "close") },
+  { how: "drops its WebSocket", leave: (port: number) => leaveWebSocket(port, "terminate") },
+])("ends a stream without blocking the event loop when the client $how", async ({ leave }) => {
+  const ending = { cause: "" };
+  async function* watch(requests: AsyncIterable<unknown>) {
+    await requests[Symbol.asyncIterator]().next();
+    let inIteration = 0;
+    try {
+      while (inIteration < responsesPerIterationMax) {
+        if (inIteration++ === 0) setImmediate(() => (inIteration = 0));
+        yield response;
+      }
+    } finally {
+      ending.cause = inIteration < responsesPerIterationMax ? "cancelled" : "blocked the event loop";
+    }
+  }
+  await using gateway = await startGateway({ watch: { watch } });
+  await leave(gateway.port);
+  await expect.poll(() => ending.cause).not.toBe("");
+  expect(ending.cause).toBe("cancelled");
+});
