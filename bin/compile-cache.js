@@ -19,7 +19,7 @@ function cacheDirectory({ env, getuid }) {
 }
 
 /** Creates the directory and returns whether only the current user can write to it. Node itself would rely on the umask. */
-function isMadeForUs(directory, getuid) {
+function ensurePrivateDirectory(directory, getuid) {
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     const { uid, mode } = statSync(directory);
@@ -30,10 +30,10 @@ function isMadeForUs(directory, getuid) {
 }
 
 /** Enables the cache if this Node supports it. NODE_COMPILE_CACHE and NODE_DISABLE_COMPILE_CACHE take precedence. */
-function keepCompiledCode({ env, getuid }, enable = enableCompileCache) {
+function setUpCompileCache({ env, getuid }, enable = enableCompileCache) {
   if (enable === undefined || env.NODE_COMPILE_CACHE || env.NODE_DISABLE_COMPILE_CACHE) return;
   const directory = cacheDirectory({ env, getuid });
-  if (directory !== undefined && isMadeForUs(directory, getuid)) enable(directory);
+  if (directory !== undefined && ensurePrivateDirectory(directory, getuid)) enable(directory);
 }
 
-module.exports = { cacheDirectory, keepCompiledCode };
+module.exports = { cacheDirectory, setUpCompileCache };

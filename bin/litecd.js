@@ -1,4 +1,4 @@
 #!/usr/bin/env node
-require("./node-version.js").demandNode();
-require("./compile-cache.js").keepCompiledCode(process);
+require("./node-version.js").requireSupportedNode();
+require("./compile-cache.js").setUpCompileCache(process);
 require("./start-litecd.js");

@@ -12,11 +12,11 @@ function nodeProblem(version) {
 }
 
 /** Exits with a one-line message on an unsupported Node version, before a syntax or import error can occur. */
-function demandNode() {
+function requireSupportedNode() {
   const problem = nodeProblem(process.versions.node);
   if (problem === undefined) return;
   process.stderr.write(`${problem}\n`);
   process.exit(1);
 }
 
-module.exports = { demandNode, nodeProblem };
+module.exports = { requireSupportedNode, nodeProblem };

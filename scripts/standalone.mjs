@@ -85,7 +85,7 @@ async function make(system) {
   const client = await bundleQuickStart(
     join(code, "cli"),
     { main: "src/cli/main.ts" },
-    { plugins: [embedPackages], place: importMetaDefines },
+    { plugins: [embedPackages], define: importMetaDefines },
   );
   const { metafile } = await build({
     ...quiet,

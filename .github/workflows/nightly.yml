@@ -8,7 +8,7 @@ permissions:
   contents: read
 
 jobs:
-  night:
+  nightly:
     strategy:
       fail-fast: false
       matrix:

@@ -13,7 +13,7 @@ const common = { platform: "node", target: "node20", minifySyntax: true, logLeve
 /** Definitions prepended to the output files that use them. */
 const helpers = {
   // Worker scripts and installed packages are resolved relative to the ES module build, which worker threads run.
-  libraryPlace: `require("node:url").pathToFileURL(require("node:path").join(__dirname, "../lib/index.js")).href`,
+  libraryUrl: `require("node:url").pathToFileURL(require("node:path").join(__dirname, "../lib/index.js")).href`,
   // Jest gives each test file its own `Error` class, so errors thrown by Node fail `instanceof Error`.
   isAnyError: `(value) => value instanceof Error || require("node:util").types.isNativeError(value)`,
 };
@@ -54,7 +54,7 @@ export async function bundleCommonJs(outdir, entryPoints, { external, inject }) 
         ...common,
         format: "cjs",
         supported: { "dynamic-import": false },
-        define: { "import.meta.url": "libraryPlace" },
+        define: { "import.meta.url": "libraryUrl" },
       });
       await writeFile(join(outdir, basename(path)), withHelpers(withoutDocComments(code)));
     }),

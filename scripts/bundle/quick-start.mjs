@@ -46,7 +46,7 @@ export async function bundleQuickStart(outdir, entryPoints, more) {
   await mkdir(outdir, { recursive: true });
   const files = await Promise.all(
     outputFiles.map(async ({ path, text }) => {
-      return { name: basename(path), code: await commonJs(text, more?.place ?? importMetaDefines) };
+      return { name: basename(path), code: await commonJs(text, more?.define ?? importMetaDefines) };
     }),
   );
   await Promise.all(mergeSmallChunks(files).map(({ name, code }) => writeFile(join(outdir, name), code)));
@@ -93,12 +93,12 @@ module.exports = load;
 const common = { platform: "node", target: "node20", logLevel: "warning" };
 
 /** Converts a chunk to CommonJS, whose loader takes a quarter of the time per file and allows lazy loading. */
-async function commonJs(code, place) {
+async function commonJs(code, define) {
   const { code: converted } = await transform(code, {
     ...common,
     format: "cjs",
     supported: { "dynamic-import": false },
-    define: place,
+    define,
   });
   const minified = await transform(deferRequires(converted), { ...common, minify: true });
   return minified.code;

@@ -46,7 +46,7 @@ import type {
   Sort,
   UpdateOptions,
 } from "./read-write-types.js";
-import { fetchMoments, resolveAtOption, revisionAt } from "./revision-times.js";
+import { fetchRevisionTimes, resolveAtOption, revisionAt } from "./revision-times.js";
 import type { LogEntry } from "./transport/transport.js";
 import { anyCompareFailed, toTxnResult, txnRequest } from "./txn.js";
 import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
@@ -238,7 +238,7 @@ export class KvView<V> implements Kv<V> {
   history(key: Key, options: HistoryOptions = {}): AsyncIterable<Change<V>> {
     known.history.checkWithRange(key, options, this);
     const moments = (revisions: readonly bigint[], bounds: CallOptions): Promise<ReadonlyMap<bigint, Moment>> =>
-      fetchMoments(this.calls, { range: key, revisions }, bounds);
+      fetchRevisionTimes(this.calls, { range: key, revisions }, bounds);
     return startHistory({ kv: this, moments }, key, options);
   }
 
@@ -253,7 +253,7 @@ export class KvView<V> implements Kv<V> {
     options: CallOptions = {},
   ): Promise<ReadonlyMap<bigint, Moment>> {
     known.call.checkWithRange(range, options, this, "moments");
-    return await fetchMoments(this.calls, { range, revisions }, options);
+    return await fetchRevisionTimes(this.calls, { range, revisions }, options);
   }
 
   namespace(prefix: Key): Kv<V> {

@@ -51,7 +51,7 @@ export async function resolveAtOption<Options extends ReadOptions>(calls: Calls,
 }
 
 /** Returns timestamps and authors by revision. Omits revisions that changed no key in the range or have been compacted. */
-export async function fetchMoments(
+export async function fetchRevisionTimes(
   calls: Calls,
   { range, revisions }: { readonly range: KeyRange; readonly revisions: readonly RevisionInput[] },
   options: CallOptions,

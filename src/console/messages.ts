@@ -4,71 +4,71 @@
  */
 import type { KeyPart } from "../base/key-parts.js";
 
-/** The API methods by name, each with its request type (`ask`) and its response type (`answer`). */
+/** The API methods by name, each with its request and response types. */
 export interface Api {
   /** Returns information about the cluster, the user and the console. */
-  about: { ask: EmptyRequest; answer: ConsoleInfo };
+  about: { request: EmptyRequest; response: ConsoleInfo };
   /** Long-polls for key events and cluster health. Returns as soon as there are events, and otherwise after one second. */
-  news: { ask: { readonly since: number | undefined; readonly below: string }; answer: Updates };
+  news: { request: { readonly since: number | undefined; readonly below: string }; response: Updates };
   /** Lists one level of the key tree in pages of a few thousand. The first page, and any with `isAwaited`, is smaller and faster. */
-  level: { ask: Span & AtRevision & { readonly isAwaited?: boolean }; answer: Level };
+  level: { request: Span & AtRevision & { readonly isAwaited?: boolean }; response: Level };
   /** Returns the size of each key and the start of its value. */
   previews: {
-    ask: AtRevision & { readonly keys: readonly string[] };
-    answer: { readonly previews: readonly Preview[] };
+    request: AtRevision & { readonly keys: readonly string[] };
+    response: { readonly previews: readonly Preview[] };
   };
   /** Returns whether the user may write a key, or all or some of the keys under a prefix. */
-  rights: { ask: KeyPart; answer: WritePermission };
+  rights: { request: KeyPart; response: WritePermission };
   /** Returns the revision of the store at a given time. */
-  at: { ask: { readonly timeMs: number }; answer: RevisionAtTime };
+  at: { request: { readonly timeMs: number }; response: RevisionAtTime };
   /** Lists the differences between a past revision and the current one, in pages. */
-  compare: { ask: Span & { readonly revision: number }; answer: Differences };
+  compare: { request: Span & { readonly revision: number }; response: Differences };
   /** Returns the bytes of keys and values for each entry of a level. An entry can span several pages; the caller adds up its sizes. */
-  sizes: { ask: Span & AtRevision; answer: Sizes };
+  sizes: { request: Span & AtRevision; response: Sizes };
   /** Searches key names for a text or a pattern, or values for a text. */
-  search: { ask: SearchRequest; answer: SearchPage };
+  search: { request: SearchRequest; response: SearchPage };
   /** Finds keys that contain all of the given words, in any order, ignoring case. */
-  find: { ask: FindRequest; answer: SearchPage };
+  find: { request: FindRequest; response: SearchPage };
   /** Returns one key, at the current or a past revision. */
-  key: { ask: { readonly key: string; readonly revision?: number }; answer: KeyResponse };
+  key: { request: { readonly key: string; readonly revision?: number }; response: KeyResponse };
   /** Returns the history of a key, newest first. */
-  history: { ask: { readonly key: string }; answer: History };
+  history: { request: { readonly key: string }; response: History };
   /** Returns the change that a revision made to a key, and the other keys that it changed. */
-  change: { ask: { readonly key: string; readonly revision: number }; answer: Change };
+  change: { request: { readonly key: string; readonly revision: number }; response: Change };
   /** Returns the members and the cluster's load samples. */
-  cluster: { ask: { readonly since: number }; answer: ClusterResponse };
+  cluster: { request: { readonly since: number }; response: ClusterResponse };
   /** Lists leases with their keys, and the holders and waiters of locks and elections. */
-  leases: { ask: EmptyRequest; answer: LeasesResponse };
+  leases: { request: EmptyRequest; response: LeasesResponse };
   /** Returns one lease with all of its keys, or undefined if it no longer exists. */
-  lease: { ask: { readonly id: string }; answer: { readonly lease: LeaseView | undefined } };
+  lease: { request: { readonly id: string }; response: { readonly lease: LeaseView | undefined } };
   /** Lists users and roles. */
-  access: { ask: EmptyRequest; answer: Access };
+  access: { request: EmptyRequest; response: Access };
   /** Returns a single-use URL for downloading a snapshot. */
-  snapshot: { ask: EmptyRequest; answer: Download };
+  snapshot: { request: EmptyRequest; response: Download };
   /** Returns a single-use URL for downloading a raw value. */
-  download: { ask: AtRevision & { readonly key: string }; answer: Download };
+  download: { request: AtRevision & { readonly key: string }; response: Download };
   /** Returns a single-use URL for downloading keys in the format of `litectl export`. */
-  export: { ask: AtRevision & PartList; answer: Download };
+  export: { request: AtRevision & PartList; response: Download };
   /** Optionally adds or removes a favourite, and returns the user's favourites for this cluster. */
-  favourites: { ask: { readonly add?: KeyPart; readonly remove?: KeyPart }; answer: PartList };
+  favourites: { request: { readonly add?: KeyPart; readonly remove?: KeyPart }; response: PartList };
   /** Writes a key if its mod revision matches the expected one. This method and all below it require --write. */
-  put: { ask: Put; answer: PutKeyResponse };
+  put: { request: Put; response: PutKeyResponse };
   /** Counts the keys that a delete would remove. */
-  count: { ask: { readonly prefix: string } | PartList; answer: Count };
+  count: { request: { readonly prefix: string } | PartList; response: Count };
   /** Deletes keys and prefixes. Fails if any of the keys changed after the given revision, unless `force` is set. */
-  delete: { ask: Delete; answer: DeleteKeysResponse };
+  delete: { request: Delete; response: DeleteKeysResponse };
   /** Restores all keys under a prefix to their values at a revision. */
-  revert: { ask: Revert; answer: RevertResponse };
+  revert: { request: Revert; response: RevertResponse };
   /** Undoes writes or deletes, except for keys that have changed again. */
-  undo: { ask: { readonly steps: readonly Step[] }; answer: RevertResponse };
+  undo: { request: { readonly steps: readonly Step[] }; response: RevertResponse };
   /** Copies or renames a key, or all keys under a prefix. */
-  relocate: { ask: Relocate; answer: TransferResult };
+  relocate: { request: Relocate; response: TransferResult };
   /** Imports the keys with a given prefix from a file in a format that `litectl import` accepts. */
-  import: { ask: Import; answer: TransferResult & { readonly leftOut: number; readonly remark: string } };
+  import: { request: Import; response: TransferResult & { readonly leftOut: number; readonly remark: string } };
 }
 export type ApiMethod = keyof Api;
-export type ApiRequest<Q extends ApiMethod> = Api[Q]["ask"];
-export type ApiResponse<Q extends ApiMethod> = Api[Q]["answer"] & Staleness;
+export type ApiRequest<Q extends ApiMethod> = Api[Q]["request"];
+export type ApiResponse<Q extends ApiMethod> = Api[Q]["response"] & Staleness;
 
 export interface Staleness {
   /** Set if the response was read from one member without a quorum. */

@@ -123,7 +123,7 @@ export class Stream {
   }
 
   /** Whether the send buffer is full because the peer is reading slowly. */
-  get isBehind(): boolean {
+  get hasBackpressure(): boolean {
     return this.needsDrain;
   }
 

@@ -111,10 +111,10 @@ function listedKeys({ request, response }: Operation, all: ReadonlySet<string>):
     one.kind === "list" ? [one.prefix] : [],
   );
   if (prefixes.length === 0) return [];
-  const answered = (response?.results ?? []).flatMap((result) =>
+  const responseKeys = (response?.results ?? []).flatMap((result) =>
     result.kind === "list" ? result.found.map(([key]) => key) : [],
   );
-  return [...[...all].filter((key) => prefixes.some((prefix) => key.startsWith(prefix))), ...answered];
+  return [...[...all].filter((key) => prefixes.some((prefix) => key.startsWith(prefix))), ...responseKeys];
 }
 
 /** Disjoint sets (union-find). */
@@ -297,8 +297,8 @@ function linked(operations: readonly Operation[]): Entry {
   const entries: { at: number; entry: Entry }[] = [];
   for (const [position, operation] of operations.entries()) {
     const mark: [number, number] = [hashText(`${position}`) | 0, hashText(`mark ${position} mark`) | 0];
-    const answered = Number.isFinite(operation.returnedAt);
-    const returnEntry = answered ? newEntry({ operation, mark, isCall: false, returnEntry: undefined }) : undefined;
+    const hasResponse = Number.isFinite(operation.returnedAt);
+    const returnEntry = hasResponse ? newEntry({ operation, mark, isCall: false, returnEntry: undefined }) : undefined;
     if (returnEntry !== undefined) entries.push({ at: operation.returnedAt, entry: returnEntry });
     entries.push({ at: operation.calledAt, entry: newEntry({ operation, mark, isCall: true, returnEntry }) });
   }

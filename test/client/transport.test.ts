@@ -139,8 +139,8 @@ describe.each([
     it("accepts a response above gRPC's default limit of 4 MiB, and rejects a request above requestBytesMax", async () => {
       const value = Buffer.alloc(5 * 1024 * 1024, "v");
       const kv = { key: new Uint8Array([1]), value };
-      const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [kv] })).finish();
-      await using stub = await startGrpcStub({ response: answer });
+      const encoded = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [kv] })).finish();
+      await using stub = await startGrpcStub({ response: encoded });
       const connection = open(stub.endpoint, { requestBytesMax: 100 });
       await connection.ready(readyOptions);
       const { kvs } = await connection.unary(kvMethods.range, range, plainCall);
@@ -206,8 +206,8 @@ describe.each([
     it("do not time out while data flows over a slow link, but do once it stops", async () => {
       using _ = useStallFreeClock();
       const value = Buffer.alloc(120_000, "v");
-      const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
-      await using stub = await startGrpcStub({ response: answer });
+      const encoded = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
+      await using stub = await startGrpcStub({ response: encoded });
       await using link = await startSlowLink(stub.endpoint, 250_000);
       const connection = open(link.endpoint, { keepAlive });
       await connection.ready(readyOptions);
@@ -243,8 +243,8 @@ describe.each([
 it("extends the default deadline of a call while data is flowing, but not once it stops", async () => {
   using _ = useStallFreeClock();
   const value = Buffer.alloc(120_000, "v");
-  const answer = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
-  await using stub = await startGrpcStub({ response: answer });
+  const encoded = rpc.RangeResponse.encode(rpc.RangeResponse.fromPartial({ kvs: [{ value }] })).finish();
+  await using stub = await startGrpcStub({ response: encoded });
   await using link = await startSlowLink(stub.endpoint, 250_000);
   const connection = opener(grpcTransport)(link.endpoint);
   await connection.ready(readyOptions);

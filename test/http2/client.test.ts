@@ -37,7 +37,7 @@ function connected() {
     stream.end();
     return { stream, events };
   };
-  return { client, ask: sendRequest, endings, wire: new Wire(other, "client") };
+  return { client, sendRequest, endings, wire: new Wire(other, "client") };
 }
 
 const responseHeaders = (stream: number, more: Fields = [], own: number = endHeaders): Buffer =>
@@ -64,7 +64,7 @@ describe("a client", () => {
   });
 
   it("receives a response with headers, data and trailers, after an informational response", async () => {
-    const { wire, ask: sendRequest } = connected();
+    const { wire, sendRequest } = connected();
     const { events } = sendRequest();
     await wire.send(
       settings(),
@@ -78,7 +78,7 @@ describe("a client", () => {
   });
 
   it("5.1.2 respects the server's limit of concurrent streams, and opens queued streams in order", async () => {
-    const { wire, ask: sendRequest } = connected();
+    const { wire, sendRequest } = connected();
     await wire.send(settings([[3, 1]]));
     const requested = [sendRequest(), sendRequest(), sendRequest()];
     await wire.send();
@@ -96,7 +96,7 @@ describe("a client", () => {
   });
 
   it("6.8 after GOAWAY, finishes the streams that the server still processes and immediately fails the others", async () => {
-    const { wire, client, ask: sendRequest, endings } = connected();
+    const { wire, client, sendRequest, endings } = connected();
     await wire.send(settings());
     const [first, second] = [sendRequest(), sendRequest()];
     await wire.send(goAway(1));
@@ -110,7 +110,7 @@ describe("a client", () => {
   });
 
   it("6.8 sends GOAWAY when it disconnects, and closes its streams and the connection", async () => {
-    const { wire, client, ask: sendRequest } = connected();
+    const { wire, client, sendRequest } = connected();
     await wire.send(settings());
     const { events } = sendRequest();
     client.shutDown("enough");
@@ -137,7 +137,7 @@ describe("a client", () => {
 type Rule = readonly [rule: string, frames: readonly Buffer[]];
 
 async function errorsAfter(frames: readonly Buffer[]): Promise<readonly string[]> {
-  const { wire, ask: sendRequest } = connected();
+  const { wire, sendRequest } = connected();
   await wire.send(settings());
   const { events } = sendRequest();
   sendRequest();
@@ -198,7 +198,7 @@ describe("a connection-level violation by the server closes the connection, with
 
 describe("frames on a closed stream", () => {
   it("are ignored if the client reset the stream, but their headers are still decoded", async () => {
-    const { wire, ask: sendRequest } = connected();
+    const { wire, sendRequest } = connected();
     await wire.send(settings());
     sendRequest().stream.reset(8);
     const { events } = sendRequest();
@@ -217,7 +217,7 @@ describe("frames on a closed stream", () => {
     ["reset the stream", reset(3)],
     ["excluded the stream in GOAWAY", goAway(1)],
   ])("do not affect other calls if the server %s and then responds anyway", async (_what, end) => {
-    const { wire, ask: sendRequest } = connected();
+    const { wire, sendRequest } = connected();
     const { events } = sendRequest();
     sendRequest();
     const late = [responseHeaders(3), data(3, "hi"), windowUpdate(3, 5), trailers(3), reset(3)];
@@ -229,7 +229,7 @@ describe("frames on a closed stream", () => {
     ["data", data(1, "hi")],
     ["headers", responseHeaders(1)],
   ])("are a connection error STREAM_CLOSED if the server ended the stream: %s", async (_what, late) => {
-    const { wire, ask: sendRequest } = connected();
+    const { wire, sendRequest } = connected();
     sendRequest();
     await wire.send(settings(), responseHeaders(1), trailers(1), late);
     expect(wire.errors).toEqual(["connection: STREAM_CLOSED"]);

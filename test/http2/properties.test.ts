@@ -76,7 +76,7 @@ describe("frames", () => {
       for (let at = 1; at < edges.length; at += 1) await wire.send(bytes.subarray(edges[at - 1], edges[at]));
       const responses = [1, 3, 5, 7].map((id) => wire.frames.filter(({ stream }) => stream === id));
       return {
-        said: responses,
+        responses,
         heads: requests.map(({ head }) => head.rawHeaders),
         ends: requests.map(({ events }) => events.at(-1)),
       };

@@ -102,7 +102,7 @@ describe("the workflows", () => {
   it("run every part of the nightly run", () => {
     const { jobs } = parse(readFileSync(join(folder, "nightly.yml"), "utf8")) as Workflow;
     const [, parts = ""] = /^parts=\((.+)\)$/m.exec(readFileSync(join(root, ".ci/nightly"), "utf8")) ?? [];
-    expect(jobs["night"]?.strategy?.matrix["part"]).toEqual(parts.split(" "));
+    expect(jobs["nightly"]?.strategy?.matrix["part"]).toEqual(parts.split(" "));
   });
 
   it("are checked by functions that reject invalid input", async () => {

@@ -216,8 +216,8 @@ interface ProcessLike {
   readonly getuid: () => number;
 }
 
-const { keepCompiledCode } = createRequire(import.meta.url)("../../bin/compile-cache.js") as {
-  keepCompiledCode: (surroundings: ProcessLike, enable: (directory: string) => void) => void;
+const { setUpCompileCache } = createRequire(import.meta.url)("../../bin/compile-cache.js") as {
+  setUpCompileCache: (surroundings: ProcessLike, enable: (directory: string) => void) => void;
 };
 
 const getuid = (): number => process.getuid?.() ?? 0;
@@ -225,7 +225,7 @@ const getuid = (): number => process.getuid?.() ?? 0;
 describe("the compile cache", () => {
   it("is in an owner-only directory, although Node itself follows the umask", () => {
     const enable = vi.fn<(directory: string) => void>();
-    keepCompiledCode({ env: { HOME: directory }, getuid }, enable);
+    setUpCompileCache({ env: { HOME: directory }, getuid }, enable);
     expect(enable).toHaveBeenCalledExactlyOnceWith(join(directory, ".cache/litecd"));
     expectPrivate(walk(join(directory, ".cache")));
   });
@@ -234,9 +234,9 @@ describe("the compile cache", () => {
     const enable = vi.fn<(directory: string) => void>();
     const home = join(directory, "shared");
     mkdirSync(join(home, ".cache/litecd"), { recursive: true, mode: 0o777 });
-    keepCompiledCode({ env: { HOME: home }, getuid }, enable);
+    setUpCompileCache({ env: { HOME: home }, getuid }, enable);
     for (const name of ["NODE_COMPILE_CACHE", "NODE_DISABLE_COMPILE_CACHE"]) {
-      keepCompiledCode({ env: { HOME: directory, [name]: "1" }, getuid }, enable);
+      setUpCompileCache({ env: { HOME: directory, [name]: "1" }, getuid }, enable);
     }
     expect(enable).not.toHaveBeenCalled();
   });

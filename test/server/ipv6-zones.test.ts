@@ -59,7 +59,7 @@ describe("an address with a zone", () => {
   it("is dialed with the zone, but its certificate is verified against the bare address", () => {
     expect(parsePeerUrl("https://[fe80::1%25eth0]:2380")).toEqual({
       secure: true,
-      place: { host: "fe80::1%eth0", port: 2380 },
+      address: { host: "fe80::1%eth0", port: 2380 },
       name: "fe80::1",
     });
   });

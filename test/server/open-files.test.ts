@@ -94,11 +94,11 @@ describe("the file descriptor reserve", () => {
       files.peer(socketWithFd(fd)),
     ]);
     expect(entries).toEqual([
-      ["stays", "stays"],
-      ["visits", "stays"],
-      ["visits", "stays"],
-      ["refused", "stays"],
-      ["refused", "stays"],
+      ["normal", "normal"],
+      ["short-lived", "normal"],
+      ["short-lived", "normal"],
+      ["refused", "normal"],
+      ["refused", "normal"],
       ["refused", "refused"],
     ]);
   });
@@ -106,15 +106,15 @@ describe("the file descriptor reserve", () => {
   it("admits 30 short-lived connections at a time, however many files the member has open", () => {
     const files = reserve(1024);
     const visitors = Array.from({ length: 31 }, (_, at) => socketWithFd(900 + at));
-    expect(visitors.map((socket) => files.client(socket))).toEqual([...Array(30).fill("visits"), "refused"]);
+    expect(visitors.map((socket) => files.client(socket))).toEqual([...Array(30).fill("short-lived"), "refused"]);
     visitors[0]?.emit("close");
-    expect([900, 930].map((fd) => files.client(socketWithFd(fd)))).toEqual(["visits", "refused"]);
+    expect([900, 930].map((fd) => files.client(socketWithFd(fd)))).toEqual(["short-lived", "refused"]);
   });
 
   it("leaves most of a small limit to clients, and refuses no connection if there is no limit", () => {
-    expect(reserve(90).client(socketWithFd(59))).toBe("stays");
-    expect(reserve(Infinity).client(socketWithFd(1_000_000))).toBe("stays");
-    expect(reserve(undefined).client(socketWithFd(1_000_000))).toBe("stays");
+    expect(reserve(90).client(socketWithFd(59))).toBe("normal");
+    expect(reserve(Infinity).client(socketWithFd(1_000_000))).toBe("normal");
+    expect(reserve(undefined).client(socketWithFd(1_000_000))).toBe("normal");
   });
 
   it("reports that it is full once, and again only after a minute without excess connections", () => {
@@ -122,7 +122,7 @@ describe("the file descriptor reserve", () => {
     const reports: unknown[] = [];
     const files = reserve(1024, { nowMs: () => nowMs, onFull: (limits) => reports.push(limits) });
     for (nowMs = 0; nowMs <= 300_000; nowMs += 60_000) files.client(socketWithFd(1000));
-    expect(reports).toEqual([{ openFilesMax: 1024, kept: 150 }]);
+    expect(reports).toEqual([{ openFilesMax: 1024, reserved: 150 }]);
     nowMs += 60_001;
     files.client(socketWithFd(1000));
     expect(reports).toHaveLength(2);

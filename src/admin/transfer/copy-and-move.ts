@@ -19,8 +19,8 @@ export interface Relocation {
   /** How to handle keys that exist at the destination and differ. */
   readonly existing: "refuse" | "overwrite";
   readonly leases: "keep" | "drop";
-  /** "look" is a dry run. */
-  readonly mode: "look" | "write";
+  /** "dry-run" writes nothing. */
+  readonly mode: "dry-run" | "write";
 }
 
 /** A destination entry, with its source key and that key's mod revision. */
@@ -115,7 +115,7 @@ export class RelocationRun implements Disposable {
   }
 
   private async settle(part: readonly SourceEntry[]): Promise<readonly (Outcome | undefined)[]> {
-    if (this.plan.mode === "look") return this.writer.preview(part);
+    if (this.plan.mode === "dry-run") return this.writer.preview(part);
     if (this.plan.kind === "copy") return this.writer.write(part);
     try {
       return await this.moveAtomically(part);

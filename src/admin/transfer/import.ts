@@ -17,8 +17,8 @@ export interface ImportPlan {
   readonly withAuth: boolean;
   /** Maximum operations per transaction. */
   readonly opsMax: number;
-  /** "look" is a dry run: it writes nothing and only counts the outcomes. */
-  readonly mode: "look" | "write";
+  /** "dry-run" writes nothing and only counts the outcomes. */
+  readonly mode: "dry-run" | "write";
 }
 
 /** The number of keys with each outcome. */
@@ -208,7 +208,7 @@ export class Import implements Disposable {
   private async settle(waiting: readonly Waiting[]): Promise<void> {
     try {
       const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
-      const outcomes = await (this.plan.mode === "look" ? this.writer.preview(entries) : this.writer.write(entries));
+      const outcomes = await (this.plan.mode === "dry-run" ? this.writer.preview(entries) : this.writer.write(entries));
       for (const [index, outcome] of outcomes.entries()) {
         if (outcome === "conflict") this.conflict(`key ${goQuote(entries[index]?.key ?? "")}`);
         else if (outcome !== undefined) this.counts[outcome]++;

@@ -23,8 +23,8 @@ interface LeaseMapping {
 
 interface LeaseImportOptions {
   readonly time: LeaseTime;
-  /** "look" is a dry run: it computes the IDs but grants nothing. */
-  readonly mode: "look" | "write";
+  /** "dry-run" computes the IDs but grants nothing. */
+  readonly mode: "dry-run" | "write";
 }
 
 /**
@@ -87,7 +87,7 @@ export class LeaseImporter implements Disposable {
       const id = attempt === 0 ? source : otherId(source, attempt);
       if (this.options.mode === "write" && (await this.grant(id, ttl))) return id;
       const there = await this.cluster.client.leases.timeToLive(id, this.cluster.longDeadline());
-      if (this.options.mode === "look" && there === undefined) return id;
+      if (this.options.mode === "dry-run" && there === undefined) return id;
       if (there?.grantedTtl === ttl) {
         if (this.options.mode === "write") await this.hold(id, ttl);
         return id;

@@ -76,9 +76,9 @@ export class AuthMirror {
 export class AuthImporter {
   private readonly cluster: ClusterCalls;
   private readonly existing: Existing;
-  private readonly mode: "look" | "write";
+  private readonly mode: "dry-run" | "write";
 
-  constructor(cluster: ClusterCalls, { existing, mode }: { existing: Existing; mode: "look" | "write" }) {
+  constructor(cluster: ClusterCalls, { existing, mode }: { existing: Existing; mode: "dry-run" | "write" }) {
     this.cluster = cluster;
     this.existing = existing;
     this.mode = mode;
@@ -93,7 +93,7 @@ export class AuthImporter {
       there !== undefined,
       sameSet(wanted.map(permissionText), granted.map(permissionText)),
     );
-    if (this.mode === "look") return outcome;
+    if (this.mode === "dry-run") return outcome;
     if (outcome === "written") await auth.roleAdd({ name }, this.cluster.longDeadline());
     if (outcome !== "written" && outcome !== "replaced") return outcome;
     for (const { key, rangeEnd } of missingFrom(wanted, granted, permissionText)) {
@@ -112,7 +112,7 @@ export class AuthImporter {
     const there = await found(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
     const granted = there?.roles ?? [];
     const outcome = this.decideOutcome(there !== undefined, sameSet(roles, granted));
-    if (this.mode === "look") return outcome;
+    if (this.mode === "dry-run") return outcome;
     const password = randomBytes(passwordBytes).toString("base64url");
     if (outcome === "written") await auth.userAdd({ name, password }, this.cluster.longDeadline());
     if (outcome !== "written" && outcome !== "replaced") return outcome;

@@ -70,7 +70,7 @@ export function parseRelocation(
     move: { prefix: byteTextToBytes(from), destPrefix: byteTextToBytes(to) },
     existing: flags.overwrite ? "overwrite" : "refuse",
     leases: flags["no-leases"] ? "drop" : "keep",
-    mode: flags["dry-run"] ? "look" : "write",
+    mode: flags["dry-run"] ? "dry-run" : "write",
   };
 }
 

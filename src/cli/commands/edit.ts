@@ -49,7 +49,7 @@ export default class Edit extends BaseCommand<typeof flags> {
     await editKey(session, byteTextToBytes(key), {
       editor,
       syntax: values["skip-syntax-check"] ? "ignore" : "keep",
-      mode: values["dry-run"] ? "look" : "write",
+      mode: values["dry-run"] ? "dry-run" : "write",
     });
   }
 }
@@ -59,8 +59,8 @@ interface EditOptions {
   readonly editor: string;
   /** Whether a JSON or YAML value must stay valid. */
   readonly syntax: "keep" | "ignore";
-  /** "look" is a dry run that only shows the diff. */
-  readonly mode: "look" | "write";
+  /** "dry-run" only shows the diff. */
+  readonly mode: "dry-run" | "write";
 }
 
 /** Edits a key. Throws Failure, whose message includes the draft's path if the draft has unsaved changes. */
@@ -145,7 +145,7 @@ async function finish(session: Session, change: KeyChange, task: Task & Pick<Edi
   const { before, after } = change;
   const seen = before?.modRevision ?? 0n;
   if (isSameValue(before?.value, after)) return report(session, change, { revision: seen, mode: "done" });
-  if (task.mode === "look") return report(session, change, { revision: seen, mode: "rehearsed" });
+  if (task.mode === "dry-run") return report(session, change, { revision: seen, mode: "dry-run" });
   try {
     const revision = await apply(session.store, change, session.deadline());
     await report(session, change, { revision, mode: "done" });

@@ -53,9 +53,9 @@ export default class Get extends BaseCommand<typeof ownFlags> {
     const request = { ...baseRequest, revision: await resolveRevision(session) };
     const { rangeParts, streamedParts } = await import("../tasks/range-parts.js"); // imported lazily, because it loads the client
     const parts = flags.stream ? streamedParts(session, request) : rangeParts(session, request);
-    for await (const { place, response } of parts) {
+    for await (const { position, response } of parts) {
       const shown = flags["keys-only"] ? response : { ...response, kvs: response.kvs.map(view) };
-      await session.print({ kind: "range", place, response: shown, valueOnly: flags["print-value-only"] });
+      await session.print({ kind: "range", position, response: shown, valueOnly: flags["print-value-only"] });
     }
   }
 }

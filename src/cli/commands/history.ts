@@ -31,7 +31,7 @@ export default class History extends BaseCommand<typeof flags> {
     const decoding = parseDecoding(decode);
     await using session = await this.connect("report");
     if (diff && session.printer.format !== "simple") throw badFeature("--diff is only for `--write-out=simple`");
-    const view = await pairView(session, decoding, diff ? "always" : "for a person");
+    const view = await pairView(session, decoding, diff ? "always" : "on-terminal");
     const { historyReport } = await import("../output/change-lines.js");
     const { readHistory } = await import("../../admin/keys/history.js");
     const { printNote, printReport } = await import("../output/report.js");

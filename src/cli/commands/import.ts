@@ -69,6 +69,6 @@ function parsePlan(values: FlagValues<typeof flags>): ImportPlan {
     leaseTime: values["no-leases"] ? "none" : values["remaining-ttl"] ? "remaining" : "granted",
     withAuth: values.auth,
     opsMax: Number(values["max-txn-ops"]),
-    mode: values["dry-run"] ? "look" : "write",
+    mode: values["dry-run"] ? "dry-run" : "write",
   };
 }

@@ -93,7 +93,7 @@ async function revertOne(
   if (isSameValue(before?.value, change.after)) return await report(session, change, { revision: seen, mode: "done" });
   const [skipped] = await skipReasons(session.client, [change], session.deadline());
   if (skipped !== undefined) throw skipError(skipped);
-  if (isDryRun) return await report(session, change, { revision: seen, mode: "rehearsed" });
+  if (isDryRun) return await report(session, change, { revision: seen, mode: "dry-run" });
   const revision = await apply(session.store, change, session.deadline()).catch((error: unknown) => {
     if (session.isError(error, "LeaseNotFound")) throw skipError("expired");
     if (!session.isError(error, "Conflict")) throw error;

@@ -100,7 +100,7 @@ function eventText(pen: TextFormatter, view: PairView, { type, kv, prevKv }: Eve
 export async function writeEvents(
   readers: OutputSettings,
   view: PairView,
-  events: readonly (readonly [event: Event, moment: EventTimestamp])[],
+  events: readonly (readonly [event: Event, timestamp: EventTimestamp])[],
 ): Promise<void> {
   const pen = createFormatter(readers);
   await writeStyled(events.map(([event, timestamp]) => eventText(pen, view, event, timestamp)).join(""));

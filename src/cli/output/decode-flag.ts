@@ -41,7 +41,7 @@ export function parseDecoding(flag: string): Decoding | undefined {
 export async function pairView(
   readers: OutputSettings,
   decoding: Decoding | undefined,
-  readable: "always" | "for a person" = "for a person",
+  readable: "always" | "on-terminal" = "on-terminal",
 ): Promise<PairView> {
   if (decoding !== undefined && readers.printer.format !== "simple") {
     throw badFeature("--decode is only for `--write-out=simple`");

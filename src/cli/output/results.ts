@@ -6,7 +6,7 @@ import type { ReportData } from "../../admin/values/report-json.js";
 
 /** Every printable result. `message` is the line that the simple format prints if the response has nothing to show. */
 export type Result =
-  | ({ readonly kind: "range"; readonly valueOnly?: boolean } & Partial<Pick<RangePart, "place">> &
+  | ({ readonly kind: "range"; readonly valueOnly?: boolean } & Partial<Pick<RangePart, "position">> &
       Pick<RangePart, "response">)
   | { readonly kind: "put"; readonly response: rpc.PutResponse }
   | { readonly kind: "deleteRange"; readonly response: rpc.DeleteRangeResponse }
@@ -128,11 +128,14 @@ export interface FileHash {
  * The first part is never empty unless it is the whole range.
  */
 export interface RangePart {
-  readonly place: "whole" | "first" | "middle" | "last";
+  readonly position: "whole" | "first" | "middle" | "last";
   readonly response: rpc.RangeResponse;
 }
 
 /** Returns whether a part is the first of its range, and whether it is the last. */
-export function edges({ place = "whole" }: Partial<Pick<RangePart, "place">>): { begins: boolean; ends: boolean } {
-  return { begins: place === "whole" || place === "first", ends: place === "whole" || place === "last" };
+export function edges({ position = "whole" }: Partial<Pick<RangePart, "position">>): {
+  begins: boolean;
+  ends: boolean;
+} {
+  return { begins: position === "whole" || position === "first", ends: position === "whole" || position === "last" };
 }

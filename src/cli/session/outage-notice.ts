@@ -72,7 +72,7 @@ export class OutageNotice implements Disposable {
       const { endpoints, state } = this.client;
       if (state === "connected" || state === "closed") return;
       const reason = this.reason === "" ? `${endpoints.join(", ")}: no response yet` : this.reason;
-      this.tell(reason, (text) => {
+      this.report(reason, (text) => {
         // Erase any rest of a progress line.
         void writeStyled(`waiting for ${escapeToOneLine(Buffer.from(text))}\u001b[K\n`, "stderr");
       });
@@ -80,10 +80,10 @@ export class OutageNotice implements Disposable {
   }
 
   private logForScript(): void {
-    this.tell(this.reason, (error) => void writeLog("warn", "waiting for a server", { error }));
+    this.report(this.reason, (error) => void writeLog("warn", "waiting for a server", { error }));
   }
 
-  private tell(text: string, write: (text: string) => void): void {
+  private report(text: string, write: (text: string) => void): void {
     if (text === this.lastMessage) return;
     this.lastMessage = text;
     write(text);

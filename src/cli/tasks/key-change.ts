@@ -43,8 +43,8 @@ function sizeLine(mark: string, value: Uint8Array | undefined): readonly string[
 interface ChangeResult {
   /** The revision at which the key has the intended value. */
   readonly revision: bigint;
-  /** "rehearsed" is a dry run. */
-  readonly mode: "done" | "rehearsed";
+  /** "dry-run" writes nothing. */
+  readonly mode: "done" | "dry-run";
 }
 
 /** Prints the diff and the outcome. */
@@ -55,13 +55,13 @@ export async function report(session: Session, change: KeyChange, { revision, mo
   const lines = [...changeLines(before?.value, after), outcomeTexts[mode][outcome]];
   if (session.isHumanReadable)
     return await writeStyled(lines.map((line) => `${paintedLine(session, line)}\n`).join(""));
-  const data = { key, outcome, revision, ...(mode === "rehearsed" ? { dry_run: true } : {}) };
+  const data = { key, outcome, revision, ...(mode === "dry-run" ? { dry_run: true } : {}) };
   await session.print({ kind: "report", text: lines.map((line) => `${line}\n`).join(""), data });
 }
 
 const outcomeTexts = {
   done: { written: "OK", deleted: "OK, deleted", unchanged: "No change" },
-  rehearsed: { written: "Would write this", deleted: "Would delete the key", unchanged: "No change" },
+  "dry-run": { written: "Would write this", deleted: "Would delete the key", unchanged: "No change" },
 } as const;
 
 /** Formats a diff line, in colour on a terminal. */

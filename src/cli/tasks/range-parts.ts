@@ -131,8 +131,8 @@ async function* streamed(session: Session, request: RangeRequest): AsyncGenerato
 function* slices({ header, kvs, count, more }: RangeResponse): Generator<RangePart> {
   for (let at = 0; at === 0 || at < kvs.length; at += partKeys) {
     const isLast = at + partKeys >= kvs.length;
-    const place = at === 0 ? (isLast ? "whole" : "first") : isLast ? "last" : "middle";
-    yield { place, response: { header, kvs: kvs.slice(at, at + partKeys), count, more } };
+    const position = at === 0 ? (isLast ? "whole" : "first") : isLast ? "last" : "middle";
+    yield { position, response: { header, kvs: kvs.slice(at, at + partKeys), count, more } };
   }
 }
 
@@ -143,7 +143,7 @@ async function* labelled(header: ResponseHeader | undefined, chunks: AsyncIterab
   for await (const { kvs, count, more } of chunks) {
     const totals = { count: count > (held?.count ?? 0n) ? count : (held?.count ?? 0n), more };
     if (held !== undefined && held.kvs.length > 0 && kvs.length > 0) {
-      yield { place: begun ? "middle" : "first", response: { ...held, header } };
+      yield { position: begun ? "middle" : "first", response: { ...held, header } };
       begun = true;
       held = { kvs, ...totals };
     } else {
@@ -151,5 +151,5 @@ async function* labelled(header: ResponseHeader | undefined, chunks: AsyncIterab
     }
   }
   const response = { ...(held ?? { kvs: [], count: 0n, more: false }), header };
-  yield { place: begun ? "last" : "whole", response };
+  yield { position: begun ? "last" : "whole", response };
 }

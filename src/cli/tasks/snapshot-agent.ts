@@ -21,7 +21,7 @@ import { Session, type SessionConfig } from "../session/session.js";
 import { writeOut } from "../terminal/streams.js";
 import { offline } from "./offline-files.js";
 import { type Source, saveSnapshot, selectSource, snapshotFailure, staleSource } from "./save-snapshot.js";
-import { outdated, type Retention, SnapshotDirectory } from "./snapshot-retention.js";
+import { type Retention, SnapshotDirectory, selectExpired } from "./snapshot-retention.js";
 
 /** The options of `snapshot agent`. */
 interface AgentPlan {
@@ -179,7 +179,7 @@ class SnapshotAgent {
   async #tidy(): Promise<void> {
     const { directory, retention, report } = this.#options;
     await directory.sync();
-    for (const old of outdated(await directory.snapshots(), retention, Date.now())) {
+    for (const old of selectExpired(await directory.snapshots(), retention, Date.now())) {
       await directory.remove(old);
       await report("info", "snapshot removed", { file: old.name, reason: old.reason });
     }

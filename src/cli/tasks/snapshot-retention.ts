@@ -16,7 +16,7 @@ export interface Retention {
 }
 
 /** A snapshot to remove, and the limit that it exceeds. */
-interface Outdated extends SnapshotFile {
+interface ExpiredSnapshot extends SnapshotFile {
   readonly reason: "count" | "age";
 }
 
@@ -105,13 +105,13 @@ function parseTimestamp(name: string): number | undefined {
 }
 
 /** Returns the snapshots to remove, oldest first. Never includes the newest. `snapshots` must be sorted newest first. */
-export function outdated(
+export function selectExpired(
   snapshots: readonly SnapshotFile[],
   { countMax, ageMsMax }: Retention,
   nowMs: number,
-): readonly Outdated[] {
+): readonly ExpiredSnapshot[] {
   return snapshots
-    .flatMap((snapshot, at): Outdated[] => {
+    .flatMap((snapshot, at): ExpiredSnapshot[] => {
       if (at === 0) return [];
       if (countMax > 0 && at >= countMax) return [{ ...snapshot, reason: "count" }];
       return ageMsMax > 0 && nowMs - snapshot.takenMs > ageMsMax ? [{ ...snapshot, reason: "age" }] : [];

@@ -14,7 +14,7 @@ import { warnOfUnevenPrefixes } from "./destination.js";
 export async function relocate(session: Session, plan: Relocation, destination = session): Promise<void> {
   if (plan.range === "prefix") await warnOfUnevenPrefixes(plan.move);
   const ends = { cluster: session, destination };
-  if (plan.mode === "write" && (await needsPrecheck(ends, plan))) await run(ends, { ...plan, mode: "look" });
+  if (plan.mode === "write" && (await needsPrecheck(ends, plan))) await run(ends, { ...plan, mode: "dry-run" });
   const { counts } = await run(ends, plan);
   const { written, replaced, unchanged } = counts;
   const [total, word] = [written + replaced + unchanged, plan.kind === "copy" ? "copied" : "moved"];
@@ -22,18 +22,18 @@ export async function relocate(session: Session, plan: Relocation, destination =
     ...(replaced === 0 ? [] : [`replaced: ${replaced}`]),
     ...(unchanged === 0 ? [] : [`unchanged: ${unchanged}`]),
   ];
-  const did = plan.mode === "look" ? `Would ${plan.kind}` : plan.kind === "copy" ? "Copied" : "Moved";
+  const did = plan.mode === "dry-run" ? `Would ${plan.kind}` : plan.kind === "copy" ? "Copied" : "Moved";
   const text = `${did} ${formatCount(total, "key")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}\n`;
-  const data = { [word]: total, replaced, unchanged, ...(plan.mode === "look" ? { dry_run: true } : {}) };
+  const data = { [word]: total, replaced, unchanged, ...(plan.mode === "dry-run" ? { dry_run: true } : {}) };
   await session.print({ kind: "report", text, data });
 }
 
 async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
   using work = new RelocationRun(ends, plan);
   const meter = new Meter(String);
-  const doing = plan.mode === "look" ? "comparing" : plan.kind === "copy" ? "copying" : "moving";
+  const doing = plan.mode === "dry-run" ? "comparing" : plan.kind === "copy" ? "copying" : "moving";
   const unfinished = (why: string): string => {
-    if (plan.mode === "look" || work.done === 0) return "";
+    if (plan.mode === "dry-run" || work.done === 0) return "";
     const done = `${formatCount(work.done, "key")} had been transferred when it ${why}`;
     return `The ${plan.kind} is incomplete: ${done}. Run the command again to resume.\n`;
   };

@@ -158,7 +158,7 @@ async function review(plan: ImportPlan, input: Input): Promise<void> {
  */
 async function precheck(session: Session, plan: ImportPlan, input: Input): Promise<number> {
   if (plan.existing === "refuse" && (plan.withAuth || !(await isEmpty(session, plan)))) {
-    using trial = new Import(session, { ...plan, mode: "look" });
+    using trial = new Import(session, { ...plan, mode: "dry-run" });
     await run(trial, input, { doing: "comparing", total: undefined });
     if (trial.counts.conflict > 0) throw conflictFailure(trial);
     return trial.done;

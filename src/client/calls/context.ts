@@ -144,7 +144,7 @@ export class ClientContext {
     if (nearest || this.statusProbe.hasLearners) this.probePeriodically();
     if (nearest) return "nearest";
     // Serializable reads stick to one member while it is healthy, so that they are monotonic.
-    return facts === serializableRange && this.settings.routing !== "spread" ? "same" : "turn";
+    return facts === serializableRange && this.settings.routing !== "spread" ? "same" : "round-robin";
   }
 
   /** Records a response. Throws a `ForeignClusterError` if it comes from another cluster. */

@@ -18,8 +18,8 @@ export interface Preference {
   readonly leader: bigint | undefined;
   /** Endpoints that have already failed for this call. They are tried last. */
   readonly avoid: ReadonlySet<Endpoint> | undefined;
-  /** "nearest": lowest round-trip time. "same": the endpoint last picked with this policy, while it is healthy. "turn": round-robin. */
-  readonly policy: "nearest" | "same" | "turn";
+  /** "nearest": lowest round-trip time. "same": the endpoint last picked with this policy, while it is healthy. "round-robin": each in order. */
+  readonly policy: "nearest" | "same" | "round-robin";
 }
 
 /** Receives connection events and changes to the endpoint list. */

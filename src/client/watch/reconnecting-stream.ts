@@ -274,7 +274,7 @@ export class WatchStream {
 
   private take(response: WatchResponse): void {
     this.observed.recordEvents(response);
-    this.liveness.recordMessage(response.created ? "created" : "news");
+    this.liveness.recordMessage(response.created ? "created" : "update");
     this.watchers.dispatch(response);
     this.endIfEmpty();
   }
@@ -397,10 +397,10 @@ class LivenessCheck {
    * Records a message. A `created` response proves that the server is alive. Any other message also proves that it delivers events or
    * progress.
    */
-  recordMessage(message: "created" | "news"): void {
+  recordMessage(message: "created" | "update"): void {
     this.lastMessageMs = this.clock.now();
     this.probes = 0;
-    if (message === "news") this.staleFactor = 1;
+    if (message === "update") this.staleFactor = 1;
   }
 
   recordProbe(): void {

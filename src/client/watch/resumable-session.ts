@@ -32,14 +32,14 @@ export interface SessionOptions extends CallOptions {
   readonly highWaterMark?: number | undefined;
   readonly overflow?: "pause" | "error" | undefined;
   /** Whether to request progress periodically and deliver the responses. */
-  readonly askProgress?: boolean | undefined;
+  readonly reportsProgress?: boolean | undefined;
   /** "own": use a dedicated stream with server-assigned watch ids, as etcd's tools do. */
   readonly stream?: "shared" | "own" | undefined;
   /**
-   * "everything": deliver the first `created` response, progress responses, and `canceled` as the last message. "news": deliver only events
+   * "everything": deliver the first `created` response, progress responses, and `canceled` as the last message. "events": deliver only events
    * and, if requested, progress, and report a cancellation as an error.
    */
-  readonly deliver: "everything" | "news";
+  readonly deliver: "everything" | "events";
 }
 
 /** In events. */
@@ -113,7 +113,7 @@ export class WatchSession implements Watcher {
   }
 
   get wantsProgress(): boolean {
-    return this.isCatchingUp || this.progressWaiters.isWaitedFor || this.options.askProgress === true;
+    return this.isCatchingUp || this.progressWaiters.isWaitedFor || this.options.reportsProgress === true;
   }
 
   get isCatchingUp(): boolean {
@@ -196,7 +196,7 @@ export class WatchSession implements Watcher {
     }
     const resume = this.position?.resume ?? this.create.startRevision;
     const error = cancellation(response, resume, stream?.endpoint);
-    if (this.options.deliver === "news") return this.finish(error);
+    if (this.options.deliver === "events") return this.finish(error);
     this.inbox.push(response);
     this.finish(undefined, error);
   }
@@ -297,10 +297,10 @@ export class WatchSession implements Watcher {
     if (coverage === "unclear") return;
     const response = this.position?.inOrder(progress) ?? progress;
     this.state = "live";
-    const { deliver, askProgress } = this.options;
+    const { deliver, reportsProgress } = this.options;
     const wasRequested = this.progressWaiters.resolveAll(response.header?.revision ?? 0n);
     const wanted =
-      askProgress === true || (deliver === "everything" && (wasRequested || response.watchId !== broadcastId));
+      reportsProgress === true || (deliver === "everything" && (wasRequested || response.watchId !== broadcastId));
     if (!wanted) return;
     if (deliver === "everything") this.inbox.push(response);
     else this.inbox.pushProgress(response);

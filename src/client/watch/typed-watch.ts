@@ -56,7 +56,7 @@ export function startWatch<V>(
   });
   return new TypedWatch(
     view,
-    new WatchSession(view.calls, create, { ...options, askProgress: options.progress, deliver: "news" }),
+    new WatchSession(view.calls, create, { ...options, reportsProgress: options.progress, deliver: "events" }),
   );
 }
 

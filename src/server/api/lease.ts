@@ -122,7 +122,7 @@ async function leases(deps: LongReadDependencies, context: CallContext): Promise
   const { replica, guard } = deps;
   const caller = await guard.caller(context);
   // Reject unauthenticated clients before the expensive sort.
-  if (caller.kind === "nobody") replica.state.auth().assertUser(caller);
+  if (caller.kind === "anonymous") replica.state.auth().assertUser(caller);
   const order = new BigInt64Array(replica.leases.ordered());
   const workerResult = await readOnWorkerIfLong({ deps, context, caller }, { kind: "leases", order });
   if (workerResult !== undefined)

@@ -59,9 +59,9 @@ async function moments(
   const found: times.Moment[] = [];
   for (const [at, revision] of request.revisions.entries()) {
     if (at > 0 && at % revisionsPerSlice === 0) await yieldToEventLoop(clock);
-    const moment = await findTimestamp(deps, { ...request, revision: Number(revision) }, { caller, context });
-    if (moment === undefined) continue;
-    const { seconds, milliseconds, isDoubtful, user, lease } = moment;
+    const timestamp = await findTimestamp(deps, { ...request, revision: Number(revision) }, { caller, context });
+    if (timestamp === undefined) continue;
+    const { seconds, milliseconds, isDoubtful, user, lease } = timestamp;
     found.push({
       revision,
       seconds: BigInt(seconds),
@@ -84,11 +84,11 @@ async function findTimestamp(
   { replica, clock }: GuardedDependencies,
   keys: Keys,
   { caller, context }: { readonly caller: Caller; readonly context: CallContext },
-): Promise<Extract<TimestampResult, { kind: "found" }>["moment"] | undefined> {
+): Promise<Extract<TimestampResult, { kind: "found" }>["timestamp"] | undefined> {
   for (let position = 0; ; await yieldToEventLoop(clock)) {
     if (context.signal.aborted) throw new WireError(status.Canceled);
-    const result = replica.state.moment({ ...keys, position }, caller);
-    if (result.kind === "found") return result.moment;
+    const result = replica.state.timestamp({ ...keys, position }, caller);
+    if (result.kind === "found") return result.timestamp;
     if (result.kind === "none") return undefined;
     ({ position } = result);
   }

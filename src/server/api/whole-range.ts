@@ -28,7 +28,7 @@ export async function readWholeRange(call: RangeCall): Promise<RangeResult | Who
 
 /** Reads a chunk on the worker thread if that is expected to be slow. Returns undefined if the caller must read the chunk inline. */
 export async function readChunkOnWorkerIfLong(call: RangeCall, request: RangeRequest): Promise<RangeChunk | undefined> {
-  const workerResult = await readOnWorkerIfLong(call, { kind: "piece", request });
+  const workerResult = await readOnWorkerIfLong(call, { kind: "chunk", request });
   return (
     workerResult && {
       pairs: [...splitPairs(workerResult.list)],

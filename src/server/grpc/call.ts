@@ -27,7 +27,7 @@ import type { CallHost, Method } from "./types.js";
  */
 export type CallStream = Pick<
   Stream,
-  "isOver" | "isBehind" | "listen" | "pause" | "resume" | "respond" | "write" | "end"
+  "isOver" | "hasBackpressure" | "listen" | "pause" | "resume" | "respond" | "write" | "end"
 >;
 
 /** A new stream and its request headers. */
@@ -198,7 +198,7 @@ export class Call implements CallContext, StreamListener {
 
   /** Resolves when more can be sent or the call has ended. */
   drained(): Promise<void> {
-    if (this.over || !this.incoming.stream.isBehind) return Promise.resolve();
+    if (this.over || !this.incoming.stream.hasBackpressure) return Promise.resolve();
     return new Promise((resolve) => {
       this.whenDrained = resolve;
     });

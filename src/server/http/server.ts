@@ -159,7 +159,7 @@ export interface Http2Request extends Head {
 /** Serves an HTTP/2 request with an HTTP/1 handler. The adapters implement only the parts of Node's API that litecd's handlers use. */
 export function serveOverHttp2(handler: RequestListener, { stream, socket, headers, rawHeaders }: Http2Request): void {
   const request = new RequestOverHttp2(stream, { headers, rawHeaders }, socket);
-  const response = new ResponseOverHttp2(stream, headers[":method"] === "HEAD" ? "head alone" : "body");
+  const response = new ResponseOverHttp2(stream, headers[":method"] === "HEAD" ? "headers-only" : "body");
   stream.listen({
     onData: (chunk) => {
       if (!request.push(chunk)) stream.pause();
@@ -199,12 +199,12 @@ class RequestOverHttp2 extends Readable {
 
 class ResponseOverHttp2 extends Writable {
   private readonly stream: Stream;
-  private readonly parts: "head alone" | "body";
+  private readonly parts: "headers-only" | "body";
   private readonly fields = new Map<string, string>();
   private status = 200;
   private hasBegun = false;
 
-  constructor(stream: Stream, parts: "head alone" | "body") {
+  constructor(stream: Stream, parts: "headers-only" | "body") {
     super();
     this.stream = stream;
     this.parts = parts;
@@ -229,7 +229,7 @@ class ResponseOverHttp2 extends Writable {
 
   override _write(bytes: Buffer, _encoding: string, written: (error?: Error) => void): void {
     this.begin();
-    if (this.parts === "head alone") return written();
+    if (this.parts === "headers-only") return written();
     this.stream.write(bytes, () => written());
   }
 

@@ -89,7 +89,7 @@ export class GatewayCall implements CallStream {
     return this.over;
   }
 
-  get isBehind(): boolean {
+  get hasBackpressure(): boolean {
     return this.needsDrain;
   }
 

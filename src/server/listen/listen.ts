@@ -114,7 +114,7 @@ function createPort(group: readonly ListenRequest[], options: ListenOptions): Po
     firstBytesTimeoutMs: options.firstBytesTimeoutMs ?? firstBytesTimeoutMsDefault,
     handshakeTimeoutMs: options.handshakeTimeoutMs ?? handshakeTimeoutMsDefault,
     onMismatch: options.onMismatch ?? (() => undefined),
-    admit: options.admit ?? (() => "stays"),
+    admit: options.admit ?? (() => "normal"),
   });
 }
 

@@ -54,13 +54,13 @@ export interface PortOptions {
 }
 
 /**
- * Admission control for a new connection. "stays" admits it normally. "visits" admits it for HTTP/1 only and closes it after
- * {@link visitMs}, so that health checks still work at the connection limit.
+ * Admission control for a new connection. "normal" admits it without limits. "short-lived" admits it for HTTP/1 only and closes it after
+ * {@link shortLivedMs}, so that health checks still work at the connection limit.
  */
-export type Admit = (socket: Socket) => "stays" | "visits" | "refused";
+export type Admit = (socket: Socket) => "normal" | "short-lived" | "refused";
 
 /** Lifetime of a temporary connection. Long enough for any HTTP endpoint, including /metrics. */
-const visitMs = 5000;
+const shortLivedMs = 5000;
 
 /** The handlers for plaintext connections, and the function that starts a TLS handshake. */
 interface Route {
@@ -76,7 +76,7 @@ const anonymous: ClientIdentity = { certificateName: undefined };
 export class Port {
   private readonly options: PortOptions;
   private readonly server: Server;
-  private readonly routes: Readonly<Record<"stays" | "visits", Route>>;
+  private readonly routes: Readonly<Record<"normal" | "short-lived", Route>>;
   /** Connections not yet passed to a handler. */
   private readonly undecided = new Map<Socket, Route>();
   private readonly connections = new Set<Socket>();
@@ -87,8 +87,8 @@ export class Port {
     this.options = options;
     this.state = options.hold ? "held" : "serving";
     this.routes = {
-      stays: this.createRoute(plaintext, secured),
-      visits: this.createRoute(
+      normal: this.createRoute(plaintext, secured),
+      "short-lived": this.createRoute(
         plaintext && { http1: plaintext.http1 },
         secured && { http1: secured.http1, secure: secured.secure },
       ),
@@ -133,7 +133,7 @@ export class Port {
   private accept(socket: Socket): void {
     const entry = this.options.admit(socket);
     if (entry === "refused") return reset(socket);
-    if (entry === "visits") destroyAfter(socket, visitMs);
+    if (entry === "short-lived") destroyAfter(socket, shortLivedMs);
     const route = this.routes[entry];
     this.connections.add(socket);
     this.undecided.set(socket, route);

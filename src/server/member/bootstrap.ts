@@ -107,7 +107,7 @@ async function planNewCluster(options: BootstrapOptions): Promise<BootstrapPlan>
   return {
     firstPeers: [],
     bootstrap: {
-      kind: "found",
+      kind: "initial",
       identity: {
         clusterId: computeClusterId(config.initialCluster, config.initialClusterToken),
         memberId: computeMemberId(config.initialAdvertisePeerUrls, config.initialClusterToken),

@@ -131,13 +131,13 @@ function peerUrlsExcept(
 export function peerAdmission(
   { initial, state }: Durable,
   origin: string | undefined,
-): Pick<PeerOptions, "origin" | "forgotten" | "isStranger"> {
+): Pick<PeerOptions, "origin" | "forgotten" | "isNonMember"> {
   return {
     origin,
     forgotten: new Set(forciblyRemovedMembers(initial.entries)),
     // The old cluster may have added members that this member never saw. A sole voter takes part in every membership change, so any id that
     // is missing from its state belongs to the old cluster.
-    isStranger: (id) => {
+    isNonMember: (id) => {
       if (!isForcedOrigin(origin)) return false;
       const members = state.reader.members();
       const others = members.filter((member) => member.id !== initial.identity.memberId);

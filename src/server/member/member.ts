@@ -268,7 +268,7 @@ function listenForPeers(
     listenUrls: config.listenPeerUrls,
     reusePort: config.socketReusePort,
     tls: security.peers,
-    admit: (socket) => reserve?.peer(socket) ?? "stays",
+    admit: (socket) => reserve?.peer(socket) ?? "normal",
     ownUrls: () => ownRecord()?.peerUrls ?? config.initialAdvertisePeerUrls,
     clock: systemClock,
     random: systemRandom,

@@ -69,7 +69,7 @@ function assertNotInUse(descriptor: number, path: string): void {
   const { ino } = fstatSync(descriptor);
   if (!locks().some((line) => line.includes(" WRITE ") && line.includes(`:${ino} `))) return;
   const advice = "take a snapshot with `etcdctl snapshot save`, or stop etcd first";
-  throw new OfflineRefused("place", `${path} is in use by a running etcd; ${advice}`);
+  throw new OfflineRefused("path", `${path} is in use by a running etcd; ${advice}`);
 }
 
 function locks(): readonly string[] {

@@ -14,7 +14,7 @@ export type OfflineReason =
   /** An etcd bbolt file, which litecd can read but not write. */
   | "bbolt"
   /** A path is missing, or exists when it must not. */
-  | "place"
+  | "path"
   /** Not a litecd state file, or a corrupt one. */
   | "damaged"
   /** The request does not apply to litecd, such as etcd WAL files or other storage versions. */
@@ -169,14 +169,14 @@ export function memberDirectory(dataDir: string): string {
     throw new OfflineRefused("bbolt", `${bbolt} is an etcd bbolt database; use etcd's own etcdutl for it`);
   }
   // Use etcd's message and path, although litecd's file has another name, because scripts match on them.
-  throw new OfflineRefused("place", `stat ${bbolt}: no such file or directory`);
+  throw new OfflineRefused("path", `stat ${bbolt}: no such file or directory`);
 }
 
 function readHeader(path: string): Buffer {
   const descriptor = openSync(path, "r");
   try {
     const head = Buffer.alloc(headerBytes);
-    if (fstatSync(descriptor).isDirectory()) throw new OfflineRefused("place", `read ${path}: is a directory`);
+    if (fstatSync(descriptor).isDirectory()) throw new OfflineRefused("path", `read ${path}: is a directory`);
     return head.subarray(0, readSync(descriptor, head, 0, headerBytes, 0));
   } finally {
     closeSync(descriptor);

@@ -114,5 +114,5 @@ function commandLine(words: readonly string[]): string {
 }
 
 function locationError(message: string): OfflineRefused {
-  return new OfflineRefused("place", message);
+  return new OfflineRefused("path", message);
 }

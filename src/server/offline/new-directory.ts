@@ -29,7 +29,7 @@ export class NewDirectory {
     const { dataDir, walDir } = paths;
     if (existsSync(dataDir) && !isEmptyDirectory(dataDir)) throw notEmpty(dataDir);
     if (walDir !== undefined && existsSync(walDir)) {
-      throw new OfflineRefused("place", `wal-dir ${JSON.stringify(walDir)} exists`);
+      throw new OfflineRefused("path", `wal-dir ${JSON.stringify(walDir)} exists`);
     }
     this.dir = join(dataDir, "member");
     this.#paths = paths;
@@ -89,5 +89,5 @@ function isEmptyDirectory(path: string): boolean {
 }
 
 function notEmpty(dataDir: string): OfflineRefused {
-  return new OfflineRefused("place", `data-dir ${JSON.stringify(dataDir)} not empty or could not be read`);
+  return new OfflineRefused("path", `data-dir ${JSON.stringify(dataDir)} not empty or could not be read`);
 }

@@ -149,5 +149,5 @@ function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { i
 function restoredBootstrap(identity: Restored, members: readonly Member[]): Bootstrap {
   const membership = { voters: members.map(({ id }) => id), learners: [] };
   const createdSeconds = Math.floor(Date.now() / 1000);
-  return { kind: "found", identity, membership, initialMembers: [], createdSeconds };
+  return { kind: "initial", identity, membership, initialMembers: [], createdSeconds };
 }

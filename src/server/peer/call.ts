@@ -32,8 +32,8 @@ export class IncomingCall {
   }
 
   /** Whether the caller reads more slowly than this side writes. */
-  get isBehind(): boolean {
-    return this.stream.isBehind;
+  get hasBackpressure(): boolean {
+    return this.stream.hasBackpressure;
   }
 
   /** Accepts the call by sending the response headers. */

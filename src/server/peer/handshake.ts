@@ -51,7 +51,7 @@ export interface Gate {
   readonly isRemoved: (id: MemberId) => boolean;
   readonly origin?: string | undefined;
   /** Whether a caller that sends no origin is known not to be a member. */
-  readonly isStranger?: ((id: MemberId) => boolean) | undefined;
+  readonly isNonMember?: ((id: MemberId) => boolean) | undefined;
 }
 
 const keys = {
@@ -132,9 +132,9 @@ export function checkHello(hello: Hello, gate: Gate): Refusal | undefined {
 
 /** Accepts a missing origin, because older versions and the data they wrote have none. Both sides log a refusal. */
 function originRefusal(from: MemberId, theirs: string | undefined, gate: Gate): Refusal | undefined {
-  const { origin: ours, memberId, isStranger } = gate;
+  const { origin: ours, memberId, isNonMember } = gate;
   if (ours === undefined || theirs === ours) return undefined;
-  if (theirs === undefined && isStranger?.(from) !== true) return undefined;
+  if (theirs === undefined && isNonMember?.(from) !== true) return undefined;
   const origins = `member ${from.toString(16)} has origin ${theirs ?? "unknown"}, member ${memberId.toString(16)} has ${ours}`;
   const remedy =
     isForcedOrigin(ours) || isForcedOrigin(theirs)

@@ -117,7 +117,7 @@ export class PeerHost {
     const { to, messages, pingMs } = decodeFrame(bytes, from);
     if (to !== gate.memberId) throw new FrameError(`it is addressed to member ${to.toString(16)}`);
     onFrame(from, clock.monotonicMs());
-    if (pingMs !== 0 && !call.isBehind) call.write(Receipt, { pingMs });
+    if (pingMs !== 0 && !call.hasBackpressure) call.write(Receipt, { pingMs });
     if (messages.length > 0) listener()?.messages(messages);
   }
 

@@ -59,13 +59,13 @@ class PeerTransport implements PeerNetwork {
   private isClosed = false;
 
   constructor(options: PeerOptions) {
-    const { clusterId, memberId, origin, isStranger, ownUrls, clock, random, electionMs, observer } = options;
+    const { clusterId, memberId, origin, isNonMember, ownUrls, clock, random, electionMs, observer } = options;
     this.options = options;
     this.listener = options.listener;
     this.pingMs = electionMs / pingsPerElection;
     this.lastPingMs = clock.monotonicMs();
     const isRemoved = (id: MemberId): boolean => this.isForgotten(id) || options.isRemoved(id);
-    const gate = { clusterId, memberId, origin, isRemoved, isStranger };
+    const gate = { clusterId, memberId, origin, isRemoved, isNonMember };
     const logger = options.logger.in("peer");
     const listener = (): PeerListener | undefined => (this.isClosed ? undefined : this.listener);
     const dialer = options.tls?.dialer ?? defaultDialer(logger);
@@ -92,7 +92,7 @@ class PeerTransport implements PeerNetwork {
   }
 
   async listen(): Promise<void> {
-    const { listenUrls, tls, logger, admit = () => "stays" } = this.options;
+    const { listenUrls, tls, logger, admit = () => "normal" } = this.options;
     this.ports = await openPorts(listenUrls, {
       admission: tls?.admission,
       reusePort: this.options.reusePort === true,

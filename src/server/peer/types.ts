@@ -48,7 +48,7 @@ export interface PeerOptions {
   /** Members that `--force-new-cluster` removed. They count as removed and are never dialed, regardless of the state. */
   readonly forgotten?: ReadonlySet<MemberId>;
   /** Whether a caller that sends no origin is known not to be a member of this cluster. */
-  readonly isStranger?: (id: MemberId) => boolean;
+  readonly isNonMember?: (id: MemberId) => boolean;
   /** Can also be set later with `PeerNetwork.attach`. */
   readonly listener?: PeerListener;
   /** If undefined, no TLS URL is served, and peer certificates are verified against Node's built-in root CAs. */

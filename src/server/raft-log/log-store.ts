@@ -39,7 +39,7 @@ export interface LogStoreOptions {
   /** Written if the directory has no member data yet, ignored otherwise. */
   readonly bootstrap?: Bootstrap | undefined;
   /** If true, `write` does not fsync, and the caller uses {@link PipelinedLogStore.sync} or `syncAsync`. Otherwise every write fsyncs. */
-  readonly syncsApart?: boolean | undefined;
+  readonly defersSync?: boolean | undefined;
   /** Disables fsync, so a power failure can lose acknowledged writes. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
 }
@@ -61,12 +61,12 @@ export function openLogStore(
 }
 
 /** Opens raft.db, which locks the directory, for work that must precede {@link openLogStore}. The store then takes ownership of it. */
-export function openLogDatabase({ dir, syncsApart, unsafeNoFsync }: LogStoreOptions): Database {
+export function openLogDatabase({ dir, defersSync, unsafeNoFsync }: LogStoreOptions): Database {
   createDirectory(dir);
   try {
     return new Database({
       path: join(dir, logFile),
-      synchronous: unsafeNoFsync === true ? "OFF" : syncsApart === true ? "NORMAL" : "FULL",
+      synchronous: unsafeNoFsync === true ? "OFF" : defersSync === true ? "NORMAL" : "FULL",
       lockingMode: "exclusive",
       walAutocheckpointPages: 4000,
       closesLast: true,
@@ -284,7 +284,7 @@ class SqliteLogStore implements PipelinedLogStore {
     const { kind, identity, membership, initialMembers = [], createdSeconds = 0 } = bootstrap;
     const { clusterId, memberId } = identity;
     // An initial member's log starts after entry 1 of term 1, which represents the bootstrap. A joining member starts at index 0.
-    const bootstrapIndex = kind === "found" ? 1 : 0;
+    const bootstrapIndex = kind === "initial" ? 1 : 0;
     const base: LogBase = {
       firstIndex: bootstrapIndex + 1,
       previousTerm: bootstrapIndex,
@@ -420,7 +420,7 @@ interface Statements {
   readonly putBase: Statement<[BaseRow]>;
   readonly identity: Statement<[], IdentityRow>;
   readonly putIdentity: Statement<
-    [clusterId: Uint8Array, memberId: Uint8Array, founders: string, createdSeconds: number]
+    [clusterId: Uint8Array, memberId: Uint8Array, initialMembers: string, createdSeconds: number]
   >;
   readonly countBoot: Statement<[boot: number, crc: number]>;
 }

@@ -31,7 +31,7 @@ export interface InitialState {
  * leader has to send it a snapshot first.
  */
 export interface Bootstrap {
-  readonly kind: "found" | "join";
+  readonly kind: "initial" | "join";
   readonly identity: Identity;
   /** The initial members. Empty for a joining member. */
   readonly membership: Membership;

@@ -5,8 +5,8 @@
 import type { Socket } from "node:net";
 import { openFilesMax } from "./process.js";
 
-/** The decision about a new connection. "visits" allows only a short-lived connection, such as a health check. */
-export type AcceptDecision = "stays" | "visits" | "refused";
+/** The decision about a new connection. "short-lived" allows only a short-lived connection, such as a health check. */
+export type AcceptDecision = "normal" | "short-lived" | "refused";
 
 export interface FileReserveOptions {
   /** The open file limit. If undefined, no connection is refused. */
@@ -22,9 +22,9 @@ export interface FileReserveOptions {
 const reservedMax = 150;
 const reservedShare = 1 / 3;
 /** Share of the reserve that short-lived connections may use. They are counted, because the member's own usage varies. */
-const visitsShare = 1 / 5;
+const shortLivedShare = 1 / 5;
 /** Shares of the reserve that must remain free after accepting a short-lived connection and a peer connection, respectively. */
-const afterVisitsShare = 1 / 2;
+const afterShortLivedShare = 1 / 2;
 const afterPeersShare = 1 / 3;
 
 /** After this long without an excess connection, the next one is reported again. */
@@ -35,7 +35,7 @@ export class FileReserve {
   private readonly filesMax: number;
   private readonly reserved: number;
   private lastExcessMs = -Infinity;
-  private visits = 0;
+  private shortLivedCount = 0;
 
   constructor(options: FileReserveOptions) {
     this.options = options;
@@ -45,26 +45,26 @@ export class FileReserve {
 
   /** Decides whether to accept a new client connection. */
   client(socket: Socket): AcceptDecision {
-    const entry = this.entry(socket, { stays: this.reserved, visits: this.reserved * afterVisitsShare });
-    if (entry !== "visits") return entry;
-    if (this.visits >= this.reserved * visitsShare) return "refused";
-    this.visits++;
-    socket.once("close", () => this.visits--);
+    const entry = this.entry(socket, { normal: this.reserved, "short-lived": this.reserved * afterShortLivedShare });
+    if (entry !== "short-lived") return entry;
+    if (this.shortLivedCount >= this.reserved * shortLivedShare) return "refused";
+    this.shortLivedCount++;
+    socket.once("close", () => this.shortLivedCount--);
     return entry;
   }
 
   /** Decides whether to accept a new peer connection. Peers may use more of the reserve than clients. */
   peer(socket: Socket): AcceptDecision {
     const left = this.reserved * afterPeersShare;
-    return this.entry(socket, { stays: left, visits: left });
+    return this.entry(socket, { normal: left, "short-lived": left });
   }
 
   /** `left` is the number of descriptors that must remain free for each outcome. */
-  private entry(socket: Socket, left: Readonly<Record<"stays" | "visits", number>>): AcceptDecision {
+  private entry(socket: Socket, left: Readonly<Record<"normal" | "short-lived", number>>): AcceptDecision {
     const number = fileDescriptor(socket);
-    if (number < this.filesMax - left.stays) return "stays";
+    if (number < this.filesMax - left.normal) return "normal";
     this.excess();
-    return number < this.filesMax - left.visits ? "visits" : "refused";
+    return number < this.filesMax - left["short-lived"] ? "short-lived" : "refused";
   }
 
   private excess(): void {

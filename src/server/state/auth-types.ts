@@ -5,13 +5,13 @@ import type { KeyRange } from "./permissions.js";
 /** The identity on whose behalf a command or read runs. The auth store checks permissions when the command is applied. */
 export type Caller =
   /** An unauthenticated client. All clients are of this kind while authentication is disabled. */
-  | { readonly kind: "nobody" }
+  | { readonly kind: "anonymous" }
   /** An internal request from a member, which has all permissions. */
   | { readonly kind: "server" }
   /** `authRevision` is the auth store's revision when the credentials were verified or issued. */
   | { readonly kind: "user"; readonly name: string; readonly authRevision: number };
 
-export const anonymousCaller: Caller = { kind: "nobody" };
+export const anonymousCaller: Caller = { kind: "anonymous" };
 export const serverCaller: Caller = { kind: "server" };
 
 export type AccessType = "read" | "write";

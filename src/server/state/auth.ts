@@ -80,7 +80,7 @@ export class Auth implements AuthView {
 
   access(caller: Caller): Access {
     if (!this.#enabled || caller.kind === "server") return fullAccess;
-    if (caller.kind === "nobody") throw new WireError(status.UserEmpty);
+    if (caller.kind === "anonymous") throw new WireError(status.UserEmpty);
     if (caller.authRevision < this.#revision) throw new WireError(status.AuthOldRevision);
     const user = this.#users.get(caller.name);
     if (user === undefined) throw new WireError(status.PermissionDenied);
@@ -105,7 +105,7 @@ export class Auth implements AuthView {
 
   assertAdmin(caller: Caller): void {
     if (!this.#enabled || caller.kind === "server") return;
-    if (caller.kind === "nobody") throw new WireError(status.UserEmpty);
+    if (caller.kind === "anonymous") throw new WireError(status.UserEmpty);
     const user = this.#users.get(caller.name);
     if (user === undefined) throw new WireError(status.UserNotFound);
     if (!isRoot(user)) throw new WireError(status.PermissionDenied);

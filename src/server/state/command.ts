@@ -33,7 +33,7 @@ export function encodeTimeMark(
 
 function toWireCaller(caller: Caller): Command["caller"] {
   switch (caller.kind) {
-    case "nobody":
+    case "anonymous":
       return undefined;
     case "server":
       return { user: "", authRevision: 0n, server: true };

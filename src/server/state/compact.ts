@@ -35,7 +35,7 @@ const nothingLeft: CompactedStep = { deleted: 0, more: false };
  * but no valid read can observe the difference.
  */
 export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
-  const { compactCursor, revisions, moments, spans } = store.tables;
+  const { compactCursor, revisions, timestamps, spans } = store.tables;
   return store.read(() => compactCursor.get()) === undefined
     ? nothingLeft
     : store.write(() => {
@@ -46,10 +46,10 @@ export function compactStep(store: StateStore, compactRevision: number, rowsMax:
           compactCursor.remove();
           return nothingLeft;
         }
-        const touched = moments.touched(first, last);
+        const touched = timestamps.touched(first, last);
         const previous = revisions.dropPrevious(first, last);
         const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
-        for (const timestamp of touched) moments.removeEmpty(timestamp, compactRevision);
+        for (const timestamp of touched) timestamps.removeEmpty(timestamp, compactRevision);
         spans.removeBefore(revisionOf(last), rowsMax);
         compactCursor.put(last + 1n);
         return { deleted: previous + tombstones, more: true };

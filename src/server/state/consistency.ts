@@ -74,7 +74,7 @@ export function readBounds(tables: StateTables): HistoryBounds {
  * Compares the counters in `meta` with the ends of the other tables, in a few lookups. Every commit changes `meta`, so in a torn
  * file it is nearly always older or newer than they are.
  */
-export function checkCounters({ meta, marks, moments, revisions }: StateTables, bounds: HistoryBounds): void {
+export function checkCounters({ meta, marks, timestamps, revisions }: StateTables, bounds: HistoryBounds): void {
   const { revision, compactRevision, contiguousFrom, uncompactedFrom, sweptUntil } = bounds;
   assertConsistent(compactRevision <= revision, () => beyond("the compact revision is", compactRevision, revision));
   assertConsistent(sweptUntil <= uncompactedFrom, () => "compaction has gone past the compact revision");
@@ -82,7 +82,7 @@ export function checkCounters({ meta, marks, moments, revisions }: StateTables, 
   assertConsistent(revisionOf(last) <= revision, () => beyond("it has a change of", revisionOf(last), revision));
   const newest = revisionId(revision, 0);
   assertConsistent(newest < contiguousFrom || last >= newest, () => `its newest revision ${revision} has no change`);
-  const timed = moments.newest()?.first ?? 0;
+  const timed = timestamps.newest()?.first ?? 0;
   assertConsistent(timed <= revision, () => beyond("it has a timestamp of", timed, revision));
   const applied = meta.number("applied_index") ?? 0;
   const marked = marks.all().at(-1)?.index ?? 0;
@@ -95,10 +95,10 @@ function beyond(what: string, found: number, revision: number): string {
 
 /** Reading a row verifies its checksum. */
 function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBounds): void {
-  const { meta, leases, members, removed, alarms, moments, spans, users, roles, permissions } = tables;
+  const { meta, leases, members, removed, alarms, timestamps, spans, users, roles, permissions } = tables;
   leases.all();
   alarms.all();
-  for (let after: number | undefined = 0; after !== undefined; ) after = moments.after(after, 1000).at(-1)?.first;
+  for (let after: number | undefined = 0; after !== undefined; ) after = timestamps.after(after, 1000).at(-1)?.first;
   for (let after: number | undefined = 0; after !== undefined; ) after = spans.after(after, 1000).at(-1)?.first;
   const gone = new Set(removed.all());
   assertConsistent(!members.all().some(({ id }) => gone.has(id)), () => "a member is also listed as removed");

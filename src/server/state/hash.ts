@@ -84,11 +84,15 @@ export function hashAll(store: StateSource, point: ReadPoint): number {
 }
 
 /** Hashes the revision timestamps, excluding those that compaction deletes. */
-function hashTimestamps({ tables: { moments } }: StateSource, { compactRevision }: ReadPoint, former: number): number {
+function hashTimestamps(
+  { tables: { timestamps } }: StateSource,
+  { compactRevision }: ReadPoint,
+  former: number,
+): number {
   let hash = former;
-  let from = moments.of(compactRevision)?.first ?? 0;
+  let from = timestamps.of(compactRevision)?.first ?? 0;
   for (;;) {
-    const rows = moments.after(from - 1, 1000);
+    const rows = timestamps.after(from - 1, 1000);
     for (const row of rows) hash = crc32c(Buffer.from(Object.values(row).join(" ")), hash);
     const last = rows.at(-1);
     if (last === undefined) return hash;

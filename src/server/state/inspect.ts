@@ -22,7 +22,7 @@ export interface StateFileSummary {
 
 /** Result of checking a state file: its summary, or why it cannot be used. */
 export type StateFileCheck =
-  | { readonly kind: "sound"; readonly facts: StateFileSummary }
+  | { readonly kind: "intact"; readonly facts: StateFileSummary }
   | { readonly kind: "refused"; readonly why: string };
 
 /**
@@ -33,7 +33,7 @@ export function checkStateFile(path: string): StateFileCheck {
   const why = findDamage(path);
   if (why !== undefined) return { kind: "refused", why };
   const facts = withFile(path, readSummary);
-  return facts === undefined ? damaged : { kind: "sound", facts };
+  return facts === undefined ? damaged : { kind: "intact", facts };
 }
 
 /** Runs the same check as {@link checkStateFile}, but also accepts a state without a cluster ID. Returns the problem, if any. */
@@ -52,7 +52,7 @@ export function findDamage(path: string): string | undefined {
 /** Returns the summary of a file that passes {@link checkStateFile}, otherwise undefined. */
 export function inspectStateFile(path: string): StateFileSummary | undefined {
   const checked = checkStateFile(path);
-  return checked.kind === "sound" ? checked.facts : undefined;
+  return checked.kind === "intact" ? checked.facts : undefined;
 }
 
 /** Checks a file that this process owns, after migrating it if an older litecd wrote it. */

@@ -41,7 +41,7 @@ export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead
   switch (read.kind) {
     case "range":
       return isLong(store, point, { ranges: [read.request], compares: [] });
-    case "piece":
+    case "chunk":
       return isFarBack(store, point, read.request);
     case "txn":
       return isLong(store, point, { ranges: rangeRequests(read.request), compares: read.request.compare });

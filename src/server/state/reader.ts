@@ -217,7 +217,7 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => revisionAt(this.#store, this.#counters, { seconds, milliseconds }));
   }
 
-  moment(request: TimestampRequest, caller: Caller = serverCaller): TimestampResult {
+  timestamp(request: TimestampRequest, caller: Caller = serverCaller): TimestampResult {
     return this.#store.read(() => {
       if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
       return lookUpTimestamp(this.#store, this.#counters, request);
@@ -253,7 +253,7 @@ export interface StateReaderOptions {
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
   /**
    * Schedules a callback for the end of the current event-loop iteration. Reads in one iteration then share a read transaction, which is
-   * most of the cost of a small read. If set, the caller must call {@link StateReaderHandle.outdated} after each commit that a client may
+   * most of the cost of a small read. If set, the caller must call {@link StateReaderHandle.invalidate} after each commit that a client may
    * have observed.
    */
   readonly afterIteration?: ((work: () => void) => void) | undefined;
@@ -274,7 +274,7 @@ export interface StateReaderHandle {
    * Signals that there may be a new commit. The next read or counter access sees it, and so does the next access to the auth store if the
    * argument is "auth".
    */
-  outdated(auth: "auth" | "no auth"): void;
+  invalidate(auth: "auth" | "no auth"): void;
   /** Switches to another file in the directory, which must not hold an older state. */
   switchFile(file: string): void;
   close(): void;
@@ -317,12 +317,12 @@ export function openStateReader({
     rangeOnWorker,
     readOnWorker,
   });
-  const outdated: StateReaderHandle["outdated"] = (what) => {
+  const invalidate: StateReaderHandle["invalidate"] = (what) => {
     store.releaseSnapshot();
-    fresh.outdated();
+    fresh.invalidate();
     if (what === "auth") auth.changeNotified();
   };
-  return { reader, previous, outdated, switchFile, close: () => store.close() };
+  return { reader, previous, invalidate, switchFile, close: () => store.close() };
 }
 
 /**
@@ -331,7 +331,7 @@ export function openStateReader({
 class LazyCounters implements CounterValues {
   readonly #counters: CounterValues;
   readonly #reload: () => void;
-  #outdated = false;
+  #isStale = false;
 
   constructor(counters: CounterValues, reload: () => void) {
     this.#counters = counters;
@@ -351,17 +351,17 @@ class LazyCounters implements CounterValues {
     return this.#current.appliedTerm;
   }
 
-  outdated(): void {
-    this.#outdated = true;
+  invalidate(): void {
+    this.#isStale = true;
   }
 
   refresh(): void {
-    this.#outdated = false;
+    this.#isStale = false;
     this.#reload();
   }
 
   get #current(): CounterValues {
-    if (this.#outdated) this.refresh();
+    if (this.#isStale) this.refresh();
     return this.#counters;
   }
 }

@@ -49,7 +49,7 @@ export function checkSmallState(store: StateStore): void {
 /** Approximate size of a row without a key-value pair, used to pace the check. */
 const keyRowBytes = 64;
 
-type Phase = "tables" | "moments" | "spans" | "keys" | "changes";
+type Phase = "tables" | "timestamps" | "spans" | "keys" | "changes";
 
 /** Makes repeated passes over the store's current file. Writes between steps are safe. */
 export class SelfCheck {
@@ -71,9 +71,9 @@ export class SelfCheck {
   #step(rowsMax: number, bounds: HistoryBounds): CheckStep {
     switch (this.#phase) {
       case "tables":
-        this.#phase = "moments";
+        this.#phase = "timestamps";
         return { ...this.#tables(bounds), done: false };
-      case "moments":
+      case "timestamps":
       case "spans":
         return { ...this.#checkTimestamps(this.#phase, rowsMax), done: false };
       case "keys":
@@ -103,14 +103,14 @@ export class SelfCheck {
     return { rows, bytes: rows * keyRowBytes };
   }
 
-  #checkTimestamps(name: "moments" | "spans", rowsMax: number): Omit<CheckStep, "done"> {
+  #checkTimestamps(name: "timestamps" | "spans", rowsMax: number): Omit<CheckStep, "done"> {
     const table = this.#source.tables[name];
     const rows = table.after(this.#timestampCursor, rowsMax);
     for (const { first } of rows)
       assertIntact(table.of(first)?.first === first, "a lookup misses an existing revision timestamp");
     const isDone = rows.length < rowsMax;
     this.#timestampCursor = isDone ? 0 : (rows.at(-1)?.first ?? 0);
-    if (isDone) this.#phase = name === "moments" ? "spans" : "keys";
+    if (isDone) this.#phase = name === "timestamps" ? "spans" : "keys";
     return { rows: rows.length, bytes: rows.length * keyRowBytes };
   }
 

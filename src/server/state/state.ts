@@ -50,7 +50,7 @@ export interface StateOptions {
 
 /** An initial member's state corresponds to entry 1 of term 1 and lists the initial members. A joining member's state is empty. */
 export type StateBootstrap =
-  | { readonly kind: "found"; readonly members: readonly Member[] }
+  | { readonly kind: "initial"; readonly members: readonly Member[] }
   | { readonly kind: "join" };
 
 /** Returns the initial state for rebuilding the state file, or undefined if the log does not reach back to this member's first entry. */
@@ -61,7 +61,7 @@ export function stateBootstrapFromLog({
 }: InitialState): StateBootstrap | undefined {
   if (firstIndex === 1) return { kind: "join" };
   const startsAtBootstrap = firstIndex === 2 && previousTerm === 1 && initialMembers.length > 0;
-  return startsAtBootstrap ? { kind: "found", members: initialMembers } : undefined;
+  return startsAtBootstrap ? { kind: "initial", members: initialMembers } : undefined;
 }
 
 /** Rows examined per step of physical compaction: about a millisecond of work. */

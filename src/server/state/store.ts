@@ -29,10 +29,10 @@ export interface StateStoreOptions {
   /** File name, as stored in the pointer in raft.db. */
   readonly file: string;
   /**
-   * `create` creates the file if it is missing; `existing` throws instead. `beside` opens a secondary connection, for copies and
+   * `create` creates the file if it is missing; `existing` throws instead. `secondary` opens a secondary connection, for copies and
    * checkpoints, to a file that another connection in this process writes.
    */
-  readonly mode: "create" | "existing" | "beside";
+  readonly mode: "create" | "existing" | "secondary";
   /** Limits of the staging table, for tests. The default is tuned to the cache sizes. */
   readonly stagingLimits?: StagingLimits | undefined;
   /** Disables fsync. For tests. */
@@ -60,7 +60,7 @@ const secondaryCacheKib = 8 * 1024;
 export interface StateTables {
   readonly revisions: RevisionTable;
   readonly keys: KeyTable;
-  readonly moments: TimestampTable;
+  readonly timestamps: TimestampTable;
   readonly spans: SpanTable;
   readonly scanner: Scanner;
   readonly meta: MetaTable;
@@ -104,7 +104,7 @@ export class StateStore implements StateSource {
     }
     this.#file = file;
     this.#database = openDatabase(path, options);
-    if (mode !== "beside" && this.#database.pendingWalFrames() > 0) this.#database.checkpoint("TRUNCATE");
+    if (mode !== "secondary" && this.#database.pendingWalFrames() > 0) this.#database.checkpoint("TRUNCATE");
     this.#tables = openTables(this.#database, options.stagingLimits);
   }
 
@@ -271,9 +271,9 @@ function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateSto
     synchronous: unsafeNoFsync === true ? "OFF" : "NORMAL",
     lockingMode: "normal",
     walAutocheckpointPages: autoCheckpointPages,
-    closesLast: mode !== "beside",
+    closesLast: mode !== "secondary",
     journalSizeLimitBytes: 256 * 1024 * 1024,
-    cacheSizeKib: mode === "beside" ? secondaryCacheKib : writerCacheKib,
+    cacheSizeKib: mode === "secondary" ? secondaryCacheKib : writerCacheKib,
     busyTimeoutMs: 5000,
     schema: stateSchema,
     onFailure,
@@ -286,7 +286,7 @@ export function openTables(database: Database, stagingLimits?: StagingLimits): S
   return {
     revisions,
     keys,
-    moments: new TimestampTable(database),
+    timestamps: new TimestampTable(database),
     spans: new SpanTable(database),
     scanner: new Scanner(database, revisions, keys),
     meta: new MetaTable(database),

@@ -36,10 +36,10 @@ export function revisionAt(
   { revision, compactRevision }: ReadPoint,
   time: QueryTime,
 ): RevisionAtTime {
-  const { moments, meta } = store.tables;
+  const { timestamps, meta } = store.tables;
   // The oldest readable state is the one at the compact revision, so that revision's timestamp is the earliest time.
-  const oldest = moments.of(compactRevision);
-  const first = oldest === undefined || oldest.isDoubtful ? moments.firstReliableFrom(compactRevision) : oldest;
+  const oldest = timestamps.of(compactRevision);
+  const first = oldest === undefined || oldest.isDoubtful ? timestamps.firstReliableFrom(compactRevision) : oldest;
   const earliestSeconds = first?.seconds ?? 0;
   const firstSpan = first && revisionSpan(store, Math.max(first.first, compactRevision));
   const found = first === undefined ? notFound : search(store, { revision, compactRevision, earliestSeconds }, time);
@@ -58,14 +58,14 @@ function search(
   point: ReadPoint & { readonly earliestSeconds: number },
   { seconds, milliseconds }: QueryTime,
 ): Found {
-  const { moments } = store.tables;
-  const then = moments.until(seconds);
+  const { timestamps } = store.tables;
+  const then = timestamps.until(seconds);
   if (then === undefined || seconds < point.earliestSeconds) return notFound;
-  const [next] = moments.after(then.first, 1);
+  const [next] = timestamps.after(then.first, 1);
   const last = next === undefined ? point.revision : next.first - 1;
   const isDoubtful = next?.isDoubtful === true;
   if (then.seconds < seconds) return { revision: last, orderedRevision: last, isDoubtful };
-  const first = Math.max(moments.next(seconds - 1)?.first ?? then.first, point.compactRevision);
+  const first = Math.max(timestamps.next(seconds - 1)?.first ?? then.first, point.compactRevision);
   if (milliseconds === undefined) return { revision: last, orderedRevision: first - 1, isDoubtful };
   const runs = revisionRuns(store, { first, last }).map((run) => ({ ...run, ...withinSecond(seconds, run.span) }));
   const revision = runs.findLast(({ fromMs }) => fromMs <= milliseconds)?.last;
@@ -94,7 +94,7 @@ const changesMax = 1000;
 /** Returns the timestamp and author of a revision, if it changed a key in the range. */
 export function lookUpTimestamp(store: StateSource, point: ReadPoint, request: TimestampRequest): TimestampResult {
   const { revision, position } = request;
-  const { revisions, moments } = store.tables;
+  const { revisions, timestamps } = store.tables;
   if (revision < 1 || revision > point.revision) return { kind: "none" };
   const interval = toKeyInterval(request);
   const rows = revisions.run(revisionId(revision, position), revisionId(revision + 1, 0), changesMax);
@@ -106,13 +106,13 @@ export function lookUpTimestamp(store: StateSource, point: ReadPoint, request: T
   });
   if (!isChanged)
     return rows.length < changesMax ? { kind: "none" } : { kind: "more", position: position + changesMax };
-  const { seconds, isDoubtful, user, lease } = moments.of(revision) ?? unknown;
+  const { seconds, isDoubtful, user, lease } = timestamps.of(revision) ?? unknown;
   // Ignore the spans of compacted revisions, because members delete them at different times.
   const span = revision < point.compactRevision ? undefined : revisionSpan(store, revision);
   // If the leader did not trust its clock, the reading is stored only in the span.
   const shown = seconds === 0 && span !== undefined ? Math.floor(span.startMs / 1000) : seconds;
   const milliseconds = withinSecond(shown, span).fromMs;
-  return { kind: "found", moment: { seconds: shown, milliseconds, isDoubtful, user, lease } };
+  return { kind: "found", timestamp: { seconds: shown, milliseconds, isDoubtful, user, lease } };
 }
 
 const unknown: RevisionTimestamp = { seconds: 0, isDoubtful: true, user: "", lease: 0n };

@@ -44,14 +44,14 @@ export class Times {
   readonly #spans = new SpanRecorder();
 
   load(store: StateSource): void {
-    const { meta, moments } = store.tables;
+    const { meta, timestamps } = store.tables;
     const version = meta.text("cluster_version");
     // A cluster without a version has just been bootstrapped, or restored together with its timestamps.
     this.#isRecording = version === undefined || supportsTimeMarks(version);
     this.#seconds = meta.number("time") ?? 0;
     this.#reliableSeconds = meta.number("time_sure") ?? 0;
     this.#waitingFrom = meta.number("time_waiting") ?? 0;
-    this.#newest = moments.newest();
+    this.#newest = timestamps.newest();
     this.#hasOpenGap = hasOpenGap(meta);
     this.#spans.load(store);
   }
@@ -79,10 +79,10 @@ export class Times {
       waitingFrom: 0,
     };
     if (this.#waitingFrom > 0) {
-      const { moments } = store.tables;
-      const waiting = moments.after(this.#waitingFrom - 1, -1);
-      for (const row of waiting) moments.put({ ...row, seconds: present.seconds, isDoubtful });
-      this.#newest = moments.newest();
+      const { timestamps } = store.tables;
+      const waiting = timestamps.after(this.#waitingFrom - 1, -1);
+      for (const row of waiting) timestamps.put({ ...row, seconds: present.seconds, isDoubtful });
+      this.#newest = timestamps.newest();
     }
     this.#set(store, present);
     this.#spans.mark(store, revision, span);
@@ -97,7 +97,7 @@ export class Times {
     const isRecording = supportsTimeMarks(version);
     if (isRecording === this.#isRecording) return;
     this.#isRecording = isRecording;
-    store.tables.moments.clear();
+    store.tables.timestamps.clear();
     this.#spans.clear(store);
     this.#newest = undefined;
     this.#set(store, { seconds: 0, reliableSeconds: 0, waitingFrom: isRecording ? revision + 1 : 0 });
@@ -115,7 +115,7 @@ export class Times {
       known?.seconds === seconds && known.isDoubtful === isDoubtful && known.user === user && known.lease === lease;
     if (extendsRow && revision !== this.#waitingFrom) return;
     this.#newest = { seconds, isDoubtful, user, lease };
-    store.tables.moments.put({ first: revision, ...this.#newest });
+    store.tables.timestamps.put({ first: revision, ...this.#newest });
   }
 
   /**
@@ -123,19 +123,20 @@ export class Times {
    * timestamps from a clock that was ahead as unreliable. Must not depend on rows that compaction deletes, since its progress differs
    * between members.
    */
-  #validateClock({ tables: { moments } }: StateStore, compactRevision: number, seconds: number): number | undefined {
+  #validateClock({ tables: { timestamps } }: StateStore, compactRevision: number, seconds: number): number | undefined {
     const reliable = this.#reliableSeconds;
     if (seconds < secondsMin) return undefined;
     if (seconds >= reliable) return seconds;
     if (reliable - seconds <= driftSecondsMax) return reliable;
-    const oldest = moments.of(compactRevision)?.first ?? 0;
-    const [before, after] = [moments.until(seconds), moments.next(seconds)];
+    const oldest = timestamps.of(compactRevision)?.first ?? 0;
+    const [before, after] = [timestamps.until(seconds), timestamps.next(seconds)];
     const beforeJump = before === undefined || before.first < oldest ? seconds : before.seconds;
     const afterJump =
-      (after === undefined || after.first < oldest ? moments.firstReliableFrom(oldest) : after)?.seconds ?? reliable;
+      (after === undefined || after.first < oldest ? timestamps.firstReliableFrom(oldest) : after)?.seconds ?? reliable;
     if (reliable - afterJump >= afterJump - beforeJump) return undefined;
-    for (let row = after; row !== undefined; row = moments.next(seconds)) moments.put({ ...row, isDoubtful: true });
-    this.#newest = moments.newest();
+    for (let row = after; row !== undefined; row = timestamps.next(seconds))
+      timestamps.put({ ...row, isDoubtful: true });
+    this.#newest = timestamps.newest();
     return seconds;
   }
 

@@ -177,7 +177,7 @@ export interface WorkerRangeResult {
 export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
   /** One chunk of a range, as in {@link StateReader.rangeChunk}. */
-  | { readonly kind: "piece"; readonly request: RangeRequest }
+  | { readonly kind: "chunk"; readonly request: RangeRequest }
   | { readonly kind: "txn"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
   /** `order` holds the IDs to list first. */
@@ -303,7 +303,7 @@ export interface StateReader {
   /** Returns the latest revision at the end of a Unix second, or of one of its milliseconds. */
   revisionAt(seconds: number, milliseconds?: number): RevisionAtTime;
   /** Returns the timestamp and author of a revision, if it changed a key in the range. */
-  moment(request: TimestampRequest, caller?: Caller): TimestampResult;
+  timestamp(request: TimestampRequest, caller?: Caller): TimestampResult;
   hashKv(revision: number): HashResult;
   /** Returns the HashKV at a compaction's revision as it was before that compaction; undefined if some of the input has been deleted. */
   hashCompaction(compaction: Compaction): HashResult | undefined;
@@ -321,7 +321,7 @@ export interface TimestampRequest extends KeyRange {
 }
 
 export type TimestampResult =
-  | { readonly kind: "found"; readonly moment: RevisionTimestamp & { readonly milliseconds: number } }
+  | { readonly kind: "found"; readonly timestamp: RevisionTimestamp & { readonly milliseconds: number } }
   | { readonly kind: "none" }
   /** The revision is large and the search is unfinished. Let other work run, then continue at `position`. */
   | { readonly kind: "more"; readonly position: number };

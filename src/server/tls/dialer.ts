@@ -13,8 +13,8 @@ import type { RevocationList } from "./revocation.js";
 export interface DialerOptions {
   /** Called lazily for each connection, because Node's root certificates are slow to load and most members do not need them. */
   readonly credentials: () => Credentials;
-  /** "authority" verifies the peer against the CA. "nobody" skips verification, for members with self-signed certificates. */
-  readonly verify: "authority" | "nobody";
+  /** "ca" verifies the peer against the CA. "none" skips verification, for members with self-signed certificates. */
+  readonly verify: "ca" | "none";
   readonly rule: NameRule;
   readonly revocation: RevocationList | undefined;
 }
@@ -42,7 +42,7 @@ export class TlsDialer {
       secureContext: context,
       ALPNProtocols: [protocol],
     });
-    if (verify === "nobody") return secured;
+    if (verify === "none") return secured;
     // This is the first "secureConnect" listener, so verification runs before any data is read or sent.
     return secured.once("secureConnect", () => {
       const problem = verifyServer(secured, { host, ca }) ?? this.checkPeer(secured);

@@ -59,7 +59,7 @@ export async function openTls(config: TlsConfig, options: OpenTlsOptions): Promi
     callerIdentity === undefined
       ? credentials
       : new Credentials({ pair: namedPair("caller", callerIdentity), ca, protocol }, logger);
-  const verify = identity?.kind === "selfSigned" ? "nobody" : "authority";
+  const verify = identity?.kind === "selfSigned" ? "none" : "ca";
   const names = side === "peer" && !config.skipAddressCheck ? systemNames : undefined;
   const { requireCertificate } = config;
   return {
@@ -75,7 +75,7 @@ export function defaultDialer(logger: Logger): TlsDialer {
   let loaded: Credentials | undefined;
   const credentials = (): Credentials =>
     (loaded ??= new Credentials({ pair: undefined, ca: undefined, protocol: plainProtocol }, logger));
-  return new TlsDialer({ credentials, verify: "authority", rule: { kind: "any" }, revocation: undefined });
+  return new TlsDialer({ credentials, verify: "ca", rule: { kind: "any" }, revocation: undefined });
 }
 
 async function resolveKeyPair(identity: TlsIdentity, options: OpenTlsOptions): Promise<KeyPairFiles> {

@@ -29,7 +29,7 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       const head = encode(rpc.RangeResponse, { count: BigInt(count), more });
       return { revision, head, list: encode(rpc.RangeResponse, { kvs: [...kvs] }), items: kvs.length };
     }
-    case "piece": {
+    case "chunk": {
       const { pairs, more, revision } = reader.rangeChunk(read.request, caller);
       const list = new Uint8Array(encodePairs(pairs));
       return { revision, head: encode(rpc.RangeResponse, { more }), list, items: pairs.length };

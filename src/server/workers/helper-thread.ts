@@ -30,17 +30,17 @@ interface PackedCopyStep extends Omit<CopyStep, "entries"> {
 
 export interface HelperWork {
   /** Switches to a state file that the store thread has opened. */
-  readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly answer: undefined };
-  readonly checkpoint: { readonly request: undefined; readonly answer: undefined };
-  readonly check: { readonly request: number; readonly answer: TimedCheck };
-  readonly exportTo: { readonly request: string; readonly answer: ExportOutcome };
-  readonly applyToCopy: { readonly request: PackedCopyStep; readonly answer: string | undefined };
-  readonly syncCopy: { readonly request: undefined; readonly answer: string | undefined };
-  readonly leaveCopy: { readonly request: undefined; readonly answer: undefined };
-  readonly hashKv: { readonly request: number; readonly answer: HashOutcome };
-  readonly hashCompaction: { readonly request: Compaction; readonly answer: HashResult | undefined };
-  readonly hashAll: { readonly request: undefined; readonly answer: number };
-  readonly receive: { readonly request: string; readonly answer: StateFileCheck };
+  readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly response: undefined };
+  readonly checkpoint: { readonly request: undefined; readonly response: undefined };
+  readonly check: { readonly request: number; readonly response: TimedCheck };
+  readonly exportTo: { readonly request: string; readonly response: ExportOutcome };
+  readonly applyToCopy: { readonly request: PackedCopyStep; readonly response: string | undefined };
+  readonly syncCopy: { readonly request: undefined; readonly response: string | undefined };
+  readonly leaveCopy: { readonly request: undefined; readonly response: undefined };
+  readonly hashKv: { readonly request: number; readonly response: HashOutcome };
+  readonly hashCompaction: { readonly request: Compaction; readonly response: HashResult | undefined };
+  readonly hashAll: { readonly request: undefined; readonly response: number };
+  readonly receive: { readonly request: string; readonly response: StateFileCheck };
 }
 
 let store: StateStore | undefined;
@@ -71,39 +71,39 @@ function atOneCommit<T>(work: (source: StateSource, point: ReadPoint) => T): T {
 serve<HelperWork>(
   {
     open: ({ dir, file }) => {
-      const next = new StateStore({ dir, file, mode: "beside" });
+      const next = new StateStore({ dir, file, mode: "secondary" });
       store?.close();
       store = next;
       selfCheck = new SelfCheck(next);
       copyUpdater.closeCopy();
-      return { answer: undefined };
+      return { response: undefined };
     },
     checkpoint: () => {
       opened(store).checkpoint("most");
-      return { answer: undefined };
+      return { response: undefined };
     },
     check: (rowsMax) => {
       const check = (): CheckStep => opened(store).readSnapshot(() => opened(selfCheck).step(rowsMax));
-      return { answer: timedCheck(() => performance.now(), check) };
+      return { response: timedCheck(() => performance.now(), check) };
     },
-    exportTo: (path) => ({ answer: exportTo(path) }),
+    exportTo: (path) => ({ response: exportTo(path) }),
     applyToCopy: ({ copy, entries, ...step }) => {
       copyOptions = copy;
-      return { answer: copyUpdater.apply({ ...step, entries: unpackEntries(entries) })?.message };
+      return { response: copyUpdater.apply({ ...step, entries: unpackEntries(entries) })?.message };
     },
-    syncCopy: () => ({ answer: copyUpdater.sync()?.message }),
+    syncCopy: () => ({ response: copyUpdater.sync()?.message }),
     leaveCopy: () => {
       copyUpdater.closeCopy();
-      return { answer: undefined };
+      return { response: undefined };
     },
     hashKv: (revision) => ({
-      answer: hashOutcome(() => atOneCommit((source, point) => hashKv(source, point, revision))),
+      response: hashOutcome(() => atOneCommit((source, point) => hashKv(source, point, revision))),
     }),
     hashCompaction: (compaction) => ({
-      answer: atOneCommit((source, point) => hashCompaction(source, point, compaction)),
+      response: atOneCommit((source, point) => hashCompaction(source, point, compaction)),
     }),
-    hashAll: () => ({ answer: atOneCommit(hashAll) }),
-    receive: (path) => ({ answer: receiveStateFile(path) }),
+    hashAll: () => ({ response: atOneCommit(hashAll) }),
+    receive: (path) => ({ response: receiveStateFile(path) }),
   },
   () => {
     copyUpdater.closeCopy();

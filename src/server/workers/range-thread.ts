@@ -17,14 +17,14 @@ import { type HandlerResult, opened, serve } from "./thread-link.js";
 
 export interface RangeWork {
   /** Opens the state file, or switches to its replacement. */
-  readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly answer: undefined };
+  readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly response: undefined };
   readonly read: {
     readonly request: { readonly request: RangeRequest; readonly continuation: WorkerRangeRequest };
-    readonly answer: WorkerRangeResult;
+    readonly response: WorkerRangeResult;
   };
   readonly readWhole: {
     readonly request: { readonly read: WholeRead; readonly caller: Caller };
-    readonly answer: ReadOutcome;
+    readonly response: ReadOutcome;
   };
 }
 
@@ -37,7 +37,7 @@ let handle: StateReaderHandle | undefined;
 /** Reads everything at the latest commit, which is at least as new as any that the main thread had seen when it sent the request. */
 function read(state: StateReaderHandle, { request, continuation }: RangeWork["read"]["request"]): WorkerRangeResult {
   const endMs = performance.now() + sliceMs;
-  state.outdated("no auth");
+  state.invalidate("no auth");
   const { reader } = state;
   const { keys, bytes: chunkBytes, lastKey, revision: known } = continuation;
   const restarted = reader.revision() !== known;
@@ -54,7 +54,7 @@ function read(state: StateReaderHandle, { request, continuation }: RangeWork["re
   if (!isDone(request, progress) && shouldContinue())
     readMoreChunks(request, progress, { reader, chunkBytes, shouldContinue });
   // End the read transaction, because the WAL cannot be reset while it is open.
-  state.outdated("no auth");
+  state.invalidate("no auth");
   const { more, pairs: lastPairs } = progress.chunk;
   return {
     restarted,
@@ -67,16 +67,16 @@ function read(state: StateReaderHandle, { request, continuation }: RangeWork["re
 }
 
 function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["request"]): HandlerResult<ReadOutcome> {
-  state.outdated("no auth");
+  state.invalidate("no auth");
   try {
     const result = encodeRead(state.reader, whole.read, whole.caller);
-    return { answer: { kind: "read", result }, transfer: [result.list.buffer] };
+    return { response: { kind: "read", result }, transfer: [result.list.buffer] };
   } catch (error) {
     if (error instanceof WireError)
-      return { answer: { kind: "refused", status: { code: error.code, message: error.message } } };
+      return { response: { kind: "refused", status: { code: error.code, message: error.message } } };
     throw error;
   } finally {
-    state.outdated("no auth");
+    state.invalidate("no auth");
   }
 }
 
@@ -94,15 +94,15 @@ function joined(parts: readonly Uint8Array[], bytes: number): Uint8Array<ArrayBu
 serve<RangeWork>(
   {
     open: ({ dir, file }) => {
-      // With a no-op scheduler, a read transaction stays open until `outdated` is called.
+      // With a no-op scheduler, a read transaction stays open until `invalidate` is called.
       if (handle === undefined) handle = openStateReader({ dir, file, afterIteration: () => undefined });
       else handle.switchFile(file);
-      handle.outdated("no auth");
-      return { answer: undefined };
+      handle.invalidate("no auth");
+      return { response: undefined };
     },
     read: (request): HandlerResult<WorkerRangeResult> => {
-      const answer = read(opened(handle), request);
-      return { answer, transfer: [answer.pairs.buffer] };
+      const response = read(opened(handle), request);
+      return { response, transfer: [response.pairs.buffer] };
     },
     readWhole: (request) => readWhole(opened(handle), request),
   },

@@ -45,25 +45,25 @@ interface OpenState {
 }
 
 export interface StoreWork {
-  readonly openLog: { readonly request: LogStoreOptions; readonly answer: PackedInitial };
-  readonly append: { readonly request: PackedBatch; readonly answer: { readonly durationMs: number } };
-  readonly switchStateFile: { readonly request: string; readonly answer: undefined };
-  readonly checkLog: { readonly request: number; readonly answer: TimedCheck };
-  readonly openState: { readonly request: OpenState; readonly answer: undefined };
+  readonly openLog: { readonly request: LogStoreOptions; readonly response: PackedInitial };
+  readonly append: { readonly request: PackedBatch; readonly response: { readonly durationMs: number } };
+  readonly switchStateFile: { readonly request: string; readonly response: undefined };
+  readonly checkLog: { readonly request: number; readonly response: TimedCheck };
+  readonly openState: { readonly request: OpenState; readonly response: undefined };
   readonly apply: {
     readonly request: ArrayBuffer;
-    readonly answer: { readonly applied: PackedApplied; readonly durationMs: number; readonly times: ApplyTimes };
+    readonly response: { readonly applied: PackedApplied; readonly durationMs: number; readonly times: ApplyTimes };
   };
-  readonly makeDurable: { readonly request: undefined; readonly answer: number };
-  readonly checkpoint: { readonly request: CheckpointPart; readonly answer: undefined };
+  readonly makeDurable: { readonly request: undefined; readonly response: number };
+  readonly checkpoint: { readonly request: CheckpointPart; readonly response: undefined };
   /** The request is a number that identifies the read point. */
-  readonly holdReadPoint: { readonly request: number; readonly answer: ReadPointInfo | undefined };
-  readonly releaseReadPoint: { readonly request: number; readonly answer: undefined };
+  readonly holdReadPoint: { readonly request: number; readonly response: ReadPointInfo | undefined };
+  readonly releaseReadPoint: { readonly request: number; readonly response: undefined };
   readonly compactStep: {
     readonly request: CompactionStep;
-    readonly answer: { readonly more: boolean; readonly step: CompactedStep };
+    readonly response: { readonly more: boolean; readonly step: CompactedStep };
   };
-  readonly switchFile: { readonly request: string; readonly answer: undefined };
+  readonly switchFile: { readonly request: string; readonly response: undefined };
 }
 
 const nowMs = (): number => performance.now();
@@ -90,30 +90,30 @@ function enqueueStateWork<Result>(work: () => HandlerResult<Result>, index = 0):
 serve<StoreWork>(
   {
     openLog: (options) => {
-      log = openLogStore({ ...options, syncsApart: true });
+      log = openLogStore({ ...options, defersSync: true });
       pipeline = new Pipeline(log);
       const entries = packEntries(log.initial.entries);
       log.releaseEntries();
-      return { answer: { ...log.initial, entries }, transfer: [entries] };
+      return { response: { ...log.initial, entries }, transfer: [entries] };
     },
     append: ({ entries, ...batch }) => {
       const startedMs = nowMs();
       return new Promise((resolve, reject) => {
         opened(pipeline).append({ ...batch, entries: unpackEntries(entries) }, (failure) => {
-          if (failure === undefined) resolve({ answer: { durationMs: nowMs() - startedMs } });
+          if (failure === undefined) resolve({ response: { durationMs: nowMs() - startedMs } });
           else reject(failure);
         });
       });
     },
     switchStateFile: (file) => {
       opened(log).switchStateFile(file);
-      return { answer: undefined };
+      return { response: undefined };
     },
-    checkLog: (rowsMax) => ({ answer: timedCheck(nowMs, () => opened(log).check(rowsMax)) }),
+    checkLog: (rowsMax) => ({ response: timedCheck(nowMs, () => opened(log).check(rowsMax)) }),
     openState: (request) => {
       state = openState(request.options);
       caller = request.caller;
-      return { answer: undefined };
+      return { response: undefined };
     },
     apply: (packed) => {
       const entries = unpackEntries(packed);
@@ -123,37 +123,37 @@ serve<StoreWork>(
         const results = opened(state).apply(entries, stopwatch);
         const durationMs = nowMs() - startedMs;
         const applied = packApplied(results, caller);
-        return { answer: { applied, durationMs, times: stopwatch.times }, transfer: transferList(applied) };
+        return { response: { applied, durationMs, times: stopwatch.times }, transfer: transferList(applied) };
       }, entries.at(-1)?.index);
     },
-    makeDurable: () => enqueueStateWork(() => ({ answer: opened(state).makeDurable() })),
+    makeDurable: () => enqueueStateWork(() => ({ response: opened(state).makeDurable() })),
     checkpoint: (part) =>
       enqueueStateWork(() => {
         opened(state).checkpoint(part);
-        return { answer: undefined };
+        return { response: undefined };
       }),
     holdReadPoint: (id) =>
       enqueueStateWork(() => {
         const held = opened(state).holdReadPoint();
         if (held !== undefined) readPoints.set(id, held);
-        return { answer: held?.facts };
+        return { response: held?.facts };
       }),
     releaseReadPoint: (id) => {
       opened(readPoints.get(id)).release();
       readPoints.delete(id);
-      return { answer: undefined };
+      return { response: undefined };
     },
     compactStep: (request) =>
       enqueueStateWork(() => {
         const stopwatch = new Stopwatch(0, nowMs);
         const more = compactKnown(opened(state), request, stopwatch);
-        return { answer: { more, step: stopwatch.compacted } };
+        return { response: { more, step: stopwatch.compacted } };
       }),
     switchFile: (file) =>
       enqueueStateWork(() => {
         // The pointer has already been updated.
         opened(state).switchFile(file, () => undefined);
-        return { answer: undefined };
+        return { response: undefined };
       }),
   },
   () => {

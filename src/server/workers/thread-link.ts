@@ -6,7 +6,7 @@ import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused 
 
 /** The request and response types of each operation that a thread supports. */
 type WorkTable<Work> = {
-  readonly [Kind in keyof Work]: { readonly request: unknown; readonly answer: unknown };
+  readonly [Kind in keyof Work]: { readonly request: unknown; readonly response: unknown };
 };
 
 /** A message to a thread. */
@@ -16,7 +16,7 @@ interface Request<Kind extends string = string> {
 }
 
 /** A message from a thread: one per request, in order. No message follows a failure. */
-type Reply = { readonly kind: "answer"; readonly answer: unknown } | Failed;
+type Reply = { readonly kind: "response"; readonly response: unknown } | Failed;
 
 interface Failed {
   readonly kind: "failed";
@@ -53,7 +53,7 @@ interface LinkOptions {
   readonly latch: FailureLatch;
 }
 
-type ResponseCallback = (answer: unknown) => void;
+type ResponseCallback = (response: unknown) => void;
 
 /** Owns the thread, which keeps the process alive until {@link ThreadLink.close}. */
 export class ThreadLink<Work extends WorkTable<Work>> {
@@ -92,7 +92,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   call<Kind extends keyof Work & string>(
     kind: Kind,
     request: Work[Kind]["request"],
-    done: (answer: Work[Kind]["answer"]) => void,
+    done: (response: Work[Kind]["response"]) => void,
     transfer: readonly Transferable[] = [],
   ): void {
     invariant(!this.closing, "a request was sent to a closed thread", { thread: this.name, kind });
@@ -143,7 +143,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     const done = this.waiting.shift();
     this.guard(() => {
       invariant(done !== undefined, "a thread sent a response without a request", { thread: this.name });
-      done(reply.answer);
+      done(reply.response);
     });
   }
 
@@ -210,14 +210,14 @@ function serializeDetails({ details }: InvariantError): string {
 
 /** A response, and the buffers in it to transfer. */
 export interface HandlerResult<Result> {
-  readonly answer: Result;
+  readonly response: Result;
   readonly transfer?: readonly ArrayBuffer[];
 }
 
 type Handlers<Work extends WorkTable<Work>> = {
   readonly [Kind in keyof Work]: (
     request: Work[Kind]["request"],
-  ) => HandlerResult<Work[Kind]["answer"]> | Promise<HandlerResult<Work[Kind]["answer"]>>;
+  ) => HandlerResult<Work[Kind]["response"]> | Promise<HandlerResult<Work[Kind]["response"]>>;
 };
 
 /**
@@ -235,12 +235,12 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
   };
   /** Requests whose responses have not been sent yet, in order. A finished response waits here for the earlier ones. */
   const pending: { served?: HandlerResult<unknown> }[] = [];
-  const answer = (one: (typeof pending)[number], served: HandlerResult<unknown>): void => {
+  const respond = (one: (typeof pending)[number], served: HandlerResult<unknown>): void => {
     if (failed) return;
     one.served = served;
     for (let first = pending[0]?.served; first !== undefined; first = pending[0]?.served) {
       pending.shift();
-      post({ kind: "answer", answer: first.answer }, first.transfer);
+      post({ kind: "response", response: first.response }, first.transfer);
     }
   };
   port.on("message", ({ kind, request }: Request) => {
@@ -256,8 +256,8 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
       const one = {};
       pending.push(one);
       const served = handlers[kind as keyof Work](request);
-      if (served instanceof Promise) served.then((later) => answer(one, later)).catch(fail);
-      else answer(one, served);
+      if (served instanceof Promise) served.then((later) => respond(one, later)).catch(fail);
+      else respond(one, served);
     } catch (error) {
       fail(error);
     }

@@ -86,7 +86,7 @@ function openState(
   const onFailure = (failure: unknown): void => latch.fail(failure);
   const caller = { origin: initial.identity.memberId, boot: initial.bootCount };
   store.call("openState", { options: stateOptions, caller }, () => {
-    const rangeWorker = new RangeWorker({ thread: ranges, dir, file, onRead: () => reader.outdated("no auth") });
+    const rangeWorker = new RangeWorker({ thread: ranges, dir, file, onRead: () => reader.invalidate("no auth") });
     const reader = openStateReader({
       dir,
       file,
@@ -198,7 +198,7 @@ class ThreadedState implements StateRunner {
         this.options.observer?.stateApplied({ entries, durationMs, times });
         const { reader } = this.options;
         const batch = unpackApplied(applied, reader);
-        reader.outdated(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");
+        reader.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");
         done(batch);
         this.checkpoints.changed({ entries: entries.length, bytes });
       },

@@ -52,7 +52,7 @@ describe("a range printed in parts", () => {
   const whole: RangeResponse = { header, kvs, more: true, count: 7n };
 
   it.each(formats)("matches the output of a single response in the %s format", async (format) => {
-    const expected = await printed(format, [{ place: "whole", response: whole }]);
+    const expected = await printed(format, [{ position: "whole", response: whole }]);
     for (const cuts of [
       [1, 5],
       [3, 3],
@@ -63,9 +63,9 @@ describe("a range printed in parts", () => {
       const parts = [kvs.slice(0, first), kvs.slice(first, second), kvs.slice(second)];
       const [begin = [], middle = [], end = []] = parts;
       const text = await printed(format, [
-        { place: "first", response: { ...whole, kvs: begin } },
-        ...(middle.length > 0 ? [{ place: "middle" as const, response: { ...whole, kvs: middle } }] : []),
-        { place: "last", response: { ...whole, kvs: end } },
+        { position: "first", response: { ...whole, kvs: begin } },
+        ...(middle.length > 0 ? [{ position: "middle" as const, response: { ...whole, kvs: middle } }] : []),
+        { position: "last", response: { ...whole, kvs: end } },
       ]);
       expect(text).toBe(expected);
     }
@@ -136,15 +136,15 @@ describe.each(targets)("on $name", ({ start, streams }) => {
   ])("get %j prints the same output as a single response", async (args, request) => {
     const response = await client.raw.kv.range(RangeRequest.fromPartial(request));
     for (const format of formats) {
-      const expected = await printed(format, [{ place: "whole", response }]);
+      const expected = await printed(format, [{ position: "whole", response }]);
       expect(await get(...args, "-w", format)).toEqual({ exitCode: 0, stdout: expected, stderr: "" });
     }
-    const values = await printed("simple", [{ place: "whole", response, valueOnly: true }]);
+    const values = await printed("simple", [{ position: "whole", response, valueOnly: true }]);
     expect((await get(...args, "--print-value-only")).stdout).toBe(values);
     // RangeStream supports neither an explicit order nor a filter. A sort target without an order is still applied.
     const isStreamed = streams && request.sortOrder === undefined && request.minModRevision === undefined;
     if (!isStreamed && request.sortTarget === undefined) return;
-    const json = await printed("json", [{ place: "whole", response }]);
+    const json = await printed("json", [{ position: "whole", response }]);
     expect(await get(...args, "--stream", "-w", "json")).toEqual({ exitCode: 0, stdout: json, stderr: "" });
   });
 

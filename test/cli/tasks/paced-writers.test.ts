@@ -85,12 +85,12 @@ describe("writers", () => {
       clock.nowMs += ms;
     };
     let permitsLeft = 4;
-    const turn = (): boolean => {
+    const nextSlot = (): boolean => {
       if (permitsLeft-- > 0) return true;
       clock.nowMs += 5_000; // the final wait for a permit is not measured
       return false;
     };
-    const writers = new Writers({ clients: 1, nextSlot: turn, write, clock });
+    const writers = new Writers({ clients: 1, nextSlot, write, clock });
     await expect(writers.run()).resolves.toEqual({
       perSecond: 5,
       slowestSeconds: 0.3,

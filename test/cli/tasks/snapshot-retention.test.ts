@@ -3,7 +3,7 @@ import { mkdtemp, readdir, rm, stat, utimes, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { outdated, SnapshotDirectory } from "../../../src/cli/tasks/snapshot-retention.js";
+import { SnapshotDirectory, selectExpired } from "../../../src/cli/tasks/snapshot-retention.js";
 
 const hourMs = 3_600_000;
 const nowMs = Date.parse("2026-03-01T12:00:00Z");
@@ -11,7 +11,10 @@ const nowMs = Date.parse("2026-03-01T12:00:00Z");
 describe("retention", () => {
   const snapshots = [0, 1, 2, 30, 60].map((hours) => ({ name: `${hours}`, takenMs: nowMs - hours * hourMs }));
   const gone = (countMax: number, ageHoursMax: number) =>
-    outdated(snapshots, { countMax, ageMsMax: ageHoursMax * hourMs }, nowMs).map(({ name, reason }) => [name, reason]);
+    selectExpired(snapshots, { countMax, ageMsMax: ageHoursMax * hourMs }, nowMs).map(({ name, reason }) => [
+      name,
+      reason,
+    ]);
 
   it("removes snapshots over the count or age limit, oldest first", () => {
     expect(gone(0, 0)).toEqual([]);
@@ -25,7 +28,7 @@ describe("retention", () => {
   });
 
   it("never removes the newest snapshot", () => {
-    const [newest] = outdated([{ name: "old", takenMs: 0 }], { countMax: 1, ageMsMax: 1 }, nowMs);
+    const [newest] = selectExpired([{ name: "old", takenMs: 0 }], { countMax: 1, ageMsMax: 1 }, nowMs);
     expect(newest).toBeUndefined();
     expect(gone(1, 1).map(([name]) => name)).not.toContain("0");
   });

@@ -191,7 +191,7 @@ function* runTwice(dir: string, rot: () => void): Generator<QueryResults> {
 }
 
 function scrubberFinds(dir: string): boolean {
-  const store = new StateStore({ dir, file: "state-1.db", mode: "beside" });
+  const store = new StateStore({ dir, file: "state-1.db", mode: "secondary" });
   try {
     const check = new SelfCheck(store);
     while (!store.readSnapshot(() => check.step(1000)).done);

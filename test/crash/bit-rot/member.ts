@@ -16,7 +16,7 @@ export const memberId = 0x8e9e05c52164694dn;
 const clusterId = 0xcdf818194e3a8c32n;
 const initialMember = { id: memberId, name: "m1", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false };
 const newCluster: Bootstrap = {
-  kind: "found",
+  kind: "initial",
   identity: { clusterId, memberId },
   membership: { voters: [memberId], learners: [] },
   initialMembers: [initialMember],
@@ -48,7 +48,7 @@ export class RotMember {
         this.#term = initial.hardState.term;
         this.#last = initial.firstIndex + initial.entries.length - 1;
         this.state.apply(initial.entries.filter(({ index }) => index > appliedIndex));
-        this.view.outdated("auth");
+        this.view.invalidate("auth");
       } catch (error) {
         this.state.close();
         throw error;
@@ -69,7 +69,7 @@ export class RotMember {
     const hardState = { term: this.#term, vote: memberId, commit: this.#last };
     this.log.append({ hardState, entries, truncateFrom: undefined, compact: undefined, install: undefined });
     const applied = this.state.apply(entries);
-    this.view.outdated("auth");
+    this.view.invalidate("auth");
     return applied;
   }
 

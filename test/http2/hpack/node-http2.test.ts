@@ -57,7 +57,7 @@ const tableBytes = fc.oneof(fc.constantFrom(0, 4096, 65_536), fc.nat({ max: 5000
 const step = fc.record({
   offers: fc.array(tableBytes, { maxLength: 2 }),
   request,
-  answer: responseHeaders,
+  response: responseHeaders,
   times: fc.integer({ min: 1, max: 4 }),
 });
 
@@ -70,7 +70,7 @@ describe("node:http2", () => {
     await fc.assert(
       fc.asyncProperty(connection, async ([ourTableBytes, steps]) => {
         await using server = new NodeServer(ourTableBytes);
-        for (const { offers, request: fields, answer: headers, times } of steps) {
+        for (const { offers, request: fields, response: headers, times } of steps) {
           await Promise.all(offers.map((bytes) => server.offer(bytes)));
           for (let n = 0; n < times; n++) {
             const { request: received, response } = await server.exchange(fields, headers);

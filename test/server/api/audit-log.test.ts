@@ -38,7 +38,7 @@ async function authenticated(format: "json" | "console" = "json") {
   const failLogin = (name: string, address = remote) =>
     expect(auth.authenticate({ name, password: "guess" }, from(address))).rejects.toThrow(/authentication failed/);
   const endWindow = (): void => timers.splice(0).forEach((callback) => callback());
-  return { ...log, world: fixture, auth, cluster, anonymous, root: from(remote, token), setup, failLogin, endWindow };
+  return { ...log, fixture, auth, cluster, anonymous, root: from(remote, token), setup, failLogin, endWindow };
 }
 
 const byRoot = { level: "info", "by-user": "root", "remote-addr": remote };
@@ -94,7 +94,7 @@ describe("the audit log", () => {
   });
 
   it("omits rejected changes, and records changes with an unknown outcome, rate-limited except for administrators", async () => {
-    const { world: fixture, auth, root, anonymous, take } = await authenticated();
+    const { fixture, auth, root, anonymous, take } = await authenticated();
     await expect(auth.userDelete({ name: "nobody" }, root)).rejects.toThrow(/not found/);
     await expect(auth.authDisable({}, anonymous)).rejects.toThrow(/user name is empty/);
     expect(take()).toEqual([]);

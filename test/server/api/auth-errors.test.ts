@@ -33,7 +33,7 @@ async function setUpUsers() {
   const hash = vi.spyOn(fixture.passwords, "hash").mockResolvedValue("hash");
   const request = AuthUserAddRequest.fromPartial({ name: "bob", password: "secret" });
   const addBob = () => fixture.services.auth.userAdd(request, { ...fixture.context(), certificateName: "alice" });
-  return { world: fixture, grantRoot, hash, addBob };
+  return { fixture, grantRoot, hash, addBob };
 }
 
 describe("UserAdd by a caller without the root role on this member", () => {
@@ -44,7 +44,7 @@ describe("UserAdd by a caller without the root role on this member", () => {
   });
 
   it("succeeds if the member applies the grant while it catches up", async () => {
-    const { world: fixture, grantRoot, addBob } = await setUpUsers();
+    const { fixture, grantRoot, addBob } = await setUpUsers();
     vi.spyOn(fixture.replica, "linearizableRead").mockImplementationOnce(() => grantRoot("alice"));
     await addBob();
     expect(fixture.replica.state.auth().user("bob")).toBeDefined();

@@ -186,7 +186,7 @@ export class ApiFixture {
     const { limits, watchLimits, members = [soleMember], tokenTtlMs = 300_000, clock = systemClock } = options;
     this.tokens = new TokenStore({ clock, ttlMs: tokenTtlMs });
     const stateOptions = { dir: this.dir, file: "state-1.db", clusterId, unsafeNoFsync: true };
-    this.state = openState({ ...stateOptions, bootstrap: { kind: "found", members } });
+    this.state = openState({ ...stateOptions, bootstrap: { kind: "initial", members } });
     this.replica = new DirectReplica(this.state, this.dir);
     this.hub = createWatchHub({
       source: this.replica,

@@ -29,19 +29,19 @@ async function openFilled({ whileWaiting = async () => undefined }: { whileWaiti
     done({ kind: "read", result: encodeRead(replica.state, read, caller) });
   };
   Object.assign(replica.state, { readOnWorker });
-  return { services, context, replica, asked: workerReads };
+  return { services, context, replica, workerReads };
 }
 
 describe("a long range that needs all keys at once", () => {
   it("is counted on the worker thread, unlike a short range", async () => {
-    const { services, context, asked: workerReads } = await openFilled();
+    const { services, context, workerReads } = await openFilled();
     const count = async (to: string) => (await services.kv.range(range("k", to, { countOnly: true }), context())).count;
     expect([await count(keyAt(9000)), workerReads.length]).toEqual([9000n, 0]);
     expect([await count("l"), workerReads.length]).toEqual([BigInt(keys), 1]);
   });
 
   it("is sorted and filtered on the worker thread, with the same response", async () => {
-    const { services, context, asked: workerReads, replica } = await openFilled();
+    const { services, context, workerReads, replica } = await openFilled();
     for (const more of [
       { sortOrder: 2, limit: 3n },
       { sortOrder: 1, sortTarget: 2 },
@@ -75,7 +75,7 @@ describe("a long range that needs all keys at once", () => {
   });
 
   it("is not read if the caller cancels while it is queued", async () => {
-    const { services, context, asked: workerReads } = await openFilled();
+    const { services, context, workerReads } = await openFilled();
     const abort = new AbortController();
     const first = services.kv.range(range("k", "l", { countOnly: true }), context());
     const cancelled = services.kv.range(range("k", "l", { countOnly: true }), context(abort.signal));

@@ -140,7 +140,7 @@ describe("the range thread", () => {
       rangeChunk: { value: replica.state.rangeChunk.bind(replica.state) },
     });
     const readOnWorker: ReadOnWorker = (read, caller, done) =>
-      done({ kind: "read", result: encodeRead(read.kind === "piece" ? onThread : replica.state, read, caller) });
+      done({ kind: "read", result: encodeRead(read.kind === "chunk" ? onThread : replica.state, read, caller) });
     Object.assign(replica.state, {
       readOnWorker,
       rangeChunk: () => expect.unreachable("a chunk was read on the main thread"),

@@ -58,7 +58,7 @@ const loginFrame = (password: string): Buffer =>
   frame(rpc.AuthenticateRequest.encode({ name: "guest", password }).finish());
 
 /** Failing requests, each with its expected status. */
-const failures: readonly [what: string, request: () => RawRequest, answer: string][] = [
+const failures: readonly [what: string, request: () => RawRequest, response: string][] = [
   [
     "an unknown method",
     () => ({ path: "/etcdserverpb.KV/Nope" }),

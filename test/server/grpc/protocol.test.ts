@@ -58,7 +58,7 @@ afterAll(async () => {
   await server[Symbol.asyncDispose]();
 });
 
-type BadRequest = [what: string, request: RawRequest, httpStatus: number, answer: string];
+type BadRequest = [what: string, request: RawRequest, httpStatus: number, response: string];
 
 const badTimeout = (timeout: string, why: string): BadRequest => [
   `a deadline of "${timeout}"`,

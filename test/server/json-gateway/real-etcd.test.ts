@@ -133,7 +133,7 @@ async function send(url: string, [path, message]: readonly [string, unknown]): P
     status,
     type: headers["content-type"],
     called: headers["grpc-metadata-content-type"],
-    told: normalized,
+    body: normalized,
   };
 }
 

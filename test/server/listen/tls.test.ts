@@ -176,7 +176,7 @@ describe("a connection beyond the open file limit", () => {
   it("is served only over HTTP/1, with TLS and in plaintext", async () => {
     const port = await freePort();
     const requests = ["http", "https"].map((scheme) => ({ url: `${scheme}://127.0.0.1:${port}`, http1, http2 }));
-    listening.push(await openListeners(requests, { secure, admit: () => "visits" }));
+    listening.push(await openListeners(requests, { secure, admit: () => "short-lived" }));
     expect(await getHttp1(port, { ALPNProtocols: ["h2", "http/1.1"] })).toBe("one");
     expect(await (await fetch(`http://127.0.0.1:${port}`)).text()).toBe("one");
     await expect(getHttp2(() => secured(port))).rejects.toThrow(/no application protocol/i);

@@ -58,7 +58,7 @@ describe("an initial member", () => {
     const { initialCluster } = configOf(initialMemberFlags);
     const ids = initialCluster.map(({ peerUrls }) => computeMemberId(peerUrls, "etcd-cluster"));
     expect(bootstrap).toMatchObject({
-      kind: "found",
+      kind: "initial",
       identity: { clusterId: computeClusterId(initialCluster, "etcd-cluster"), memberId: ids[2] },
       membership: { voters: ids, learners: [] },
     });

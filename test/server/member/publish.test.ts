@@ -28,25 +28,25 @@ function setUp(knownName: string | undefined, failures = 0) {
   };
   const stopping = new AbortController();
   const options = { replica: replica as never, clock: systemClock, logger: silentLogger, name, clientUrls };
-  return { asked: calls, stopping, publish: () => publish({ ...options, signal: stopping.signal }) };
+  return { calls, stopping, publish: () => publish({ ...options, signal: stopping.signal }) };
 }
 
 it("proposes its name, and retries until the proposal succeeds", async () => {
   const member = setUp("", 2);
   await member.publish();
-  expect(member.asked).toEqual(Array.from({ length: 3 }, () => 'memberPublish "one"'));
+  expect(member.calls).toEqual(Array.from({ length: 3 }, () => 'memberPublish "one"'));
 });
 
 it("only checks for a quorum if it has already been published", async () => {
   const member = setUp(name);
   await member.publish();
-  expect(member.asked).toEqual(["read"]);
+  expect(member.calls).toEqual(["read"]);
 });
 
 it("waits for the state before publishing if it is joining", async () => {
   const member = setUp(undefined);
   await member.publish();
-  expect(member.asked).toEqual(["read", 'memberPublish "one"']);
+  expect(member.calls).toEqual(["read", 'memberPublish "one"']);
 });
 
 it("fails with the abort reason when it is stopped", async () => {

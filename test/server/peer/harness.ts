@@ -30,11 +30,11 @@ export class RecordingListener implements PeerListener {
   readonly unsentProposals: ForwardedProposal[] = [];
   readonly refusals: MemberId[] = [];
   removedCount = 0;
-  readonly requests: { readonly from: MemberId | undefined; readonly question: Question }[] = [];
+  readonly requests: { readonly from: MemberId | undefined; readonly request: Question }[] = [];
   sink: (head: SnapshotHead) => SnapshotSink = () => {
     throw new Error("unexpected snapshot");
   };
-  reply: (question: Question) => Promise<Answer> = () => Promise.resolve({ kind: undefined });
+  reply: (request: Question) => Promise<Answer> = () => Promise.resolve({ kind: undefined });
 
   messages(messages: readonly Message[]): void {
     this.received.push(...messages);
@@ -60,9 +60,9 @@ export class RecordingListener implements PeerListener {
     return this.sink(head);
   }
 
-  handleRequest(from: MemberId | undefined, question: Question): Promise<Answer> {
-    this.requests.push({ from, question });
-    return this.reply(question);
+  handleRequest(from: MemberId | undefined, request: Question): Promise<Answer> {
+    this.requests.push({ from, request });
+    return this.reply(request);
   }
 }
 

@@ -34,7 +34,7 @@ describe("a unary peer RPC", () => {
     await linked(a, b);
     b.listener.reply = () => Promise.resolve(renewResponse);
     expect(await a.transport.ask(2n, renew, { timeoutMs: hourMs })).toEqual(renewResponse);
-    expect(b.listener.requests).toEqual([{ from: 1n, question: renew }]);
+    expect(b.listener.requests).toEqual([{ from: 1n, request: renew }]);
   });
 
   it("times out without a response, and is not retried", async () => {
@@ -83,7 +83,7 @@ describe("a unary peer RPC", () => {
     expect(await outcome(renew)).toMatchObject({
       cause: { message: "a non-member may only request the cluster view" },
     });
-    expect(b.listener.requests.at(-1)).toEqual({ from: undefined, question: view });
+    expect(b.listener.requests.at(-1)).toEqual({ from: undefined, request: view });
   });
 });
 
@@ -92,7 +92,7 @@ describe("a non-member", () => {
     await using b = await startTestPeer(2n);
     b.listener.reply = () => Promise.resolve(viewResponse);
     expect(await requestByUrl(b.url, view, { timeoutMs: hourMs })).toEqual(viewResponse);
-    expect(b.listener.requests).toEqual([{ from: undefined, question: view }]);
+    expect(b.listener.requests).toEqual([{ from: undefined, request: view }]);
   });
 
   it("cannot send any other request", async () => {

@@ -41,7 +41,7 @@ afterEach(() => {
 });
 
 function open(): PipelinedLogStore {
-  const options = { dir, bootstrap, syncsApart: true };
+  const options = { dir, bootstrap, defersSync: true };
   const database = openLogDatabase(options);
   databases.push(database);
   return openLogStore(options, database);

@@ -73,7 +73,7 @@ function joinCluster(): void {
 function bootstrapLog(): void {
   store = openLogStore({
     dir,
-    bootstrap: { kind: "found", identity: { clusterId: 7n, memberId: 1n }, membership: initialMembership },
+    bootstrap: { kind: "initial", identity: { clusterId: 7n, memberId: 1n }, membership: initialMembership },
   });
   const entries = Array.from({ length: 9 }, (_, at) => entry(at + 2));
   store.append({ ...emptyBatch, entries, hardState: { term: 1, vote: undefined, commit: 5 } });

@@ -97,7 +97,7 @@ describe("a new log store", () => {
       { id: 1n, name: "", peerUrls: ["http://c:2380"], clientUrls: [], learner: false },
     ];
     const membership = { voters: [2n ** 64n - 1n, 1n], learners: [] };
-    openLogStore({ dir, bootstrap: { ...bootstrap, kind: "found", membership, initialMembers } }).close();
+    openLogStore({ dir, bootstrap: { ...bootstrap, kind: "initial", membership, initialMembers } }).close();
     expect(openStore().initial).toMatchObject({
       firstIndex: 2,
       previousTerm: 1,

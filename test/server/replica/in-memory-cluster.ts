@@ -114,7 +114,7 @@ export class InMemoryCluster {
     }));
     const membership = { voters: ids, learners: [] };
     for (const memberId of ids) {
-      this.start(memberId, { kind: "found", identity: { clusterId, memberId }, membership, initialMembers });
+      this.start(memberId, { kind: "initial", identity: { clusterId, memberId }, membership, initialMembers });
     }
   }
 
@@ -369,8 +369,8 @@ export class InMemoryCluster {
         if (instance !== undefined) instance.linked = others;
       },
       sendSnapshot: async (to, snapshot) => this.deliverSnapshot(getListener(to), snapshot),
-      ask: async (to, question) => {
-        const { kind } = await getListener(to).handleRequest(self, question);
+      ask: async (to, request) => {
+        const { kind } = await getListener(to).handleRequest(self, request);
         if (kind?.$case === "hashKv" && this.corruptHashes === to)
           return { kind: { ...kind, value: { ...kind.value, hash: kind.value.hash ^ 1 } } };
         if (kind?.$case !== "stateMarks" || this.corruptMarks !== to) return { kind };

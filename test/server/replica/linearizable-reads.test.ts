@@ -11,7 +11,7 @@ function barrier() {
     return next;
   };
   const reads = new LinearizableReads({ timeoutMs: 7000, nextRequestId, ask: (id) => requested.push(id) });
-  return { reads, asked: requested };
+  return { reads, requested };
 }
 
 async function settled(promise: Promise<unknown>): Promise<boolean> {
@@ -21,7 +21,7 @@ async function settled(promise: Promise<unknown>): Promise<boolean> {
 
 describe("linearizable reads", () => {
   it("serve every read that arrived before the round with one request", async () => {
-    const { reads, asked: requested } = barrier();
+    const { reads, requested } = barrier();
     const all = [reads.wait(0), reads.wait(0), reads.wait(0)];
     reads.startRound(0);
     expect(requested).toEqual([1]);
@@ -42,7 +42,7 @@ describe("linearizable reads", () => {
   });
 
   it("do not let a read join a round that has already started", async () => {
-    const { reads, asked: requested } = barrier();
+    const { reads, requested } = barrier();
     const early = reads.wait(0);
     reads.startRound(0);
     const late = reads.wait(1);
@@ -58,7 +58,7 @@ describe("linearizable reads", () => {
   });
 
   it("retry with a new id after 500 ms and accept a response to any id of the round", async () => {
-    const { reads, asked: requested } = barrier();
+    const { reads, requested } = barrier();
     const read = reads.wait(0);
     reads.startRound(0);
     reads.tick(499);
@@ -71,7 +71,7 @@ describe("linearizable reads", () => {
   });
 
   it("retry immediately when a leader becomes known", () => {
-    const { reads, asked: requested } = barrier();
+    const { reads, requested } = barrier();
     void reads.wait(0);
     reads.startRound(0);
     reads.leaderKnown(20);
@@ -94,7 +94,7 @@ describe("linearizable reads", () => {
   });
 
   it("are canceled when the caller aborts, and are not retried", async () => {
-    const { reads, asked: requested } = barrier();
+    const { reads, requested } = barrier();
     const controller = new AbortController();
     const read = reads.wait(0, controller);
     reads.startRound(0);

@@ -52,7 +52,7 @@ const noPeers: Peers = {
 
 const initialMember = { id: 1n, name: "n1", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false };
 export const singleMemberBootstrap: Bootstrap = {
-  kind: "found",
+  kind: "initial",
   identity: { clusterId: 77n, memberId: 1n },
   membership: { voters: [1n], learners: [] },
   initialMembers: [initialMember],

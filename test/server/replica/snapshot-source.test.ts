@@ -49,14 +49,14 @@ function setUp(needsCopy = false) {
     fake.freeBytes -= mebibytes * mebibyte;
     await advance(50);
   };
-  return { source, world: fake, clock, exportTo, pass: advance, growWal };
+  return { source, fake, clock, exportTo, advance, growWal };
 }
 
 const refusal = (text: string) => ({ code: Code.FAILED_PRECONDITION, message: expect.stringContaining(text) });
 
 describe("snapshots", () => {
   it("share a read point unless something was applied in between", async () => {
-    const { source, world: fake, clock } = setUp();
+    const { source, fake, clock } = setUp();
     const streams = [await source.open(), await source.open()];
     expect(fake.held).toBe(1);
     fake.appliedIndex = 2;
@@ -69,7 +69,7 @@ describe("snapshots", () => {
   });
 
   it("release their read point with the last byte", async () => {
-    const { source, world: fake } = setUp();
+    const { source, fake } = setUp();
     const stream = await source.open();
     expect(await stream.read(new Uint8Array(60))).toBe(60);
     expect(fake.held).toBe(1);
@@ -78,7 +78,7 @@ describe("snapshots", () => {
   });
 
   it("queue behind a read point that holds a long WAL, and then share the next one", async () => {
-    const { source, world: fake, pass: advance } = setUp();
+    const { source, fake, advance } = setUp();
     fake.freeBytes = 4 * longWalBytes;
     const first = await source.open();
     fake.walBytes = longWalBytes + 1;
@@ -93,7 +93,7 @@ describe("snapshots", () => {
   });
 
   it("cancel a stalled reader, but not a slow one", async () => {
-    const { source, world: fake, pass: advance } = setUp();
+    const { source, fake, advance } = setUp();
     const [stalled, slow] = [await source.open(), await source.open()];
     for (let round = 0; round < 3; round += 1) {
       await advance(stallMs - 1000);
@@ -105,7 +105,7 @@ describe("snapshots", () => {
   });
 
   it("are cancelled before the WAL reaches the member's reserve", async () => {
-    const { source, world: fake, growWal } = setUp();
+    const { source, fake, growWal } = setUp();
     const stream = await source.open();
     await growWal(40);
     expect(stream.signal.aborted).toBe(false);
@@ -115,7 +115,7 @@ describe("snapshots", () => {
   });
 
   it("count new pages twice, since the next checkpoint copies them", async () => {
-    const { source, world: fake, growWal } = setUp();
+    const { source, fake, growWal } = setUp();
     const stream = await source.open();
     fake.stateBytes += 25 * mebibyte;
     await growWal(25);
@@ -123,7 +123,7 @@ describe("snapshots", () => {
   });
 
   it("continue when the disk is nearly full for other reasons", async () => {
-    const { source, world: fake, growWal } = setUp();
+    const { source, fake, growWal } = setUp();
     const stream = await source.open();
     fake.freeBytes = 8 * mebibyte;
     await growWal(1);
@@ -137,7 +137,7 @@ describe("snapshots", () => {
   });
 
   it("fail when the member stops", async () => {
-    const { source, world: fake } = setUp();
+    const { source, fake } = setUp();
     const stream = await source.open();
     await source.close();
     await expect(stream.read(new Uint8Array(1))).rejects.toMatchObject(status.Stopped);

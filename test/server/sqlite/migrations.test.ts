@@ -194,7 +194,7 @@ describe("the data of the first litecd version", () => {
     );
     const damaged = readFileSync(path);
     damaged.fill(0xff, 4096 * 2, 4096 * 2 + 100);
-    expect(receiveStateFile(path)).toMatchObject({ kind: "sound", facts: { revision: 6 } });
+    expect(receiveStateFile(path)).toMatchObject({ kind: "intact", facts: { revision: 6 } });
     expect(versionIn(path)).toBe(latestSchemaVersion(stateSchema));
     inFile(path, (database) => database.pragma("user_version = 99"));
     expect(receiveStateFile(path)).toMatchObject({

@@ -208,9 +208,9 @@ describe("a reader with its own connection", () => {
       expect(() => handle.reader.range(range("b"), alice)).toThrow(status.AuthOldRevision.message);
       expect(() => handle.reader.range(range("b"), fixture.user("alice"))).toThrow(status.PermissionDenied.message);
       fixture.addUser("dave");
-      handle.outdated("no auth");
+      handle.invalidate("no auth");
       expect(handle.reader.auth().user("dave")).toBeUndefined();
-      handle.outdated("auth");
+      handle.invalidate("auth");
       expect(handle.reader.auth().user("dave")?.roles).toEqual([]);
     } finally {
       handle.close();

@@ -43,7 +43,7 @@ function tear(write: () => void, stale: readonly string[]): void {
 }
 
 function scrub(file: string): void {
-  const store = new StateStore({ dir: fixture.dir, file, mode: "beside" });
+  const store = new StateStore({ dir: fixture.dir, file, mode: "secondary" });
   try {
     const check = new SelfCheck(store);
     while (!store.readSnapshot(() => check.step(3)).done);
@@ -53,7 +53,7 @@ function scrub(file: string): void {
 }
 
 function expectConsistent(file: string): void {
-  expect(checkStateFile(at(file))).toMatchObject({ kind: "sound" });
+  expect(checkStateFile(at(file))).toMatchObject({ kind: "intact" });
   scrub(file);
 }
 

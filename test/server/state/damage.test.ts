@@ -38,7 +38,7 @@ function damage(sql: string): void {
 
 /** Runs the scrubber's self-check over the whole file. */
 function check(rowsMax = 2, file = fixture.state.file): void {
-  const store = new StateStore({ dir: fixture.dir, file, mode: "beside" });
+  const store = new StateStore({ dir: fixture.dir, file, mode: "secondary" });
   try {
     const selfCheck = new SelfCheck(store);
     while (!store.readSnapshot(() => selfCheck.step(rowsMax)).done);

@@ -142,7 +142,7 @@ describe("defragmentation", () => {
   beforeEach(() => {
     const identity = { clusterId, memberId };
     const membership = { voters: [memberId], learners: [] };
-    log = openLogStore({ dir: fixture.dir, bootstrap: { kind: "found", identity, membership } });
+    log = openLogStore({ dir: fixture.dir, bootstrap: { kind: "initial", identity, membership } });
     fixture.grant(7n);
     for (let n = 0; n < 200; n++) fixture.put(`k${n % 10}`, "x".repeat(5000), { lease: n % 2 === 0 ? 7n : 0n });
     fixture.compact(fixture.reader.revision());

@@ -156,7 +156,7 @@ describe("conditions that the leader has already validated", () => {
 describe("the initial state", () => {
   const members = [one, { ...two, learner: false }];
   const bootstrap = {
-    kind: "found",
+    kind: "initial",
     identity: { clusterId, memberId },
     membership: { voters: [2n, memberId], learners: [] },
     initialMembers: members,
@@ -173,7 +173,7 @@ describe("the initial state", () => {
   }
 
   it("of an initial member is at entry 1 of term 1 and has all initial members", () => {
-    const initialMember = new StateFixture({ bootstrap: { kind: "found", members } });
+    const initialMember = new StateFixture({ bootstrap: { kind: "initial", members } });
     expect([
       initialMember.reader.appliedIndex(),
       initialMember.reader.appliedTerm(),
@@ -195,7 +195,7 @@ describe("the initial state", () => {
     const entries = [fixture.entry({ $case: "clusterVersionSet", value: { version: "3.7.0" } })];
     const initial = initialAfter(fixture.dir, (log) => log.append({ ...start, entries }));
     const found = stateBootstrapFromLog(initial);
-    expect(found).toEqual({ kind: "found", members });
+    expect(found).toEqual({ kind: "initial", members });
     const again = openState({ dir: fixture.dir, file: "state-5.db", clusterId, bootstrap: found });
     again.apply(initial.entries);
     expect([again.reader.members(), again.reader.clusterVersion()]).toEqual([

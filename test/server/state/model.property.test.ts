@@ -175,7 +175,7 @@ describe("a random history", () => {
           for (const one of steps) {
             runStep(fixture, model, one);
             if (one.kind === "compactStep")
-              expect(checkStateFile(join(fixture.dir, fixture.state.file))).toMatchObject({ kind: "sound" });
+              expect(checkStateFile(join(fixture.dir, fixture.state.file))).toMatchObject({ kind: "intact" });
           }
           checkFinalState(fixture, model);
           fixture.sweep();

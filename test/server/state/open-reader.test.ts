@@ -70,7 +70,7 @@ describe("a reader with its own connection", () => {
     fixture.put("b", "1");
     // Counters that are read on their own are cached from the last read.
     expect(reader.revision()).toBe(2);
-    handle.outdated("no auth");
+    handle.invalidate("no auth");
     expect([reader.revision(), reader.appliedIndex()]).toEqual([3, 3]);
   });
 
@@ -138,14 +138,14 @@ describe("a reader with its own connection", () => {
     handle = openStateReader({ dir: fixture.dir, file: "state-1.db", afterIteration: (work) => ends.push(work) });
     const endIteration = (): void => ends.splice(0).forEach((work) => work());
     fixture.put("a", "1");
-    handle.outdated("no auth");
+    handle.invalidate("no auth");
     expect(values()).toEqual(["a=1"]);
     fixture.put("a", "2");
     expect(values()).toEqual(["a=1"]);
     expect(() => handle.reader.range(range("a", "", { revision: 9n }))).toThrow(WireError);
     expect(values()).toEqual(["a=2"]);
     fixture.put("a", "3");
-    handle.outdated("no auth");
+    handle.invalidate("no auth");
     expect([values(), handle.reader.revision()]).toEqual([["a=3"], 4]);
     fixture.put("a", "4");
     endIteration();
@@ -274,7 +274,7 @@ describe("with a concurrent thread that writes, checkpoints and compacts", () =>
     while (seen.size < 300 || reader.compactRevision() < 1) {
       // Lets a failure of the writer, or the test's timeout, end the loop.
       await Promise.race([ended, setImmediate()]);
-      handle.outdated("no auth");
+      handle.invalidate("no auth");
       if (reader.revision() === 1) continue;
       const { revision, newest, values: distinct, count } = readRows();
       // The transaction is the last command in a batch, so it has the newest revision.

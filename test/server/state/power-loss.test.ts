@@ -31,7 +31,7 @@ class Member {
     this.log = openLogStore({
       dir: this.fixture.dir,
       bootstrap: {
-        kind: "found",
+        kind: "initial",
         identity: { clusterId, memberId },
         membership: { voters: [memberId], learners: [] },
       },

@@ -27,7 +27,7 @@ const initialMembers: readonly Member[] = [memberId, 2n, 3n].map((id) => ({
   learner: false,
 }));
 const bootstrap: Bootstrap = {
-  kind: "found",
+  kind: "initial",
   identity: { clusterId, memberId },
   membership: { voters: [memberId, 2n, 3n], learners: [] },
 };
@@ -35,7 +35,7 @@ const bootstrap: Bootstrap = {
 let fixture: StateFixture;
 let log: LogStore;
 beforeEach(() => {
-  fixture = new StateFixture({ bootstrap: { kind: "found", members: initialMembers } });
+  fixture = new StateFixture({ bootstrap: { kind: "initial", members: initialMembers } });
   log = openLogStore({ dir: fixture.dir, bootstrap });
 });
 afterEach(() => {
@@ -116,7 +116,7 @@ describe("a forced new cluster", () => {
   it("promotes this member if it is a learner, before removing the voters", () => {
     log.close();
     fixture.close();
-    fixture = new StateFixture({ bootstrap: { kind: "found", members: initialMembers } });
+    fixture = new StateFixture({ bootstrap: { kind: "initial", members: initialMembers } });
     log = openLogStore({ dir: fixture.dir, bootstrap: { ...bootstrap, identity: { clusterId, memberId: 9n } } });
     append([change(2, "addLearner", 9n)], 2);
     expect(new Set(force())).toEqual(new Set([2n, 3n, memberId]));

@@ -91,7 +91,7 @@ export class StateFixture {
       file: "state-1.db",
       clusterId,
       bootstrap: {
-        kind: "found",
+        kind: "initial",
         members: [{ id: memberId, name: "one", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false }],
       },
       unsafeNoFsync: true,

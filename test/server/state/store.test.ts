@@ -123,7 +123,7 @@ describe("a secondary connection", () => {
     fill(store, 1500);
     const path = join(dir, firstStateFile);
     const [file, log] = [statSync(path).size, statSync(`${path}-wal`).size];
-    const secondary = openStore({ mode: "beside" });
+    const secondary = openStore({ mode: "secondary" });
     expect([statSync(path).size, statSync(`${path}-wal`).size]).toEqual([file, log]);
     store.write(() => store.tables.meta.putNumber("applied_index", 7));
     secondary.exportTo(join(dir, "state-2.db"));
@@ -138,7 +138,7 @@ describe("a secondary connection", () => {
   it("leaves the end of a long WAL for the writer to checkpoint, which then resets the WAL", () => {
     const store = openStore({ unsafeNoFsync: true });
     fill(store, 21_000);
-    const secondary = openStore({ mode: "beside", unsafeNoFsync: true });
+    const secondary = openStore({ mode: "secondary", unsafeNoFsync: true });
     const other = new BetterSqlite3(join(dir, firstStateFile));
     const frames = (): number => (other.pragma("wal_checkpoint(NOOP)") as { log: number }[])[0]?.log ?? Number.NaN;
     const write = (index: number): void => store.write(() => store.tables.meta.putNumber("applied_index", index));
@@ -156,7 +156,7 @@ describe("a secondary connection", () => {
   });
 
   it("does not create a missing file", () => {
-    expect(() => openStore({ mode: "beside" })).toThrow("state-1.db is missing");
+    expect(() => openStore({ mode: "secondary" })).toThrow("state-1.db is missing");
     expect(readdirSync(dir)).toEqual([]);
   });
 });

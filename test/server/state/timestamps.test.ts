@@ -40,9 +40,9 @@ function applyAs(caller: Caller, body: CommandBody): void {
 /** Formats each revision as `revision: time`, followed by a question mark if the time is uncertain, and by the author if there is one. */
 function times(...revisions: number[]): string[] {
   return revisions.map((revision) => {
-    const result = fixture.reader.moment({ key: bytes("\0"), rangeEnd: toEnd, revision, position: 0 });
+    const result = fixture.reader.timestamp({ key: bytes("\0"), rangeEnd: toEnd, revision, position: 0 });
     if (result.kind !== "found") return `${revision}: ${result.kind}`;
-    const { seconds, isDoubtful, user, lease } = result.moment;
+    const { seconds, isDoubtful, user, lease } = result.timestamp;
     const time = seconds === 0 ? "never" : `+${seconds - newYear}`;
     return `${revision}: ${time}${isDoubtful ? "?" : ""}${user === "" ? "" : ` ${user}`}${lease === 0n ? "" : ` lease ${lease}`}`;
   });
@@ -111,7 +111,7 @@ describe("the author of a revision", () => {
     mark(newYear);
     fixture.put("b", "1");
     const query = (key: string, rangeEnd: Uint8Array) =>
-      fixture.reader.moment({ key: bytes(key), rangeEnd, revision: 2, position: 0 }).kind;
+      fixture.reader.timestamp({ key: bytes(key), rangeEnd, revision: 2, position: 0 }).kind;
     expect([query("b", none), query("a", toEnd), query("a", none), query("c", toEnd), query("a", bytes("b"))]).toEqual([
       "found",
       "found",
@@ -127,8 +127,10 @@ describe("the author of a revision", () => {
       authFixture.enable();
       for (const key of ["a", "c"]) authFixture.as(authFixture.user("root"), { $case: "put", value: put(key, "1") });
       const query = (key: string, revision: number) =>
-        authFixture.reader.moment({ key: bytes(key), rangeEnd: none, revision, position: 0 }, authFixture.user("alice"))
-          .kind;
+        authFixture.reader.timestamp(
+          { key: bytes(key), rangeEnd: none, revision, position: 0 },
+          authFixture.user("alice"),
+        ).kind;
       expect([query("a", 2), query("a", 3)]).toEqual(["found", "none"]);
       expect(() => query("c", 3)).toThrow("permission denied");
     } finally {
@@ -149,7 +151,7 @@ describe("the author of a revision", () => {
     const revision = fixture.reader.revision();
     const kinds: string[] = [];
     for (let position = 0; ; ) {
-      const result = fixture.reader.moment({ key: bytes("k2400"), rangeEnd: none, revision, position });
+      const result = fixture.reader.timestamp({ key: bytes("k2400"), rangeEnd: none, revision, position });
       kinds.push(result.kind);
       if (result.kind !== "more") break;
       ({ position } = result);

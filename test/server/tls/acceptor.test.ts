@@ -157,7 +157,7 @@ describe("a port with TLS", () => {
       const tlsPort = await openPort(await server());
       const { received, session } = await handshake(tlsPort, { maxVersion });
       expect(received).toBe("in");
-      expect(await handshake(tlsPort, { maxVersion, session })).toMatchObject({ said: "in", isReused: true });
+      expect(await handshake(tlsPort, { maxVersion, session })).toMatchObject({ received: "in", isReused: true });
     });
 
     it("keeps the common name on a resumed session, and rejects the session once the certificate is revoked", async () => {
@@ -179,7 +179,7 @@ describe("a port with TLS", () => {
         const alice = await issuer.issue({ commonName: "alice" });
         const options = { cert: alice.cert, key: alice.key, maxVersion };
         const { session } = await handshake(tlsPort, options);
-        expect(await handshake(tlsPort, { ...options, session })).toMatchObject({ said: "in", isReused: true });
+        expect(await handshake(tlsPort, { ...options, session })).toMatchObject({ received: "in", isReused: true });
         expect(tlsPort.accepted.at(-1)?.commonName).toBe("alice");
         writeFileSync(crlFile, await ours.revocationList([revoked ?? alice]));
         expect((await handshake(tlsPort, { ...options, session })).received).toBe("");
@@ -212,7 +212,7 @@ describe("a port with TLS", () => {
       const { session } = await handshake(tlsPort, { cert, key, maxVersion });
       writeFileSync(caFile, `${ours.ca}${theirs.ca}`);
       const next = await handshake(tlsPort, { cert, key, maxVersion, session });
-      expect(next).toMatchObject({ said: "in", isReused: false });
+      expect(next).toMatchObject({ received: "in", isReused: false });
       writeFileSync(caFile, theirs.ca);
       expect((await handshake(tlsPort, { cert, key, maxVersion, session: next.session })).received).toBe("");
     });

@@ -146,7 +146,7 @@ function checkResolvingOnly(hosts: Record<string, string>) {
     const found = hosts[subject];
     return found === undefined ? new Promise(() => undefined) : Promise.resolve([found]);
   };
-  return { asked: queried, check: new AddressCheck({ reverse: resolveName, addresses: resolveName }, { after }) };
+  return { queried, check: new AddressCheck({ reverse: resolveName, addresses: resolveName }, { after }) };
 }
 
 describe("the address check with an unresponsive name server", () => {
@@ -156,7 +156,7 @@ describe("the address check with an unresponsive name server", () => {
     { names: ["DNS:good", "DNS:silent"], lookups: ["good"] },
     { names: ["DNS:silent", "DNS:good", "DNS:later"], lookups: ["silent", "good"] },
   ])("accepts $names at the first match", async ({ names, lookups }) => {
-    const { asked: queried, check } = checkResolvingOnly({ good: address });
+    const { queried, check } = checkResolvingOnly({ good: address });
     expect(await check.problem(await certificate({ names }), address)).toBeUndefined();
     expect(queried).toEqual(lookups);
   });
@@ -168,7 +168,7 @@ describe("the address check with an unresponsive name server", () => {
   });
 
   it("shares pending lookups, and begins with the name that matched last time", async () => {
-    const { asked: queried, check } = checkResolvingOnly({ good: address });
+    const { queried, check } = checkResolvingOnly({ good: address });
     const peer = await certificate({ names: ["DNS:silent", "DNS:good"] });
     await Promise.all([check.problem(peer, address), check.problem(peer, address)]);
     expect(queried.filter((name) => name === "silent")).toHaveLength(1);

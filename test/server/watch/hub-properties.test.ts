@@ -34,15 +34,15 @@ const step = fc.oneof(
     arbitrary: fc.record({ kind: fc.constant("write"), writes: fc.array(write, { minLength: 1, maxLength: 3 }) }),
   },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant("tell") }) },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant("create"), place: streamIndex, watch }) },
-  { weight: 1, arbitrary: fc.record({ kind: fc.constant("cancel"), place: streamIndex, watchId: fc.nat({ max: 4 }) }) },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant("create"), streamIndex, watch }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant("cancel"), streamIndex, watchId: fc.nat({ max: 4 }) }) },
   {
     weight: 5,
-    arbitrary: fc.record({ kind: fc.constant("take"), place: streamIndex, count: fc.integer({ min: 1, max: 6 }) }),
+    arbitrary: fc.record({ kind: fc.constant("take"), streamIndex, count: fc.integer({ min: 1, max: 6 }) }),
   },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant("catchUp"), place: streamIndex }) },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant("catchUp"), streamIndex }) },
   { weight: 5, arbitrary: fc.record({ kind: fc.constant("slice") }) },
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant("progress"), place: streamIndex }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant("progress"), streamIndex }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("tick") }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("compact"), back: fc.nat({ max: 6 }) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("replace"), writes: fc.array(write, { maxLength: 4 }) }) },
@@ -232,19 +232,19 @@ class Run {
         const { key: start, startOffset, ...rest } = one.watch;
         const startRevision = startOffset === undefined ? 0 : Math.max(1, store.revision + startOffset);
         const options = watching(start, { ...rest, startRevision });
-        this.at(one.place).client.create(this.at(one.place).stream, options);
+        this.at(one.streamIndex).client.create(this.at(one.streamIndex).stream, options);
         return;
       }
       case "cancel":
-        return this.at(one.place).stream.cancel(BigInt(one.watchId));
+        return this.at(one.streamIndex).stream.cancel(BigInt(one.watchId));
       case "take":
-        return this.take(one.place, one.count);
+        return this.take(one.streamIndex, one.count);
       case "catchUp":
-        return catchUp(this.at(one.place).stream);
+        return catchUp(this.at(one.streamIndex).stream);
       case "slice":
         return void this.fixture.slice();
       case "progress":
-        return this.at(one.place).stream.requestProgress();
+        return this.at(one.streamIndex).stream.requestProgress();
       case "tick":
         return this.fixture.tick();
       case "compact":

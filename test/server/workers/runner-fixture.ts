@@ -30,7 +30,7 @@ export const clusterId = 0xcdf818194e3a8c32n;
 const initialMember = { id: memberId, name: "", peerUrls: ["http://localhost:2380"], clientUrls: [], learner: false };
 
 export const newClusterBootstrap: Bootstrap = {
-  kind: "found",
+  kind: "initial",
   identity: { clusterId, memberId },
   membership: { voters: [memberId], learners: [] },
   initialMembers: [initialMember],

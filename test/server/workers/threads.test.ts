@@ -215,7 +215,10 @@ describe.each(modes)("%s runners", (mode) => {
     const { appliedIndex, revision } = facts as StateSummary;
     expect([101, 201]).toContain(appliedIndex);
     expect(revision).toBe(appliedIndex);
-    expect(await report<StateFileCheck>((done) => durable.state.receive(path, done))).toEqual({ kind: "sound", facts });
+    expect(await report<StateFileCheck>((done) => durable.state.receive(path, done))).toEqual({
+      kind: "intact",
+      facts,
+    });
   });
 
   it("hash a consistent state while applying continues, with the same result as the reader", async () => {
@@ -241,7 +244,7 @@ describe.each(modes)("%s runners", (mode) => {
     await apply(durable, puts(2, 10));
     const { reader } = durable.state;
     // Export directly, so that the helper thread has no file open yet.
-    const store = new StateStore({ dir: directory.dir, file: durable.state.file, mode: "beside" });
+    const store = new StateStore({ dir: directory.dir, file: durable.state.file, mode: "secondary" });
     store.exportTo(join(directory.dir, "state-2.db"));
     store.close();
     await report<void>((done) => durable.log.switchStateFile("state-2.db", () => done()));

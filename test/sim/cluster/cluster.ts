@@ -37,7 +37,7 @@ export class SimCluster {
     }));
     for (const id of voters) {
       const identity = { clusterId, memberId: id };
-      this.add(id, { kind: "found", identity, membership: { voters, learners: [] }, initialMembers });
+      this.add(id, { kind: "initial", identity, membership: { voters, learners: [] }, initialMembers });
     }
     for (const member of this.members) member.start();
   }

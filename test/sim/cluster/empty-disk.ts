@@ -65,7 +65,7 @@ function createConfig({ id, bootstrapKind }: SimMember, known: readonly Member[]
     name: name(id),
     initialAdvertisePeerUrls: known.find((one) => one.id === id)?.peerUrls ?? [],
     initialCluster,
-    initialClusterState: bootstrapKind === "found" ? "new" : "existing",
+    initialClusterState: bootstrapKind === "initial" ? "new" : "existing",
     initialClusterToken: clusterToken,
   };
 }

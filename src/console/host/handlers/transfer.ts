@@ -25,7 +25,7 @@ export async function relocate({ scope }: RequestContext, request: ApiRequest<"r
       firstConflict: work.firstConflict && byteText(work.firstConflict),
     };
   };
-  const seen = (await needsPrecheck(ends, plan)) ? await run("look") : undefined;
+  const seen = (await needsPrecheck(ends, plan)) ? await run("dry-run") : undefined;
   if (seen !== undefined && seen.conflicts > 0) return { ...seen, written: 0, replaced: 0, unchanged: 0 };
   return await run("write");
 }
@@ -86,7 +86,7 @@ export async function importFile(
     leaseTime: withLeases ? "granted" : "none",
     withAuth: false,
     opsMax,
-    mode: existing === "look" ? "look" : "write",
+    mode: existing === "look" ? "dry-run" : "write",
   };
   const content = Buffer.from(request.content, "base64");
   const remark = await checkFile(plan, content);
