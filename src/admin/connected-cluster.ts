@@ -1,26 +1,28 @@
-/** A connected cluster: its client, and the means to address members individually. */
+/** The `ConnectedCluster` interface: a client for a cluster, plus call options for deadlines and for addressing a single member. */
 import type { CallOptions, EtcdClient } from "../client/index.js";
 import type { HttpTarget } from "./members/http-pages.js";
 
 export interface ConnectedCluster {
   readonly client: EtcdClient;
-  /** The endpoints as the user wrote them, which is also how they are printed. */
+  /** The endpoints as the user wrote them. Output shows them in the same form. */
   readonly endpoints: readonly string[];
-  /** The name of the context in use, if any. */
+  /** The name of the litectl context (saved connection settings) in use, if any. */
   readonly name: string | undefined;
   /** The logged-in user, or empty without a login. */
   readonly user: string;
   /** Returns the call options for a short request, with a deadline that starts now. */
   deadline(): CallOptions & { readonly timeoutMs: number };
-  /** Returns the call options for each request of a long operation, which must survive a leader election. */
+  /** Returns the call options for each request of a long operation. Their deadline is long enough to outlast a leader election. */
   longDeadline(): CallOptions;
-  /** Returns call options that target one endpoint, given as the user wrote it. */
+  /** Returns call options that send a request to `endpoint` only. Pass the endpoint as the user wrote it. */
   at(endpoint: string, options: CallOptions): CallOptions;
-  /** Returns the URL and TLS options for an endpoint's HTTP pages. */
+  /** Returns the URL and TLS options for fetching an endpoint's HTTP pages, such as `/metrics`. */
   web(endpoint: string): HttpTarget;
-  /** Creates a client that logs in at this endpoint only. The caller must close it. Returns undefined without a password. */
+  /**
+   * Creates a client that logs in at this endpoint only. The caller must close the client. Returns undefined if no password is available.
+   */
   loginAt?(endpoint: string): EtcdClient | undefined;
 }
 
-/** The subset needed to read and write keys. */
+/** The part of `ConnectedCluster` that is needed to read and write keys. */
 export type ClusterCalls = Pick<ConnectedCluster, "client" | "deadline" | "longDeadline">;

@@ -6,7 +6,8 @@ export const deadlineText = "context deadline exceeded";
 export const canceledText = "context canceled";
 
 /**
- * Returns the bare server message if etcd's clients recognize it, or else gRPC's format with the code. Client-side errors use Go's text.
+ * Returns the text that etcdctl prints for an error. A server message that etcd's Go client recognizes is returned as is. Other RPC errors
+ * use gRPC's format, which includes the status code. Timeouts and cancellations use Go's text.
  */
 export function errorText(error: unknown): string {
   if (!isEtcdError(error)) return error instanceof Error ? error.message : String(error);
@@ -21,7 +22,7 @@ export function errorText(error: unknown): string {
   return `rpc error: code = ${codeNames[error.grpcStatus] ?? error.grpcStatus} desc = ${text}`;
 }
 
-/** Returns the underlying cause of a deadline error, if the client has one. */
+/** Returns the underlying cause of a deadline error, such as a refused connection, if the client recorded a cause. */
 export function deadlineCause(error: unknown): string | undefined {
   if (!isEtcdError(error) || errorText(error) !== deadlineText) return undefined;
   const endpoint = error.endpoint === undefined ? "" : `${error.endpoint}: `;
@@ -63,7 +64,7 @@ const known = new Set<string>(
     .filter((message) => message.startsWith("etcdserver: ") && !outsideTable.includes(message)),
 );
 
-/** Translates the only message that differs between the gRPC libraries of Node and Go. */
+/** Rewrites Node's "message larger than max" error in the wording of Go's gRPC library. No other message differs between the two. */
 function toGoMessage(text: string): string {
   return text.replace(
     /^Received message larger than max \((\d+) vs (\d+)\)$/,

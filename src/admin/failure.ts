@@ -1,18 +1,18 @@
 /** `Failure`, the user-facing error type, and etcdctl's exit codes. */
 
-/** The exit codes of etcdctl, plus 124. */
+/** The exit codes of etcdctl, plus 124 and 141, which follow shell conventions. */
 export const ExitCode = {
-  /** Also used when nothing is found or deleted, and for help. */
+  /** Also used when no key is found or deleted, and after printing help. */
   Success: 0,
   /** A server or RPC error, an exceeded deadline, or a command line that fails to parse. */
   Error: 1,
-  /** The client could not be created. Also used for errors of lease queries. */
+  /** The client could not be created. As in etcdctl, failed lease queries also use this code. */
   BadConnection: 2,
   /** Malformed input on stdin or in a file. */
   InvalidInput: 3,
   /** An unsupported value or format. */
   BadFeature: 4,
-  /** Cancelled by the server, or a failed snapshot. */
+  /** The server cancelled the operation, or a snapshot failed. */
   Interrupted: 5,
   /** A wait timed out. Same code as timeout(1). */
   TimedOut: 124,
@@ -36,12 +36,12 @@ export class Failure extends Error {
   }
 }
 
-/** Wrong arguments (128). */
+/** Creates a Failure for invalid arguments (exit code 128). */
 export function badArguments(message: string): Failure {
   return new Failure(ExitCode.BadArguments, message);
 }
 
-/** A value or format that is not supported (4). */
+/** Creates a Failure for an unsupported value or format (exit code 4). */
 export function badFeature(message: string): Failure {
   return new Failure(ExitCode.BadFeature, message);
 }

@@ -1,6 +1,8 @@
 /**
- * The JSON API between the console's page and its host process. Keys are byte text, as in src/base/go-formats.ts: a byte that is not valid UTF-8 is
- * encoded as a lone surrogate. Ids are hex strings, as litectl prints them, and revisions are numbers.
+ * The JSON API between the console's page and its host process (`litectl console`).
+ *
+ * Keys are byte text, as defined in src/base/go-formats.ts: each byte that is not valid UTF-8 is encoded as a lone surrogate. IDs are hex
+ * strings, as litectl prints them. Revisions are numbers.
  */
 import type { KeyPart } from "../base/key-parts.js";
 
@@ -8,9 +10,12 @@ import type { KeyPart } from "../base/key-parts.js";
 export interface Api {
   /** Returns information about the cluster, the user and the console. */
   about: { request: EmptyRequest; response: ConsoleInfo };
-  /** Long-polls for key events and cluster health. Returns as soon as there are events, and otherwise after one second. */
+  /** Long-polls for key events and cluster health. Returns shortly after the first event, or after one second if there are no events. */
   news: { request: { readonly since: number | undefined; readonly below: string }; response: Updates };
-  /** Lists one level of the key tree in pages of a few thousand. The first page, and any with `isAwaited`, is smaller and faster. */
+  /**
+   * Lists the keys and prefixes directly under a prefix (one level of the key tree), in pages of up to a few thousand entries. The first
+   * page has a shorter time limit, so that it appears sooner. So does any page requested with `isAwaited`.
+   */
   level: { request: Span & AtRevision & { readonly isAwaited?: boolean }; response: Level };
   /** Returns the size of each key and the start of its value. */
   previews: {
@@ -23,7 +28,10 @@ export interface Api {
   at: { request: { readonly timeMs: number }; response: RevisionAtTime };
   /** Lists the differences between a past revision and the current one, in pages. */
   compare: { request: Span & { readonly revision: number }; response: Differences };
-  /** Returns the bytes of keys and values for each entry of a level. An entry can span several pages; the caller adds up its sizes. */
+  /**
+   * Returns the total size of the keys and values under each entry of a level. An entry can appear in several pages, and the caller must
+   * add up its sizes.
+   */
   sizes: { request: Span & AtRevision; response: Sizes };
   /** Searches key names for a text or a pattern, or values for a text. */
   search: { request: SearchRequest; response: SearchPage };
@@ -33,7 +41,7 @@ export interface Api {
   key: { request: { readonly key: string; readonly revision?: number }; response: KeyResponse };
   /** Returns the history of a key, newest first. */
   history: { request: { readonly key: string }; response: History };
-  /** Returns the change that a revision made to a key, and the other keys that it changed. */
+  /** Returns the change that a revision made to a key, and the other keys that the same revision changed. */
   change: { request: { readonly key: string; readonly revision: number }; response: Change };
   /** Returns the members and the cluster's load samples. */
   cluster: { request: { readonly since: number }; response: ClusterResponse };
@@ -51,7 +59,7 @@ export interface Api {
   export: { request: AtRevision & PartList; response: Download };
   /** Optionally adds or removes a favourite, and returns the user's favourites for this cluster. */
   favourites: { request: { readonly add?: KeyPart; readonly remove?: KeyPart }; response: PartList };
-  /** Writes a key if its mod revision matches the expected one. This method and all below it require --write. */
+  /** Writes a key if its mod revision equals `ifRevision`. This method and all methods below it require --write. */
   put: { request: Put; response: PutKeyResponse };
   /** Counts the keys that a delete would remove. */
   count: { request: { readonly prefix: string } | PartList; response: Count };
@@ -59,7 +67,7 @@ export interface Api {
   delete: { request: Delete; response: DeleteKeysResponse };
   /** Restores all keys under a prefix to their values at a revision. */
   revert: { request: Revert; response: RevertResponse };
-  /** Undoes writes or deletes, except for keys that have changed again. */
+  /** Undoes writes or deletes. Skips keys that have changed again since. */
   undo: { request: { readonly steps: readonly Step[] }; response: RevertResponse };
   /** Copies or renames a key, or all keys under a prefix. */
   relocate: { request: Relocate; response: TransferResult };
@@ -94,7 +102,7 @@ interface Download {
 export interface ConsoleInfo {
   /** Display name of the cluster: its context name or its first endpoint. */
   readonly place: string;
-  /** Empty if no login was needed. */
+  /** The user name, or empty if no login was needed. */
   readonly user: string;
   readonly canWrite: boolean;
   readonly separator: string;
@@ -106,7 +114,7 @@ export interface ConsoleInfo {
   readonly clusters: readonly { readonly place: string; readonly context: string | undefined }[];
   /** The reason why writes are disabled. Empty if they are enabled. */
   readonly whyReadOnly: string;
-  /** Base URL of shareable links. Undefined means the URL of the page. */
+  /** Base URL of shareable links. If undefined, links use the URL of the page. */
   readonly linkBase: string | undefined;
 }
 
@@ -125,7 +133,10 @@ export interface WritePermission {
 export interface ChangeOrigin {
   /** Unix time in milliseconds. */
   readonly timeMs?: number | undefined;
-  /** A caveat about the timestamp: either a clock was wrong, or it is the time at which the console observed the change. */
+  /**
+   * The reason why the timestamp may be inaccurate. Either a clock was wrong, or the timestamp is only the time at which the console
+   * observed the change.
+   */
   readonly doubt?: string | undefined;
   /** The user who made the change, or the lease whose expiry caused it. */
   readonly author?: string | undefined;
@@ -206,14 +217,19 @@ export interface Sizes {
 }
 
 interface SearchRequest extends AtRevision {
-  /** If it contains * or ?, a pattern for the whole key name, as in `litectl find`. */
+  /**
+   * The text to search for. When searching names, a text that contains *, ? or [ is a glob pattern for the whole key, as in `litectl find`.
+   */
   readonly text: string;
   readonly isInValues: boolean;
   readonly from?: string | undefined;
 }
 interface FindRequest extends AtRevision {
   readonly words: readonly string[];
-  /** "names" matches only key names. "values" finds the remaining keys, for which at least one word occurs only in the value. */
+  /**
+   * "names" finds keys whose name contains all the words. "values" finds the other matching keys, for which at least one word occurs only
+   * in the value.
+   */
   readonly among: "names" | "values";
   readonly from?: string | undefined;
 }
@@ -295,7 +311,7 @@ export interface MemberView extends Load {
   /** The reason why the member is unreachable. */
   readonly problem: string | undefined;
   readonly version: string | undefined;
-  /** Number of log entries by which its applied index trails the most advanced member. */
+  /** Number of log entries by which this member's applied index trails the highest applied index in the cluster. */
   readonly lag: number | undefined;
   readonly sizeBytes: number | undefined;
   readonly inUseBytes: number | undefined;
@@ -323,7 +339,7 @@ export interface LeaseView {
   readonly id: string;
   readonly ttl: number;
   readonly grantedTtl: number;
-  /** In a list of leases, only the first few keys. */
+  /** The attached keys. In the response to `leases`, only the first few are included. */
   readonly keys: readonly string[];
   readonly keyCount: number;
 }
@@ -346,7 +362,7 @@ export interface Grant {
   readonly rights: readonly string[];
 }
 export interface Access {
-  /** Undefined if the server does not report it. */
+  /** Whether authentication is enabled. Undefined if the server does not report it. */
   readonly isEnabled: boolean | undefined;
   readonly users: readonly Grant[];
   readonly roles: readonly Grant[];
@@ -378,15 +394,21 @@ export interface Count {
   readonly first: readonly string[];
 }
 
-/** By default, succeeds only if nothing changed after the `revision` that the user has seen. `force` deletes unconditionally. */
+/**
+ * A delete request. With `revision`, it succeeds only if none of the keys changed after that revision. With `force`, it deletes
+ * unconditionally.
+ */
 export type Delete = ({ readonly revision: number } | { readonly force: true }) &
   ({ readonly key: string } | { readonly prefix: string } | PartList);
 export type DeleteKeysResponse =
   | { readonly kind: "done"; readonly keys: number; readonly steps: readonly Step[] }
-  /** A key was written after that revision. If the delete needed several transactions, the earlier ones may have been applied. */
+  /**
+   * A key was written after the request's `revision`. If the delete needed several transactions, the earlier transactions may have been
+   * applied.
+   */
   | { readonly kind: "conflict"; readonly keys: number; readonly steps: readonly Step[] };
 
-/** The revision of one transaction, and the keys and prefixes that it changed. */
+/** An undoable step: the revision of one transaction, and the keys and prefixes that the transaction changed. */
 export interface Step extends PartList {
   readonly revision: number;
 }
@@ -403,7 +425,7 @@ interface Import {
   readonly prefix: string;
   /** The file content, in base64. */
   readonly content: string;
-  /** How to handle existing keys that differ. "look" is a dry run, which writes nothing and counts them as conflicts. */
+  /** How to handle existing keys that differ. "look" is a dry run, which writes nothing and counts those keys as conflicts. */
   readonly existing: "look" | "skip" | "overwrite";
   readonly withLeases: boolean;
 }

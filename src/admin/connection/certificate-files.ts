@@ -16,7 +16,7 @@ export class CertificateFileProblem extends Error {
   override readonly name = "CertificateFileProblem";
 }
 
-/** Throws Failure (128) if a file is invalid. The client reads the files again for every connection. */
+/** Throws Failure (exit code 128) if a file is invalid. This only validates: the client reads the files itself for every connection. */
 export function checkCertificateFiles(files: FileFlags, given: ReadonlyMap<string, unknown>): void {
   for (const name of ["cert", "key", "cacert"] as const) {
     if (given.has(name) && files[name] === "") throw badArguments(`empty string is passed to --${name} option`);
@@ -43,7 +43,7 @@ function read(flag: keyof FileFlags, file: string): string {
   try {
     return decodeText(readFileSync(fileName(file)));
   } catch (error) {
-    // Go opens a directory successfully and fails only on reading it.
+    // Go can open a directory and fails only when reading it, so etcdctl reports "read" instead of "open".
     const isDirectory = error instanceof Error && "code" in error && error.code === "EISDIR";
     const text = isDirectory ? `read ${file}: ${systemErrorMessage(error)}` : openFailure(file, error);
     throw problem(text, `--${flag} (or ETCDCTL_${flag.toUpperCase()}) must be the path of a readable PEM file.`);
@@ -66,7 +66,10 @@ function blocksIn(text: string): readonly Block[] {
   });
 }
 
-/** Checks in the same order as Go, so that the error text matches. Errors show only PEM labels and file names, never key material. */
+/**
+ * Checks that the certificate and the private key are valid and match. The checks run in the same order as in Go, so that the error text is
+ * the same. Errors show only PEM labels and file names, never key material.
+ */
 function checkPair({ cert, key }: FileFlags, certBlocks: readonly Block[], keyBlocks: readonly Block[]): void {
   const certificate = certBlocks.find(({ label }) => label === "CERTIFICATE");
   if (certificate === undefined)

@@ -12,14 +12,15 @@ import { tlsOptions } from "./tls-options.js";
 
 /** Everything needed to create clients. */
 export interface Connection {
-  /** The endpoints as the user wrote them, which is also how they are printed. */
+  /** The endpoints as the user wrote them. Output shows them in the same form. */
   readonly endpoints: readonly string[];
   readonly options: Omit<ClientOptions, "endpoints">;
   /** Returns an endpoint with the scheme that the client must use. */
   readonly address: (endpoint: string) => string;
 }
 
-// etcd and the command line allow arbitrary bytes in names and passwords, but the generated protobuf code treats them as text.
+// etcd and the command line allow arbitrary bytes in names and passwords, but the generated protobuf code expects valid UTF-8. Replace its
+// text encoding with one that preserves every byte.
 configureTextEncoding({
   encodeUtf8: (text) => Uint8Array.from(byteTextToBytes(text)),
   decodeUtf8: byteText,
@@ -28,11 +29,11 @@ configureTextEncoding({
 
 /** Callbacks for interacting with the user while connecting. */
 export interface UserInteraction {
-  /** A command that prints the password if the flags give none. Takes precedence over prompting. */
+  /** A command that prints the password. If the flags give no password, this command is run instead of prompting the user. */
   readonly passwordCommand?: readonly string[] | undefined;
   readonly askPassword: () => Promise<string>;
   readonly notify: (line: string) => Promise<void>;
-  /** Reports what the client is waiting for, until the result is disposed of. */
+  /** Starts showing the user what the client is waiting for. Dispose of the result to stop. */
   readonly noteWaiting: (client: EtcdClient) => Disposable;
 }
 
@@ -87,10 +88,10 @@ function limit(bytes: bigint, bytesDefault: number): number {
   return bytes > 0n ? Number(bytes) : bytesDefault;
 }
 
-/** The token used when the server has authentication disabled. */
+/** Placeholder token for a server that has authentication disabled. */
 const noToken = "";
 
-/** Returns the token of `--auth-jwt-token`, or logs in with name and password. Throws Failure (2) if the login fails. */
+/** Returns the token of `--auth-jwt-token`, or logs in with name and password. Throws Failure (exit code 2) if the login fails. */
 async function login(
   flags: ConnectionFlags,
   options: Pick<ClientOptions, "endpoints">,
@@ -99,7 +100,7 @@ async function login(
   if (flags["auth-jwt-token"] !== "") return { token: flags["auth-jwt-token"] };
   if (flags.user === "") return undefined;
   const { name, password } = await userAndPassword(flags, interaction);
-  // As in etcdctl, skip the login. The server then rejects requests that need a user.
+  // etcdctl skips the login if the name or the password is empty. The server then rejects requests that need a user.
   if (name === "" || password === "") return undefined;
   const authenticate = async (): Promise<string> => {
     await using client = createClient(options);
@@ -118,7 +119,8 @@ async function login(
   } catch (error) {
     throw new Failure(ExitCode.BadConnection, errorText(error), { cause: error });
   }
-  // The client requests a token at the start, and again when the token becomes invalid or authentication is enabled.
+  // The client calls this function before its first request. It calls it again if the token becomes invalid or authentication is enabled
+  // later.
   const token = async (): Promise<string> => {
     const next = firstToken ?? (await authenticate());
     firstToken = undefined;
@@ -128,7 +130,10 @@ async function login(
   return { token };
 }
 
-/** Splits `user` at the first colon, unless the password is given separately. */
+/**
+ * Returns the user name and password. The password comes from `--password`, the password command, `--user name:password` or a prompt, in
+ * that order.
+ */
 async function userAndPassword(
   { user, password }: ConnectionFlags,
   { passwordCommand, askPassword }: UserInteraction,

@@ -1,4 +1,7 @@
-/** The contexts file: named sets of endpoints, certificates and user. It never contains a password. */
+/**
+ * Reads and updates the contexts file. A context is a named set of connection settings: endpoints, certificates and a user. The file never
+ * contains a password.
+ */
 import { ExitCode, Failure } from "../failure.js";
 import { privateFilePath, readPrivateFile, updatePrivateFile } from "./private-files.js";
 
@@ -9,7 +12,7 @@ export interface Context {
   readonly cert?: string;
   readonly key?: string;
   readonly user?: string;
-  /** A command that prints the password on its first line, as an argument list. It is run without a shell. */
+  /** The program and arguments of a command that prints the password on its first line. The command is run without a shell. */
   readonly passwordCommand?: readonly string[];
   /** Whether the user must type the context's name before anything is deleted or overwritten. */
   readonly protected?: boolean;
@@ -25,22 +28,24 @@ export interface Contexts {
   readonly contexts: Readonly<Record<string, Context>>;
 }
 
-/** Returns the path of the contexts file. Throws Failure (2) if there is no home directory. */
+/** Returns the path of the contexts file. Throws Failure (exit code 2) if there is no home directory. */
 export function contextsFile(): string {
   const path = privateFilePath("config", "contexts.json");
   if (path !== undefined) return path;
   throw new Failure(ExitCode.BadConnection, "cannot locate the contexts file: set HOME or XDG_CONFIG_HOME");
 }
 
-/** Returns no contexts if the file does not exist. Throws Failure (2) if the file is writable by others or invalid. */
+/**
+ * Reads the contexts file. A missing file counts as empty. Throws Failure (exit code 2) if the file is invalid or writable by other users.
+ */
 export function readContexts(): Contexts {
   const path = contextsFile();
   return contextsIn(readPrivateFile(path), path);
 }
 
 /**
- * Replaces the contexts with the result of `change`, safely against concurrent updates by other processes. If `change` throws, nothing is
- * written. `change` may be called more than once.
+ * Replaces the contexts with the result of `change`. A file lock protects against concurrent updates by other processes. If `change`
+ * throws, nothing is written. `change` may be called more than once.
  */
 export async function changeContexts(change: (known: Contexts) => Contexts): Promise<void> {
   change(readContexts()); // fail early, before creating the directory or waiting for the lock
@@ -52,7 +57,7 @@ function contextsIn(text: string | undefined, path: string): Contexts {
   return text === undefined ? { contexts: {} } : parseContexts(text, path);
 }
 
-/** Returns the named context. Throws Failure (2) with a list of the existing contexts if there is none. */
+/** Returns the named context. If it does not exist, throws a Failure (exit code 2) that lists the existing contexts. */
 export function getContext(name: string, { contexts }: Contexts): Context {
   const found = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
   if (found !== undefined) return found;
@@ -64,7 +69,9 @@ export function getContext(name: string, { contexts }: Contexts): Context {
   throw new Failure(ExitCode.BadConnection, `context ${JSON.stringify(name)} not found: ${known}`);
 }
 
-/** Throws Failure (2) if the file is invalid. The message names the invalid field but never shows its value. */
+/**
+ * Parses the contexts file. Throws Failure (exit code 2) if it is invalid. The message names the invalid field but never shows its value.
+ */
 export function parseContexts(text: string, path: string): Contexts {
   const wrong = (what: string): Failure => new Failure(ExitCode.BadConnection, `${path}: ${what}`);
   let parsed: unknown;
@@ -117,8 +124,9 @@ function validateContext(context: unknown): string | undefined {
 }
 
 /**
- * Merges a context with explicit flags, which take precedence. Certificate and key are overridden together, as are user and password,
- * because half of a pair is useless and could be sent to the wrong party.
+ * Merges a context with explicit flags, which take precedence. A flag for the certificate or the key overrides both, since one is useless
+ * without the other. A flag for the user also disables the context's password command, so that the password is never sent for a different
+ * user.
  */
 export function mergeContext<Value>(
   context: NamedContext,

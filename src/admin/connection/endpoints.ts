@@ -21,7 +21,7 @@ export interface ConnectionFlags {
   readonly user: string;
   readonly password: string;
   readonly "auth-jwt-token": string;
-  /** In nanoseconds, like the other durations. */
+  /** In nanoseconds, like the two keepalive durations below. */
   readonly "dial-timeout": bigint;
   readonly "keepalive-time": bigint;
   readonly "keepalive-timeout": bigint;
@@ -36,7 +36,7 @@ export function endpointUrls(flags: ConnectionFlags): readonly { readonly endpoi
   return named.map((endpoint) => ({ endpoint, url: withScheme(endpoint, secure) }));
 }
 
-/** Throws Failure (128) for a malformed endpoint. */
+/** Throws Failure (exit code 128) for a malformed endpoint. */
 export function checkEndpoints(flags: ConnectionFlags): void {
   const addresses = endpointUrls(flags);
   if (addresses.length === 0) throw badArguments("--endpoints must not be empty");
@@ -65,8 +65,8 @@ export function lacksPassword(flags: ConnectionFlags): boolean {
 }
 
 /**
- * Whether to use TLS, which the first endpoint decides for all. If its scheme does not decide, the flags do. `--insecure-skip-tls-verify`
- * does not enable TLS; it only affects verification.
+ * Whether to use TLS for all endpoints. The scheme of the first endpoint decides if it is https, unixs or http. Otherwise the TLS flags
+ * decide. `--insecure-skip-tls-verify` does not enable TLS; it only affects verification.
  */
 export function usesTls(firstEndpoint: string, flags: ConnectionFlags): boolean {
   if (/^(?:https|unixs):/i.test(firstEndpoint)) return true;
@@ -75,7 +75,7 @@ export function usesTls(firstEndpoint: string, flags: ConnectionFlags): boolean 
   return files || serverName(flags) !== undefined || !flags["insecure-transport"];
 }
 
-/** The name that server certificates must have: the discovery domain if secure DNS discovery is used. */
+/** Returns the host name that server certificates must match if secure DNS discovery is used, which is the discovery domain. */
 export function serverName(flags: ConnectionFlags): string | undefined {
   const domain = flags["discovery-srv"];
   return domain === "" || flags["insecure-discovery"] ? undefined : domain;
@@ -92,8 +92,9 @@ export function withScheme(endpoint: string, secure: boolean): string {
 type DiscoveryFlags = Pick<ConnectionFlags, "discovery-srv" | "discovery-srv-name" | "insecure-discovery">;
 
 /**
- * Returns the endpoints from the SRV records of `--discovery-srv`, or none without that flag: `_etcd-client-ssl` first, then
- * `_etcd-client`, each ordered by priority and weight. Calls `notify` for each ignored endpoint. Throws Failure if both lookups fail.
+ * Returns the endpoints from the SRV records of `--discovery-srv`, or an empty list if that flag is not set. `_etcd-client-ssl` records
+ * come before `_etcd-client` records, and each group is ordered by priority and weight. Calls `notify` for each insecure endpoint that is
+ * ignored. Throws Failure if both lookups fail.
  */
 export async function discoverEndpoints(
   flags: DiscoveryFlags,
@@ -110,7 +111,7 @@ export async function discoverEndpoints(
     throw new Failure(ExitCode.Error, `dns lookup errors: ${secure.problem} and ${plain.problem}`);
   }
   if (flags["insecure-discovery"]) return [...secure.urls, ...plain.urls];
-  // etcdctl prints the trailing dot of DNS names.
+  // Add the trailing dot of the DNS name, because etcdctl prints it.
   for (const url of plain.urls) {
     await notify(`ignoring discovered insecure endpoint "${url.replace(/:\d+$/, ".$&")}"`);
   }
@@ -119,7 +120,7 @@ export async function discoverEndpoints(
 
 interface LookedUp {
   readonly urls: readonly string[];
-  /** The error, worded like that of Go's resolver. */
+  /** The error message if the lookup failed, in the wording of Go's resolver. */
   readonly problem?: string;
 }
 

@@ -1,4 +1,6 @@
-/** A cross-process write lock on a file. The process that creates `<file>.lock` holds the lock, and releases it by removing that file. */
+/**
+ * A cross-process write lock on a file. The process that creates `<file>.lock` holds the lock, and releases it by removing `<file>.lock`.
+ */
 import { randomUUID } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
@@ -9,7 +11,10 @@ import { ExitCode, Failure } from "../failure.js";
 const retryMs = 20;
 
 interface LockTimeouts {
-  /** The lock is normally held for milliseconds. If its holder does not change for this long, the holder is assumed to have been killed. */
+  /**
+   * A lock that has had the same holder for this long is stale: its holder is assumed to have been killed. A lock is normally held for
+   * milliseconds.
+   */
   readonly staleMs: number;
   readonly totalMs: number;
 }
@@ -17,8 +22,8 @@ interface LockTimeouts {
 const defaultTimeouts: LockTimeouts = { staleMs: 5_000, totalMs: 15_000 };
 
 /**
- * Runs `work` while holding the lock. `work` should call `assertLockHeld` just before committing its change; it throws if another process
- * has since broken the lock as stale. Throws Failure (2) on timeout, and propagates system errors.
+ * Runs `work` while holding the lock. `work` should call `assertLockHeld` just before it applies its change. That call throws if another
+ * process has removed the lock as stale. Throws Failure (exit code 2) on timeout, and propagates system errors.
  */
 export async function withFileLock<T>(
   path: string,
@@ -60,7 +65,10 @@ export async function withFileLock<T>(
   }
 }
 
-/** Removes a stale lock. This runs under a second lock, because two concurrent removers could delete the next holder's lock. */
+/**
+ * Removes a stale lock while holding a second lock. Without the second lock, two processes could both decide to remove it, and the slower
+ * process would delete the lock of the next holder.
+ */
 function remove(lock: string, holder: string, timeouts: LockTimeouts): Promise<void> {
   return withFileLock(
     lock,

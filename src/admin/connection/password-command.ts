@@ -12,8 +12,8 @@ const timeLimitMs = 60_000;
 const sizeBytesMax = 4096;
 
 /**
- * Returns the first line of the command's output. The command may use the terminal and stderr. Throws Failure (2) if it cannot be started,
- * fails, prints nothing, or runs longer than `limitMs`.
+ * Returns the first line of the command's output. The command may use the terminal and stderr. Throws Failure (exit code 2) if the command
+ * cannot be started, fails, prints nothing, or runs longer than `limitMs`.
  */
 export async function passwordFrom(command: readonly string[], limitMs = timeLimitMs): Promise<string> {
   const [program = "", ...args] = command;

@@ -1,6 +1,6 @@
 /**
- * Per-user files that no other user may write: the contexts, which name programs to run, and the shell history. Files are replaced
- * atomically and are readable only by their owner.
+ * Reads and writes litectl's per-user files, such as the contexts file and the shell history. No other user may be able to write them,
+ * because a context can name a program to run. The files are replaced atomically and are readable only by their owner.
  */
 import { closeSync, existsSync, fstatSync, mkdirSync, openSync, readFileSync, type Stats, statSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
@@ -31,12 +31,12 @@ export function protectedClustersFile(): string {
   return privateFilePath("config", "protected-clusters.json") ?? "";
 }
 
-/** Whether the protected clusters file exists. Every command checks this. */
+/** Whether the file that lists the clusters of protected contexts exists. Every command calls this, so it must be cheap. */
 export function areAnyProtected(): boolean {
   return existsSync(protectedClustersFile());
 }
 
-/** Returns the file's text, or undefined if it does not exist. Throws Failure (2) if another user could have written it. */
+/** Returns the file's text, or undefined if it does not exist. Throws Failure (exit code 2) if another user could have written it. */
 export function readPrivateFile(path: string): string | undefined {
   let file: number;
   try {
@@ -56,14 +56,14 @@ export function readPrivateFile(path: string): string | undefined {
   }
 }
 
-/** Atomically replaces the file, creating its directory if needed. On error, leaves the file unchanged and throws Failure (2). */
+/** Atomically replaces the file, creating its directory if needed. On error, leaves the file unchanged and throws Failure (exit code 2). */
 export function writePrivateFile(path: string, text: string): Promise<void> {
   return replace(path, async (write) => write(text));
 }
 
 /**
- * Like `writePrivateFile`, but computes the new text from the current text (undefined if the file does not exist). Concurrent updates are
- * serialized by a lock, so none is lost.
+ * Like `writePrivateFile`, but computes the new text from the current text (undefined if the file does not exist). A lock serializes
+ * concurrent updates, so no update is lost.
  */
 export function updatePrivateFile(path: string, change: (text: string | undefined) => string): Promise<void> {
   return replace(path, async (write) => {
@@ -72,19 +72,19 @@ export function updatePrivateFile(path: string, change: (text: string | undefine
   });
 }
 
-/** Writes the whole file. `check` runs just before the final rename and can abort it by throwing. */
+/** Writes the whole file. `check` runs just before the final rename. If `check` throws, the file is not replaced. */
 type Write = (text: string, check?: () => void) => Promise<void>;
 
 async function replace(path: string, work: (write: Write) => Promise<void>): Promise<void> {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
     assertPrivate(dirname(path), statSync(dirname(path)), "folder");
-    const { writeAtomically } = await import("../../base/atomic-write.js"); // lazy, since every command loads this module but few write
+    const { writeAtomically } = await import("../../base/atomic-write.js"); // imported lazily: most commands never write
     await work((text, check) => {
       return writeAtomically(path, `.${process.pid}.part`, async ({ write, sync }) => {
         await write(text);
         if (check === undefined) return;
-        await sync(); // can be slow, so it comes before the check
+        await sync(); // fsync can be slow, so check only afterwards
         check();
       });
     });

@@ -1,6 +1,8 @@
 /**
- * Records which clusters belong to protected contexts, so that they are recognized when addressed by endpoint instead of by context name.
- * This is a separate file because older litectl versions reject a contexts file with unknown fields.
+ * Records the clusters of protected contexts. A protected context requires confirmation before keys are deleted or overwritten. The record
+ * lets litectl recognize such a cluster when the user gives its endpoints instead of the context name.
+ *
+ * The records are not stored in the contexts file, because older litectl versions reject unknown fields there.
  */
 import { hexId } from "../../base/format-numbers.js";
 import type { CallOptions, EtcdClient } from "../../client/index.js";
@@ -10,13 +12,13 @@ import { areAnyProtected, protectedClustersFile, readPrivateFile, updatePrivateF
 
 /** The identity that a cluster reports. */
 interface Identity {
-  /** In hex. Derived from the peer URLs and the cluster token, so identically configured clusters share it. */
+  /** The cluster ID in hex. It is derived from the peer URLs and the cluster token, so identically configured clusters have the same ID. */
   readonly clusterId?: string;
   /** The client URLs that the members advertise. */
   readonly clientUrls?: readonly string[];
 }
 
-/** The cluster of a context. It has no identity until it has been reached once. */
+/** The record of a protected context's cluster. The `Identity` fields are missing until litectl has connected to the cluster. */
 interface ProtectedCluster extends Identity {
   /** The context's endpoints. The record is ignored if they no longer match the context. */
   readonly endpoints: readonly string[];
@@ -24,7 +26,7 @@ interface ProtectedCluster extends Identity {
 
 type ProtectedClusters = Readonly<Record<string, ProtectedCluster>>;
 
-/** Throws Failure (2) if the file is invalid, because ignoring it would silently disable protection. */
+/** Parses the file. Throws Failure (exit code 2) if the file is invalid, because ignoring it would silently disable protection. */
 function clustersIn(text: string | undefined): ProtectedClusters {
   try {
     const { clusters = {} } = JSON.parse(text ?? "{}") as { clusters?: ProtectedClusters };
@@ -41,8 +43,8 @@ function isCluster({ endpoints, clientUrls = [] }: ProtectedCluster): boolean {
 }
 
 /**
- * Records the context's cluster if the context is protected, and removes the record otherwise. Throws Failure (2) if the file cannot be
- * written.
+ * Records the context's cluster if the context is protected, and removes the record otherwise. Throws Failure (exit code 2) if the file
+ * cannot be written.
  */
 export async function rememberCluster(
   name: string,
@@ -84,9 +86,10 @@ export async function fetchIdentity(client: EtcdClient, options: CallOptions): P
 }
 
 /**
- * Returns the protected contexts whose cluster is at `endpoints`. If an endpoint appears in any context, that decides. Otherwise
- * `getIdentity` is called and the cluster ID must match. Since identically configured clusters share an ID, an advertised address must
- * match too.
+ * Returns the names of the protected contexts whose cluster is at `endpoints`.
+ *
+ * If any context lists one of the endpoints, only the endpoints are compared. Otherwise `getIdentity` is called, and both the cluster ID
+ * and an advertised address must match. The ID alone is not enough, because identically configured clusters have the same ID.
  */
 export async function findProtectedContexts(
   endpoints: readonly string[],
@@ -126,7 +129,10 @@ function normalizeAddress(endpoint: string): string {
 
 const isLocal = (address: string): boolean => address === loopback || address.startsWith(`${loopback}:`);
 
-/** Returns the normalized addresses of a cluster. Advertised loopback addresses count only if the cluster is reached on this machine. */
+/**
+ * Returns the normalized addresses of a cluster. Advertised loopback addresses are included only if one of the endpoints is also a loopback
+ * address.
+ */
 function clusterAddresses({ endpoints, clientUrls = [] }: ProtectedCluster): readonly string[] {
   const [own, advertised] = [endpoints.map(normalizeAddress), clientUrls.map(normalizeAddress)];
   return [...own, ...(own.some(isLocal) ? advertised : advertised.filter((address) => !isLocal(address)))];

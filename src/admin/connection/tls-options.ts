@@ -7,7 +7,10 @@ import { fileName } from "../../base/file-names.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
 import { type ConnectionFlags, serverName } from "./endpoints.js";
 
-/** Passes files by path, so that a long-running command picks up renewed certificates, as etcdctl does. */
+/**
+ * Returns the TLS options for the flags. Files are passed by path, so that a long-running command picks up renewed certificates, as etcdctl
+ * does.
+ */
 export function tlsOptions(flags: ConnectionFlags): TlsOptions {
   const { cert, key, cacert } = flags;
   const name = serverName(flags);
@@ -18,7 +21,7 @@ export function tlsOptions(flags: ConnectionFlags): TlsOptions {
   };
 }
 
-/** The client accepts only UTF-8 paths, so a file with any other path is read here. */
+/** Returns a reference to the file. The client accepts only UTF-8 paths, so for any other path this returns the file's contents instead. */
 function pemIn(file: string): Pem {
   const name = fileName(file);
   return typeof name === "string" ? { file: name } : readFileSync(name);

@@ -5,11 +5,14 @@ import { humanSize } from "../../base/format-numbers.js";
 import { memberName } from "../members/member-name.js";
 import { type Facts, type Fetched, type Finding, known, type MemberFacts, type Outcome, unknown } from "./facts.js";
 
-/** A `doctor` check: a pure function of the gathered facts. */
+/** A `doctor` check. It is a pure function of the facts, which are the data that `doctor` has collected from the cluster beforehand. */
 export interface Check {
   /** The check's ID. Scripts rely on it, so it must not change. */
   readonly name: string;
-  /** "more" if the check needs more than the API, such as /metrics. Skipping such a check does not fail the diagnosis. */
+  /**
+   * "api" if the check needs only the gRPC API, or "more" if it also needs other data, such as /metrics. The cluster can be declared
+   * healthy even if a "more" check is skipped.
+   */
   readonly needs: "api" | "more";
   readonly run: (facts: Facts) => Outcome;
 }
@@ -20,7 +23,10 @@ export function found(...findings: readonly (Finding | undefined)[]): Outcome {
   return { findings: findings.filter((finding) => finding !== undefined), unseen: [] };
 }
 
-/** Runs `evaluate` on a fact of each responding member. Members that do not respond are reported by another check. */
+/**
+ * Runs `evaluate` on the value that `getFact` selects, for each responding member. Members that do not respond are reported by another
+ * check.
+ */
 export function checkEachMember<T>(
   { members }: Facts,
   getFact: (member: MemberFacts) => Fetched<T>,
@@ -41,7 +47,10 @@ export function isResponding({ endpoint }: MemberFacts): boolean {
   return endpoint !== undefined;
 }
 
-/** Wraps a check that needs member status, so that it reports responding members whose status is unavailable as skipped. */
+/**
+ * Wraps a check that needs each member's status. If a member responds but its status is unavailable, the check is reported as skipped for
+ * that member.
+ */
 export function withStatus(run: Check["run"]): Check["run"] {
   return (facts) => {
     const { findings, unseen } = run(facts);
@@ -78,7 +87,7 @@ export function makeSpace(facts: Facts): string {
   );
 }
 
-/** Replaces advice that requires a writable cluster. */
+/** The advice to show instead of a fix that needs a quorum, while the cluster has none. */
 export const quorumFirst = "Fixing this requires a quorum, so restart the missing members first.";
 
 const quotaShareMax = 0.8;
@@ -92,7 +101,7 @@ export function highShare({ status, metrics }: MemberFacts): Fetched<number | un
   return known(share < quotaShareMax ? undefined : share);
 }
 
-/** Returns the quota in bytes. Servers before 3.6 report it only in their metrics. */
+/** Returns a member's quota in bytes. Servers before 3.6 report the quota only in their metrics. */
 export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metrics">): Fetched<number> {
   if (status.kind === "unknown") return status;
   if (status.value.dbSizeQuota > 0n) return known(Number(status.value.dbSizeQuota));
@@ -113,7 +122,7 @@ export function shellQuote(text: string): string {
   return /^[\w@%+=:,./[\]-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }
 
-/** "m1", "m1 and m2", "m1, m2 and m3". */
+/** Joins names into a list: "m1", "m1 and m2", "m1, m2 and m3". */
 export function listed(names: readonly string[]): string {
   const last = names.at(-1) ?? "";
   return names.length < 2 ? last : `${names.slice(0, -1).join(", ")} and ${last}`;

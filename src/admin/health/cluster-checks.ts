@@ -1,4 +1,4 @@
-/** `doctor` checks of the cluster as a whole: membership, quorum, leadership, alarms and consistency. */
+/** The `doctor` checks of quorum, leadership, membership, alarms, data consistency, replication lag and versions. */
 
 import { hexId } from "../../base/format-numbers.js";
 import { isPaused } from "../members/disk-report.js";
@@ -27,7 +27,10 @@ export function hasQuorum(facts: Facts): boolean {
   return isReadable || responding >= quorum;
 }
 
-/** Counts the voters, those that respond and are not paused, and the quorum size. */
+/**
+ * Returns the number of voters, the number of available voters and the quorum size. A voter is available if it responds and is not paused
+ * for lack of disk space.
+ */
 function voting({ members }: Facts) {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const responding = voters.filter((voter) => isResponding(voter) && !isPaused(voter)).length;
@@ -51,8 +54,8 @@ function noQuorum(facts: Facts): Outcome {
     what: `${responding} of ${voters} voters ${responding === 1 ? "is" : "are"} responding${without}; a quorum needs ${quorum}`,
     meaning: "All writes and linearizable reads fail. Only serializable reads, which may be stale, still work.",
     help:
-      `${free}Restart the missing members. If they are permanently lost, ` +
-      "start one remaining member once with --force-new-cluster.",
+      `${free}Restart the missing members. If they are permanently lost, restart one surviving member with ` +
+      "--force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.",
   });
 }
 
@@ -82,7 +85,7 @@ function clustersDiffer({ clusters }: Facts): Outcome {
     level: "critical",
     what: `${listed(otherEndpoints.map(({ endpoint }) => endpoint))} and ${first.endpoint} belong to different clusters`,
     meaning:
-      "Clients that use all of these endpoints see the keys of either cluster. " +
+      "Clients that use all of these endpoints see different keys depending on the endpoint. " +
       `This report covers the cluster of ${first.endpoint}.`,
     help:
       "Use the endpoints of only one cluster. If these members should form one cluster, they were bootstrapped " +
@@ -100,8 +103,8 @@ function separateStores({ separateStores: pairs = [] }: Facts): Outcome {
       `${first.endpoints.join(" and ")} are separate stores with the same cluster id: ${first.reason}` +
       (others === "" ? "" : `. The same applies to ${others}`),
     meaning:
-      "A write reaches only one store, and reads from the others miss it. Usually each member was first started alone, " +
-      "so --initial-cluster has been ignored ever since, or --force-new-cluster has split the cluster.",
+      "A write reaches only one store, so reads from the other stores miss it. Usually each member was first started " +
+      "alone, and a member with existing data ignores --initial-cluster. Using --force-new-cluster can also split a cluster.",
     help:
       "Back up each store with 'litectl snapshot save'. Then keep one store and add the other members to it with " +
       "'litectl member add' and empty data directories, or restore all members from one snapshot.",
@@ -145,19 +148,19 @@ function withoutMember(facts: Facts, { isLearner }: MemberFacts): Pick<Finding, 
   if (isLearner) return { level: "warning", meaning: "The member is a learner, so the cluster works without it." };
   if (!isReadable) return { level: "critical", meaning: "The cluster needs this member for a quorum." };
   if (responding < quorum)
-    return { level: "warning", meaning: "The cluster has a quorum, so other members can reach this one." };
+    return { level: "warning", meaning: "The cluster has a quorum, so the other members can still reach this member." };
   return responding === quorum
     ? { level: "critical", meaning: "The cluster is available, but loses its quorum if one more member fails." }
     : {
         level: "warning",
-        meaning: `The cluster is available and can tolerate the loss of ${responding - quorum} more.`,
+        meaning: `The cluster is available and can tolerate the loss of ${responding - quorum} more of its members.`,
       };
 }
 
 const joinHelp =
-  "If the member is not running, start it with the settings that 'litectl member add' printed. Otherwise check its log " +
-  "and the leader's for the cause, such as data restored from a different snapshot or a disk too small for the " +
-  "leader's snapshot.";
+  "If the member is not running, start it with the settings that 'litectl member add' printed. Otherwise check the " +
+  "logs of the member and of the leader. Possible causes are data restored from a different snapshot, or a disk " +
+  "that is too small for the leader's snapshot.";
 
 function memberUnstarted({ members }: Facts): Outcome {
   return found(
@@ -228,7 +231,10 @@ function learner(facts: Facts): Outcome {
 
 type AlarmHelp = Pick<Finding, "meaning" | "help">;
 
-/** Older versions of litecd also raised this alarm for a nearly full disk, and the alarm does not record its cause. */
+/**
+ * Returns the advice for a NOSPACE alarm. The alarm does not record its cause. It normally means that the quota was exceeded, but older
+ * versions of litecd also raised it for a nearly full disk.
+ */
 function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
   const share = member === undefined ? undefined : highShare(member);
   const refusal = "The whole cluster refuses writes until the alarm is disarmed.";
@@ -258,7 +264,10 @@ const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | un
   }),
 };
 
-/** Reads alarms from the status errors, where every member lists all alarms in protobuf text format, even without a quorum. */
+/**
+ * Reports active alarms. They are parsed from the `errors` field of Status responses, which is available even without a quorum. Every
+ * member lists all alarms there, in protobuf text format.
+ */
 function alarm(facts: Facts): Outcome {
   const texts = statuses(facts).flatMap(([, { errors }]) => errors);
   const alarms = new Map<string, Finding>();

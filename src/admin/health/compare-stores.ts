@@ -1,11 +1,14 @@
-/** Compares the configured endpoints to find separate stores that share a cluster ID. */
+/** Detects endpoints that report the same cluster ID but are separate stores, meaning that they do not replicate to each other. */
 import { proveSeparate, type StoreCalls, separateStoresMessage } from "../../base/separate-stores.js";
 import type { EtcdClient } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { tryFetch } from "../members/survey.js";
 import type { SeparateStores } from "./facts.js";
 
-/** Timeout per call. An endpoint may be down, or a linearizable call may wait for a missing quorum; other checks report both. */
+/**
+ * Timeout per call. It is short because an endpoint may be down, or a linearizable call may block without a quorum. Other checks report
+ * both problems.
+ */
 const callMsMax = 1_000;
 /** Timeout of the first call if it includes a login. */
 const loginMsMax = 3_000;
@@ -36,7 +39,7 @@ export async function findSeparateStores(
   }
 }
 
-/** Returns the error message for rejecting these endpoints, or undefined unless they are proven to be separate stores. */
+/** Returns an error message if two of the endpoints are proven to be separate stores, and undefined otherwise. */
 export async function separateStoresProblem(
   cluster: ConnectedCluster,
   endpoints: readonly string[],
@@ -59,7 +62,7 @@ async function reach(
   const calls: StoreCalls = {
     status: () => responseOrUndefined(raw.maintenance.status({}, within(callMsMax))),
     memberList: (linearizable) => responseOrUndefined(raw.cluster.memberList({ linearizable }, within(callMsMax))),
-    // No lease has ID 0, so this goes through the Raft log and changes nothing.
+    // No lease has ID 0, so this request adds an entry to the Raft log but changes no data.
     advanceLog: () => responseOrUndefined(raw.lease.leaseRevoke({ ID: 0n }, within(callMsMax))),
   };
   return { endpoint, clusterId: first.header.clusterId, memberId: first.header.memberId, calls };

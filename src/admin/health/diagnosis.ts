@@ -6,7 +6,8 @@ import { gather } from "./gather.js";
 import { resourceChecks } from "./resource-checks.js";
 import { findWithoutLogin } from "./without-login.js";
 
-// Re-exported here because another dynamically imported module would enlarge the code that every command loads.
+// Re-exported so that callers need only one dynamic import. Each additional dynamically imported module enlarges the code that every
+// command loads.
 export { separateStoresProblem } from "./compare-stores.js";
 
 /** All checks. */
@@ -18,9 +19,9 @@ export interface Diagnosis {
   /** Critical findings first. */
   readonly findings: readonly Named<Finding>[];
   readonly unseen: readonly Named<SkippedCheck>[];
-  /** 0 if unknown. */
+  /** The number of members, or 0 if unknown. */
   readonly memberCount: number;
-  /** Whether a check that needs only the API could not run, so the cluster cannot be declared healthy. */
+  /** True if the diagnosis is inconclusive: a check that needs only the gRPC API was skipped, so the cluster cannot be declared healthy. */
   readonly isOpen: boolean;
 }
 

@@ -1,4 +1,6 @@
-/** Types of `doctor`: the facts gathered from a cluster, and the findings that the checks derive from them. */
+/**
+ * The data types of `doctor`. Facts are the data collected from a cluster. Findings are the problems that the checks derive from the facts.
+ */
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { PrefixSize } from "../keys/history-size.js";
 import type { Certificate } from "../members/certificates.js";
@@ -10,7 +12,7 @@ export type Fetched<T> = { readonly kind: "known"; readonly value: T } | Unknown
 export interface Unknown {
   readonly kind: "unknown";
   readonly why: string;
-  /** Set if the server rejected the request, which proves that it is reachable. */
+  /** Set if the server rejected the request, which proves that the server is reachable. */
   readonly isRefusal?: true;
 }
 
@@ -33,7 +35,7 @@ export interface Facts {
   /** Pairs of configured endpoints that are separate stores with the same cluster ID. */
   readonly separateStores?: readonly SeparateStores[];
   readonly leases: Fetched<number>;
-  /** Whether the probe writes between the two metrics scrapes succeeded. */
+  /** Whether the test writes succeeded. `doctor` sends no-op writes between two metrics scrapes to measure fsync latency. */
   readonly writes: Fetched<true>;
   /** The prefixes that use the most space, including history. Fetched only if space is low. */
   readonly largest: Fetched<readonly PrefixSize[]> | undefined;
@@ -45,7 +47,7 @@ export interface Facts {
 
 export interface SeparateStores {
   readonly endpoints: readonly [string, string];
-  /** The evidence that they are separate. */
+  /** The evidence that the two endpoints are separate stores. */
   readonly reason: string;
 }
 
@@ -59,13 +61,13 @@ export interface MemberFacts {
   /** The endpoint used to query the member, or undefined if it does not respond. */
   readonly endpoint: string | undefined;
   readonly status: Fetched<StatusResponse>;
-  /** A second status, fetched only if the member was lagging. */
+  /** The member's status fetched again later. Set only if the member was lagging at first. */
   readonly later: StatusResponse | undefined;
   /** Latency of a linearizable read, in ms. */
   readonly read: Fetched<number>;
   readonly hash: Fetched<HashKVResponse>;
   readonly metrics: Fetched<Metrics>;
-  /** The metrics scraped before the probe writes. */
+  /** The metrics scraped before the test writes (see `Facts.writes`). */
   readonly earlierMetrics: Fetched<Metrics>;
   /** How much longer a linearizable read takes than a serializable read, in ms. */
   readonly agreementMs: Fetched<number>;
@@ -81,9 +83,9 @@ export interface Finding {
   readonly level: "critical" | "warning";
   /** Name of the affected member, or undefined if the finding applies to the whole cluster. */
   readonly member?: string;
-  /** The observation. */
+  /** The problem that was observed. */
   readonly what: string;
-  /** The impact. */
+  /** The impact of the problem. */
   readonly meaning: string;
   /** The recommended command or action. */
   readonly help: string;

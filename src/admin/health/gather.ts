@@ -1,4 +1,7 @@
-/** Gathers the facts for the `doctor` checks. Every request has a timeout, and a member that does not respond gets no further requests. */
+/**
+ * Collects the data ("facts") that the `doctor` checks evaluate. Every request has a timeout. A member that does not respond gets no
+ * further requests.
+ */
 import { setTimeout as delay } from "node:timers/promises";
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status as errors } from "../../../proto/status.js";
@@ -17,7 +20,7 @@ import { type Facts, type Fetched, known, type MemberFacts, type SeparateStores,
 /** Keys are counted only if there are at least this many leases. */
 const leasesMany = 1_000;
 
-/** Each request is limited to `--command-timeout`. Throws Failure if no endpoint returns the member list. */
+/** Collects the facts. Each request is limited to `--command-timeout`. Throws Failure if no endpoint returns the member list. */
 export async function gather(cluster: ConnectedCluster): Promise<Facts> {
   const probe = { cluster, timeoutMs: cluster.deadline().timeoutMs };
   const [survey, separateStores] = await Promise.all([
@@ -27,7 +30,7 @@ export async function gather(cluster: ConnectedCluster): Promise<Facts> {
   const first = separateStores[0]?.endpoints[0];
   await using client = first === undefined ? undefined : cluster.loginAt?.(first);
   if (first === undefined || client === undefined) return await gatherFrom(probe, survey, separateStores);
-  // A token is valid in only one store, so the remaining checks examine only that store.
+  // The endpoints are separate stores, and an auth token is valid only in the store that issued it. Examine only the first store.
   const alone = { ...probe, cluster: narrowed(cluster, first, client) };
   return await gatherFrom(alone, await surveyMembers(alone), separateStores);
 }
@@ -102,7 +105,7 @@ async function probeMember(probe: Probe, { member, urls, endpoint, status }: Sur
   };
 }
 
-/** Number of samples, since a single read may be delayed by something else. */
+/** Number of reads to time. The fastest is used, since a single read can be delayed by unrelated work. */
 const agreementReads = 3;
 
 /** Returns how much longer a linearizable read takes than a serializable read, in ms. */
@@ -120,8 +123,8 @@ const writesMsMax = 3_000;
 const writePauseMs = 100;
 
 /**
- * Makes the members write to disk for a while, so that an idle cluster also has fsync metrics. Revoking lease 0, which cannot exist, goes
- * through the Raft log and changes nothing.
+ * Makes the members write to disk for a few seconds, so that even an idle cluster has fsync metrics. Each write revokes lease 0, which
+ * cannot exist. The request goes through the Raft log but changes no data.
  */
 async function sendProbeWrites({ cluster, timeoutMs }: Probe, endpoint: string): Promise<true> {
   const startedMs = performance.now();
@@ -178,15 +181,15 @@ async function pageAt(
   };
 }
 
-/** The Date header is truncated to seconds, so half a second is added. */
+/** Returns how far the member's clock is ahead, in ms. The Date header is rounded down to whole seconds, so half a second is added. */
 function aheadMs({ dateMs }: Page, nowMs: number): Fetched<number> {
   return dateMs === undefined ? unknown("/metrics has no Date header") : known(dateMs + 500 - nowMs);
 }
 
-/** Hashes one member at a time, since hashing reads the whole store and can block writes. */
+/** Adds each member's HashKV result. Members are hashed one at a time, since hashing reads the whole store and can block writes. */
 async function withHashes(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
   if (members.filter(isResponding).length < 2) return members;
-  // A paused member lags, possibly by more than the history that the others retain.
+  // Skip members that are paused for lack of disk space. Their latest revision may already be compacted on the other members.
   if (members.some(isPaused)) {
     const others = await withHashes(
       probe,
@@ -198,7 +201,7 @@ async function withHashes(probe: Probe, members: readonly MemberFacts[]): Promis
   }
   const first = await hashesAt(probe, members);
   const compactions = new Set(first.map(({ hash }) => (hash.kind === "known" ? hash.value.compactRevision : hash.why)));
-  // Hashes differ if the compact revisions differ. All members finish a compaction quickly, so retry once.
+  // Hashes are comparable only if the compact revisions are equal. All members finish a compaction quickly, so retry once.
   const isDisturbed = compactions.size > 1 || compactions.has(errors.Compacted.message);
   return isDisturbed ? hashesAt(probe, members) : first;
 }
@@ -211,7 +214,7 @@ async function hashesAt(probe: Probe, members: readonly MemberFacts[]): Promise<
   const hashed: MemberFacts[] = [];
   for (const member of members) {
     const { endpoint, status } = member;
-    // `revision` was computed without this member's status, so the member may not have it.
+    // A member without a status may not have reached `revision`, which is the lowest revision among the known statuses.
     const canHash = endpoint !== undefined && status.kind === "known";
     hashed.push(
       canHash ? { ...member, hash: await hashAt(probe, endpoint, revision) } : { ...member, hash: unknownHash(status) },
@@ -241,7 +244,10 @@ async function countKeys(cluster: ConnectedCluster, options: CallOptions): Promi
 /** Long enough for a healthy member to catch up, in ms. */
 const catchUpMs = 1_000;
 
-/** Fetches the status of lagging members again, immediately and after a pause, since every member of a busy cluster lags slightly. */
+/**
+ * Fetches the status of lagging members again, first immediately and then after a pause. Every member of a busy cluster lags slightly, so a
+ * single sample does not show a problem.
+ */
 async function withLater(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
   const newest = newestIndex(members);
   const isBehind = ({ status, later }: MemberFacts): boolean => {

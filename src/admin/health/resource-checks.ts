@@ -1,4 +1,7 @@
-/** `doctor` checks of resources: quota, disks, history, leases, network, clocks, file descriptors and certificates. */
+/**
+ * The `doctor` checks of quota, disk space, fragmentation, history size, leases, disk and network latency, elections, file descriptors,
+ * clock skew and certificate expiry.
+ */
 
 import { describeShortage } from "../../base/disk-shortage.js";
 import { humanSize } from "../../base/format-numbers.js";
@@ -107,9 +110,12 @@ function fragmented(facts: Facts): Outcome {
   );
 }
 
-/** A cluster that has never been compacted is reported from this many revisions. */
+/** A cluster that has never been compacted is reported once it has this many revisions. */
 const neverCompactedRevisionsMin = 10_000;
-/** Limit on revisions since the last compaction. Exceeds one hour of history at 5,000 writes per second. */
+/**
+ * A cluster is reported once it has this many revisions since its last compaction. This is more than one hour of history at 5,000 writes
+ * per second.
+ */
 const retainedRevisionsMax = 20_000_000;
 
 function historyGrows(facts: Facts): Outcome {
@@ -172,7 +178,7 @@ function recentWrites({ writes }: Facts, { metrics, earlierMetrics }: MemberFact
   if (metrics.kind === "unknown") return metrics;
   if (earlierMetrics.kind === "unknown") return earlierMetrics;
   const recent = metrics.value.since(earlierMetrics.value, "etcd_disk_wal_fsync_duration_seconds", fsyncSecondsMax);
-  // With --unsafe-no-fsync, there are no fsyncs even if the probe writes succeeded.
+  // A count of zero is valid if the test writes succeeded: with --unsafe-no-fsync, writes cause no fsyncs.
   return recent.count === 0 && writes.kind === "unknown"
     ? unknown(`the test writes failed: ${writes.why}`)
     : known(recent);
@@ -201,7 +207,7 @@ function networkSlow(facts: Facts): Outcome {
   if (facts.members.filter(({ isLearner }) => !isLearner).length < 2) return nothing;
   return checkEachMember(
     facts,
-    // Other checks report why a member cannot serve a linearizable read.
+    // Ignore a member that cannot serve a linearizable read, because other checks report that.
     ({ agreementMs }) => (agreementMs.kind === "known" ? agreementMs : known(0)),
     (ms, member) => {
       if (ms < agreementMsMax) return undefined;
@@ -272,7 +278,10 @@ function filesRunOut(facts: Facts): Outcome {
 /** Maximum clock skew. Allows for the Date header's one-second resolution and for network delay. */
 const clockMsMax = 3_000;
 
-/** Compares each member's clock with the median of the members, so that a wrong local clock is reported as such. */
+/**
+ * Checks for clock skew. Each member's clock is compared with the median of the members' clocks. The local clock is compared with the same
+ * median, so that a wrong local clock is not blamed on the members.
+ */
 function clockOff(facts: Facts): Outcome {
   const ahead = facts.members.flatMap(({ clockAheadMs }) =>
     clockAheadMs.kind === "known" ? [clockAheadMs.value] : [],
@@ -298,7 +307,7 @@ function clockOff(facts: Facts): Outcome {
   return { ...members, findings: [...members.findings, ...found(own).findings] };
 }
 
-/** Returns the median. Of two middle values, picks the one closer to the local clock. */
+/** Returns the median clock offset. For an even count, returns whichever of the two middle values is closer to the local clock. */
 function median(aheadMs: readonly number[]): number {
   const sorted = aheadMs.toSorted((left, right) => left - right);
   const [low = 0, high = 0] = [sorted[Math.floor((sorted.length - 1) / 2)], sorted[Math.floor(sorted.length / 2)]];
@@ -324,7 +333,7 @@ const certificateDaysCritical = 3;
 
 function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome {
   const unseen: SkippedCheck[] = [];
-  /** Deduplicates certificates, since one certificate often serves several URLs and one CA signs several certificates. */
+  /** The distinct certificates and their URLs. One certificate often serves several URLs, and one CA appears in several chains. */
   const usages = new Map<string, { readonly certificate: Certificate; readonly urls: string[] }>();
   for (const member of members) {
     for (const { url, chain } of member.certificates) {
@@ -344,7 +353,10 @@ function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome 
   return { ...found(...shown, own), unseen };
 }
 
-/** Short-lived certificates are renewed close to expiry, so they are reported only in the last fifth of their lifetime. */
+/**
+ * Returns a finding if a certificate expires soon. Short-lived certificates are renewed close to expiry, so they are reported only in the
+ * last fifth of their lifetime.
+ */
 function expiry({ subject, fromMs, untilMs }: Certificate, where: string, nowMs: number): Finding | undefined {
   const leftDays = (untilMs - nowMs) / dayMs;
   const lifeDays = (untilMs - fromMs) / dayMs;
@@ -354,7 +366,9 @@ function expiry({ subject, fromMs, untilMs }: Certificate, where: string, nowMs:
     level: leftDays < Math.min(certificateDaysCritical, lifeDays / 10) ? "critical" : "warning",
     what: `The certificate "${subject}" ${where} ${leftDays < 0 ? "expired" : "expires"} on ${date} UTC`,
     meaning: "After expiry, new connections that use this certificate fail.",
-    help: "Replace the certificate in the same file. Servers and clients load it for their next connection, without a restart.",
+    help:
+      "Overwrite the certificate file with a renewed certificate. Servers and clients load it for their next connection, " +
+      "without a restart.",
   };
 }
 

@@ -8,7 +8,10 @@ import { type Finding, unknown } from "./facts.js";
 
 type NamedFinding = Finding & { readonly name: string };
 
-/** Returns undefined if no endpoint is paused or leaderless. The failure then has another cause, such as a wrong password. */
+/**
+ * Returns findings for endpoints that have no leader or are paused for lack of disk space. Returns undefined if there are no such
+ * endpoints. The login or member list request then failed for another reason, such as a wrong password.
+ */
 export async function findWithoutLogin(
   cluster: ConnectedCluster,
 ): Promise<{ readonly findings: readonly NamedFinding[]; readonly memberCount: number } | undefined> {
@@ -32,7 +35,7 @@ async function probeEndpoint(cluster: ConnectedCluster, endpoint: string): Promi
   return problem === undefined ? report : { endpoint, metrics: unknown(problem) };
 }
 
-/** Returns 0 if the endpoint does not report its peers, as with etcd 3.4. */
+/** Returns the number of members that an endpoint reports in its metrics, or 0 if the metric is missing, as in etcd 3.4. */
 function memberCountAt({ metrics }: EndpointMetrics): number {
   return (metrics.kind === "known" ? metrics.value.sum("etcd_network_known_peers") : undefined) ?? 0;
 }
@@ -44,8 +47,9 @@ function noQuorum(what: string): NamedFinding {
     what,
     meaning: "Writes, linearizable reads and logins fail until a majority of the members is connected.",
     help:
-      "Start the missing members and check the network between the members. If a majority is permanently lost, start " +
-      "one remaining member once with --force-new-cluster.",
+      "Start the missing members and check the network between the members. If a majority is permanently lost, restart " +
+      "one surviving member with --force-new-cluster to make it a single-member cluster. Remove that flag before the " +
+      "next restart.",
   };
 }
 

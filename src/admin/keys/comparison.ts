@@ -1,4 +1,7 @@
-/** Compares the keys of two clusters, or of one cluster at two revisions. */
+/**
+ * Compares the keys of two clusters, or of one cluster at two revisions. The two sides are called `here` (the source) and `there` (the
+ * destination).
+ */
 import type { KeyRange, KeyValue, ReadOptions } from "../../client/index.js";
 import { borrowed, type KeyReader } from "./ranges.js";
 
@@ -7,7 +10,7 @@ export interface Side {
   readonly client: KeyReader;
   /** The keys that are compared. */
   readonly range: KeyRange;
-  /** Options for every request. Reads the latest revision unless they specify one. */
+  /** Options for every request. If they specify no revision, the latest revision is read. */
   readonly options: ReadOptions;
 }
 
@@ -20,7 +23,7 @@ interface ComparisonRules {
   readonly since?: bigint | undefined;
 }
 
-/** "missing": the key exists only in `here`. "surplus": only in `there`. */
+/** "missing": the key exists only in `here`. "surplus": the key exists only in `there`. "changed": it exists in both but differs. */
 export type Difference = "missing" | "surplus" | "changed";
 
 export interface ComparisonState {
@@ -31,7 +34,7 @@ export interface ComparisonState {
   changed: number;
 }
 
-/** A key that differs, under its name at the destination. */
+/** A key that differs. `key` is its name at the destination (`there`). */
 interface KeyDifference {
   readonly difference: Difference;
   readonly key: Uint8Array;
@@ -42,7 +45,7 @@ interface KeyDifference {
 
 type Pair = KeyValue<Uint8Array>;
 
-/** Compares two stores by merging two scans, each at its own revision. Holds one page of each in memory. */
+/** Compares two stores by scanning both in key order, each at a fixed revision. Holds one page of each scan in memory. */
 export class Comparison {
   readonly state: ComparisonState = { same: 0, missing: 0, surplus: 0, changed: 0 };
   /** The last key compared. Initially empty. */
@@ -81,7 +84,7 @@ export class Comparison {
         yield found;
         found = [];
       }
-      // Await only at the end of a page.
+      // `step` is synchronous, so the loop awaits only at the end of a page.
       if (order <= 0 && !here.step()) await here.next();
       if (order >= 0 && !there.step()) await there.next();
     }
@@ -117,7 +120,7 @@ class Cursor {
     return this.index >= this.page.length - 1;
   }
 
-  /** Advances to the next pair in the page. Returns false at the end of the page. */
+  /** Advances to the next key-value pair in the page. Returns false at the end of the page. */
   step(): boolean {
     if (this.isLastOfPage) return false;
     this.index++;
@@ -126,7 +129,7 @@ class Cursor {
     return true;
   }
 
-  /** Advances to the first pair of the next non-empty page. At the end of the scan, `pair` is undefined. */
+  /** Advances to the first key-value pair of the next non-empty page. At the end of the scan, `pair` is undefined. */
   async next(): Promise<void> {
     do {
       const { done, value } = await this.pages.next();
@@ -137,7 +140,9 @@ class Cursor {
   }
 }
 
-/** Returns a negative number if the key of `here` sorts first, and a positive number if the key of `there` does. */
+/**
+ * Returns a negative number if the key of `here` sorts first, a positive number if the key of `there` sorts first, and 0 if they are equal.
+ */
 function compareCursors(here: Cursor, there: Cursor): number {
   if (there.pair === undefined) return -1;
   return here.pair === undefined ? 1 : Buffer.compare(here.key, there.key);

@@ -1,8 +1,8 @@
-/** Shell-style glob patterns for keys. `*` and `?` match within one level, and `**` matches across levels. */
+/** Shell-style glob patterns for keys. `*` and `?` match within one path segment, and `**` matches across segments. */
 import { InputError } from "../../base/go-formats.js";
 
 export interface Glob {
-  /** The literal prefix of all matching keys, as byte text. */
+  /** The literal prefix of all matching keys, as byte text (a string that can also hold invalid UTF-8; see `byteText`). */
   readonly start: string;
   /** Whether the pattern has no wildcards. */
   readonly isKey: boolean;
@@ -34,7 +34,7 @@ export function compileGlob(pattern: string, separator: string): Glob {
   return { start, isKey, matches: (key) => expression.test(key) };
 }
 
-/** Placeholder for the separator. This character never occurs in the generated regex source. */
+/** Placeholder for the path separator in a regex fragment. This character never occurs otherwise in the generated regex source. */
 const separatorMark = "\0";
 const within = `(?:(?!${separatorMark}).)`;
 
@@ -50,7 +50,7 @@ function wildcard(characters: readonly string[], at: number, separator: string):
   let end = at;
   while (characters[end] === "*") end++;
   if (end - at === 1) return { source: `${within}*`, end };
-  // Between two separators, `**` also matches zero levels.
+  // Between two separators, `**` also matches zero segments. The separator after it is then dropped too.
   const isLevel = at === 0 || characters.slice(0, at).join("").endsWith(separator);
   const behind = end + Array.from(separator).length;
   if (!isLevel || characters.slice(end, behind).join("") !== separator) return { source: ".*", end };

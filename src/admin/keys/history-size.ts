@@ -1,5 +1,6 @@
 /**
- * Estimates the space that keys use including their MVCC history. No server reports this, so it is derived from versions and value sizes.
+ * Estimates the space that keys use, including their MVCC history. No server reports this figure, so it is derived from each key's version
+ * and value size.
  */
 import { performance } from "node:perf_hooks";
 import { byteText } from "../../base/go-formats.js";
@@ -7,7 +8,10 @@ import { CompactedError, type EtcdClient, type KeyRange, type KeyValue, type Rea
 import { borrowed, type KeyReader } from "./ranges.js";
 import { topLevelPrefix } from "./write-counter.js";
 
-/** Assumes that every old value had the size of the current one. Excludes versions that must have been compacted. */
+/**
+ * Estimates the size of a key with all its retained versions. Assumes that every old value had the size of the current value. Excludes
+ * versions that must have been compacted.
+ */
 export function estimateHistoryBytes(
   {
     keyBytes,

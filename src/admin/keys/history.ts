@@ -16,7 +16,7 @@ export type HistoryEntry =
       readonly kind: "created" | "changed";
       readonly revision: bigint;
       readonly version: number;
-      /** undefined if none. */
+      /** The lease ID, or undefined if the key has no lease. */
       readonly lease: bigint | undefined;
       readonly value: Uint8Array;
       /** The previous value. Undefined if the key did not exist or the value is unknown. */

@@ -3,7 +3,10 @@ import { rangeObjectInterval } from "../../base/key-range.js";
 import { type Interval, keyBytes, rangeToInterval } from "../../base/keys.js";
 import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
 
-/** The read API: either a client, or a view that is limited to the keys that the user can read. */
+/**
+ * The methods needed to read keys. Implemented by the client, and by `ReadablePart`, which reads only the keys that the user has permission
+ * for.
+ */
 export interface KeyReader {
   count: EtcdClient["count"];
   list(
@@ -13,7 +16,7 @@ export interface KeyReader {
   as(codec: Codec<Uint8Array>): Pick<Kv<Uint8Array>, "scan">;
 }
 
-/** A zero-copy codec, for values that are consumed before the next page is read. */
+/** A zero-copy codec. A decoded value is valid only until the next page is read. */
 export const borrowed: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value, borrows: true };
 
 /** Returns the SDK range for a prefix. An empty prefix means all keys. */
@@ -21,14 +24,14 @@ export function scanRange(prefix: Uint8Array): { readonly all: true } | { readon
   return prefix.length === 0 ? { all: true } : { prefix };
 }
 
-/** Converts a range to an interval. */
+/** Converts an SDK key range to an interval with a start and an exclusive end. */
 export function intervalIn(range: KeyRange): Interval {
   if (typeof range === "string" || range instanceof Uint8Array)
     return rangeToInterval(Buffer.from(range), new Uint8Array());
   return rangeObjectInterval(range, (key) => Buffer.from(key));
 }
 
-/** Converts an interval to a range. */
+/** Converts an interval to an SDK key range. */
 export function intervalRange({ start, end }: Interval): KeyRange {
   return { from: keyBytes(start), ...(end === undefined ? {} : { to: keyBytes(end) }) };
 }

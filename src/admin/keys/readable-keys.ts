@@ -42,8 +42,8 @@ export function rangeText(interval: Interval): string {
 }
 
 /**
- * Reads only the keys in the given intervals, which must be sorted and disjoint. A range outside all of them is sent unchanged, so that the
- * server returns the error.
+ * A `KeyReader` that reads only the keys in the given intervals, which must be sorted and disjoint. A range that overlaps no interval is
+ * sent unchanged, so that the server returns its permission error.
  */
 export class ReadablePart implements KeyReader {
   private readonly client: EtcdClient;
@@ -104,12 +104,13 @@ export class ReadablePart implements KeyReader {
 }
 
 /**
- * Returns all keys unless the server denies reading them, and otherwise the intervals that the user's roles grant. Propagates RPC errors.
+ * Returns the key intervals that the user can read. First tries to read all keys. If the server denies that, returns the intervals that the
+ * user's roles grant. Propagates RPC errors.
  */
 export async function readableBy(cluster: ConnectedCluster): Promise<readonly Interval[]> {
   const options = cluster.deadline();
   try {
-    // Any member can check permissions, even without a quorum, so the console can still load and report the problem.
+    // Use a serializable read, which checks permissions without a quorum. The console can then still load and report a lost quorum.
     const reading = { ...options, limit: 1, keysOnly: true, consistency: "serializable" } as const;
     await cluster.client.list({ all: true }, reading);
     return everything;
@@ -119,13 +120,17 @@ export async function readableBy(cluster: ConnectedCluster): Promise<readonly In
   return await grantedTo(cluster, "read", options);
 }
 
-/** Returns all keys if authentication is not in use, and otherwise the intervals that the user's roles grant. Propagates RPC errors. */
+/**
+ * Returns the key intervals that the user can write: all keys if authentication is not in use, and otherwise the intervals that the user's
+ * roles grant. Propagates RPC errors.
+ */
 export async function writableBy(cluster: ConnectedCluster, options: CallOptions): Promise<readonly Interval[]> {
   if (effectiveUser(cluster) === "") return everything;
   try {
     if (!(await cluster.client.raw.auth.authStatus({}, options)).enabled) return everything;
   } catch (error) {
-    // Some servers allow AuthStatus only for root, and the oldest do not support it.
+    // Some servers allow AuthStatus only for root, and the oldest servers do not support it. In both cases, assume that authentication is
+    // enabled.
     if (!isEtcdError(error, "PermissionDenied") && !isEtcdError(error, "Unsupported")) throw error;
   }
   return await grantedTo(cluster, "write", options);
@@ -147,13 +152,15 @@ async function grantedTo(
   return merged(intervals);
 }
 
-/** Returns the name that the server authenticates this client as: the login name, or else the certificate's common name. */
+/** Returns the user name under which the server authenticates this client: the login name, or else the certificate's common name. */
 export function effectiveUser(cluster: ConnectedCluster): string {
   const [endpoint = ""] = cluster.endpoints;
   return cluster.user || (ownCertificate(cluster.web(endpoint))?.subject ?? "");
 }
 
-/** For each operation, the Permission.Type value that does not grant it. */
+/**
+ * For each operation, the one Permission.Type that does not allow it: WRITE (1) does not allow reads, and READ (0) does not allow writes.
+ */
 const insufficientType = { read: 1, write: 0 } as const;
 
 /** Sorts the intervals and merges those that overlap or are adjacent. */

@@ -6,10 +6,13 @@ import type { KeyChange } from "./key-change.js";
 /**
  * The reason to skip a key:
  *
- * - "expired": the key was deleted and its lease has ended, so nothing would ever remove the restored key.
- * - "lock": the key was a queue entry of a lock or an election. Its owner no longer claims it and would not release it.
- * - "held": the key is currently such an entry. Deleting it would admit a second client while its owner is still running.
- * - "taken": the key has moved to another lease, like a lock with a fixed name, and its old value would name the previous owner.
+ * - "expired": the key was deleted and its lease has ended. Nothing would ever remove the restored key.
+ * - "lock": the deleted key was a queue entry of a lock or an election. Its owner has left the queue and would never remove the restored
+ *   key.
+ * - "held": the key is a current queue entry of a lock or an election. Deleting it would let a second client in while the owner is still
+ *   running.
+ * - "taken": the key is attached to a different lease than before, as when a lock with a fixed key changes owner. The old value would name
+ *   the previous owner.
  */
 export type Skipped = "expired" | "lock" | "held" | "taken";
 
@@ -35,7 +38,10 @@ export async function skipReasons(
   });
 }
 
-/** In litecd and etcd, lock and election keys end with their lease ID in hex. Shared locks and barriers add a suffix. */
+/**
+ * Whether the key looks like a lock or election key. In litecd and etcd, such keys end with their lease ID in hex. Shared locks and
+ * barriers add a suffix after the ID.
+ */
 function isNamedAfter(key: Uint8Array, lease: bigint): boolean {
   const [, id] = /\/0*(-?[0-9a-f]+)(?:-[^/]*)?$/.exec(Buffer.from(key).toString("latin1")) ?? [];
   return id === lease.toString(16) || id === formatId(lease);

@@ -1,6 +1,6 @@
 /**
- * Reverts keys to their state at a revision, in one transaction if the server accepts its size and otherwise in batches. Keys that are
- * modified concurrently are never overwritten.
+ * Reverts keys to their state at a past revision. Uses one transaction if the server accepts its size, and several batches otherwise. Keys
+ * that are modified concurrently are never overwritten.
  */
 import { Code } from "../../../proto/status.js";
 import { formatCount } from "../../base/format-numbers.js";
@@ -36,7 +36,8 @@ export interface RevertPlan {
 }
 
 /**
- * The outcome for a key that differs from its old state. "kept": created later, and `deletesNew` is off. "conflict": modified concurrently.
+ * The outcome for a key that differs from its old state. "kept" means that the key was created after the target revision and `deletesNew`
+ * is false. "conflict" means that the key was modified concurrently.
  */
 export interface Reverted extends KeyChange {
   readonly outcome: "written" | "deleted" | "kept" | "conflict" | Skipped;
@@ -45,11 +46,11 @@ export interface Reverted extends KeyChange {
 }
 
 /**
- * Only the server knows its limits, so a single transaction is tried first, unless the request or the values buffered for it exceed these
- * sizes.
+ * Size limits for attempting the revert as a single transaction: the request size, and the size of the values buffered for it. The client
+ * cannot know the server's limits, so below these sizes it simply tries.
  */
 const atomicMax = { requestBytes: 16 * 2 ** 20, heldBytes: 256 * 2 ** 20 } as const;
-/** Within a server's default limits. */
+/** Limits of one batch. They fit the default limits of a server. */
 const batchMax = { keys: 128, bytes: 2 ** 20 } as const;
 
 /**
@@ -83,7 +84,7 @@ function txnBytes({ key, after }: KeyChange): number {
   return 3 * key.length + (after?.length ?? 0) + 32;
 }
 
-/** Yields the change that each key needs, in key order. */
+/** Yields the change that reverts each key, in key order. */
 async function* changesSince(
   client: EtcdClient,
   plan: RevertPlan,
@@ -107,7 +108,7 @@ async function* changesSince(
 class RevertWriter {
   private readonly client: EtcdClient;
   private readonly plan: RevertPlan;
-  /** Halved whenever the server refuses a batch as too large. */
+  /** Maximum keys per batch. Halved whenever the server refuses a batch as too large. */
   private keysMax: number = batchMax.keys;
 
   constructor(client: EtcdClient, plan: RevertPlan) {
@@ -117,7 +118,7 @@ class RevertWriter {
 
   /** Writes the changes atomically. Falls back to batches if the server rejects the transaction as too large. */
   async *atomically(changes: readonly KeyChange[]): AsyncGenerator<Reverted> {
-    // With `until`, a conflict is part of the history, so a retry would hit it again.
+    // With `until`, a key that changed after that revision conflicts on every attempt. Skip such keys instead of failing the revert.
     yield* this.inBatches(yield* this.write(changes, this.plan.until === undefined ? "fail" : "skip"));
   }
 
@@ -132,7 +133,10 @@ class RevertWriter {
     }
   }
 
-  /** Runs one transaction, retrying without the keys that made it fail. Returns the changes that the server rejected as too large. */
+  /**
+   * Writes the changes in one transaction. If some keys block the transaction, retries without those keys. Returns the changes that the
+   * server rejected as too large.
+   */
   private async *write(
     all: readonly KeyChange[],
     onConflict: "fail" | "skip",
@@ -156,7 +160,10 @@ class RevertWriter {
     return [];
   }
 
-  /** Returns the transaction's revision, or else the reason why each change was blocked. At least one change then has a reason. */
+  /**
+   * Sends one transaction. Returns its revision on success, or "too large". Otherwise returns, for each change, the reason why it blocked
+   * the transaction, or undefined if it did not. At least one change has a reason.
+   */
   private async attempt(
     changes: readonly KeyChange[],
   ): Promise<bigint | "too large" | readonly (Skipped | "conflict" | undefined)[]> {
@@ -165,7 +172,7 @@ class RevertWriter {
       if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
       // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
       then: changes.map(toOperation),
-      // With a single key, no read is needed to identify the conflict, which leaves more of the request for the value.
+      // The reads identify the conflicting keys. A single key needs no read, which leaves more space in the request for its value.
       else: changes.length === 1 ? [] : changes.map(({ key }) => op.get(key, { keysOnly: true })),
     };
     try {
@@ -186,7 +193,7 @@ class RevertWriter {
   }
 }
 
-/** Returns the leading changes that fit in a batch, at least one. */
+/** Returns as many leading changes as fit in a batch, and always at least one. */
 function firstBatch(changes: readonly KeyChange[]): readonly KeyChange[] {
   let size = 0;
   return changes.filter((change, at) => {
@@ -202,7 +209,10 @@ function conflictFailure(conflicts: readonly KeyChange[]): Failure {
   return new Failure(ExitCode.Error, problem);
 }
 
-/** Describes how far a failed revert got, given `done` written or deleted keys. Returns undefined if it certainly changed nothing. */
+/**
+ * Describes how far a failed revert got. `done` is the number of keys that were written or deleted. Returns undefined if the revert
+ * certainly changed nothing.
+ */
 export function progressBefore(error: unknown, done: number): string | undefined {
   const isUnknown = isEtcdError(error) && error.outcome === "unknown";
   if (done === 0 && !isUnknown) return undefined;

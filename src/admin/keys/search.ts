@@ -8,7 +8,7 @@ import type { Glob } from "./glob.js";
 import { borrowed, type KeyReader, scanRange } from "./ranges.js";
 
 export interface FindPlan {
-  /** The prefix of all searched keys, as byte text. The pattern applies to the rest of the key. */
+  /** The prefix of all searched keys, as byte text (see `byteText`). The pattern applies to the rest of the key. */
   readonly prefix: string;
   readonly pattern: Glob;
   /** The expression that values must match. If undefined, values are not read. */
@@ -29,7 +29,7 @@ export interface Match {
   readonly before: string;
   readonly text: string;
   readonly after: string;
-  /** 1-based. */
+  /** The line number of the match, starting at 1. */
   readonly line: number;
 }
 
@@ -113,18 +113,18 @@ export class Search {
   }
 }
 
-/** Maximum time that matching blocks the event loop, which delays signals and the progress line. */
+/** Maximum time that matching may block the event loop. While it is blocked, signal handlers and progress updates cannot run. */
 const timeSliceMs = 500;
-/** Exit code of an interrupted command in the shell. A standalone process is killed by the signal instead. */
+/** Exit code of a command that is interrupted inside `litectl shell`. Outside that shell, the signal kills the process instead. */
 const interruptedCode = 130;
 
 const sandbox: { work?: () => void } = {};
 let script: Script | undefined;
 
 /**
- * Runs `work` with a timeout that interrupts it even inside a regular expression, while the event loop is blocked. With `breakOnSigint`,
- * Ctrl-C also interrupts it, and the signal is then re-sent to its listeners. Node loses a signal that arrives just as the work finishes,
- * so use `breakOnSigint` only for slow work.
+ * Runs `work` synchronously with a timeout, which can interrupt even a running regular expression. With `breakOnSigint`, Ctrl-C also
+ * interrupts `work`, and SIGINT is then sent again so that the process's signal handlers run. Use `breakOnSigint` only for slow work,
+ * because Node loses a signal that arrives just as the work finishes.
  */
 function runFor(
   work: () => void,

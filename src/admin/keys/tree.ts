@@ -1,10 +1,13 @@
 /**
- * Summarizes the keys under a prefix as a tree, grouped by name segment, at one revision and in bounded memory.
+ * Summarizes the keys under a prefix as a tree, grouped by name segment, at one revision and in bounded memory. A branch is a single key or
+ * all keys with a common prefix. A level is the list of branches with the same parent.
  *
- * Without sizes, the tree needs no values, and for a large branch not even the keys. Once a page shows that a branch is large, its
- * remaining keys are counted, which costs the server only an index scan, and are skipped if that is cheaper than reading them. Small
- * branches are read in full: counting them would take one request each, and every new range request makes the server count all keys up to
- * the end of the range. With sizes, every key must be read.
+ * If sizes are requested, every key and value must be read. Otherwise no values are read, and most keys of a large branch can be skipped.
+ * Once a page shows that a branch is large, a count request gets the number of its remaining keys. This costs the server only an index
+ * scan. The scan then restarts after the branch, if that is cheaper than reading on.
+ *
+ * Small branches are read in full. Counting would take one request per branch, and each restart of the scan makes the server count all keys
+ * up to the end of the range.
  */
 import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
 import { type Interval, intersectIntervals, type KeyText, keyAfter, keyText, prefixInterval } from "../../base/keys.js";
@@ -47,20 +50,20 @@ export interface Branch extends KeyPart {
   readonly largest: Sized | undefined;
 }
 
-/** The count and totals of the branches that were cut from the end of a long sorted level. */
+/** The totals of the branches that are not listed individually because a sorted level has too many branches. */
 export interface Rest extends Pick<Branch, "keys" | "bytes" | "historyBytes"> {
   readonly kind: "rest";
   readonly branches: number;
   readonly below: KeyText;
 }
 
-/** Maximum descendants buffered for a branch. For a larger branch, each level is read again when it is reported. */
+/** Maximum descendants buffered for a branch. The children of a larger branch are read again from the server when they are reported. */
 const bufferedNodesMax = 10_000;
 /** Maximum branches of a level that are sorted and reported individually. */
 const orderedMax = 10_000;
 /** Number of keys to read from a branch before its remainder is counted. */
 const readBeforeCounting = 1_000;
-/** Reading one key costs about as much as counting this many. */
+/** Reading one key costs about as much as counting this many keys. */
 const countsPerRead = 16;
 
 class Node implements Branch {
@@ -99,7 +102,7 @@ interface LevelScope {
 
 /** Aggregates the keys of a level, which must be added in key order. */
 class Sums {
-  /** The branches that contain the last key, from the top of this level down. */
+  /** The branches that contain the most recently added key, from outermost to innermost. */
   path: readonly Node[] = [];
   last: KeyText = "";
   private readonly plan: TreePlan;
@@ -113,13 +116,13 @@ class Sums {
     this.depth = depth;
   }
 
-  /** Adds a key. If it starts a new top-level branch, returns the previous one, which is complete. */
+  /** Adds a key. If the key starts a new top-level branch, returns the previous top-level branch, which is now complete. */
   add(sized: Sized): Node | undefined {
     const [before] = this.path;
     const part = keyPartAt(sized.key, this.from, this.plan.separator);
     const isSame = before?.name === part.name && before.kind === part.kind;
     const top = isSame ? before : new Node(part);
-    // For any order other than "name", the whole level is buffered, so the limit applies across its branches.
+    // In name order, each branch is emitted when complete, so the buffer limit applies per branch. Other orders buffer the whole level.
     if (!isSame && this.plan.order === "name") this.bufferedNodes = 0;
     this.path = this.buildPath(sized.key, top);
     this.last = sized.key;
@@ -145,7 +148,7 @@ class Sums {
 }
 
 export class Tree {
-  /** `read` counts keys read, and `done` keys read or counted. Keys of a level that is read again count twice. */
+  /** `read` is the number of keys read, and `done` is the number of keys read or counted. A key that is read twice is included twice. */
   readonly state = { read: 0, done: 0, total: 0, revision: 0n };
   private readonly client: KeyReader;
   private readonly plan: TreePlan;
@@ -188,7 +191,7 @@ export class Tree {
     else for (const child of below.toSorted(orders[this.plan.order])) yield* this.emitBranch(child, depth - 1);
   }
 
-  /** Returns the first branches of a level in the requested order, and the totals of the rest. */
+  /** Returns the first branches of a level in the requested order, and the totals of the remaining branches. */
   private async ordered(scope: LevelScope, depth: number): Promise<{ nodes: readonly Node[]; rest: Rest }> {
     const rest = { kind: "rest" as const, branches: 0, below: scope.prefix, keys: 0, bytes: 0, historyBytes: 0 };
     const nodes: Node[] = [];
@@ -241,8 +244,8 @@ export class Tree {
   }
 
   /**
-   * Counts the remaining keys in the innermost branch of the last key instead of reading them. Returns the number skipped, or 0 if reading
-   * them is cheaper.
+   * Counts the remaining keys of the innermost branch that contains the last key read, so that the scan can skip them. Returns the number
+   * of keys to skip, or 0 if reading them is cheaper.
    */
   private async skip({ path, last }: Sums, left: number): Promise<number> {
     const branch = path.at(-1);

@@ -58,7 +58,10 @@ export class WriteCounter implements AsyncDisposable {
     await this.ended;
   }
 
-  /** If the watch loses its history to a compaction or a restore, it restarts at the current revision. */
+  /**
+   * Counts writes until the counter is closed or fails. If a compaction or a restore ends the watch, starts a new watch at the current
+   * revision.
+   */
   private async run(started: () => void): Promise<void> {
     while (!this.isClosed && this.problem === undefined) {
       try {

@@ -41,7 +41,7 @@ function toChain(leaf: DetailedPeerCertificate): readonly Certificate[] {
   const chain: Certificate[] = [];
   const seen = new Set<string>();
   let certificate: DetailedPeerCertificate | undefined = leaf;
-  // A root is its own issuer.
+  // A root certificate is its own issuer, so stop at the first certificate that repeats.
   while (certificate?.valid_to !== undefined && !seen.has(certificate.fingerprint256)) {
     seen.add(certificate.fingerprint256);
     const { valid_from: from, valid_to: until, subject } = certificate;
@@ -51,7 +51,7 @@ function toChain(leaf: DetailedPeerCertificate): readonly Certificate[] {
   return chain;
 }
 
-/** Returns the client certificate, or undefined if there is none. The files have already been validated. */
+/** Returns the client certificate, or undefined if there is none. Assumes that `checkCertificateFiles` has validated the file. */
 export function ownCertificate({ tls }: HttpTarget): Certificate | undefined {
   const { cert } = secureOptions(tls) as { readonly cert?: string | Buffer };
   if (cert === undefined) return undefined;

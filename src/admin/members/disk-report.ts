@@ -1,4 +1,7 @@
-/** Detects a nearly full disk from a member's status and metrics. etcd and older litecd members do not report this. */
+/**
+ * Detects a nearly full disk from a member's status and metrics. A litecd member pauses when its disk is nearly full, which means that it
+ * stops following the Raft log. etcd members and older litecd members do not report disk space.
+ */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type DiskShortage, describeShortage, findShortage } from "../../base/disk-shortage.js";
 import type { Fetched } from "../health/facts.js";
@@ -10,7 +13,10 @@ export interface MemberReports {
   readonly metrics: Fetched<Metrics>;
 }
 
-/** Falls back to the metrics if the status is unavailable, because a paused member cannot verify a token that is newer than its state. */
+/**
+ * Returns the member's disk shortage, if any. Uses the metrics if the status is unavailable. A paused member can refuse the Status request,
+ * because it cannot verify an auth token that is newer than its own state.
+ */
 export function getDiskShortage({ status, metrics }: MemberReports): DiskShortage | undefined {
   if (status.kind === "known") return findShortage(status.value.errors);
   return metrics.kind === "known" ? shortageIn(metrics.value) : undefined;
@@ -23,7 +29,7 @@ function shortageIn(metrics: Metrics): DiskShortage | undefined {
     .find(({ freeBytes, neededBytes }) => freeBytes < neededBytes);
 }
 
-/** Whether the member has stopped following the log because its disk is nearly full. */
+/** Whether the member has stopped following the Raft log because its disk is nearly full. */
 export function isPaused(member: MemberReports): boolean {
   const { status, metrics } = member;
   if (getDiskShortage(member) === undefined) return false;
@@ -31,12 +37,15 @@ export function isPaused(member: MemberReports): boolean {
   return status.kind === "known" && status.value.leader === 0n;
 }
 
-/** Short, because a user is waiting for the result. */
+/** Timeout for fetching the metrics. It is short because a user is waiting for the result. */
 const pageTimeoutMs = 1_000;
 
-/** Returns a message if the member at an endpoint is paused, or undefined if it is not or does not respond. Needs no login. */
+/**
+ * Returns a message if the member at an endpoint is paused. Returns undefined if the member is not paused or does not respond. Needs no
+ * login.
+ */
 export async function describePause(web: HttpTarget): Promise<string | undefined> {
-  // An endpoint without metrics has another problem, which the caller's own request reports.
+  // Ignore errors. If the metrics are unavailable, the endpoint has another problem, which the caller's own request reports.
   const page = await readPage(web, "/metrics", pageTimeoutMs).catch(() => undefined);
   const metrics = new Metrics(page?.text ?? "");
   const shortage = metrics.sum("litecd_disk_paused") === 1 ? shortageIn(metrics) : undefined;

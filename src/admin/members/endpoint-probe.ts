@@ -91,14 +91,14 @@ const silent = "ETIMEDOUT";
 const notPlain =
   "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
 
-/** Diagnoses an address that accepts connections. etcd and litecd serve HTTP on their gRPC port. */
+/** Diagnoses an address that accepts connections by requesting `/version`. etcd and litecd serve HTTP on their gRPC port. */
 async function diagnoseProtocol(where: RequestOptions): Promise<string | undefined> {
   let body: string;
   try {
     body = await page({ ...where, path: "/version", timeout: timeoutMs, agent: false });
   } catch (error) {
-    // A TLS server treats the request as a handshake and closes the connection or sends an alert. A Go server responds with a plain HTTP
-    // error.
+    // Any error other than a timeout suggests TLS: a TLS server treats the request as a bad handshake, and closes the connection or sends
+    // an alert. Go's TLS server instead sends a plaintext HTTP error, which is matched below.
     return errorCode(error) === silent ? "the server accepts connections but does not respond" : notPlain;
   }
   if (/https server|use https/i.test(body)) return notPlain;

@@ -1,4 +1,6 @@
-/** Checks whether members have a leader, using their metrics. Metrics need no login, which is impossible without a quorum. */
+/**
+ * Checks whether members have a leader, using their metrics. This works without a quorum, when logins fail, because metrics need no login.
+ */
 import type { Fetched } from "../health/facts.js";
 import { type HttpTarget, readPage } from "./http-pages.js";
 import { Metrics } from "./metrics.js";
@@ -15,13 +17,13 @@ export async function metricsAt(endpoint: string, web: HttpTarget, timeoutMs: nu
   return { endpoint, metrics: await tryFetch(metrics) };
 }
 
-/** Returns undefined if the endpoint did not respond or is not a member. */
+/** Whether the member at an endpoint has a leader. Returns undefined if the endpoint did not respond or is not a member. */
 export function hasLeader({ metrics }: EndpointMetrics): boolean | undefined {
   const value = metrics.kind === "known" ? metrics.value.sum("etcd_server_has_leader") : undefined;
   return value === undefined ? undefined : value > 0;
 }
 
-/** Describes the lost quorum if at least one endpoint responds and none has a leader; otherwise undefined. */
+/** Returns a message about the lost quorum if at least one endpoint responds and no endpoint has a leader. Returns undefined otherwise. */
 export function describeLostQuorum(reports: readonly EndpointMetrics[]): string | undefined {
   const leaderless = reports.filter((report) => hasLeader(report) === false).map(({ endpoint }) => endpoint);
   if (leaderless.length === 0 || reports.some((report) => hasLeader(report) === true)) return undefined;

@@ -15,7 +15,7 @@ export interface MemberLoad {
   /** Empty for a member that has never started. */
   readonly name: string;
   readonly isLearner: boolean;
-  /** As advertised in the member list. */
+  /** The client URLs that the member advertises in the member list. */
   readonly clientUrls: readonly string[];
   readonly peerUrls: readonly string[];
   /** "silent": the member does not respond. "unknown": it responds but refuses this user's status request. */
@@ -62,7 +62,7 @@ interface Sample {
   readonly parts: readonly PrefixWrites[];
 }
 
-/** A slower member counts as unresponsive, so that it does not delay the results of the others. */
+/** A member that takes longer than this counts as unresponsive, so that it does not delay the results of the other members. */
 const responseTimeoutMs = 2_000;
 
 export class LoadSampler {
@@ -165,7 +165,7 @@ function growth(now: MemberSample, before: MemberSample | undefined, of: (metric
   return late === undefined || early === undefined || late < early ? undefined : late - early;
 }
 
-/** Matches all RPCs except those that the measurement itself makes. */
+/** Matches the labels of all RPCs except Status and MemberList, which the sampler itself sends. */
 const calls = /^(?!.*grpc_method="(?:Status|MemberList)")/;
 
 function callsPerSecond(now: MemberSample, before: MemberSample | undefined): number | undefined {

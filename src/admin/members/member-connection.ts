@@ -4,7 +4,10 @@ import { createClient } from "../../client/index.js";
 import type { Connection } from "../connection/connection.js";
 import { ExitCode, Failure } from "../failure.js";
 
-/** Returns a connection to this member only. Throws Failure (2) if there is no such member or it does not respond. */
+/**
+ * Returns a copy of `connection` whose only endpoint is that of `member`, which is a name or a hex ID. Throws Failure (exit code 2) if
+ * there is no such member or it does not respond.
+ */
 export async function connectionTo(member: string, connection: Connection, timeoutMs: number): Promise<Connection> {
   const { endpoints, options, address } = connection;
   await using client = createClient({ ...options, endpoints: endpoints.map(address) });
@@ -19,7 +22,7 @@ export async function connectionTo(member: string, connection: Connection, timeo
         : "several members have this name; specify the ID";
     throw new Failure(ExitCode.BadConnection, `member ${JSON.stringify(member)}: ${problem}`);
   }
-  // Try the configured endpoints too, since the advertised URLs may be reachable only from elsewhere.
+  // Try the configured endpoints too, since the advertised URLs may be unreachable from this machine.
   const candidates = [...new Set([...endpoints, ...found.clientURLs])];
   const attempts = candidates.map(async (endpoint) => {
     const call = { timeoutMs, target: { endpoint: address(endpoint) } };

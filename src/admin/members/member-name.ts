@@ -1,7 +1,7 @@
 /** The display name of a member. */
 import { hexId } from "../../base/format-numbers.js";
 
-/** A member that has never started has no name, so its ID is used. */
+/** Returns the member's name, or its ID in hex if it has no name. A member has no name until it first starts. */
 export function memberName({ name, id }: { readonly name: string; readonly id: bigint }): string {
   return name === "" ? hexId(id) : name;
 }

@@ -18,7 +18,7 @@ export class Metrics {
     }
   }
 
-  /** Sums a metric over all label sets that `matching` accepts. Returns undefined if there are none. */
+  /** Sums a metric over all label sets that match `matching`. Returns undefined if no label set matches. */
   sum(name: string, matching: RegExp = /^/): number | undefined {
     const chosen = [...(this.samples.get(name) ?? [])].filter(([labels]) => matching.test(labels));
     return chosen.length === 0 ? undefined : chosen.reduce((sum, [, value]) => sum + value, 0);
@@ -36,8 +36,8 @@ export class Metrics {
   }
 
   /**
-   * Returns the number of histogram observations since an earlier scrape, and how many of them exceeded `limit`, rounded up to the next
-   * bucket bound.
+   * Returns the number of histogram observations since an earlier scrape, and how many of those observations exceeded `limit`. `limit` is
+   * rounded up to the next bucket bound.
    */
   since(earlier: Metrics, histogram: string, limit: number): Observations {
     const [before, now] = [earlier.upTo(histogram), this.upTo(histogram)];

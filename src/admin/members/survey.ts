@@ -1,6 +1,6 @@
 /**
  * Finds the members of a cluster and checks which of them respond. Fetches the member list from the configured endpoints, then queries each
- * member at its advertised URLs. An unresponsive member costs one call timeout.
+ * member at its advertised URLs. An unresponsive member delays the result by one call timeout.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Member, MemberListResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -23,9 +23,9 @@ export interface SurveyedMember {
 
 export interface Survey {
   readonly members: readonly SurveyedMember[];
-  /** The configured endpoints that respond, with their cluster IDs. The first one supplied the member list. */
+  /** The configured endpoints that respond, with their cluster IDs. The endpoint that supplied the member list comes first. */
   readonly clusters: readonly { readonly endpoint: string; readonly clusterId: bigint }[];
-  /** The configured endpoints that do not respond and that no member advertises, so nothing else reports them. */
+  /** The configured endpoints that do not respond and that no member advertises. Advertised endpoints are reported in `members` instead. */
   readonly unreachableEndpoints: readonly { readonly endpoint: string; readonly why: string }[];
 }
 
@@ -50,12 +50,16 @@ export interface Probe {
   readonly timeoutMs: number;
 }
 
-/** A response within this time makes the diagnostic connection unnecessary. TLS servers would log a warning about that connection. */
+/**
+ * If a call takes longer than this, a second connection is opened to diagnose the endpoint. It is not opened right away, because TLS
+ * servers log a warning about it.
+ */
 const fastResponseMs = 250;
 
 /**
- * Retries a call as the client does, except after "no leader". A paused member returns that error immediately for a linearizable read and
- * for a token that is newer than its state. Retrying until the deadline would make the member look dead.
+ * Retries a call as the client does, but not after a "no leader" error. A member that is paused for lack of disk space returns that error
+ * immediately, for a linearizable read or for an auth token that is newer than its state. Retrying until the deadline would make the member
+ * look unreachable.
  */
 async function retryUnlessNoLeader<T>(
   options: CallOptions & { readonly timeoutMs: number },
@@ -103,7 +107,7 @@ interface Listed {
   readonly list: Fetched<MemberListResponse>;
 }
 
-/** Throws Failure (1) if no endpoint returns the member list. */
+/** Lists the members and fetches the status of each. Throws Failure (exit code 1) if no endpoint returns the member list. */
 export async function surveyMembers(probe: Probe): Promise<Survey> {
   const { client, endpoints } = probe.cluster;
   const lists = endpoints.map(async (endpoint): Promise<Listed> => {
@@ -114,7 +118,7 @@ export async function surveyMembers(probe: Probe): Promise<Survey> {
     return { endpoint, list };
   });
   const { endpoint: first, members } = await firstList(lists);
-  // A proxy lists proxies, which have no IDs. Treating them as members would wrongly report a lost quorum.
+  // A gRPC proxy returns a list of proxies, which have no member IDs. Treating them as members would wrongly report a lost quorum.
   if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
     const help = 'Use a member as the endpoint, or start litecd grpc-proxy with --advertise-client-url "".';
     throw new Failure(ExitCode.Error, `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
@@ -156,7 +160,7 @@ async function firstList(
   }
 }
 
-/** Natural order, so m2 sorts before m10. Members that have never started have no name and sort last. */
+/** Compares members by name in natural order, so m2 sorts before m10. Members that have never started have no name and sort last. */
 function byName(left: Member, right: Member): number {
   if (left.name === "" || right.name === "") return right.name.length - left.name.length;
   return left.name.localeCompare(right.name, "en", { numeric: true });

@@ -10,7 +10,7 @@ import { isRequestTooLarge } from "../keys/revert.js";
 export interface Entry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** 0n for none. */
+  /** The lease ID, or 0n for no lease. */
   readonly lease: bigint;
 }
 
@@ -31,8 +31,8 @@ export const outcomeIfDifferent: Readonly<Record<Existing, WriteOutcome>> = {
 const attemptsMax = 100;
 
 /**
- * Writes a batch of keys in a transaction that compares each key with its observed state. Concurrent writes are therefore never lost, and
- * resending a batch is idempotent.
+ * Writes a batch of keys in a transaction that compares each key with its observed state. A concurrent write is therefore never overwritten
+ * unnoticed, and resending a batch is idempotent.
  */
 export class BatchWriter {
   private readonly cluster: ClusterCalls;
@@ -50,8 +50,8 @@ export class BatchWriter {
   }
 
   /**
-   * Writes the entries that need writing, in one transaction unless the server rejects it as too large. If any entry conflicts, nothing is
-   * written and the entries that needed writing have no outcome. Propagates RPC errors.
+   * Writes the entries that differ from the destination. Uses one transaction, and splits the batch if the server rejects it as too large.
+   * If an entry conflicts, its transaction writes nothing, and the outcome of each unwritten entry is undefined. Propagates RPC errors.
    */
   async write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     try {
@@ -65,7 +65,10 @@ export class BatchWriter {
     }
   }
 
-  /** Most keys are new, so the first transaction assumes that all are, and reads them if that fails. */
+  /**
+   * Writes the entries in one transaction. Most keys are new, so the first attempt assumes that no key exists. If a compare fails, the
+   * transaction returns the current keys for the next attempt.
+   */
   private async settle(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     let seen: readonly (KeyValue | undefined)[] = entries.map(() => undefined);
     for (let round = 0; round < attemptsMax; round++) {
@@ -93,8 +96,8 @@ export class BatchWriter {
   }
 
   /**
-   * A value of the maximum size leaves no space for a compare, so the key is read and then put. A concurrent change in between is
-   * overwritten.
+   * Writes a value that is so large that a compare does not fit in the same request. Reads the key and then puts it, so a concurrent change
+   * between the two requests is overwritten.
    */
   private async putWithoutCompare(entry: Entry): Promise<WriteOutcome> {
     const [seen] = await this.read([entry]);
@@ -144,7 +147,7 @@ function keysIn({ responses }: rpc.TxnResponse): readonly (KeyValue | undefined)
   return responses.map(({ response }) => (response?.$case === "responseRange" ? response.value.kvs[0] : undefined));
 }
 
-/** Runs `work` on all items, and splits them in half recursively if the server rejects a request as too large. */
+/** Runs `work` on all items. If the server rejects a request as too large, runs `work` on each half, recursively. */
 export async function splitIfTooLarge<T, R>(
   items: readonly T[],
   work: (part: readonly T[]) => Promise<readonly R[]>,

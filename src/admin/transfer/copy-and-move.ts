@@ -13,7 +13,7 @@ import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 
 export interface Relocation {
   readonly kind: "copy" | "move";
-  /** "key" selects only the key that equals `move.prefix`. */
+  /** "key" selects only the key that equals `move.prefix`. "prefix" selects all keys that start with it. */
   readonly range: "key" | "prefix";
   readonly move: PrefixMapping;
   /** How to handle keys that exist at the destination and differ. */
@@ -23,7 +23,7 @@ export interface Relocation {
   readonly mode: "dry-run" | "write";
 }
 
-/** A destination entry, with its source key and that key's mod revision. */
+/** An entry to write at the destination, together with the source key that it comes from and that key's mod revision. */
 interface SourceEntry extends Entry {
   readonly from: Uint8Array;
   readonly modRevision: bigint;
@@ -32,21 +32,25 @@ interface SourceEntry extends Entry {
 /** "gone" means that the key was deleted before it could be moved. */
 type Outcome = WriteOutcome | "gone";
 
-/** By default, a transaction allows 128 operations and 128 compares. A move needs two of each per key. */
+/**
+ * Keys per batch. By default, a transaction allows 128 operations and 128 compares. A move needs two operations and two compares per key.
+ */
 const keysInBatch = { copy: 128, move: 64 } as const;
-/** 0.5 MiB below the default request size limit of servers, since a request contains each key several times. */
+/** Maximum batch size. It is 0.5 MiB below a server's default request size limit, as a safety margin. */
 const batchBytesMax = 1024 * 1024;
 const entryBytes = 64;
 /** Maximum attempts at a batch whose keys another client keeps changing. */
 const attemptsMax = 100;
 
-/** The source and destination. They differ only for a copy to another cluster. */
+/** The source cluster and the destination cluster. They differ only for a copy to another cluster. */
 export interface Ends {
   readonly cluster: ClusterCalls;
   readonly destination: ClusterCalls;
 }
 
-/** Whether a key could be rejected after others have been written. If so, all keys must be checked before anything is written. */
+/**
+ * Whether the operation could fail on a key after other keys have been written. If so, the caller must check all keys with a dry run first.
+ */
 export async function needsPrecheck(
   { cluster, destination }: Ends,
   { range, move, existing }: Relocation,
@@ -58,7 +62,7 @@ export async function needsPrecheck(
   return (await destination.client.count(scanRange(move.destPrefix), destination.longDeadline())) > 0;
 }
 
-/** One pass over all keys, batch by batch. */
+/** Copies or moves all selected keys, batch by batch, and counts the outcomes. */
 export class RelocationRun implements Disposable {
   readonly counts: Record<Outcome, number> = { written: 0, unchanged: 0, replaced: 0, kept: 0, conflict: 0, gone: 0 };
   /** The first key that exists at the destination and differs. */
@@ -66,7 +70,7 @@ export class RelocationRun implements Disposable {
   private readonly cluster: ClusterCalls;
   private readonly plan: Relocation;
   private readonly writer: BatchWriter;
-  /** Grants leases in the other cluster. Undefined within a single cluster. */
+  /** Grants leases in the destination cluster. Undefined if source and destination are the same cluster. */
   private readonly leases: LeaseImporter | undefined;
 
   constructor({ cluster, destination }: Ends, plan: Relocation) {
@@ -80,7 +84,7 @@ export class RelocationRun implements Disposable {
     this.leases?.[Symbol.dispose]();
   }
 
-  /** Number of keys transferred, or that would be in a dry run. */
+  /** Number of keys transferred. In a dry run, the number that would be transferred. */
   get done(): number {
     return this.counts.written + this.counts.replaced + this.counts.unchanged;
   }
@@ -98,7 +102,10 @@ export class RelocationRun implements Disposable {
     }
   }
 
-  /** Replaces source lease IDs with destination lease IDs. A key whose lease has ended in the meantime is dropped and counted as gone. */
+  /**
+   * Replaces source lease IDs with destination lease IDs. A key whose lease has ended since the key was read is dropped and counted as
+   * "gone".
+   */
   private async withLeases(batch: readonly SourceEntry[], leases: LeaseImporter): Promise<readonly SourceEntry[]> {
     const arriving: SourceEntry[] = [];
     for (const entry of batch) {
@@ -166,7 +173,10 @@ export class RelocationRun implements Disposable {
     );
   }
 
-  /** A value of the maximum size leaves no space for compares and a delete, so it is put first and deleted in a second request. */
+  /**
+   * Moves a value that is so large that the compares and the delete do not fit in the same request. Puts the new key first, and deletes the
+   * old key in a second request.
+   */
   private async moveInSteps(entry: SourceEntry): Promise<Outcome | undefined> {
     const { from, key, modRevision } = entry;
     const [outcome] = await this.writer.write([entry]);
@@ -178,14 +188,14 @@ export class RelocationRun implements Disposable {
       this.cluster.longDeadline(),
     );
     if (succeeded) return outcome;
-    const problem = `${goQuote(from)} was modified during the move: ${goQuote(key)} has its previous value`;
+    const problem = `${goQuote(from)} was modified during the move, so it was not deleted: ${goQuote(key)} has the value from before that change`;
     throw new Failure(ExitCode.Error, problem);
   }
 }
 
 type Pair = KeyValue<Uint8Array>;
 
-/** A key to move, if it still exists, and the current key at its destination. */
+/** The source entry to move, or undefined if its key was deleted, and the current key-value pair at the destination. */
 interface MoveState {
   readonly entry: SourceEntry | undefined;
   readonly there: Pair | undefined;
@@ -230,7 +240,9 @@ async function missing(cluster: ClusterCalls, key: Uint8Array): Promise<Failure>
   return new Failure(ExitCode.Error, `key ${goQuote(key)} not found${hint}`);
 }
 
-/** Returns the destination key. Throws Failure (1) if it is empty or is itself under the source prefix. */
+/**
+ * Returns the destination key. Throws Failure (exit code 1) if that key is empty, or if it is under the source prefix in the same cluster.
+ */
 function checkedDestination({ range, move }: Relocation, key: Uint8Array, isCrossCluster: boolean): Uint8Array {
   const destKey = destinationKey(move, key) ?? key;
   if (destKey.length === 0) throw new Failure(ExitCode.Error, `the destination key for ${goQuote(key)} would be empty`);

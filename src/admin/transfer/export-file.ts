@@ -1,7 +1,7 @@
 /**
- * The export file format: one JSON object per line, whose kind is identified by a field unique to it. Bytes that are valid text are written
- * as text, and others as base64 in a field whose name ends in `_base64`. The first and last lines describe the export, so that a reader can
- * detect truncation and edits.
+ * The export file format. Each line is a JSON object, and each kind of line has a field that no other kind has. Bytes that are valid text
+ * are written as text. Other bytes are written as base64, in a field whose name ends in `_base64`. The first and last lines describe the
+ * export, so that a reader can detect truncation and edits.
  */
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import { leaseId } from "../../base/format-numbers.js";
@@ -9,9 +9,9 @@ import { goQuote, InputError, parseInteger } from "../../base/go-formats.js";
 import { bytesMember } from "../values/report-json.js";
 
 /**
- * The format name and version in the header. The hash in the last line covers the exact output of `formatRecord`, so any change to that output
- * needs a new version. Version 2 adds each key's modification time and user. Exports without them use version 1, which older litectl
- * versions can read.
+ * The format name and version in the header. The hash in the last line covers the exact output of `formatRecord`, so any change to that
+ * output needs a new version. Version 2 adds each key's modification time and user. An export that omits these two fields uses version 1,
+ * which older litectl versions can read.
  */
 const formatName = "litectl-export";
 const formatVersions = { plain: 1, withTimes: 2 } as const;
@@ -28,7 +28,7 @@ interface HeaderRecord {
   /** Whether keys may have `modTime` and `modUser`. */
   readonly withTimes: boolean;
 }
-/** A lease. It precedes the first key attached to it. */
+/** A lease. Its line comes before the line of the first key attached to the lease. */
 export interface LeaseRecord {
   readonly kind: "lease";
   readonly id: bigint;
@@ -42,7 +42,7 @@ export interface KeyRecord {
   readonly kind: "key";
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** 0n for none. */
+  /** The lease ID, or 0n for no lease. */
   readonly lease: bigint;
   readonly createRevision: bigint;
   readonly modRevision: bigint;
@@ -51,7 +51,7 @@ export interface KeyRecord {
   readonly modTime?: string | undefined;
   readonly modUser?: string | undefined;
 }
-/** Indexed by the protobuf enum value. */
+/** The permission types, indexed by their protobuf enum value. */
 export const permissionKinds = ["read", "write", "readwrite"] as const;
 
 export interface PermissionRecord {
@@ -82,7 +82,7 @@ export interface EndRecord {
   readonly kind: "end";
   readonly keys: number;
   readonly leases: number;
-  /** Hex hash of all preceding lines, as formatted by `formatRecord`. */
+  /** SHA-256 of all preceding lines in hex, computed over the output of `formatRecord`. */
   readonly sha256: string;
 }
 /** The records between the first and last lines. */
@@ -126,7 +126,10 @@ function keyLine({ key, value, lease, createRevision, modRevision, version, modT
 
 export type JsonFields = Readonly<Record<string, unknown>>;
 
-/** Parses a line. Throws InputError if it is invalid. The message completes a sentence that starts with "line 7". */
+/**
+ * Parses a line. Throws InputError if the line is invalid. The error message has no subject, because the caller prepends the line number,
+ * as in "line 7 has an empty key".
+ */
 export function parseRecord(line: string): ExportRecord {
   return recordFromFields(parseFields(line));
 }
@@ -162,7 +165,7 @@ export function parseFields(
   try {
     value = JSON.parse(line);
   } catch {
-    // The error from JSON.parse quotes the input, which may contain a secret.
+    // Do not include the error from JSON.parse. It quotes the input, which may contain a secret.
     throw new InputError(
       /\}\r\s*\{/.test(line)
         ? "has several objects separated by CR: save the file with LF or CRLF line endings"
@@ -170,8 +173,8 @@ export function parseFields(
     );
   }
   if (typeof value !== "object" || value === null || Array.isArray(value)) throw new InputError("is not a JSON object");
-  // Null fields count as missing, because jq writes null for every requested field that it did not find. Consul's `flags` field is
-  // retained, because it shows that the value is base64.
+  // Treat null fields as missing, because jq writes null for every requested field that it did not find. Keep Consul's `flags` field even
+  // if it is null, because its presence shows that the value is base64.
   return Object.values(value).includes(null)
     ? Object.fromEntries(Object.entries(value).filter(([name, content]) => content !== null || name === "flags"))
     : (value as JsonFields);
@@ -225,7 +228,7 @@ function parsePermission(value: unknown): PermissionRecord {
 
 /** A lone surrogate is not a character, and would become U+FFFD when encoded. */
 const loneSurrogate = /\p{Surrogate}/u;
-/** A fast pre-check, since most text has no surrogates at all. */
+/** A fast test to run before `loneSurrogate`, since most text has no surrogates at all. */
 const anySurrogate = /[\ud800-\udfff]/;
 
 /** Reads the field `name` or `name_base64`. Returns undefined if neither is present. */
@@ -253,7 +256,7 @@ function requireString(value: unknown, name: string): string {
 
 function countIn(members: JsonFields, name: string): number {
   const value = members[name];
-  // A number outside the safe integer range has been rounded by JSON.parse.
+  // Reject numbers outside the safe integer range, because JSON.parse has rounded them.
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
     throw new InputError(`needs a non-negative integer in the field ${name}`);
   }

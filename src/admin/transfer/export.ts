@@ -39,7 +39,7 @@ export class Export {
   private readonly hash = createHash("sha256");
   private readonly seenLeases = new Set<bigint>();
 
-  /** Keys are read through `reader`. */
+  /** Keys are read through `reader`, which may be limited to the keys that the user can read. */
   constructor(cluster: ClusterCalls, reader: KeyReader, plan: ExportPlan, sink: Sink) {
     this.cluster = cluster;
     this.reader = reader;
@@ -47,7 +47,7 @@ export class Export {
     this.sink = sink;
   }
 
-  /** Runs the export. On an RPC error it rejects without writing the last line, which lets a reader detect the truncation. */
+  /** Runs the export. After an RPC error, rejects without writing the end record, so that an import detects the truncation. */
   async run(): Promise<void> {
     const idleLeases = await this.begin();
     if (this.plan.withAuth) for await (const record of readAuth(this.cluster)) await this.write([record]);
@@ -63,7 +63,10 @@ export class Export {
     await this.sink(formatRecord({ kind: "end", keys, leases, sha256: this.hash.digest("hex") }));
   }
 
-  /** Pins the revision and writes the header. Returns all lease IDs for a full export at the current revision, and otherwise none. */
+  /**
+   * Fixes the export's revision and writes the header. Returns the IDs of all leases if all keys are exported at the current revision, and
+   * an empty list otherwise.
+   */
   private async begin(): Promise<readonly bigint[]> {
     const { prefix, revision, withTimes } = this.plan;
     const time = new Date().toISOString();
@@ -93,11 +96,14 @@ export class Export {
     }
   }
 
-  /** Fetches the revision timestamps of the keys. Throws Failure (1) if the server does not support them. */
+  /**
+   * Fetches the time and user of each key's last modification. Throws Failure (exit code 1) if the server does not support revision
+   * timestamps.
+   */
   private async fetchTimestamps(kvs: readonly KeyValue<Uint8Array>[]): Promise<ReadonlyMap<bigint, Moment>> {
     const { client } = this.cluster;
     const revisions = kvs.map(({ modRevision }) => modRevision);
-    // Limit the range to this page's first and last keys, between which the user can read everything.
+    // The request needs a key range that the user can read. The range from this page's first key to its last key qualifies.
     const [first, last] = [kvs[0]?.keyBytes ?? "", kvs.at(-1)?.keyBytes ?? new Uint8Array()];
     const range = { from: first, to: Buffer.concat([last, Uint8Array.of(0)]) };
     return await client.moments(range, revisions, this.cluster.longDeadline()).catch((error: unknown) => {

@@ -7,8 +7,8 @@ import { type ExportRecord, fieldName, isBase64, type JsonFields, type KeyRecord
 export type Container = "line" | "array" | "kvs";
 
 /**
- * Whether the object is a key in etcd's JSON format, with key and value in base64. Export lines have the same fields as text, but in a
- * different order. Throws InputError if the format is ambiguous.
+ * Whether the object is a key in etcd's JSON format, with key and value in base64. A line of a litectl export has the same field names but
+ * holds text, and is recognized by its field order. Throws InputError if the format is ambiguous.
  */
 export function isEtcdKey(members: JsonFields, container: Container): boolean {
   if (container === "kvs") return true;
@@ -18,13 +18,14 @@ export function isEtcdKey(members: JsonFields, container: Container): boolean {
   if (/^key,value,(?:lease,)?create_revision,/.test(Object.keys(members).join())) return false;
   if (container === "array") return true;
   throw new InputError(
-    "could be text or an etcd key in base64: import the complete output of get -w json, " +
-      "or remove mod_revision if it is text",
+    "could be plain text or etcd's base64 format: import the complete output of get -w json, " +
+      "or remove mod_revision if the line is plain text",
   );
 }
 
 /**
- * Parses a key in etcd's format. The lease ID is read from `text`, the raw JSON, because it exceeds the precision of a JavaScript number.
+ * Parses a key in etcd's format. The lease ID is read from `text`, the raw JSON, because a 64-bit ID exceeds the precision of a JavaScript
+ * number.
  */
 export function etcdKey(members: JsonFields, text: string): KeyRecord {
   const { key, value = "" } = members;
@@ -43,7 +44,7 @@ export function etcdKey(members: JsonFields, text: string): KeyRecord {
   };
 }
 
-/** The gateway prints 64-bit numbers as strings. */
+/** Reads a non-negative integer field. Also accepts a string, because the JSON gateway prints 64-bit numbers as strings. */
 function numberIn(members: JsonFields, name: string): number {
   const value = Number(members[name] ?? 0);
   if (Number.isSafeInteger(value) && value >= 0) return value;
@@ -91,19 +92,22 @@ const knownFields: Readonly<Record<ExportRecord["kind"], ReadonlySet<string>>> =
   end: fields("end keys leases sha256"),
 };
 
-/** Words in field names that indicate expiry, encoding, namespacing, or a record that is not a plain key and value. */
+/**
+ * Words that mark an unknown field as unsafe to ignore. They suggest expiry, encoding, namespacing, or a record that is not a plain key and
+ * value.
+ */
 const meaningfulWords = [
   "ttls?|expir(?:e[sd]?|y|ing|ations?)|lease[sd]?|sessions?",
   "encod(?:e[dr]?|ings?)|base64|b64|compress(?:ed|ion)?|encrypt(?:ed|ion)?",
   "namespace[sd]?|partition(?:s|ed)?|prefix(?:e[sd])?",
   "delet(?:e[sd]?|ion)|tombstone[sd]?|passwords?|truncat(?:ed?|ion)",
 ].join("|");
-/** Also matches common lower-case compounds, such as `isdeleted` or `leaseid`. */
+/** Matches one of `meaningfulWords`, including common lower-case compounds such as `isdeleted` or `leaseid`. */
 const meaningfulWord = new RegExp(
   `^(?:is|key|value)?(?:${meaningfulWords})(?:id|at|in|ms|secs?|seconds|time|\\d+)?$`,
   "i",
 );
-/** Words that are significant only as the entire field name. */
+/** Names that are unsafe to ignore only if they are the entire field name. */
 const meaningfulName = /^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values?)$/i;
 /** Word boundaries in snake_case, kebab-case, camelCase and names like TTLSeconds. */
 const wordBreak = /[^A-Za-z\d]+|(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
@@ -111,7 +115,7 @@ const wordBreak = /[^A-Za-z\d]+|(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2}
 const plainKind = /^(?:(?:type|encoding)=(?:string|text|utf-?8)|(?:type|op|action)=put)$/i;
 
 function isMeaningful(name: string, value: unknown): boolean {
-  // Values such as "ttl": 0, "deleted": false and "type": "string" match what an import does anyway.
+  // Fields such as "ttl": 0, "deleted": false and "type": "string" are safe to ignore, because they describe what an import does anyway.
   const isPlain = typeof value === "string" && plainKind.test(`${name}=${value}`);
   const isDefault = isPlain || isZero(value) || value === false || value === null || value === "";
   if (isDefault && !/^(?:keys?|values?)$/i.test(name)) return false;

@@ -25,14 +25,14 @@ import {
 } from "./foreign-formats.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
 
-/** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB. */
+/** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB in an export. */
 const lineBytesMaxDefault = 64 * 1024 * 1024;
 const lineFeed = 0x0a;
 /** Maximum number of unknown fields listed in the warning. */
 const ignoredMax = 5;
 
 export interface ReadOptions {
-  /** "skip" accepts an export that was filtered or edited. The last line is still required. */
+  /** "skip" accepts an export that was filtered or edited. The export's end record (its last line) is still required. */
   readonly hash: "check" | "skip";
   readonly lineBytesMax?: number;
   /** Called after the whole input has been read without errors. */
@@ -40,7 +40,7 @@ export interface ReadOptions {
 }
 
 export interface Findings {
-  /** The evidence that the export was edited. Undefined if there is none, or no last line to check against. */
+  /** Describes how the export differs from what its end record declares. Undefined if it does not differ or has no end record. */
   readonly edit: string | undefined;
   /** Whether the keys are in strictly ascending byte order, which rules out duplicates. */
   readonly isInOrder: boolean;
@@ -55,8 +55,8 @@ export interface Numbered<T> {
 }
 
 /**
- * Yields the content records of an export, of hand-written lines, or of etcd's JSON output, in any common text encoding. Throws Failure (3)
- * for an invalid line, and at the end if the export is truncated.
+ * Yields the content records of the input, which can be an export, hand-written JSON lines, or etcd's JSON output, in any common text
+ * encoding. Throws Failure (exit code 3) for an invalid line, and at the end if the export is truncated.
  */
 export async function* readExport(
   chunks: AsyncIterable<Uint8Array>,
@@ -95,7 +95,10 @@ async function detectFormat(
   return { isDocument: isOne === true, chunks: all() };
 }
 
-/** Yields the records in the output of `etcdctl get -w json` or the gateway, or in an export that was converted to an array. */
+/**
+ * Yields the records of a JSON document: the output of `etcdctl get -w json` or of the JSON gateway, or an export that was converted to an
+ * array.
+ */
 async function* documentRecords(
   chunks: AsyncIterable<Uint8Array>,
   reader: ExportReader,
@@ -114,9 +117,7 @@ async function* documentRecords(
   reader.documentEdit = document.edit;
 }
 
-/**
- * Yields the complete lines of each chunk, with their line feeds. Throws at a line that is too long, after yielding the preceding lines.
- */
+/** Yields the complete lines of each chunk, with their line feeds. If a line is too long, yields the preceding lines and then throws. */
 async function* splitLines(chunks: AsyncIterable<Uint8Array>, bytesMax: number): AsyncGenerator<readonly Buffer[]> {
   let held: Buffer[] = [];
   let heldBytes = 0;
@@ -137,16 +138,16 @@ async function* splitLines(chunks: AsyncIterable<Uint8Array>, bytesMax: number):
   if (heldBytes > 0) yield [Buffer.concat(held)];
 }
 
-/** Reads an export line by line and verifies it against its first and last lines. */
+/** Reads an export line by line and verifies it against its header and its end record. */
 class ExportReader {
   /** Set if the number of keys in an etcd response differs from its `count`. */
   documentEdit: string | undefined;
   private readonly ignored = new Set<string>();
-  /** Numbers of keys in etcd's base64 format, and of text keys that have revisions. */
+  /** Counts the keys in etcd's base64 format, and the text keys that have a `mod_revision`. An input must not contain both. */
   private readonly forms = { etcd: 0, text: 0 };
   /** Whether all text values so far look like base64. Undefined before the first value. */
   private isAllEncoded: boolean | undefined;
-  /** The current document: the line of its first key in etcd's format, and whether any such key has a value. */
+  /** State of the current JSON document: its index, the line of its first key in etcd's format, and whether any such key has a value. */
   private response: { readonly document: number; line?: number; hasValue?: true } = { document: 0 };
   private readonly checking: ReadOptions["hash"];
   /**
@@ -158,7 +159,7 @@ class ExportReader {
   /** Whether the export's header line was seen. */
   private isExport = false;
   private end: EndRecord | undefined;
-  /** Whether there are records before the export's first line or after its last line. */
+  /** Whether there are records before the export's header or after its end record. */
   private isExtended = false;
   private isEmpty = true;
   private isInOrder = true;
@@ -168,7 +169,7 @@ class ExportReader {
     this.checking = checking;
   }
 
-  /** Parses the next line. Returns no record for a blank line or for the export's first and last lines. */
+  /** Parses the next line. Returns no record for a blank line, the header or the end record. */
   take(bytes: Buffer): readonly Numbered<ContentRecord>[] {
     this.line++;
     const record = this.read(bytes);
@@ -228,7 +229,7 @@ class ExportReader {
     return [{ record, line: this.line }];
   }
 
-  /** Throws if the export is incomplete. */
+  /** Returns the findings at the end of the input. Throws if the export is incomplete. */
   finish(): Findings {
     if (this.isEmpty) throw invalidExport("it is empty");
     if (this.isExport && this.end === undefined) {
@@ -253,7 +254,10 @@ class ExportReader {
     return warnings.filter(Boolean).join("; ") || undefined;
   }
 
-  /** etcd omits empty values, so only a response with no values at all indicates a keys-only read. */
+  /**
+   * Throws if the current etcd response looks like the output of a keys-only read. etcd omits empty values, so this applies only if no key
+   * in the response has a value.
+   */
   private checkValues(): void {
     const { line, hasValue } = this.response;
     if (line === undefined || hasValue) return;
@@ -276,7 +280,7 @@ class ExportReader {
     this.lastKey = key;
   }
 
-  /** Returns undefined for a blank line. */
+  /** Parses one line. Returns undefined for a blank line. */
   private read(bytes: Buffer): ExportRecord | undefined {
     const isCut = this.isExport && this.end === undefined && bytes.at(-1) !== lineFeed;
     try {

@@ -25,11 +25,11 @@ export interface ImportPlan {
 export interface ImportCounts extends Record<WriteOutcome, number> {
   /** Keys skipped because their leases had ended. */
   expired: number;
-  /** Users and roles that match the export after the import. */
+  /** Number of users and roles that match the export after the import. */
   auth: number;
 }
 
-/** 0.5 MiB below the default request size limit of servers. */
+/** Maximum batch size. It is 0.5 MiB below a server's default request size limit, as a safety margin. */
 const batchBytesMax = 1024 * 1024;
 /** A key appears three times in a transaction: in the compare, the put, and the read in the failure branch. */
 const keyTimes = 3;
@@ -62,7 +62,10 @@ export async function checkRecords({ move, leaseTime }: ImportPlan, input: Recor
   return keys;
 }
 
-/** Throws Failure if a key appears with two different values. Uses memory for every key. Sorted input does not need this check. */
+/**
+ * Throws Failure if a key appears with two different values. Keeps every key in memory. Input that is in strictly ascending key order does
+ * not need this check.
+ */
 export async function rejectConflictingDuplicates({ move }: ImportPlan, input: Records, advice: string): Promise<void> {
   const seen = new Map<string, { readonly line: number; readonly content: string }>();
   for await (const records of input) {
@@ -179,7 +182,7 @@ export class Import implements Disposable {
       return;
     }
     const name = Buffer.from(key).toString("latin1");
-    if (this.unsettled.has(name)) await this.drain(); // a duplicate key must see the value of its earlier line
+    if (this.unsettled.has(name)) await this.drain(); // a repeated key must be written after its earlier line
     this.unsettled.add(name);
     const { value } = record;
     const sizeBytes = key.length * keyTimes + value.length + entryBytes;
@@ -193,7 +196,7 @@ export class Import implements Disposable {
     else if (outcome !== "kept") this.counts.auth++;
   }
 
-  /** Sends the current batch, and waits if too many are in flight. */
+  /** Sends the current batch, and waits if too many batches are in flight. */
   private async dispatch(): Promise<void> {
     const entries = this.batch;
     [this.batch, this.batchBytes] = [[], 0];
@@ -204,7 +207,7 @@ export class Import implements Disposable {
     if (this.inFlight.size >= batchesInFlightMax) await Promise.race(this.inFlight);
   }
 
-  /** Never rejects. An error is stored and thrown by the next `take` or `finish`. */
+  /** Writes one batch and counts its outcomes. Never rejects: an error is stored, and the next `take` or `finish` throws it. */
   private async settle(waiting: readonly Waiting[]): Promise<void> {
     try {
       const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
@@ -230,7 +233,7 @@ export class Import implements Disposable {
   }
 }
 
-/** The error for a conflict under `--existing=refuse`. */
+/** Returns the error for a conflict under `--existing=refuse`. */
 export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstConflict" | "counts">): Failure {
   const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";
   return new Failure(ExitCode.Error, `${firstConflict} already exists at the destination and differs${others}`);

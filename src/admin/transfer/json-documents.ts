@@ -1,6 +1,6 @@
 /**
- * A streaming parser for JSON documents that contain keys: the output of `etcdctl get -w json` or the gateway, compact or indented, or an
- * array of its keys. A document can be as large as the store, so it is read key by key.
+ * A streaming parser for JSON documents that contain keys. It accepts the output of `etcdctl get -w json` or of the JSON gateway, compact
+ * or indented, and a top-level array of keys. A document can be as large as the store, so it is read key by key.
  */
 
 import { formatCount } from "../../base/format-numbers.js";
@@ -35,8 +35,8 @@ const spaces: ReadonlySet<number> = new Set([0x20, 0x09, 0x0d, lineFeed]);
 const envelopeBytesMax = 64 * 1024;
 
 /**
- * Extracts the objects from each document's list, which is either the top-level array or the "kvs" field, and validates the JSON around
- * them. Its methods throw InputError with a complete sentence.
+ * Extracts the objects from each document's key list, which is either the top-level array or the "kvs" field. Also validates the JSON
+ * around the list. The methods throw InputError. Unlike those of `parseRecord`, the messages need no line number prepended.
  */
 export class ItemReader {
   /** Set if the number of keys in a response differs from its `count`. */
@@ -46,17 +46,17 @@ export class ItemReader {
   private depth = 0;
   private isInText = false;
   private isEscaped = false;
-  /** The last string at depth 1, truncated to the length needed to recognize "kvs". */
+  /** The most recent string at depth 1, truncated to the length needed to recognize "kvs". */
   private name = "";
-  /** The nesting depth inside the list, or 0 outside it. */
+  /** The nesting depth directly inside the key list, or 0 while the parser is outside the list. */
   private listDepth = 0;
   /** The buffered start of an object that continues in the next chunk. */
   private held: Uint8Array[] = [];
   private heldBytes = 0;
-  /** The current document without the content of its list, and the number of objects in that list. */
+  /** The bytes of the current document without the content of its key list. `items` counts the objects in that list. */
   private envelope: number[] = [];
   private items = 0;
-  /** Number of keys that the last response omitted because of a limit. The next response may be the next page. */
+  /** Number of keys that the previous response omitted because of a limit. The next response must then be the page that continues it. */
   private missing: number | undefined;
   private readonly bytesMax: number;
 
@@ -64,7 +64,10 @@ export class ItemReader {
     this.bytesMax = bytesMax;
   }
 
-  /** Yields each object before reading further, so that the first error in the input is reported regardless of chunking. */
+  /**
+   * Yields the objects that end in this chunk. Each object is yielded before parsing continues, so that the first error in the input is
+   * reported regardless of chunk boundaries.
+   */
   *take(chunk: Uint8Array): Generator<Item> {
     let start = this.held.length > 0 ? 0 : -1;
     for (let at = 0; at < chunk.length; at++) {
@@ -94,7 +97,7 @@ export class ItemReader {
     if (this.missing !== undefined) throw limited();
   }
 
-  /** Handles a byte outside the list's objects, and returns whether it starts one. */
+  /** Handles a byte that is not inside an object of the key list. Returns whether the byte starts such an object. */
   private beginsItem(byte: number): boolean {
     if (spaces.has(byte) && !this.isInText) return false;
     if (this.listDepth > 0 && byte !== closeBracket) {
@@ -152,7 +155,7 @@ export class ItemReader {
     try {
       return JSON.parse(Buffer.from(this.envelope).toString()) as Record<string, unknown>;
     } catch {
-      // The error from JSON.parse quotes the input, which may contain a secret.
+      // Do not include the error from JSON.parse. It quotes the input, which may contain a secret.
       throw this.refusal("ends a document that is not valid JSON");
     }
   }
@@ -164,6 +167,6 @@ export class ItemReader {
 
 function limited(): InputError {
   return new InputError(
-    'it contains only some of the keys ("more" is true): run get without --limit, or import just these with jq .kvs',
+    'it contains only some of the keys ("more" is true): run get without --limit, or extract these keys with jq .kvs',
   );
 }

@@ -10,7 +10,10 @@ import type { LeaseRecord } from "./export-file.js";
  */
 export type LeaseTime = "granted" | "remaining" | "none";
 
-/** Leases with a TTL up to this are renewed during the import. Otherwise their first keys could expire before the last are written. */
+/**
+ * Leases with a TTL of at most this many seconds are renewed during the import. Otherwise a lease could expire before all of its keys are
+ * written.
+ */
 const renewedSecondsMax = 3_600;
 
 const concurrentGrantsMax = 128;
@@ -28,8 +31,8 @@ interface LeaseImportOptions {
 }
 
 /**
- * Maps source leases to destination leases. A lease keeps its ID if that ID is free or belongs to a lease with the same TTL, which is
- * assumed to come from an earlier import.
+ * Maps source leases to destination leases. A lease keeps its ID if that ID is free at the destination. It also keeps its ID if the
+ * destination has a lease with the same ID and TTL, which is assumed to come from an earlier import.
  */
 export class LeaseImporter implements Disposable {
   private readonly cluster: ClusterCalls;
@@ -52,8 +55,8 @@ export class LeaseImporter implements Disposable {
   }
 
   /**
-   * Returns the destination ID, granting the lease on first use. Returns 0n for no lease, "gone" if the lease had ended when it was
-   * exported, and "unknown" if it was never added.
+   * Returns the destination ID, granting the lease on first use. Returns 0n for no lease, and "gone" if the lease had already ended when it
+   * was exported. Returns "unknown" if `add` was never called for the lease.
    */
   destinationId(source: bigint): Promise<bigint> | 0n | "gone" | "unknown" {
     if (source === 0n || this.options.time === "none") return 0n;
@@ -62,7 +65,7 @@ export class LeaseImporter implements Disposable {
     if (move.record.remainingTtl === 0) return "gone";
     if (move.id === undefined) {
       move.id = this.resolve(move.record);
-      move.id.catch(() => {}); // callers await it, but possibly later
+      move.id.catch(() => {}); // avoids an unhandled rejection until the caller awaits
     }
     return move.id;
   }
@@ -95,7 +98,7 @@ export class LeaseImporter implements Disposable {
     }
   }
 
-  /** Returns false if the ID is already in use. */
+  /** Grants a lease with this ID. Returns false if the ID is already in use. */
   private async grant(id: bigint, ttl: number): Promise<boolean> {
     const { client } = this.cluster;
     const options = this.cluster.longDeadline();
@@ -115,7 +118,10 @@ export class LeaseImporter implements Disposable {
   }
 }
 
-/** Returns a deterministic replacement ID, so that a repeated import finds the leases of the first. */
+/**
+ * Returns a replacement for a lease ID that is taken. The result is deterministic, so that a repeated import finds the leases of the first
+ * import.
+ */
 function otherId(source: bigint, attempt: number): bigint {
   const digest = createHash("sha256").update(`${source}/${attempt}`).digest();
   return BigInt.asUintN(63, digest.readBigUInt64BE()) || 1n;

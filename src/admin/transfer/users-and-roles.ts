@@ -30,7 +30,10 @@ export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecor
   }
 }
 
-/** Copies roles and users repeatedly. Each run also deletes what an earlier run copied and the source no longer has. */
+/**
+ * Keeps the destination's roles and users in sync with the source. Each run copies them all, and deletes those that an earlier run copied
+ * but the source no longer has.
+ */
 export class AuthMirror {
   private readonly source: ClusterCalls;
   private readonly destination: ClusterCalls;
@@ -42,7 +45,7 @@ export class AuthMirror {
     this.destination = destination;
   }
 
-  /** Numbers of roles and users in the last run. */
+  /** The numbers of roles and users that the last run copied. */
   get counts(): { readonly roles: number; readonly users: number } {
     return { roles: this.copied.role.size, users: this.copied.user.size };
   }
@@ -72,7 +75,9 @@ export class AuthMirror {
   }
 }
 
-/** Creates roles and users, or updates existing ones to match. Passwords cannot be read from a server, so a new user gets a random one. */
+/**
+ * Creates roles and users, or updates existing ones to match. Passwords cannot be read from a server, so a new user gets a random password.
+ */
 export class AuthImporter {
   private readonly cluster: ClusterCalls;
   private readonly existing: Existing;
@@ -106,7 +111,7 @@ export class AuthImporter {
     return outcome;
   }
 
-  /** An existing user keeps its password at the destination. */
+  /** Creates or updates a user. An existing user keeps its password at the destination. */
   async user({ name, roles }: UserRecord): Promise<WriteOutcome> {
     const { auth } = this.cluster.client.raw;
     const there = await found(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");

@@ -7,7 +7,10 @@ const partMax = 40;
 /** Matches a line with a name and a value, such as a JSON field or a configuration setting. */
 const setting = /^\s*(?:- )?"?(?<name>[\w./@-]+)"?\s*[:=]\s*(?<value>.*?),?$/;
 
-/** Returns undefined if the change has no short summary, so a diff is needed. Expects the texts as displayed, with JSON indented. */
+/**
+ * Summarizes a change. Returns undefined if there is no short summary, in which case the caller should show a diff. Pass the texts as they
+ * are displayed, with JSON indented.
+ */
 export function changeSummary(before: string, after: string): string | undefined {
   const lines = diffLines(before, after);
   const [removed, added] = ["-", "+"].map((mark) =>
@@ -19,7 +22,7 @@ export function changeSummary(before: string, after: string): string | undefined
   return parts.includes(undefined) ? undefined : parts.join(", ");
 }
 
-/** `isWhole` is true if the line is the entire value. */
+/** Summarizes the change of one line. `isWhole` is true if the line is the entire value. */
 function summarizeLine(before: string, after: string, isWhole: boolean): string | undefined {
   const [old, next] = [setting.exec(before)?.groups, setting.exec(after)?.groups];
   const isSetting = old !== undefined && next !== undefined && old["name"] === next["name"];

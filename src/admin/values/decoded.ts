@@ -16,7 +16,10 @@ interface Pair {
   readonly value: Uint8Array;
 }
 
-/** Decodes a value and, if `isReadable`, formats it for a terminal. Throws Failure (1) if it cannot be decompressed. */
+/**
+ * Decodes a value. If `isReadable` is true, also formats it for a terminal. Throws Failure (exit code 1) if the value cannot be
+ * decompressed.
+ */
 export function shownValue(pair: Pair, decoding: Decoding | undefined, isReadable: boolean): Uint8Array {
   const value = decoded(pair, decoding);
   return isReadable ? readable(value) : value;
@@ -52,7 +55,7 @@ function decodeUtf8(value: Uint8Array): string {
   return Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
 }
 
-// Control characters that occur neither in text nor in terminal escape sequences: all except 0x07 to 0x0d and ESC.
+// Control characters that indicate binary data: all except 0x07 to 0x0d and ESC, which occur in text and in terminal escape sequences.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
 const binary = /[\u0000-\u0006\u000e-\u001a\u001c-\u001f]/;
 

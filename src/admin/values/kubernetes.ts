@@ -1,6 +1,7 @@
 /**
- * Schemaless protobuf decoding, and Kubernetes' storage format: the bytes `k8s\0` followed by an `Unknown` message that holds the object's
- * type and content. Metadata has the same schema for every kind. All other fields are shown by number.
+ * Decodes protobuf without a schema, and decodes Kubernetes' storage format. That format is the bytes `k8s\0` followed by a runtime.Unknown
+ * message, which holds the object's type and content. Metadata fields are shown by name, because their schema is the same for every kind.
+ * All other fields are shown by field number.
  */
 import { type ReportData, readableText } from "./report-json.js";
 
@@ -116,7 +117,7 @@ function decodeMetadata(fields: readonly Field[]): ReportData {
   const members = metadataFields.flatMap(([number, name, kind]) => {
     const values = fields.filter((field) => field.number === number).map(({ value }) => value);
     const [first] = values;
-    // Kubernetes also encodes empty strings and zeros, so skip them.
+    // Skip empty strings and zeros, which Kubernetes encodes even for unset fields.
     if (first === undefined || first === 0n || (first instanceof Uint8Array && first.length === 0)) return [];
     switch (kind) {
       case "plain":
@@ -137,7 +138,7 @@ function decodeMapEntry(value: Field["value"]): readonly [string, string] {
   return [textIn(entry, 1), textIn(entry, 2)];
 }
 
-/** The first field of `TimeLimit` holds seconds since the Unix epoch. */
+/** Decodes a Kubernetes timestamp (metav1.Time), whose first field holds seconds since the Unix epoch. */
 function decodeTime(value: Field["value"]): Datum {
   const seconds =
     value instanceof Uint8Array ? parseProtobufFields(value)?.find(({ number }) => number === 1)?.value : value;
@@ -148,7 +149,7 @@ function decodeTime(value: Field["value"]): Datum {
 /** Maximum nesting depth, since messages can nest arbitrarily. */
 const depthMax = 50;
 
-/** A repeated field becomes a list. */
+/** Converts a message to an object keyed by field number. A repeated field becomes a list. */
 function messageData(fields: readonly Field[], depth: number): ReportData {
   const members = new Map<string, Datum[]>();
   for (const { number, value } of fields) {
@@ -162,8 +163,8 @@ function messageData(fields: readonly Field[], depth: number): ReportData {
 }
 
 /**
- * Guesses whether bytes are a string or a message, since the wire format does not distinguish them, and falls back to base64. A message
- * whose first field is a string starts with 0x0a, a line feed.
+ * Guesses whether bytes are a string or a message, since the wire format does not distinguish them. Falls back to base64. Text that starts
+ * with a control character is tried as a message first, because the tag of a string in field 1 is 0x0a, a line feed.
  */
 function decodeField(value: Field["value"], depth: number): Datum {
   if (typeof value === "bigint") return BigInt.asIntN(64, value);

@@ -11,14 +11,14 @@ export const diffStyles = { " ": undefined, "-": "red", "+": "green", "@": "cyan
 
 /** Lines of context around a change. */
 const contextLines = 3;
-/** Longer lines are shortened to an excerpt. */
+/** Lines with more characters than this are shortened to an excerpt. */
 const shownMax = 240;
 /** Characters shown before the first difference in a long line. */
 const leadIn = 40;
 
 /**
- * Returns the diff lines, with an `@@ -from,count +from,count @@` header before each hunk, or none if the texts are equal. A final line
- * feed that only one text has appears as an empty line.
+ * Returns the lines of the diff, or an empty list if the texts are equal. Each hunk starts with an `@@ -from,count +from,count @@` header.
+ * If only one text ends with a line feed, the diff shows an added or removed empty line.
  */
 export function diffLines(before: string, after: string): string[] {
   const areEnded = before.endsWith("\n") && after.endsWith("\n");
@@ -59,7 +59,7 @@ export function replacedLines(before: string, after: string): readonly Replaced[
   return found;
 }
 
-/** Returns the hunks: ranges of changed lines with their context. Changes whose contexts touch share a hunk. */
+/** Returns the hunks: ranges of changed lines with their context. Changes whose context lines touch or overlap share a hunk. */
 function hunks(lines: readonly Line[]): readonly { from: number; to: number }[] {
   const found: { from: number; to: number }[] = [];
   for (const [index, { mark }] of lines.entries()) {
@@ -87,7 +87,7 @@ function span(first: number, group: readonly Line[], others: "-" | "+"): string 
 
 type Lines = readonly string[];
 
-/** Strips the common prefix and suffix first, which usually leaves little to compare. */
+/** Marks each line as unchanged, removed or added. Strips the common prefix and suffix first, which usually leaves little to compare. */
 function compared(before: Lines, after: Lines): readonly Line[] {
   const shorter = Math.min(before.length, after.length);
   let start = 0;
@@ -102,7 +102,10 @@ function marked(mark: Line["mark"], lines: Lines): readonly Line[] {
   return lines.map((text) => ({ mark, text }));
 }
 
-/** Maximum edit distance. Beyond it, the whole region is shown as replaced, because time and memory are quadratic in the distance. */
+/**
+ * Maximum edit distance. If more edits are needed, the whole region is shown as replaced, because time and memory are quadratic in the
+ * distance.
+ */
 const changesMax = 400;
 
 /**
@@ -154,7 +157,9 @@ function backtrack(reached: readonly ReadonlyMap<number, number>[], before: Line
   return lines.toReversed();
 }
 
-/** Formats lines with their markers. A long line is shortened to the part where it differs from its counterpart. */
+/**
+ * Formats lines with their markers. A long line is shortened to the part where it differs from the line that it replaces or is replaced by.
+ */
 function excerpts(lines: readonly Line[]): readonly string[] {
   const partners = partnersIn(lines);
   return lines.map((line) => {
@@ -168,7 +173,10 @@ function excerpts(lines: readonly Line[]): readonly string[] {
   });
 }
 
-/** Pairs each removed line with its replacement, in both directions, where lines were replaced one for one. */
+/**
+ * Maps each removed line to its replacement, and each replacement to the removed line. Covers only blocks with equally many removed and
+ * added lines.
+ */
 function partnersIn(lines: readonly Line[]): ReadonlyMap<Line, Line> {
   const partners = new Map<Line, Line>();
   let [removed, added]: [Line[], Line[]] = [[], []];

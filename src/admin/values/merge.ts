@@ -9,7 +9,7 @@ interface Sides {
 
 export interface Merged {
   readonly text: string;
-  /** Number of conflicts. At each, the text contains both versions between conflict markers. */
+  /** Number of conflicts. For each conflict, `text` contains both versions between conflict markers. */
   readonly conflicts: number;
   /** The opening and closing conflict markers. */
   readonly marks: readonly string[];

@@ -8,7 +8,7 @@ interface Style {
   readonly bracket: string;
 }
 
-/** The styles that programs produce, most common first. */
+/** The whitespace styles that JSON libraries produce, most common first. */
 const styles: readonly Style[] = [":", ": ", " : "].flatMap((colon) =>
   ["", " "].flatMap((brace) =>
     [",", ", "].flatMap((comma) => ["", " "].map((bracket) => ({ colon, comma, brace, bracket }))),
@@ -22,7 +22,10 @@ export interface EditedForm {
   readonly stored: (typed: string) => string;
 }
 
-/** Indents single-line JSON if the conversion is exactly reversible. Any other value is edited as stored. */
+/**
+ * Returns the text to show in an editor. Single-line JSON is indented if the original can be restored exactly. Any other value is edited as
+ * it is stored.
+ */
 export function editedForm(stored: string): EditedForm {
   const asItIs: EditedForm = { text: stored, stored: (typed) => typed };
   const [, body = "", end = ""] = /^([^\n]*)(\n?)$/.exec(stored) ?? [];
@@ -54,7 +57,10 @@ function inOneLine(json: string, { colon, comma, brace, bracket }: Style): strin
     .join("");
 }
 
-/** JSON that nests deeper or would grow by a larger factor is not indented, since a few kilobytes of `[` would expand to gigabytes. */
+/**
+ * Limits on nesting depth and on the factor by which indenting may enlarge the text. JSON that exceeds them is not indented, since a few
+ * kilobytes of `[` would expand to gigabytes.
+ */
 const limits = { depth: 100, growth: 20 } as const;
 
 /** Indents a JSON object or array with one member per line. Returns undefined for any other text. */

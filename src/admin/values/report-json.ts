@@ -1,10 +1,10 @@
 /**
- * JSON output of litectl's own commands, which have no etcd response to print. 64-bit numbers are exact. A field that holds bytes is
- * written as text if possible, and otherwise as base64 with `_base64` appended to its name.
+ * JSON output for the commands that only litectl has, which have no etcd response to print. 64-bit numbers are written exactly. A field
+ * that holds bytes is written as text if possible. Otherwise it is written as base64, with `_base64` appended to its name.
  */
 import { isUtf8 } from "node:buffer";
 
-/** Undefined fields are omitted. */
+/** The data of a report. Undefined fields are omitted from the output. */
 export interface ReportData {
   readonly [name: string]: Datum | Uint8Array | undefined;
 }

@@ -20,13 +20,13 @@ export async function syntaxProblem(syntax: Syntax, text: string): Promise<strin
   return error?.message.split("\n")[0]?.replace(/:$/, "");
 }
 
-/** yaml is a CommonJS package, so the bundle exposes only its default export. */
+/** Loads the yaml package. It is a CommonJS package, so a bundled build exposes only its default export. */
 async function yamlPackage(): Promise<typeof import("yaml")> {
   const loaded = (await import("yaml")) as typeof import("yaml") & { readonly default?: typeof import("yaml") };
   return loaded.default ?? loaded;
 }
 
-/** By default, yaml prints warnings to stderr. */
+/** Suppresses the warnings that the yaml package prints to stderr by default. */
 const options = { logLevel: "error" } as const;
 
 function jsonProblem(text: string): string | undefined {

@@ -1,6 +1,8 @@
 /**
- * Completion candidates that come from the cluster: keys by prefix, members, leases, users and roles. Loaded on demand because it imports
- * the client.
+ * Fetches completion candidates from the cluster: keys, members, leases, users and roles. This module is loaded on demand because it
+ * imports the client.
+ *
+ * Keys are completed one level at a time, like paths. A level is a key cut off after the first slash that follows the typed prefix.
  */
 
 import { type Connection, openConnection } from "../../admin/connection/connection.js";
@@ -35,7 +37,8 @@ export async function fetchCandidates(query: CandidateQuery): Promise<CandidateL
   const shell = currentShellState();
   if (shell === undefined && needsTerminal(values)) return completeList([]);
   const open = (): Promise<Connection> => {
-    // The interactive shell may already have the password. Completion must never prompt for it.
+    // Completion must never prompt for a password. Inside `litectl shell`, a connection that an earlier command logged in is reused
+    // instead.
     return needsTerminal(values)
       ? Promise.reject(new Error("not logged in: run any command to log in first"))
       : openConnection(values, given);
@@ -48,7 +51,7 @@ export async function fetchCandidates(query: CandidateQuery): Promise<CandidateL
   return await sources[source](client.raw, partial, { timeoutMs });
 }
 
-/** More candidates than fit on a screen are not useful. */
+/** Maximum number of candidates. More than fit on a screen are not useful. */
 const candidatesMax = 200;
 const slash = 0x2f;
 
@@ -83,10 +86,16 @@ interface Part {
   readonly sharedBytes: number;
 }
 
-/** The server counts every key in the range of a request. Above this many keys, splitting the range into more requests is faster. */
+/**
+ * If a range has more keys than this, it is split into several requests. That is faster, because the server counts every key in the range
+ * of each request.
+ */
 const countedMax = 10_000;
 
-/** Lists the levels in a range, page by page. A single level can fill a whole page, so each request starts after the last level seen. */
+/**
+ * Lists the levels in a range, page by page. The keys of a single level can fill a whole page, so each request starts after the last level
+ * seen.
+ */
 async function listLevels(search: Search, { range, sharedBytes }: Part): Promise<CandidateList> {
   const candidates: Candidate[] = [];
   let rest: Range | undefined = range;
@@ -123,7 +132,7 @@ async function fetchPage({ raw, typedBytes, endMs }: Search, range: Range) {
   };
 }
 
-/** Returns the first key that sorts after a level or a key. */
+/** Returns the first key that sorts after `last`. If `last` ends in a slash, also skips all keys with that prefix. */
 function keyAfter(last: Uint8Array): Uint8Array {
   return last.at(-1) === slash
     ? keyRange({ key: byteText(last), prefix: true }).rangeEnd
@@ -143,7 +152,7 @@ function splitRange({ key, rangeEnd }: Range, sharedBytes: number): readonly Ran
   return [key, ...boundaries].map((from, at) => ({ key: from, rangeEnd: boundaries[at] ?? rangeEnd }));
 }
 
-/** Part of the time limit that is reserved for processing the results. */
+/** Time reserved for processing the results, in ms. It is subtracted from the time limit. */
 const processingMs = 50;
 
 /** Truncates the key after the first slash that follows the typed prefix. */
@@ -180,7 +189,10 @@ function named(name: string): readonly Candidate[] {
   return toCandidates(byteTextToBytes(name));
 }
 
-/** Returns a candidate only if the bytes are UTF-8 text without control characters, which could end the command line. */
+/**
+ * Returns a candidate only if the bytes are UTF-8 text without control characters. An inserted line feed, for example, would run the
+ * command.
+ */
 function toCandidates(bytes: Uint8Array): readonly Candidate[] {
   const word = Buffer.from(bytes).toString();
   const isText = word !== "" && !/\p{Cc}/u.test(word) && Buffer.compare(bytes, byteTextToBytes(word)) === 0;

@@ -1,6 +1,6 @@
 /**
- * The hidden commands `__complete` and `__completeNoDesc`, which the completion scripts call with the words up to the cursor. They have a
- * time limit and return no candidates on failure, so that an error never disturbs the line being typed.
+ * The hidden commands `__complete` and `__completeNoDesc`. The shell completion scripts call them with the words up to the cursor. The
+ * commands have a time limit and return no candidates on failure, so that an error never disturbs the line being typed.
  */
 import { parseDuration } from "../../base/go-formats.js";
 import { acceptedFlags, childrenOf, type Root, type TreeNode } from "../command-line/command-nodes.js";
@@ -15,7 +15,7 @@ import { argumentKind, type Candidate, type Source, valueKind, type WordKind } f
 const Directive = {
   /** Fall back to file completion if there are no candidates. */
   Files: 0,
-  /** Do not append a space, because the next level of the key follows. */
+  /** Do not append a space. Used when a candidate ends in a slash, so that the user can keep typing the key. */
   NoSpace: 2,
   NoFiles: 4,
   DirectoriesOnly: 16,
@@ -54,7 +54,7 @@ export function formatCompletions({ candidates, directive, remark }: Completions
   return [...lines, `:${directive}\n`].join("\n");
 }
 
-/** Prefix of a remark line. etcdctl's completion scripts use the same prefix. */
+/** Prefix of an output line that holds a message for the user instead of a candidate. etcdctl's completion scripts use the same prefix. */
 export const remarkPrefix = "_activeHelp_ ";
 
 /** A line up to the cursor, without the words that name the command. */
@@ -176,7 +176,7 @@ async function completeWord(kind: WordKind, found: ResolvedLine, partial: string
   }
 }
 
-/** Queries the cluster with the connection settings of the line being typed, unless the time limit is 0. */
+/** Fetches candidates from the cluster, using the connection flags on the line being typed. Sends no request if the time limit is 0. */
 async function completeFromCluster(
   source: Source,
   { line, table, startedMs }: ResolvedLine,
@@ -215,9 +215,9 @@ function expiry(timeoutMs: number): Promise<string> {
   });
 }
 
-/** Total time limit. Users do not wait longer than a second, and the shell needs part of that second. */
+/** Total time limit for a completion. The result should appear within a second, and the shell itself needs part of that time. */
 const timeLimitMs = 900;
-/** Overrides the time limit with a Go duration. 0 disables requests to the cluster. */
+/** The environment variable that overrides the time limit, with a Go duration. 0 disables requests to the cluster. */
 const timeLimitVariable = "LITECTL_COMPLETION_TIMEOUT";
 
 function totalTimeoutMs(): number {
@@ -240,10 +240,10 @@ type CursorPosition =
   | { readonly kind: "value"; readonly flag: string; readonly lead: string; readonly partial: string }
   /** `index` counts from 0. */
   | { readonly kind: "argument"; readonly index: number }
-  /** After `--`: the command line of another program. */
+  /** The word follows `--`, so it belongs to the command line of another program. */
   | { readonly kind: "foreign" };
 
-/** An unknown flag is assumed to take no value. */
+/** Determines the role of the word at the cursor. An unknown flag is assumed to take no value. */
 function cursorPosition({ before, partial }: CursorLine, table: FlagTable): CursorPosition {
   let index = 0;
   for (let at = 0; at < before.length; at++) {
@@ -274,7 +274,10 @@ function flagBeforeValue(word: string, table: FlagTable): string | undefined {
   return shortFlagBeforeValue(word.slice(1), table);
 }
 
-/** In a group of short flags, the first flag that takes a value consumes the rest of the word, or the next word if nothing is left. */
+/**
+ * Like `flagBeforeValue`, for a group of short flags. The first flag that takes a value consumes the rest of the word. It takes the next
+ * word only if it is the last letter.
+ */
 function shortFlagBeforeValue(letters: string, table: FlagTable): string | undefined {
   for (const [at, letter] of Array.from(letters).entries()) {
     const [name, flag] = Object.entries(table).find(([, { short }]) => short === letter) ?? [];

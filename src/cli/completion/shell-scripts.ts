@@ -1,6 +1,6 @@
 /**
- * The scripts that `completion SHELL` prints. They contain no list of commands. Each passes the words up to the cursor to `__complete`,
- * literally and without evaluating anything in the line, and shows the result.
+ * The scripts that `completion SHELL` prints. The scripts contain no list of commands. Each script passes the words up to the cursor to
+ * `__complete` and shows the result. The words are passed literally; nothing in the line is evaluated.
  */
 import { remarkPrefix } from "./complete.js";
 import { shells } from "./word-kinds.js";
@@ -20,7 +20,7 @@ type ScriptResult =
   | { readonly kind: "script"; readonly text: string }
   | { readonly kind: "refused"; readonly message: string };
 
-/** Returns the script for the arguments of `completion`. `called` is the program name to use in etcd's error messages. */
+/** Returns the script for the arguments of `completion`. `called` is the program name to show in the error message for an unknown shell. */
 export function scriptFor(args: readonly string[], program: Program, called: "etcdctl" | "etcdutl"): ScriptResult {
   if (args.length !== 1) return { kind: "refused", message: `accepts 1 arg(s), received ${args.length}` };
   const shell = shells.find((known) => known === args[0]);
@@ -83,7 +83,10 @@ complete -o default -F __${name}_complete ${name}
 ${bashAlias(program)}`;
 }
 
-/** COMP_WORDS cannot be used because it is also split at `=`, `:` and `@`, and does not show which quote is open. */
+/**
+ * Returns the bash function that splits a line into words. COMP_WORDS cannot be used, because it is also split at `=`, `:` and `@`, and
+ * does not show which quote is open.
+ */
 function bashSplit(name: string): string {
   return `# Splits $1 into the unquoted "words", without evaluating anything, and sets "quote" to the quote left open.
 __${name}_split() {
@@ -107,8 +110,8 @@ __${name}_split() {
 }
 
 /**
- * Readline inserts a candidate verbatim, so it must be escaped. For a character that cannot be escaped inside the open quote, the quote is
- * closed and reopened around it.
+ * Returns the bash function that escapes a candidate, which is needed because Readline inserts candidates verbatim. If a character cannot
+ * be escaped inside the open quote, the function closes the quote before that character and reopens it afterwards.
  */
 function bashEscape(name: string): string {
   return `# Sets REPLY to $1, escaped for insertion after the open quote $2, which may be empty.
@@ -133,7 +136,10 @@ __${name}_escape() {
 }`;
 }
 
-/** Bash looks up the completion of an alias by the name of the alias. */
+/**
+ * Returns the line that also registers the completion for `etcdctl`, if that is an alias of this program. Bash looks up completions by the
+ * alias name.
+ */
 function bashAlias({ name, prefix }: Program): string {
   if (prefix.length > 0) return "";
   return `if [[ $(alias etcdctl 2>/dev/null) == *${name}* ]]; then complete -o default -F __${name}_complete etcdctl; fi\n`;

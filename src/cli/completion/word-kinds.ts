@@ -39,7 +39,7 @@ function cluster(source: Source): WordKind {
   return { kind: "cluster", source };
 }
 
-/** Keyed by the argument's name in the usage line. */
+/** How to complete each argument, keyed by its name in the usage line. */
 const argumentKinds: Readonly<Record<string, WordKind>> = {
   command: { kind: "commands" },
   directory: directories,
@@ -62,7 +62,7 @@ const argumentKinds: Readonly<Record<string, WordKind>> = {
   "user name": cluster("users"),
 };
 
-/** Commands whose argument is the name of something new. */
+/** Commands whose argument names a new role or user, so existing names are not offered. */
 const creators: readonly string[] = ["role add", "user add"];
 
 /** Returns the kind of the argument at the 0-based `index` of the command at `path`. */

@@ -13,9 +13,9 @@ import { writeError } from "../terminal/streams.js";
 const linesMax = 1_000;
 
 export class History {
-  /** undefined if history is disabled. */
+  /** The path of the history file, or undefined if history is disabled. */
   private path: string | undefined = privateFilePath("state", "history");
-  /** Oldest first. */
+  /** The saved lines, oldest first. */
   readonly lines: readonly string[];
 
   private readonly tree: Root;
@@ -58,15 +58,15 @@ function withLineFeed(line: string): string {
 }
 
 /**
- * Returns whether a line is safe to save, meaning that it cannot contain a password. A leading space excludes a line, as in other shells.
- * So does an unknown command, which may be a password typed at the wrong prompt.
+ * Returns whether a line is safe to save, meaning that it cannot contain a password. A line with a leading space is not saved, as in other
+ * shells. A line with an unknown command is not saved either, because it may be a password typed at the wrong prompt.
  */
 export function isSafeToSave(tree: Root, line: string): boolean {
   if (/^\s|passw|secret|token|credential/i.test(line)) return false;
   try {
     const { path, words } = resolveCommand<TreeNode>(tree, splitShellWords(line));
     if (path.length === 0) return false;
-    // --user, similar flags and `user add` accept NAME:PASSWORD.
+    // `user add` and flags such as --user and --dest-user accept NAME:PASSWORD.
     const isUserNamed = path[0] === "user" || words.some((word) => /^--[\w-]*user\b/.test(word));
     return !(isUserNamed && words.some((word) => word.includes(":")));
   } catch {

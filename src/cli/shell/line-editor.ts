@@ -1,6 +1,6 @@
 /**
- * Reads interactive input with Node's readline. Between lines, the terminal is restored to its normal mode, and type-ahead is left for the
- * next reader, such as a password prompt.
+ * Reads interactive input with Node's readline. Between lines, the terminal leaves raw mode. Input that was typed ahead stays in stdin for
+ * the next reader, such as a password prompt.
  */
 import { createInterface, type Interface } from "node:readline";
 import { Readable } from "node:stream";
@@ -18,7 +18,7 @@ export type LineResult =
 
 interface LineOptions {
   readonly prompt: string;
-  /** "input" is for a command that reads stdin. Such lines get no history and no completion. */
+  /** "command" reads a command line. "input" reads a line of stdin for a running command, without history or completion. */
   readonly purpose: "command" | "input";
 }
 
@@ -26,7 +26,7 @@ const keys = { interrupt: 0x03, endOfInput: 0x04, lineFeed: 0x0a, return: 0x0d }
 /** Keys that can end the current read. */
 const stops: readonly number[] = Object.values(keys);
 
-/** Readline's state for the current line. Node's types declare it read-only. */
+/** Readline's state for the current line. Node's types declare these fields read-only or omit them, but this class must write them. */
 interface EditedLine {
   line: string;
   cursor: number;
@@ -46,7 +46,7 @@ export class LineEditor implements Disposable {
   /** `history` has the oldest line first. */
   constructor(history: readonly string[], complete: Completer) {
     this.commandHistory = history.toReversed();
-    // Readline calls `setRawMode` when the process resumes after Ctrl-Z.
+    // Readline calls `setRawMode` on its input when the process resumes after Ctrl-Z. Forward that call to the real terminal.
     Object.assign(this.feed, { setRawMode: (isRaw: boolean) => this.isReading && resetRawMode(isRaw) });
     this.editor = createInterface({
       input: this.feed,
@@ -67,22 +67,22 @@ export class LineEditor implements Disposable {
   }
 
   /**
-   * Reads the next line. Returns "interrupt" for Ctrl-C, even directly after Enter, and "end" for Ctrl-D on an empty line or a closed
-   * terminal.
+   * Reads the next line. Returns "interrupt" for Ctrl-C, even if it is pressed directly after Enter. Returns "end" for Ctrl-D on an empty
+   * line, or if the terminal is closed.
    */
   async line(options: LineOptions): Promise<LineResult> {
     const typed = await this.editLine(options);
     return typed.kind === "line" && (await this.isCancelled()) ? { kind: "interrupt" } : typed;
   }
 
-  /** Records a Ctrl-C that arrived as SIGINT, which is how it arrives between lines. */
+  /** Records a Ctrl-C that arrived as SIGINT. That happens between lines, when the terminal is not in raw mode. */
   interrupt(): void {
     this.wasInterrupted = true;
   }
 
   /**
    * Returns whether Ctrl-C was pressed since the line ended. While the terminal switches modes, Ctrl-C arrives either as an unread byte or
-   * as a signal. As usual, it discards the input typed before it.
+   * as a signal. Input typed before the Ctrl-C is discarded, as a terminal normally does.
    */
   private async isCancelled(): Promise<boolean> {
     this.wasInterrupted = false;
@@ -143,7 +143,7 @@ export class LineEditor implements Disposable {
     this.editor.close();
   }
 
-  /** Feeds readline the input up to the next key that can end the line, and returns the rest. */
+  /** Passes the input to readline up to the next key that can end the line, and returns the remaining input. */
   private take(chunk: Buffer): Buffer {
     const at = chunk.findIndex((byte) => stops.includes(byte));
     const key = chunk[at];
@@ -166,7 +166,10 @@ export class LineEditor implements Disposable {
   }
 }
 
-/** Sets raw mode. It is switched off first, because Ctrl-Z can reset the terminal without Node noticing. */
+/**
+ * Turns raw mode on or off. Always turns it off first, because Ctrl-Z can reset the terminal without Node noticing, and Node ignores a call
+ * that appears to change nothing.
+ */
 function resetRawMode(isRaw: boolean): void {
   process.stdin.setRawMode(false);
   if (isRaw) process.stdin.setRawMode(true);

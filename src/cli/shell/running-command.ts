@@ -1,4 +1,7 @@
-/** Runs commands inside the shell's process. Each command has its own signals and stdin, and reuses the connections of earlier commands. */
+/**
+ * Runs commands inside the process of `litectl shell`. Each command has its own signal handlers and stdin, and reuses the connections of
+ * earlier commands.
+ */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
 import { constants } from "node:os";
@@ -85,7 +88,7 @@ export class RunningCommand implements CommandProcess, ShellState {
     const ended = Promise.race([this.runInContext(work), this.wasEnded]);
     this.ended = ended;
     const exitCode = await ended;
-    // A failed or terminated command may have left streams open. A successful command closes its own.
+    // A failed or terminated command may have left gRPC streams open, so close the clients. A successful command closes its streams itself.
     if (exitCode !== 0) await this.connections.closeClients();
     return exitCode;
   }
@@ -97,7 +100,10 @@ export class RunningCommand implements CommandProcess, ShellState {
     return callers.run(this, work);
   }
 
-  /** Delivers a signal. A command without a handler ends immediately. Otherwise its handler cleans up first. */
+  /**
+   * Delivers a signal to the command. If the command has no handler, it ends immediately. Otherwise the handler cleans up and ends the
+   * command.
+   */
   signal(name: NodeJS.Signals): void {
     const isHandled = callers.run(this, () => this.signals.emit(name, name));
     if (!isHandled) this.end(name);

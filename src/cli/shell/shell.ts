@@ -46,9 +46,10 @@ class Shell {
   }
 
   /**
-   * Handles signals. In interactive mode, Ctrl-C ends only the running command. Any other signal also ends the shell. The handler is bound
-   * to the shell's async context, because `find` makes Node remove and re-add the listeners, which would otherwise attach them to the
-   * command.
+   * Handles signals. In interactive mode, Ctrl-C ends only the running command. Any other signal also ends the shell.
+   *
+   * The handler is bound to the shell's async context. During the `find` command, Node removes and re-adds the signal listeners, so an
+   * unbound handler would run in the context of that command.
    */
   readonly signal = AsyncResource.bind((name: NodeJS.Signals): void => {
     const { running } = this;
@@ -139,7 +140,7 @@ class Shell {
       return `${target}${context?.protected === true ? " (protected)" : ""}> `;
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      return "?> "; // each command reports the error itself
+      return "?> "; // the settings are invalid; each command reports why
     }
   }
 
@@ -165,7 +166,7 @@ class Shell {
     }
   }
 
-  /** Runs the shell's own work with the flags and the connection that a command would have. */
+  /** Runs the shell's own work, such as completion, with the flags and the connection that a command would have. */
   private asCommand<T>(work: () => Promise<T>): Promise<T> {
     const shellContext = { flags: this.flags, ask: undefined, input: undefined };
     return new RunningCommand(shellContext, this.connections).runInContext(work);

@@ -43,7 +43,7 @@ async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
   );
   const unregister = onFatalSignal(() => {
     progress.clear();
-    void writeError(unfinished("was interrupted"), ""); // writes to a terminal are synchronous
+    void writeError(unfinished("was interrupted"), ""); // no await needed: terminal writes are synchronous
   });
   try {
     await work.finish();
@@ -58,7 +58,7 @@ async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
   return work;
 }
 
-/** Throws Failure (1) if a key exists at the destination with a different value. */
+/** Throws Failure (exit code 1) if a key exists at the destination with a different value. */
 function refuseConflicts({ firstConflict: first, counts }: RelocationRun): void {
   if (first === undefined) return;
   const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";

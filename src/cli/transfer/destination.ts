@@ -1,4 +1,7 @@
-/** Flags of the commands that use two clusters: the prefix mapping, and the connection to the destination. */
+/**
+ * The flags and the connection to the destination cluster, for commands that use two clusters. Also parses the flags that map source
+ * prefixes to destination prefixes.
+ */
 
 import { areAnyProtected } from "../../admin/connection/private-files.js";
 import { badArguments } from "../../admin/failure.js";
@@ -16,7 +19,7 @@ export const moveFlags = {
   "no-dest-prefix": boolean("strip the prefix at the destination"),
 } as const;
 
-/** Throws Failure (128) if the flags contradict each other. */
+/** Returns the prefix mapping. Throws Failure (exit code 128) if the flags contradict each other. */
 export function parseKeyMove(values: FlagValues<typeof moveFlags> & { readonly prefix: string }): PrefixMapping {
   const { prefix, "dest-prefix": named, "no-dest-prefix": isStripped } = values;
   if (named !== "" && isStripped) {
@@ -30,7 +33,9 @@ export function endsInName(prefix: string): boolean {
   return /[a-z\d\P{ASCII}]$/iu.test(prefix);
 }
 
-/** Warns if one prefix ends in a slash and the other in a name, which joins two names or doubles the slash. */
+/**
+ * Warns if one prefix ends in a slash and the other ends in a letter or digit. Such a mapping would drop or double a slash in every key.
+ */
 export async function warnOfUnevenPrefixes(move: PrefixMapping): Promise<void> {
   const [from, to] = [byteText(move.prefix), byteText(move.destPrefix)];
   if (!(from.endsWith("/") && endsInName(to)) && !(to.endsWith("/") && endsInName(from))) return;
@@ -81,8 +86,8 @@ export const destinationFlags = {
 type DestinationValues = Partial<FlagValues<typeof destinationFlags>>;
 
 /**
- * Returns the destination address from the command line, or undefined if a context provides it. Throws Failure (128) if neither or both are
- * given.
+ * Returns the destination address from the command line, or undefined if `--dest-context` is used instead. Throws Failure (exit code 128)
+ * unless exactly one of the two is given.
  */
 export function destinationAddress(
   address: string | undefined,
@@ -97,7 +102,7 @@ export function destinationAddress(
 
 /**
  * Opens a session with the destination and checks that both clusters respond. The caller must close the session. `address` may be omitted
- * if `values` name a context. Throws Failure or an RPC error.
+ * if `values` includes `--dest-context`. Throws Failure or an RPC error.
  */
 export async function openDestination(
   source: Session,
@@ -119,7 +124,10 @@ export async function openDestination(
   }
 }
 
-/** Like `openDestination`, for a command that writes to the destination. Also checks whether the cluster belongs to a protected context. */
+/**
+ * Like `openDestination`, for a command that writes to the destination. Also requires confirmation if the destination belongs to a
+ * protected context.
+ */
 export async function openDestinationForWrite(
   source: Session,
   address: string | undefined,
@@ -138,7 +146,7 @@ export async function openDestinationForWrite(
   }
 }
 
-/** Opens a session with the cluster of another context. The caller must close it. Throws Failure. */
+/** Opens a session with the cluster of the named context. The caller must close the session. Throws Failure. */
 export async function openContext(beside: Session, name: string): Promise<Session> {
   const { Session: SessionClass } = await import("../session/session.js");
   return SessionClass.open({
@@ -165,7 +173,7 @@ function withoutSourceSettings(common: GlobalValues): GlobalValues {
   };
 }
 
-/** Flags take precedence over the context's settings. */
+/** Builds the session settings from the context that `--dest-context` names. The other `--dest-*` flags override the context's settings. */
 async function settingsFromContext(values: DestinationValues, common: GlobalValues): Promise<DestinationSettings> {
   const { getContext, readContexts, mergeContext } = await import("../../admin/connection/contexts.js");
   const name = values["dest-context"] ?? "";

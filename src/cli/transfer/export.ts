@@ -8,14 +8,14 @@ import { aborted, abortOnInterrupt, reraiseSignal } from "../../base/signals.js"
 import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 
 /**
- * Writes everything that `work` passes to its sink. A file appears only when complete, and a signal leaves no partial file. A pipe receives
- * lines as they are produced. Throws Failure (1) if the file cannot be written.
+ * Calls `work` and writes its output to `path`. A regular file appears only when it is complete, and a signal leaves no partial file
+ * behind. A pipe receives lines as they are produced. Throws Failure (exit code 1) if the file cannot be written.
  */
 export async function writeLines<T>(path: string, work: (sink: Sink) => Promise<T>): Promise<T> {
   let stop: AbortSignal | undefined;
   try {
     return await writeAtomically(fileName(path), ".part", async ({ tempPath, write }) => {
-      if (tempPath === undefined) return work(write); // a signal can end the process, since there is nothing to clean up
+      if (tempPath === undefined) return work(write); // no temporary file to clean up on a signal
       stop = abortOnInterrupt();
       const outcome = await Promise.race([work(write).then((result) => ({ result })), aborted(stop)]);
       if (outcome === "interrupted") throw quietFailure(ExitCode.Interrupted);

@@ -1,6 +1,6 @@
 /**
- * Runs `import` on a file or stdin and prints the summary. The input is read twice: first to check that it is complete and has no
- * conflicts, then to write its records.
+ * Runs `import` on a file or stdin and prints the summary. Except in a dry run, the input is read twice. The first pass checks that it is
+ * complete and has no conflicts, and the second pass writes its records.
  */
 import { randomUUID } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -26,7 +26,7 @@ import type { Session } from "../session/session.js";
 import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { standardInput, writeError } from "../terminal/streams.js";
 
-/** The source of an export, and the findings from reading it. */
+/** The input of an import, and the findings from reading it. */
 interface Input {
   readonly name: string;
   readonly chunks: () => AsyncIterable<Uint8Array>;
@@ -118,7 +118,7 @@ class Spool implements AsyncDisposable {
   }
 }
 
-/** Throws Failure (1) if the file does not exist. */
+/** Opens the file or stdin so that it can be read more than once. Throws Failure (exit code 1) if the file cannot be opened. */
 async function inputAt(path: string | undefined, spool: Spool): Promise<Omit<Input, "hash">> {
   if (path === undefined || path === "-")
     return { name: "the input on stdin", chunks: await spool.fill(standardInput.chunks()) };
@@ -140,7 +140,10 @@ function readRecords(input: Input): ReturnType<typeof readExport> {
   return readExport(input.chunks(), { hash: input.hash, onEnd });
 }
 
-/** Warns if the export was edited. Throws Failure if the file has two values for a key and `--existing` does not select one. */
+/**
+ * Prints warnings about the input, for example that the export was edited. With `--existing=refuse`, throws Failure if the input has two
+ * different values for a key.
+ */
 async function review(plan: ImportPlan, input: Input): Promise<void> {
   const { findings } = input;
   if (findings?.edit !== undefined) {
@@ -153,8 +156,8 @@ async function review(plan: ImportPlan, input: Input): Promise<void> {
 }
 
 /**
- * Validates the whole input before anything is written. Throws Failure if it is incomplete or a key conflicts. Returns the number of keys
- * to write.
+ * Validates the whole input before anything is written. Throws Failure if the input is incomplete or a key conflicts. Returns the number of
+ * keys to write.
  */
 async function precheck(session: Session, plan: ImportPlan, input: Input): Promise<number> {
   if (plan.existing === "refuse" && (plan.withAuth || !(await isEmpty(session, plan)))) {

@@ -13,7 +13,9 @@ import { Meter, ProgressLine } from "../terminal/progress-line.js";
 import { createComparison } from "./destination.js";
 import type { MirrorPlan } from "./mirror.js";
 
-/** Prints how many keys would be written, replaced and deleted. Rejects with any error that the mirror would hit immediately. */
+/**
+ * Prints how many keys would be written, replaced and deleted. Rejects with the same error as a real mirror if that would fail on startup.
+ */
 export async function dryRunMirror(source: Session, destination: Session, plan: MirrorPlan): Promise<void> {
   const diff = await createComparison(source, destination, plan);
   const meter = new Meter(String);
@@ -32,7 +34,7 @@ export async function dryRunMirror(source: Session, destination: Session, plan: 
   await source.print({ kind: "report", text, data });
 }
 
-/** Counts the keys in `gone` that still exist at the destination. Compares all keys of both sides. */
+/** Runs the whole comparison, and returns how many of the keys in `gone` exist only at the destination. */
 async function deletions(diff: Comparison, gone: ReadonlySet<string>): Promise<number> {
   let count = 0;
   for await (const found of diff.run()) {

@@ -8,18 +8,21 @@ import { untilDone } from "./mirror-writer.js";
 
 const concurrentCallsMax = 128;
 
-/** A copied lease has the same ID and TTL, so that its holder can renew it at the destination. Renewals stop when the client is closed. */
+/**
+ * Copies leases to the destination and renews the copies. A copy has the same ID and TTL as its original, so that the lease holder can
+ * switch to the destination. Renewals stop when the client is closed.
+ */
 export class LeaseMirror {
   private readonly source: EtcdClient;
   private readonly destination: EtcdClient;
   private readonly withIdle: boolean;
   /**
-   * The copies by ID. A promise is pending while a copy that missed its renewal is looked up, and resolves to undefined if the copy has
-   * expired.
+   * The copied leases by ID. If a copy misses its renewal, its promise is replaced by a pending lookup. The lookup resolves to undefined if
+   * the copy has expired.
    */
   private readonly copies = new Map<bigint, Promise<Lease | undefined>>();
 
-  /** `withIdle` also copies leases that no mirrored key uses, since their holders may be about to attach keys. */
+  /** If `withIdle` is true, leases that no mirrored key uses are copied too, since their holders may be about to attach keys. */
   constructor(
     { source, destination }: { readonly source: EtcdClient; readonly destination: EtcdClient },
     { withIdle }: { readonly withIdle: boolean },
@@ -46,7 +49,10 @@ export class LeaseMirror {
     });
   }
 
-  /** Revokes the copies of ended leases and copies idle leases. Throws Failure if a copy has expired but its original has not. */
+  /**
+   * Revokes the copies of leases that have ended at the source. With `withIdle`, also copies leases without keys. Throws Failure if a copy
+   * has expired but its original has not.
+   */
   async sync(): Promise<void> {
     const listed = await this.source.leases.list(noDeadline).catch((error: unknown) => {
       // etcd lists leases only for a user who can read the keys of all leases. Fall back to looking up each lease individually.
@@ -57,7 +63,7 @@ export class LeaseMirror {
     await forEach([...this.copies.keys()], async (id) => {
       const copy = await this.copies.get(id);
       if (copy !== undefined && alive.has(id)) return;
-      // The list may come from a lagging member, so confirm with the TTL, which comes from the leader.
+      // The list may come from a lagging member, so confirm with a LeaseTimeToLive request, which the leader serves.
       if ((await this.ttlAtSource(id)) === undefined) return await this.revoke(id, copy);
       if (copy !== undefined) return;
       const problem = `lease ${hexId(id)} has expired or was revoked at the destination, which deleted its keys there`;
@@ -78,7 +84,7 @@ export class LeaseMirror {
     } catch (error) {
       if (!isEtcdError(error, "LeaseExist")) throw error;
     }
-    // The lease was granted by an earlier mirror or import, or by an attempt whose response was lost.
+    // The lease already exists at the destination. It was granted by an earlier mirror or import, or by an attempt whose response was lost.
     const lease = await this.destination.leases.attach(id, noDeadline);
     if (lease.ttl === ttl) return lease;
     const problem = `lease ${hexId(id)} has a TTL of ${ttl}s at the source, but exists with ${lease.ttl}s at the destination`;
@@ -86,8 +92,8 @@ export class LeaseMirror {
   }
 
   /**
-   * Tracks a copy, and looks it up again if it is lost. The client considers a lease lost after one TTL without a renewal, but servers
-   * extend leases after a restart or an election.
+   * Tracks a copy, and looks it up again if the client reports it as lost. The client does so after one TTL without a renewal. The lease
+   * may still exist, because servers extend leases after a restart or an election.
    */
   private hold(lease: Lease): Lease {
     this.copies.set(lease.id, Promise.resolve(lease));

@@ -10,13 +10,13 @@ import { noDeadline } from "../session/each-endpoint.js";
 export interface Change {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
-  /** 0n for none. */
+  /** The lease ID, or 0n for no lease. */
   readonly lease: bigint;
 }
 
 /**
- * Retries a write whose response is lost, so that an outage of the destination does not end the mirror. This is safe because only one write
- * is in flight at a time.
+ * Call options that retry a write whose response is lost, so that an outage of the destination does not end the mirror. Retrying is safe
+ * because only one write is in flight at a time.
  */
 export const untilDone = { ...noDeadline, retry: "idempotent" } as const;
 
@@ -27,12 +27,12 @@ export class MirrorWriter {
   private readonly destination: RawClient;
   /** The value of `--max-txn-ops`. */
   private readonly opsMax: number;
-  /** Batch limits. They start below the server defaults and are lowered when the destination rejects a batch. */
+  /** Batch limits. They are lowered when the destination rejects a batch as too large. */
   private readonly batchMax: { operations: number; bytes: number };
 
   /** The revision in the destination's last response. */
   private revision = 0n;
-  /** The last key written, for which the user is known to have write permission. */
+  /** The last key written. `checkRevision` uses it, because the user is known to have write permission for it. */
   private lastKey: Uint8Array | undefined;
 
   /** An `opsMax` of 0 means no limit. */
@@ -42,7 +42,10 @@ export class MirrorWriter {
     this.batchMax = { operations: this.opsMax, bytes: 1024 * 1024 };
   }
 
-  /** Writes the changes of one revision in one transaction. Splits it if it exceeds `opsMax` or the destination rejects it as too large. */
+  /**
+   * Writes the changes of one revision in one transaction. Uses several transactions if there are more than `opsMax` changes, or if the
+   * destination rejects the request as too large.
+   */
   async writeTogether(changes: readonly Change[]): Promise<void> {
     for (let at = 0; at < changes.length; at += this.opsMax) {
       await splitIfTooLarge(changes.slice(at, at + this.opsMax), async (part) => {
@@ -71,14 +74,15 @@ export class MirrorWriter {
   async checkRevision(): Promise<void> {
     const key = this.lastKey;
     if (key === undefined) return;
-    // A txn with a write goes through the Raft log even if that branch never runs, so the revision cannot come from a lagging member.
+    // Read the revision with a txn whose failure branch contains a delete. That branch never runs, but it forces the txn through the Raft
+    // log, so the revision cannot come from a lagging member.
     const failure = [toRequestOp({ key, value: undefined, lease: 0n })];
     this.trackRevision((await this.destination.kv.txn({ failure }, untilDone)).header, 0n);
   }
 
   /**
-   * Throws if the destination's revision went backwards. A write retried after an outage may reach a destination that was wiped or restored
-   * in the meantime.
+   * Records the destination's revision, and throws if it went backwards. That happens if the destination was wiped or restored, for example
+   * during an outage that a retried write outlasted.
    */
   private trackRevision(header: ResponseHeader | undefined, advanceMin: bigint): void {
     const revision = header?.revision ?? 0n;
@@ -89,7 +93,7 @@ export class MirrorWriter {
     this.revision = revision;
   }
 
-  /** Returns the longest batch from `start` that fits the limits. It has at least one change. */
+  /** Returns the longest batch from `start` that fits the limits. The batch has at least one change. */
   private batchAt(changes: readonly Change[], start: number): { batch: readonly Change[]; sizeBytes: number } {
     const batch: Change[] = [];
     let sizeBytes = 0;
@@ -114,7 +118,7 @@ export class MirrorWriter {
     } catch (error) {
       const [only] = changes;
       if (changes.length > 1 || only?.value === undefined || !isRequestTooLarge(error)) throw error;
-      // The largest value that fits in a put does not fit in a transaction.
+      // A transaction adds a few bytes, so a value near the size limit may fit only in a plain put.
       return await this.destination.kv.put({ ...only, value: only.value }, untilDone);
     }
   }

@@ -18,7 +18,7 @@ import { type Change, MirrorWriter } from "./mirror-writer.js";
 import { type Ends, refuseMirrorOntoItself } from "./same-cluster.js";
 
 export interface MirrorPlan extends PrefixMapping {
-  /** The first revision to replicate, skipping the initial copy. If undefined, existing keys are copied first. */
+  /** The first revision to replicate. If set, the initial copy of existing keys is skipped. */
   readonly since: bigint | undefined;
   /** Maximum operations per transaction at the destination. 0 means no limit. */
   readonly opsMax: number;
@@ -33,7 +33,7 @@ export interface MirrorState {
   phase: "base" | "follow";
   /** Number of keys in the initial copy, set by {@link Mirror.measure}. */
   baseKeys: number | undefined;
-  /** Number of keys in the initial copy plus later changes that have been written. */
+  /** Number of keys and changes written so far, including the initial copy. */
   changes: number;
   /** Total size of the keys and values written. */
   sizeBytes: number;
@@ -46,12 +46,12 @@ type Event = WatchResponse["events"][number];
 /** Maximum size of the events merged into one batch. Each event counts `eventBytes` in addition to its key and value. */
 const mergedBytesMax = 4 * 1024 * 1024;
 const eventBytes = 256;
-/** How often the leases of both sides are reconciled. */
+/** Interval between syncs of the destination's leases with the source's leases. */
 const leaseSyncMs = 10_000;
 
 /**
- * Copies the source's keys in batches, then applies each revision in its own transaction, as etcdctl does. The SDK's mirror is not used
- * because it needs read permission on the destination.
+ * Copies the source's keys in batches, then applies each revision in its own transaction, as etcdctl does. With `until`, several revisions
+ * are merged into one batch instead. The SDK's mirror is not used, because it needs read permission on the destination.
  */
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
@@ -79,12 +79,15 @@ export class Mirror {
     return { leases: this.leases?.count ?? 0, users: 0, roles: 0, ...this.auth?.counts };
   }
 
-  /** Throws Failure (128) if the mirror would copy its own writes. */
+  /** Throws Failure (exit code 128) if the mirror would copy its own writes. */
   refuseLoop(): Promise<void> {
     return refuseMirrorOntoItself(this.ends, this.plan);
   }
 
-  /** Resolves only if the plan has `until`. Throws Failure if the source ends the watch, and propagates read and write errors. */
+  /**
+   * Runs the mirror until the `until` key is put, or forever if the plan has no such key. Throws Failure if the source ends the watch, and
+   * propagates read and write errors.
+   */
   async run(): Promise<void> {
     const { since } = this.plan;
     await this.auth?.run();
@@ -108,7 +111,8 @@ export class Mirror {
   }
 
   /**
-   * Whether the source has a newer revision than the mirror. Always false with a prefix, since keys outside it also advance the revision.
+   * Whether the source was written to after the last mirrored revision. Always false without `until`. Also always false with a prefix,
+   * since keys outside the prefix also advance the revision.
    */
   async hasMissedChanges(): Promise<boolean> {
     const { prefix, until } = this.plan;
@@ -138,7 +142,7 @@ export class Mirror {
     const responses = new Responses(watch);
     let syncDueMs = 0;
     for (;;) {
-      // Sync between writes, so that no in-flight write refers to a lease that is being revoked.
+      // Sync the leases between writes, so that no in-flight write refers to a lease that is being revoked.
       if (this.leases !== undefined && performance.now() >= syncDueMs) {
         await this.leases.sync();
         syncDueMs = performance.now() + leaseSyncMs;
@@ -164,8 +168,8 @@ export class Mirror {
   }
 
   /**
-   * Writes only the last change of each key, because one transaction per revision would never catch up with concurrent writers. Returns
-   * whether the `until` key was put, in which case later revisions are skipped.
+   * Applies the events of several revisions at once, writing only the last change of each key. One transaction per revision would never
+   * catch up with concurrent writers. Returns whether the `until` key was put, in which case later revisions are skipped.
    */
   private async applyMerged(all: readonly Event[]): Promise<boolean> {
     const marker = all.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
@@ -180,14 +184,14 @@ export class Mirror {
     return marker !== undefined;
   }
 
-  /** Maps changes to the destination's key names, and grants their leases there first. */
+  /** Maps changes to the destination's key names. Also grants their leases at the destination. */
   private async atDestination(changes: readonly Change[]): Promise<readonly Change[]> {
     const copied = changes.filter(({ key }) => !this.isMarker(key));
     await this.leases?.grant(copied.map(({ lease }) => lease));
     return copied.map(({ key: sourceKey, value, lease }) => {
       const key = this.moved(sourceKey);
       if (this.leases === undefined || lease === 0n) return { key, value, lease: 0n };
-      // The lease has ended at the source, so a later event deletes or replaces the key.
+      // If the lease was not copied, it has ended at the source. Delete the key, since a later event deletes or replaces it anyway.
       return this.leases.has(lease) ? { key, value, lease } : { key, value: undefined, lease: 0n };
     });
   }
@@ -226,7 +230,10 @@ class Responses {
     this.iterator = watch[Symbol.asyncIterator]();
   }
 
-  /** Returns the events of complete revisions, or none if no response arrives within `waitMs`. */
+  /**
+   * Returns the events of the responses that have arrived. A revision is never split across calls. Returns an empty list if no response
+   * arrives within `waitMs`.
+   */
   async take(waitMs: number): Promise<readonly Event[]> {
     const events: Event[] = [];
     let sizeBytes = 0;
@@ -243,7 +250,7 @@ class Responses {
     return events;
   }
 
-  /** Returns undefined after `waitMs`. The read then stays pending for the next call. */
+  /** Returns the next response, or undefined if none arrives within `waitMs`. The read then stays pending for the next call. */
   private async poll(waitMs: number): Promise<IteratorResult<WatchResponse> | undefined> {
     this.next ??= this.iterator.next();
     let timer: Timer | undefined;
@@ -261,7 +268,7 @@ class Responses {
 function endText(end: WatchResponse | undefined): string {
   if (end !== undefined && end.compactRevision !== 0n) return status.Compacted.message;
   const reason = end?.cancelReason ?? "";
-  // A watch receives server errors in gRPC's format. Strip the prefix, as other commands do.
+  // The cancel reason is in gRPC's error format. Strip the "rpc error" prefix, as other commands do.
   const text = /^rpc error: code = \w+ desc = (etcdserver: .*)$/su.exec(reason)?.[1] ?? reason;
   return text === "" ? "the source ended the watch without a reason" : text;
 }

@@ -16,7 +16,7 @@ export interface Ends {
 const probeTtl = 60;
 const probesMax = 5;
 
-/** Throws Failure (128). */
+/** Throws Failure (exit code 128) if the destination is the source cluster and the destination prefix is inside the watched prefix. */
 export async function refuseMirrorOntoItself(ends: Ends, { prefix, destPrefix }: PrefixMapping): Promise<void> {
   const isWatched = Buffer.compare(destPrefix.subarray(0, prefix.length), prefix) === 0;
   if (!isWatched || !(await isSameCluster(ends))) return;
@@ -26,7 +26,10 @@ export async function refuseMirrorOntoItself(ends: Ends, { prefix, destPrefix }:
   );
 }
 
-/** Clusters started with default flags share a cluster ID, so this probes with a lease that has a random ID. */
+/**
+ * Whether source and destination are the same cluster. Grants a lease with a random ID at the destination and looks it up at the source.
+ * Comparing cluster IDs would not work, because all clusters started with default flags have the same ID.
+ */
 async function isSameCluster({ source, destination }: Ends): Promise<boolean> {
   const { leases } = destination.client;
   for (let attempt = 1; ; attempt++) {
@@ -40,7 +43,8 @@ async function isSameCluster({ source, destination }: Ends): Promise<boolean> {
       }
       return isAtSource;
     } catch (error) {
-      // The lease may have expired during an outage, before it was looked up at the source.
+      // LeaseNotFound means that the probe lease expired, for example during an outage. A negative lookup then proves nothing, so try
+      // again.
       if (!isEtcdError(error, "LeaseNotFound")) throw error;
       if (isAtSource) return true;
       if (attempt === probesMax) throw error;

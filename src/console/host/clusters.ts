@@ -1,4 +1,7 @@
-/** The clusters that a console can show: the one it was started for, and litectl's other contexts, which are connected on demand. */
+/**
+ * Connections to the clusters that a console can show. The cluster that the console was started for is always connected. The clusters of
+ * litectl's other contexts are connected on demand.
+ */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { type NamedContext, readContexts } from "../../admin/connection/contexts.js";
@@ -14,7 +17,9 @@ export interface ClustersOptions {
   readonly separator: string;
   /** Whether writes are enabled. A protected context is writable only if it is the context of `cluster`. */
   readonly canWrite: boolean;
-  /** Connects to another context without prompting, since the terminal is unattended. Undefined limits the page to `cluster`. */
+  /**
+   * Connects to another context. Must not prompt, because nobody is watching the terminal. If undefined, the page can show only `cluster`.
+   */
   readonly connect: ((context: NamedContext) => Promise<ConnectedCluster & AsyncDisposable>) | undefined;
 }
 
@@ -35,7 +40,10 @@ export class Clusters implements AsyncDisposable {
     this.options = options;
   }
 
-  /** Rejects with InputError for an unknown context, and with Failure if its cluster does not respond. The next call retries. */
+  /**
+   * Returns the request handlers for a context, connecting if necessary. Rejects with InputError for an unknown context, and with Failure
+   * if its cluster does not respond. After a failure, the next call tries again.
+   */
   async handlersFor(context: string): Promise<Handlers> {
     const name = context === this.options.cluster.name ? "" : context;
     const opening = this.opened.get(name) ?? this.open(name);

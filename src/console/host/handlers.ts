@@ -1,4 +1,7 @@
-/** Maps each API method to its handler for one cluster. Handlers that modify the store are registered only if the page may write. */
+/**
+ * Maps each method of the console's API to its handler, for one cluster. Handlers that modify the store are registered only if writes are
+ * enabled.
+ */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import {
@@ -57,8 +60,8 @@ export async function createHandlers(config: HandlerOptions): Promise<Handlers> 
   const writable = canWrite ? cachedWritableRanges(cluster, quorum) : () => Promise.resolve([]);
   const scope: Scope = { cluster, separator, readable: await readableBy(cluster), writable };
   const feed = new ChangeFeed(client, scope.readable, quorum);
-  const monitor = new ClusterMonitor(cluster, () => void feed[Symbol.asyncDispose]()); // the next request restarts the feed
-  // Start both immediately, so that the page has the cluster's health when it loads and misses no change.
+  const monitor = new ClusterMonitor(cluster, () => void feed[Symbol.asyncDispose]()); // after a restore, the next request restarts the feed
+  // Start the monitor and the change feed immediately, so that the page has the cluster's health when it loads and misses no change.
   monitor.start();
   feed.start();
   const table: HandlerTable = {
@@ -130,13 +133,14 @@ async function loadWriteHandlers(): Promise<HandlerTable> {
   return { put, count, delete: remove, revert, undo, relocate, import: importFile };
 }
 
-/** Cache TTL for write permissions. On some servers, reading permissions appends to the Raft log. */
+/** Cache TTL for write permissions. They are cached because, on some servers, each request for them appends to the Raft log. */
 const permissionsAgeMsMax = 30_000;
 const permissionsWaitMsMax = 2_000;
 
 /**
- * Reading permissions needs a quorum, so the last known ones stay in effect without one. If none are known, the page offers everything,
- * and the server refuses what is not allowed.
+ * Returns a function that provides the key ranges that the user may write, from a cache. Reading permissions needs a quorum, so the cached
+ * ranges stay in effect during an outage. If no ranges are known, the page offers all writes, and the server refuses those that are not
+ * allowed.
  */
 function cachedWritableRanges(cluster: ConnectedCluster, quorum: Quorum): Scope["writable"] {
   let cached: { readonly untilMs: number; readonly intervals: Promise<readonly Interval[]> } | undefined;
@@ -162,7 +166,8 @@ async function getConsoleInfo(
   return {
     place: clusterLabel(cluster),
     context: cluster.name,
-    // Client certificates often have a common name even if authentication is disabled.
+    // Show a certificate's common name as the user only if access is restricted. Certificates often have one even if authentication is
+    // disabled.
     user: isAll ? cluster.user : effectiveUser(cluster),
     canWrite,
     whyReadOnly: config.whyReadOnly || (canWrite ? "" : "Your roles grant no write permission."),

@@ -1,6 +1,7 @@
 /**
- * Detects whether the console's endpoints have a quorum, and falls back to serializable reads while they have none. The test is a
- * linearizable read of one key. It is sent only when a request is slow or the quorum is in doubt, so a healthy cluster gets no extra load.
+ * Detects whether the cluster has a quorum, and falls back to serializable reads while it has none. The quorum is probed with a
+ * linearizable read of one key. A probe is sent only when a request is slow or the quorum is in doubt, so a healthy cluster gets no extra
+ * load.
  */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
@@ -12,12 +13,12 @@ import { isOutage, type RequestContext } from "./request-context.js";
 
 /** A request that takes longer than this triggers a probe. */
 const slowMs = 500;
-/** Longer than an election with default timeouts. */
+/** Timeout of a probe. It is longer than an election with default timeouts. */
 const probeMsMax = 2_000;
 
 export class Quorum {
   private readonly cluster: Pick<ConnectedCluster, "client" | "deadline">;
-  /** Aborted while the quorum is lost. */
+  /** Aborted when the quorum is lost, which cancels pending linearizable reads. Replaced when the quorum returns. */
   private present = new AbortController();
   /** The error of the latest probe. */
   private outage: unknown;
@@ -27,18 +28,18 @@ export class Quorum {
     this.cluster = cluster;
   }
 
-  /** The result of the latest probe. */
+  /** Whether the latest probe found no quorum. */
   get isLost(): boolean {
     return this.present.signal.aborted;
   }
 
-  /** Updates `isLost`. Concurrent callers share one request. */
+  /** Sends a probe and updates `isLost`. Concurrent callers share one request. */
   probe(): Promise<void> {
     this.probing ??= this.sendProbe().finally(() => (this.probing = undefined));
     return this.probing;
   }
 
-  /** Runs `read` with linearizable reads, or without a quorum with serializable ones; the result is then marked as stale. */
+  /** Runs `read` with linearizable consistency. Without a quorum, runs it with serializable consistency and marks the result as stale. */
   async readOrStale<T extends object>(
     context: RequestContext,
     read: (context: RequestContext) => Promise<T>,
@@ -61,7 +62,10 @@ export class Quorum {
     };
   }
 
-  /** Runs a read that has no serializable form. Without a quorum it throws an error that names the cause, immediately if already known. */
+  /**
+   * Runs a read that needs a quorum. Without a quorum, throws an error that says so. If the quorum is already known to be lost, throws
+   * without sending the read.
+   */
   async readOrExplain<T>(read: () => Promise<T>): Promise<T> {
     if (this.isLost) {
       void this.probe();
@@ -87,7 +91,10 @@ export class Quorum {
     }
   }
 
-  /** A rejection such as "permission denied" does not indicate a lost quorum, so it is ignored here. The actual request reports it. */
+  /**
+   * Sends the linearizable read and records the result. An error such as "permission denied" does not indicate a lost quorum, so it is
+   * ignored here. The page's own request reports that error.
+   */
   private async sendProbe(): Promise<void> {
     const { client } = this.cluster;
     const timeoutMs = Math.min(probeMsMax, this.cluster.deadline().timeoutMs);

@@ -1,7 +1,9 @@
 /**
- * The redirect server for shareable links. Each console has its own port, so links use a well-known port, which redirects to the console of
- * the user who opens the link. The page itself is not served on that port: browser storage is shared per port, and any local user may have
- * listened on it before.
+ * The redirect server for shareable links. Each console has its own port, so a shared link points to a well-known port on localhost. This
+ * server listens there and redirects to the console of the user who opens the link.
+ *
+ * The page itself is not served on the well-known port. All pages on one port share browser storage, and another local user may have served
+ * a page there before.
  */
 import { createServer } from "node:http";
 
@@ -11,7 +13,7 @@ const retryMs = 3_000;
 /** Redirects requests on `port` to `page` until disposed. If the port is in use, keeps retrying until it is free. */
 export function startRedirectServer(port: number, page: string): Disposable {
   const server = createServer((request, response) => {
-    // Browsers preserve the URL fragment, which holds the key, across a redirect.
+    // Only the query is forwarded. The key is in the URL fragment, which browsers preserve across a redirect.
     const [, query = ""] = /^[^?]*(\?context=[\w.-]+)$/.exec(request.url ?? "") ?? [];
     response.writeHead(307, { location: page + query, "cache-control": "no-store", connection: "close" }).end();
   });

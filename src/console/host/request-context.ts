@@ -39,7 +39,10 @@ export function readableBelow({ readable }: Scope, prefix: KeyText, from: KeyTex
   return readable.map((interval) => intersectIntervals(interval, wanted)).filter((interval) => !isEmpty(interval));
 }
 
-/** Returns the key range of a key or prefix. The empty prefix starts at "\0", the lowest key, to match permissions on all keys. */
+/**
+ * Returns the key range of a key or prefix. The range of the empty prefix starts at "\0", the lowest key, because that is where a
+ * permission on all keys starts.
+ */
 export function intervalOfPart({ kind, name }: KeyPart): Interval {
   const start = asKeyText(name);
   if (kind === "key") return { start, end: keyAfter(start) };
@@ -64,6 +67,9 @@ export function isOutage(error: unknown): boolean {
   return isEtcdError(error) && error.grpcStatus === Code.UNAVAILABLE;
 }
 
-/** Converts byte text to `KeyText`, which has one character per byte. `asByteText` is the inverse. */
+/**
+ * Converts a key from the API's encoding (byte text; see messages.ts) to `KeyText`, which has one character per byte. `asByteText` is the
+ * inverse.
+ */
 export const asKeyText = (text: string): KeyText => keyText(byteTextToBytes(text));
 export const asByteText = (key: KeyText): string => byteText(keyBytes(key));

@@ -1,7 +1,8 @@
 /**
- * The console's HTTP server on loopback: serves the page's static files and its JSON API. Any local program and any web page can send
- * requests to this port, so the Host and Origin headers must match the console, and API requests must carry the secret. The secret is not a
- * cookie, because browsers send cookies to all ports of a host.
+ * The console's HTTP server. It listens on loopback and serves the page's static files and its JSON API.
+ *
+ * Any local program and any web page can send requests to this port. The Host and Origin headers must therefore match the console, and API
+ * requests must carry a random secret in a header. The secret is not a cookie, because browsers send cookies to all ports of a host.
  */
 import { randomBytes, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
@@ -19,7 +20,7 @@ import { describeError, isOutage } from "./request-context.js";
 export interface Console extends AsyncDisposable {
   /** URL of the page, with a trailing slash. */
   readonly page: string;
-  /** Passed in the URL fragment, which browsers do not send to servers. */
+  /** The random token that authenticates API requests. The page receives it in the URL fragment, which browsers do not send to servers. */
   readonly secret: string;
 }
 
@@ -104,7 +105,7 @@ function setSecurityHeaders(response: ServerResponse, nonce: string): void {
   const policy = [
     "default-src 'none'",
     "script-src 'self'",
-    // The editor creates style elements at run time.
+    // The page's code editor creates style elements at run time, so they need a nonce.
     `style-src 'self' 'nonce-${nonce}'`,
     "connect-src 'self'",
     "font-src 'self'",
@@ -159,7 +160,7 @@ function sendError(response: ServerResponse, status: number, error: string): voi
 /** Value of the Retry-After header when the cluster is unavailable. */
 const retrySeconds = 2;
 
-/** Handles an API request. Errors are sent with litectl's messages. */
+/** Handles an API request. An error is sent as JSON, with the message from `describeError`. */
 async function handleApiRequest(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   const abort = new AbortController();
   response.once("close", () => abort.abort());
@@ -177,10 +178,13 @@ async function handleApiRequest(request: IncomingMessage, response: ServerRespon
   }
 }
 
-/** Large enough for a value of etcd's maximum size with every character escaped. */
+/** Maximum size of a request body. Large enough for a value of etcd's maximum size with every character escaped. */
 const bodyBytesMax = 16 * 1024 * 1024;
 
-/** Parses the JSON body. An oversized body is still drained, because closing the connection early would lose the error response. */
+/**
+ * Parses the JSON body. An oversized body is still read to the end, because the client would not get the error response if the connection
+ * closed early.
+ */
 async function readJsonBody(request: IncomingMessage): Promise<unknown> {
   const parts: Buffer[] = [];
   let bytes = 0;

@@ -1,6 +1,6 @@
 /**
- * Keeps the console's login valid while no page is open. A simple token expires after five minutes without use on a member, and a new login
- * needs a quorum, so an idle console could otherwise read nothing during an outage.
+ * Keeps the console's login valid while no page is open. A simple auth token expires on a member after five minutes without use, and a new
+ * login needs a quorum. Without this refresh, a console that had been idle could read nothing during an outage.
  */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";

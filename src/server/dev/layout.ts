@@ -20,13 +20,13 @@ export interface DevLayout {
   readonly members: readonly DevMember[];
 }
 
-/** The development cluster cannot start with the given settings. */
+/** Thrown if the development cluster cannot start with the given settings. */
 export class DevRefused extends Error {
   override readonly name = "DevRefused";
   readonly reason = "dev";
 }
 
-/** The cluster's ports. They are saved in its directory because the members have stored each other's peer URLs. */
+/** The cluster's ports, saved in its directory. A restart must reuse them, because the members have stored each other's peer URLs. */
 interface SavedPorts {
   readonly ports: readonly number[];
 }
@@ -105,7 +105,10 @@ function assertSameCluster({ ports }: SavedPorts, { memberCount, portBase, direc
   }
 }
 
-/** Returns consecutive ports from `portBase`, or free ports if it is 0. Free ports stay bound until all are found, to avoid duplicates. */
+/**
+ * Returns consecutive ports from `portBase`, or free ports if `portBase` is 0. Each free port stays bound until all are found, so that no
+ * port is returned twice.
+ */
 export async function choosePorts(count: number, portBase = 0): Promise<readonly number[]> {
   if (portBase !== 0) return Array.from({ length: count }, (_, at) => portBase + at);
   const servers = await Promise.all(Array.from({ length: count }, () => listen(0)));
@@ -130,7 +133,7 @@ async function hasListener(port: number): Promise<boolean> {
   }
 }
 
-/** Port 0 picks a free port. */
+/** Listens on a loopback port. Port 0 picks a free port. */
 function listen(port: number): Promise<Server> {
   return new Promise((done, reject) => {
     const server = createServer();

@@ -1,6 +1,6 @@
 /**
- * `litecd --dev N`: starts and stops a local development cluster. Each member is a separate process, as in production, so it can be killed
- * to test failover.
+ * `litecd --dev N`: starts and stops a local development cluster. Each member is a separate process, as in production, so a member can be
+ * killed to test failover.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync } from "node:fs";
@@ -86,7 +86,10 @@ function start({ config, program, report }: DevOptions, { members }: DevLayout, 
   });
 }
 
-/** Passes `--log-format=console` when running on a terminal. The members write to a pipe, so they cannot detect the terminal. */
+/**
+ * Returns `--log-format=console` if stderr is a terminal and the user has not chosen a format. The members write to a pipe, so they cannot
+ * detect the terminal themselves.
+ */
 function logFlags({ memberFlags }: DevConfig): readonly string[] {
   const isChosen = memberFlags.some((flag) => flag.startsWith("--log-format"));
   return process.stderr.isTTY && !isChosen ? ["--log-format=console"] : [];
@@ -176,10 +179,10 @@ interface DevChildOptions {
 function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild {
   const child = spawn(program.command, [...program.args, ...flags], {
     env: program.env,
-    // The IPC channel lets the member detect that its parent has exited, and report that it is ready. stdin and stdout are unused, but are
-    // pipes because "ignore" requires /dev/null.
+    // The member uses the IPC channel to report that it is ready and to detect that its parent has exited. stdin and stdout are unused.
+    // They are pipes because "ignore" requires /dev/null.
     stdio: ["pipe", "pipe", "pipe", "ipc"],
-    // Only the parent should receive Ctrl-C. It then shuts the members down gracefully.
+    // Only the parent should receive Ctrl-C, so that it can shut the members down gracefully.
     detached: true,
   });
   child.stdin?.end();

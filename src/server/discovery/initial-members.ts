@@ -1,6 +1,6 @@
 /**
  * Finds a cluster's initial members when the data directory is empty: from the flags, from DNS, or from a discovery service. Error messages
- * follow etcd and Go's resolver.
+ * use the wording of etcd and of Go's resolver.
  */
 import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/name-service.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";
@@ -52,8 +52,9 @@ function withInitialCluster(config: ServerConfig, initialCluster: readonly Initi
 }
 
 /**
- * If the initial cluster lists this member under different URLs that resolve to the same addresses, uses those URLs, because all initial
- * members share them. Any other mismatch is reported later, when the initial cluster is validated.
+ * Handles an initial cluster that lists this member under other URLs than the member advertises. If both resolve to the same addresses,
+ * switches to the listed URLs, because the other initial members use those. Any other mismatch is reported later, when the initial cluster
+ * is validated.
  */
 async function withMatchingUrls(
   config: ServerConfig,
@@ -192,7 +193,7 @@ function parsePort(url: string): string {
   return /:(\d+)$/.exec(url)?.[1] ?? "";
 }
 
-/** SRV records contain no member names, so the other members are numbered. Names do not affect member ids. */
+/** Assigns names to the members. SRV records contain no names, so the other members are numbered. Names do not affect member IDs. */
 function withNames(found: readonly Found[], ownName: string): readonly InitialMember[] {
   const self = found.filter(({ isSelf }) => isSelf).map(({ url }) => url);
   const others = found.filter(({ isSelf }) => !isSelf);
@@ -202,7 +203,7 @@ function withNames(found: readonly Found[], ownName: string): readonly InitialMe
   ];
 }
 
-/** The initial members could not be discovered. The message is one line, with etcd's text where etcd has the same error. */
+/** Thrown if the initial members cannot be discovered. The message is one line, and uses etcd's text if etcd has the same error. */
 export class DiscoveryFailed extends Error {
   override readonly name = "DiscoveryFailed";
   readonly reason = "discovery";

@@ -1,7 +1,11 @@
 /**
- * Finds the initial members through a discovery service: an etcd cluster in which each member registers under the cluster's token and then
- * waits for the others. Keys and values are the same as in etcd, so etcd members can register alongside litecd members:
- * `/_etcd/registry/<token>/_config/size` and `/_etcd/registry/<token>/members/<member id>` = `name=url,name=url`.
+ * Finds the initial members through a discovery service. The service is an etcd cluster. Each member registers there under the new
+ * cluster's token, and then waits for the other members.
+ *
+ * Keys and values are the same as in etcd, so etcd members can register alongside litecd members:
+ *
+ * - `/_etcd/registry/<token>/_config/size` holds the number of members.
+ * - `/_etcd/registry/<token>/members/<member id>` holds `name=url,name=url`.
  */
 import { onAbort } from "../../base/abort.js";
 import {
@@ -24,13 +28,13 @@ const retryMaxMs = 30_000;
 export interface ServiceDependencies {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Aborts the wait for the service and for the other members, which has no timeout. */
+  /** Aborts the wait for the service and for the other members. That wait has no timeout. */
   readonly signal: AbortSignal;
 }
 
 /**
  * Registers this member, and resolves with all initial members once they have registered. Retries indefinitely while the service is
- * unreachable, but not after a rejected request. Rejects with {@link DiscoveryFailed} or the signal's reason.
+ * unreachable. Does not retry a request that the service rejects. Rejects with {@link DiscoveryFailed} or the signal's reason.
  */
 export async function discoverByService(
   service: DiscoveryService,
@@ -133,7 +137,7 @@ function parseClusterSize(found: KeyValue<string> | undefined, registry: string)
   throw new DiscoveryFailed(`discovery: size key is bad: ${JSON.stringify(found.value)} is not a positive integer`);
 }
 
-/** The first `size` members to register form the cluster. Later members are rejected. */
+/** Throws unless this member is, or can still become, one of the first `size` members to register. Those members form the cluster. */
 function assertNotFull(members: readonly KeyValue<string>[], { ownKey, size }: { ownKey: string; size: number }): void {
   const at = members.findIndex(({ key }) => key === ownKey);
   if ((at === -1 ? members.length : at) < size) return;

@@ -84,7 +84,7 @@ async function resetLocal({ members, faults }: LocalServer, server: TestServer):
   await wipe(client);
 }
 
-/** Uses an existing etcd, which may be shared. All keys of the test get a unique prefix. */
+/** Uses an existing etcd, which other tests may share. The test's clients put all their keys under a unique prefix. */
 async function useExistingServer(options: TestServerOptions, running: readonly string[]): Promise<TestServer> {
   const faults = options.faults === true ? await ProxyFaults.open(running.length) : undefined;
   running.forEach((endpoint, at) => faults?.proxy(at).forwardTo(toUrl(endpoint)));

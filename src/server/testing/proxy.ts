@@ -1,4 +1,4 @@
-/** A TCP proxy for fault injection, and the test server's `Faults`, which use one proxy per member. */
+/** A TCP proxy for fault injection, and the implementation of the test server's `Faults`, which puts one proxy in front of each member. */
 import { connect, createServer, type Socket } from "node:net";
 import type { Faults } from "./types.js";
 

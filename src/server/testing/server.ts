@@ -23,7 +23,10 @@ export interface LocalServer {
   close(): Promise<void>;
 }
 
-/** Another test may bind a port after it was chosen but before it is used. The start is then retried with new ports. */
+/**
+ * Maximum attempts to start. Another test may bind a port between the time it is chosen and the time it is used. Each attempt chooses new
+ * ports.
+ */
 const attemptsMax = 5;
 
 /** Starts the members and resolves when they are ready. */
@@ -169,7 +172,7 @@ class LocalMember implements TestMember {
   async start(): Promise<void> {
     if (this.server !== undefined) return;
     const { logger, proxy } = this.options;
-    // Storage runs inline: tests skip fsync, so the log does not need its own thread.
+    // Run storage on the main thread. Tests skip fsync, so the Raft log does not need its own thread.
     this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline");
     [this.url = ""] = this.server.clientUrls;
     // Reuse the same port after a restart.
@@ -273,7 +276,10 @@ function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
   return webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
 }
 
-/** The validity starts an hour ago, to allow for clock skew. Avoids `Date.now`, which a test may fake, while OpenSSL uses real time. */
+/**
+ * Returns the validity period of a certificate. It starts an hour ago, to allow for clock skew. `Date.now` is not used, because a test may
+ * fake it while OpenSSL checks against the real time.
+ */
 function validity(): { notBefore: Date; notAfter: Date } {
   const nowMs = performance.timeOrigin + performance.now();
   return { notBefore: new Date(nowMs - hourMs), notAfter: new Date(nowMs + 24 * hourMs) };
@@ -284,7 +290,7 @@ export async function wipe(client: EtcdClient): Promise<void> {
   await Promise.all([wipeKeys(client), wipeUsers(client)]);
 }
 
-/** Also disarms alarms, since a NOSPACE alarm would reject the next test's puts. */
+/** Removes all keys and leases. Also disarms alarms, since a NOSPACE alarm would reject the next test's puts. */
 async function wipeKeys(client: EtcdClient): Promise<void> {
   await client.maintenance.disarm(await client.maintenance.alarms());
   const leases = await client.leases.list();
@@ -292,7 +298,7 @@ async function wipeKeys(client: EtcdClient): Promise<void> {
   await client.delete({ all: true });
 }
 
-/** The lease may have expired since it was listed. */
+/** Revokes a lease, ignoring the error if the lease has expired since it was listed. */
 async function revokeIfExists(client: EtcdClient, id: bigint): Promise<void> {
   try {
     await client.leases.revoke(id);

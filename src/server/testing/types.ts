@@ -19,8 +19,9 @@ export interface TestServerOptions {
   /** Receives the members' log. Default: the log is discarded. */
   readonly logger?: Logger | undefined;
   /**
-   * Endpoints of an existing etcd to use instead of in-process members. Of the options above, only `faults` then applies. An undefined or
-   * empty value is ignored. Existing keys are safe, because clients use a namespace that is unique to this test server.
+   * Endpoints of an existing etcd to use instead of in-process members. An undefined or empty value is ignored. With an existing etcd,
+   * `members`, `tls`, `auth`, `config` and `logger` have no effect. Existing keys are safe, because the server's clients use a key prefix
+   * that is unique to this test server.
    */
   readonly endpoint?: string | readonly string[] | undefined;
   /** TLS and authentication options for connecting to the existing etcd. */

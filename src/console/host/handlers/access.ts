@@ -7,7 +7,7 @@ import { mapConcurrently } from "../../../base/map-concurrently.js";
 import type { Access, Grant, WritePermission } from "../../messages.js";
 import { describeError, intervalOfPart, type RequestContext } from "../request-context.js";
 
-/** A user without the root role sees only their own account. */
+/** Returns the users and roles. A user without the root role sees only their own account. */
 export async function getAccess(context: RequestContext): Promise<Access> {
   const { scope, client, options } = context;
   const { auth } = client.raw;
@@ -40,7 +40,7 @@ export async function getAccess(context: RequestContext): Promise<Access> {
   };
 }
 
-/** A user can have this role even if it was never created with `role add`. */
+/** The root role. A user can have it even if it was never created with `role add`. */
 const root = "root";
 const fullAccess = "full access";
 

@@ -1,4 +1,6 @@
-/** Builds the cluster alerts: each has a problem, its impact, and the commands that help. Pure functions. */
+/**
+ * Builds the alerts that the console shows about a cluster. Each alert has a problem, its impact, and commands that help to fix it. No I/O.
+ */
 
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import { listed, shellQuote } from "../../../admin/health/check.js";
@@ -15,7 +17,10 @@ export const quotaWarningUsage = 0.8;
 
 type ClusterTarget = Pick<ConnectedCluster, "name" | "endpoints">;
 
-/** Turns subcommands into litectl command lines for this cluster that work in any shell. */
+/**
+ * Builds complete litectl command lines for this cluster from subcommands. Each line names the cluster explicitly, so it can be pasted into
+ * any terminal.
+ */
 function commandsFor({ name, endpoints }: ClusterTarget, ...lines: readonly string[]): readonly string[] {
   const targetFlag =
     name === undefined ? `--endpoints ${shellQuote(endpoints.join(","))}` : `--context ${shellQuote(name)}`;
@@ -31,14 +36,17 @@ export function unreachableAlert(target: ClusterTarget): Alert {
   };
 }
 
-/** For members that run without a leader, but do not let the console read their status. `what` describes the lost quorum. */
+/**
+ * Returns the alert for a cluster whose members respond but have no leader, so that the console cannot read their status. `what` describes
+ * the lost quorum.
+ */
 export function lockedOutAlert(what: string, target: ClusterTarget): Alert {
   return {
     level: "critical",
     what,
     remedy:
-      "Start the missing members or check the network. If the console's login has expired, no keys can be read until then, " +
-      "because a login needs a quorum. Reconnecting automatically.",
+      "Start the missing members or check the network. If the console's login has expired, no keys can be read until the " +
+      "quorum is restored, because a login needs a quorum. Reconnecting automatically.",
     commands: commandsFor(target, "doctor"),
   };
 }
@@ -63,7 +71,8 @@ export function buildAlerts(
 }
 
 function quorumAlert(members: readonly MemberLoad[], target: ClusterTarget): Alert | undefined {
-  // A successful linearizable read proves a quorum, even if the other members are unreachable from here, for example through a tunnel.
+  // A successful linearizable read proves a quorum. The other members may just be unreachable from the console, for example if it connects
+  // through a tunnel.
   if (members.some(({ readMs }) => readMs !== undefined)) return undefined;
   const voters = members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(({ role }) => role === "silent");
@@ -79,8 +88,8 @@ function quorumAlert(members: readonly MemberLoad[], target: ClusterTarget): Ale
     level: "critical",
     what: `${reachable} of ${voters.length} members ${reachable === 1 ? "is" : "are"} reachable, a quorum needs ${needed}: writes are unavailable`,
     remedy:
-      `Restart ${listed(missing.map(memberName))}. ` +
-      "If they are permanently lost, start one surviving member once with --force-new-cluster.",
+      `Restart ${listed(missing.map(memberName))}. If the data is permanently lost, restart one surviving member with ` +
+      "--force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.",
     commands,
   };
 }
@@ -102,7 +111,7 @@ function alarmAlerts(
     }
     return {
       level: "critical",
-      what: `Alarm ${kind} on ${who}: the cluster rejects requests until the alarm is disarmed`,
+      what: `Alarm ${kind} on ${who}: the cluster refuses writes until the alarm is disarmed`,
       remedy: "Find the member with corrupt data, and replace it before you disarm the alarm.",
       commands: commandsFor(target, "doctor", "endpoint hashkv --cluster"),
     };

@@ -1,4 +1,8 @@
-/** Handlers for browsing keys: tree levels, sizes, value previews and search. Each response has a time limit and a continuation key. */
+/**
+ * Handlers for browsing keys: tree levels, sizes, value previews and search. A level is the list of keys and prefixes directly under one
+ * prefix, and a branch is one entry of that list. Long results are paginated: a handler stops at a time limit and returns the key to
+ * continue from.
+ */
 
 import { compileGlob, type Glob } from "../../../admin/keys/glob.js";
 import { borrowed, intervalRange } from "../../../admin/keys/ranges.js";
@@ -21,7 +25,7 @@ const firstMsMax = 50;
 export async function listLevel({ scope, client, options }: RequestContext, span: ApiRequest<"level">): Promise<Level> {
   const [prefix, separator] = [asKeyText(span.prefix), asKeyText(scope.separator)];
   const limitMs = span.from === undefined || span.isAwaited === true ? firstMsMax : limits.ms;
-  // The time limit starts at the first branch, since further branches from the same page cost no extra request.
+  // The time limit starts when the first branch arrives, since further branches from the same server response cost no extra request.
   let endMs: number | undefined;
   const branches: Branch[] = [];
   let { revision } = span;
@@ -34,11 +38,12 @@ export async function listLevel({ scope, client, options }: RequestContext, span
       endMs ??= performance.now() + limitMs;
       if (branch.kind === "rest") continue; // occurs only with other sort orders
       add(branches, { kind: branch.kind, name: asByteText(branch.name), keys: branch.keys });
-      // Return at least two branches, so that a key selected by a link has a neighbour even if this process was paused.
+      // Return at least two branches, even if this process was paused past the time limit. A key that is opened by a link then has a
+      // neighbour in the list.
       if (branches.length === 1 || (branches.length < limits.branches && performance.now() < endMs)) continue;
       const next = branch.kind === "key" ? keyAfter(branch.name) : prefixInterval(branch.name).end;
       const following = intervals[at + 1]?.start;
-      if (following !== undefined && (next === undefined || following < next)) continue; // the branch continues in the next range
+      if (following !== undefined && (next === undefined || following < next)) continue; // the branch continues in the next readable range
       return { branches, revision, next: next === undefined ? undefined : asByteText(next) };
     }
   }
@@ -49,7 +54,7 @@ function startKey({ from }: Pick<Span, "from">): KeyText | undefined {
   return from === undefined ? undefined : asKeyText(from);
 }
 
-/** Appends a branch, merging it with the previous one if the same branch spans several readable ranges. */
+/** Appends a branch. A branch that spans several readable ranges arrives in parts, which are merged. */
 function add(branches: Branch[], branch: Branch): void {
   const last = branches.at(-1);
   if (last?.name !== branch.name || last.kind !== branch.kind) branches.push(branch);
@@ -118,7 +123,7 @@ async function scan(
 /** Maximum time for matching one key. Matching blocks all other requests. */
 const matchMsMax = 1_000;
 
-/** Plain text matches as a case-insensitive substring. Throws InputError for an invalid pattern. */
+/** Searches key names or values. Plain text matches as a case-insensitive substring. Throws InputError for an invalid glob pattern. */
 export async function search(
   context: RequestContext,
   { text, isInValues, from, revision }: ApiRequest<"search">,
@@ -142,7 +147,10 @@ export async function search(
 /** Number of characters shown before a match in a value. */
 const leadIn = 16;
 
-/** Finds keys that contain all words. The excerpt of a value shows the first word that is not in the key's name. */
+/**
+ * Finds keys whose name and value together contain all the words. The excerpt of a value shows the first word that is not in the key's
+ * name.
+ */
 export async function find(
   context: RequestContext,
   { words, among, from, revision }: ApiRequest<"find">,

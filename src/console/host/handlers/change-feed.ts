@@ -1,4 +1,6 @@
-/** The change feed: watches all keys that the user may read while a page is polling, and buffers the latest events. */
+/**
+ * The console's live feed of key changes. While a page is polling, watches all keys that the user may read and buffers the latest events.
+ */
 import { setTimeout as delay } from "node:timers/promises";
 import { summarizeEvent } from "../../../admin/keys/history.js";
 import { borrowed, intervalRange } from "../../../admin/keys/ranges.js";
@@ -16,7 +18,10 @@ const bufferedEventsMax = 5_000;
 const responseEventsMax = 1_000;
 /** The watches pause after this long without a request. */
 const idleMsMax = 60_000;
-/** After a longer pause, missed events are not replayed: a busy cluster would send gigabytes, and only the last events are buffered. */
+/**
+ * If the watches were paused for longer than this, they restart at the current revision instead of replaying the missed events. A busy
+ * cluster would send gigabytes, of which only the last events fit in the buffer.
+ */
 const pauseMsMax = 15 * 60_000;
 /** Maximum wait for events in a long poll. */
 const waitMsMax = 1_000;
@@ -40,7 +45,10 @@ export class ChangeFeed implements AsyncDisposable {
   private problem: string | undefined;
   private isOpen = false;
   private watches: readonly Watch<Uint8Array>[] = [];
-  /** While the watches are paused for lack of requests: the revisions to resume from, and the deadline for resuming. */
+  /**
+   * Set while the watches are paused for lack of requests. Holds the revision from which each watch resumes, and the time after which
+   * resuming is no longer attempted.
+   */
   private paused: { readonly revisions: readonly bigint[]; readonly untilMs: number } | undefined;
   private retryAtMs = 0;
   private idle: NodeJS.Timeout | undefined;
@@ -52,7 +60,7 @@ export class ChangeFeed implements AsyncDisposable {
     this.intervals = intervals;
   }
 
-  /** Returns the events after `since`. Waits briefly if there are none. */
+  /** Returns the events after sequence number `since`. Waits briefly if there are none. */
   async since({ since, below }: ApiRequest<"news">): Promise<Omit<Updates, "health" | "hasQuorum">> {
     this.start();
     const from = since ?? this.last;
@@ -71,10 +79,13 @@ export class ChangeFeed implements AsyncDisposable {
     };
   }
 
-  /** Adds the server's timestamp and author to each event. An event without a server timestamp keeps its arrival time. */
+  /**
+   * Adds the server's timestamp and author to each event. If the server has no timestamp for an event, the event keeps the time at which
+   * the console received it.
+   */
   private async addTimestamps(events: readonly KeyEvent[]): Promise<readonly KeyEvent[]> {
     const unknown = events.filter((event) => !this.timestamped.has(event));
-    // Reading the times needs a quorum, and waiting for one would delay the report of the outage.
+    // Fetching timestamps needs a quorum. Skip it during an outage, because waiting would delay the response that reports the outage.
     if (unknown.length === 0 || !this.hasServerTimestamps || this.quorum.isLost) return events;
     for (const interval of this.intervals) {
       const here = unknown.filter(({ key }) => contains(interval, asKeyText(key)));
@@ -156,7 +167,10 @@ export class ChangeFeed implements AsyncDisposable {
     this.wakeWaiters();
   }
 
-  /** Buffers the events of a watch. After a failure, a later request restarts the watch: without delay if only its history is gone. */
+  /**
+   * Buffers the events of a watch. After a failure, a later request restarts the watch. The restart waits for `retryMs`, unless the cause
+   * was a compaction or a restore.
+   */
   private async read(watch: Watch<Uint8Array>): Promise<void> {
     try {
       for await (const { events } of watch) {

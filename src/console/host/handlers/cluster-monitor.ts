@@ -1,4 +1,7 @@
-/** Monitors the health and load of the cluster, with a sample every two seconds while a page is polling. */
+/**
+ * Monitors the health and load of the cluster for the console. Takes a sample every two seconds, for as long as a browser page keeps
+ * polling.
+ */
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
@@ -11,23 +14,28 @@ import { describeError } from "../request-context.js";
 import { type Alarms, buildAlerts, lockedOutAlert, quotaUsage, quotaWarningUsage, unreachableAlert } from "./alerts.js";
 
 const intervalMs = 2_000;
-/** One hour of samples. */
+/** Maximum number of samples retained for the charts, which covers one hour. */
 const samplesMax = 1_800;
 const idleMsMax = 60_000;
 
 export class ClusterMonitor implements Disposable {
   private readonly cluster: ConnectedCluster;
-  private readonly moments: ClusterSample[] = [];
+  private readonly samples: ClusterSample[] = [];
   private latest: { readonly measurement: Measurement; readonly alarms: Alarms } | undefined;
   private problem: string | undefined;
-  /** While there is a `problem`: the lost quorum, if the endpoints' metrics show one. */
+  /**
+   * A description of the lost quorum, if sampling failed and the endpoints' metrics show that no member has a leader. Valid only while
+   * `problem` is set.
+   */
   private lostQuorum: string | undefined;
   private lastRequestMs = 0;
   private stop: AbortController | undefined;
   private readonly onReplaced: () => void;
   private revision = 0n;
 
-  /** `onReplaced` is called when the revision decreases, which means that the data was replaced, for example by a restore. */
+  /**
+   * `onReplaced` is called when the cluster's revision decreases. A decrease means that the data was replaced, for example by a restore.
+   */
   constructor(cluster: ConnectedCluster, onReplaced: () => void) {
     this.cluster = cluster;
     this.onReplaced = onReplaced;
@@ -52,7 +60,7 @@ export class ClusterMonitor implements Disposable {
     };
   }
 
-  /** True if the latest measurement failed, or found a member that runs but cannot serve a linearizable read. */
+  /** True if the latest sample failed, or if it found a responding voter that cannot serve a linearizable read. */
   get isQuorumInDoubt(): boolean {
     const { members = [] } = this.latest?.measurement ?? {};
     return this.problem !== undefined || members.some(isStuck);
@@ -72,7 +80,7 @@ export class ClusterMonitor implements Disposable {
         this.problem === undefined
           ? members
           : members.map((member) => ({ ...unreachableView(member, this.problem), role })),
-      moments: this.moments.filter((sample) => sample.timeMs > timeMs),
+      moments: this.samples.filter((sample) => sample.timeMs > timeMs),
       alarms: alarmTexts(alarms),
     };
   }
@@ -82,22 +90,25 @@ export class ClusterMonitor implements Disposable {
     this.stop = undefined;
   }
 
-  /** Starts sampling. Sampling stops after a minute without a request. */
+  /** Starts sampling if it is not running. Sampling stops a minute after the last call of this method. */
   start(): void {
     this.lastRequestMs = performance.now();
     if (this.stop !== undefined) return;
     this.stop = new AbortController();
-    this.latest = undefined; // it may be hours old
+    this.latest = undefined; // the previous sample may be hours old
     void this.run(this.stop.signal);
   }
 
-  /** The sampling loop. A failure is reported as the cluster's health and does not end the loop, since the next sample may succeed. */
+  /**
+   * The sampling loop. If a sample fails, the error is shown as the cluster's health. The loop continues, since the next sample may
+   * succeed.
+   */
   private async run(signal: AbortSignal): Promise<void> {
     let measurer: LoadSampler | undefined;
     while (!signal.aborted) {
       try {
         measurer ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
-        // The first sample covers a short interval, so that the page has data to show immediately.
+        // Take the first sample after only 100 ms, so that the page has data to show immediately.
         await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
         const measuring = measurer.measure();
         this.record(...(await Promise.all([measuring, this.alarms(measuring)])));
@@ -112,14 +123,17 @@ export class ClusterMonitor implements Disposable {
     }
   }
 
-  /** The member list may need a login, and a login needs a quorum. Metrics need neither. */
+  /**
+   * Checks the endpoints' metrics for a lost quorum, and returns a description of it. Metrics are used because they need no login. Listing
+   * the members may need a login, which fails without a quorum.
+   */
   private async findLostQuorum(): Promise<string | undefined> {
     const { cluster } = this;
     const reports = cluster.endpoints.map((endpoint) => metricsAt(endpoint, cluster.web(endpoint), intervalMs));
     return describeLostQuorum(await Promise.all(reports));
   }
 
-  /** Listing alarms needs a quorum. If it fails, returns the error message instead of the list. */
+  /** Returns the active alarms, or the error message if the request fails. Listing alarms needs a quorum. */
   private async alarms(measuring: Promise<Measurement>): Promise<Alarms> {
     const { maintenance } = this.cluster.client;
     const alarms = await maintenance.alarms({ timeoutMs: intervalMs }).catch(describeError);
@@ -142,12 +156,13 @@ export class ClusterMonitor implements Disposable {
     const { members, time, revisionsPerSecond, revision = this.revision } = measurement;
     if (revision < this.revision) this.onReplaced();
     this.revision = revision;
-    // Over a shorter interval, the console's own requests would appear as a high request rate.
+    // Leave a sample out of the charts if it covers less than a second. In such a short interval, the console's own requests would appear
+    // as a high request rate.
     if (measurement.seconds < 1) return;
     const calls = defined(members.map(({ callsPerSecond }) => callsPerSecond));
     const reads = defined(members.map(({ readMs }) => readMs));
     const sizes = defined(members.map(({ sizeBytes }) => toNumber(sizeBytes)));
-    this.moments.push({
+    this.samples.push({
       timeMs: time.getTime(),
       callsPerSecond: calls.length === 0 ? undefined : calls.reduce((sum, rate) => sum + rate, 0),
       writesPerSecond: revisionsPerSecond,
@@ -155,7 +170,7 @@ export class ClusterMonitor implements Disposable {
       sizeBytes: sizes.length === 0 ? undefined : Math.max(...sizes),
       members: Object.fromEntries(members.map((member) => [hexId(member.id), toLoad(member)])),
     });
-    if (this.moments.length > samplesMax) this.moments.shift();
+    if (this.samples.length > samplesMax) this.samples.shift();
   }
 }
 
@@ -207,7 +222,7 @@ function toMemberView(member: MemberLoad, highestApplied: number): MemberView {
   };
 }
 
-/** Returns the view of an unreachable member, without its last measurements, which are stale. */
+/** Returns the view of an unreachable member. Its last measurements are omitted because they are stale. */
 function unreachableView({ id, name, clientUrls, peerUrls }: MemberView, problem: string | undefined): MemberView {
   const unknown = { version: undefined, lag: undefined, sizeBytes: undefined };
   const load = { callsPerSecond: undefined, readMs: undefined, fsyncMs: undefined };

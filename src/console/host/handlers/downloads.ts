@@ -1,6 +1,8 @@
 /**
- * Serves snapshots, values and exports as downloads. A browser cannot send the secret header with a download, so each download gets an
- * unguessable, single-use URL. The first chunk is read in advance, so that a server error is reported before the browser opens the URL.
+ * Serves snapshots, values and exports as downloads. API requests are authenticated by a secret in a header, but a browser cannot send that
+ * header with a download. Each download therefore gets an unguessable, single-use URL.
+ *
+ * The first chunk is read in advance, so that a server error is reported before the browser opens the URL.
  */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -23,7 +25,7 @@ export interface Download {
   readonly content: AsyncIterable<Uint8Array>;
 }
 
-/** The source of a download. Aborting the signal ends the content. */
+/** The source of a download. Aborting the signal that is passed to `open` ends the stream. */
 interface Source {
   readonly folder: "snapshot" | "download";
   readonly name: string;
@@ -33,7 +35,10 @@ interface Source {
 /** A download that the browser has not started within this time is discarded. */
 const unclaimedMsMax = 60_000;
 
-/** Each method rejects if the server returns an error or the first chunk times out. The remaining chunks have no deadline. */
+/**
+ * Prepares downloads and holds them until the browser requests them. Preparing a download rejects if the server returns an error or the
+ * first chunk times out. The remaining chunks have no deadline.
+ */
 export class Downloads {
   private readonly waiting = new Map<string, Download>();
 

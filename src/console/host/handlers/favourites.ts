@@ -1,4 +1,7 @@
-/** The user's favourite keys and prefixes, per cluster. They are stored in a file, because browser storage is separate for each port. */
+/**
+ * The user's favourite keys and prefixes, per cluster. They are stored in a file, because browser storage is separate for each port and the
+ * console's port can change between runs.
+ */
 
 import { privateFilePath, readPrivateFile, updatePrivateFile } from "../../../admin/connection/private-files.js";
 import type { KeyPart } from "../../../base/key-parts.js";

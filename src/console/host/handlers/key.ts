@@ -34,7 +34,10 @@ export async function toKeyView(context: RequestContext, kv: KeyValue<Uint8Array
   };
 }
 
-/** Only the leader has the remaining time of a lease. */
+/**
+ * Returns a lease's ID and remaining time. Only the leader has the remaining time, so it is omitted for a serializable read, which is used
+ * without a quorum.
+ */
 async function leaseView({ client, options }: RequestContext, id: bigint): Promise<KeyView["lease"]> {
   if (options.consistency === "serializable") return { id: leaseId(id), ttl: undefined };
   const lease = await client.leases.timeToLive(id, options);
@@ -87,7 +90,10 @@ export async function getChange(context: RequestContext, { key, revision }: ApiR
   };
 }
 
-/** Returns undefined if the key did not exist, if `revision` is less than 1, or if the value was compacted. */
+/**
+ * Returns the value of a key at a revision. Returns undefined if the key did not exist, if `revision` is less than 1, or if the value was
+ * compacted.
+ */
 async function valueAt(
   { client, options }: RequestContext,
   key: string,
@@ -99,13 +105,17 @@ async function valueAt(
     return (await read(revision))?.value;
   } catch (error) {
     if (!(error instanceof CompactedError)) throw error;
-    // Compaction retains the version that was current at the compact revision, which may be the one written at `revision`.
+    // The value may still be available. Compaction retains the version that was current at the compact revision, which may be the version
+    // written at `revision`.
     const oldest = await read(error.compactRevision);
     return oldest?.modRevision === BigInt(revision) ? oldest.value : undefined;
   }
 }
 
-/** Maximum wait for events in another range. A watch on a range with no changes since the revision would never return any. */
+/**
+ * Maximum wait for events in a readable range that does not contain the key. If that range has not changed since the revision, its watch
+ * never returns an event.
+ */
 const othersMsMax = 1_000;
 
 async function othersAt(context: RequestContext, key: string, revision: number): Promise<Change["others"]> {

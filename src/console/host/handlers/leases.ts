@@ -42,7 +42,7 @@ export async function getLease(
   return { lease: info && toLeaseView(info, info.keys.length) };
 }
 
-/** Sorts the keys, because servers return them in a different order each time. */
+/** Converts a lease for the page. Sorts its keys, because servers return them in a different order each time. */
 function toLeaseView({ id, ttl, grantedTtl, keys }: LeaseInfo, listedMax: number): LeaseView {
   const listed = keys.toSorted((one, other) => Buffer.compare(one, other)).slice(0, listedMax);
   return { id: leaseId(id), ttl, grantedTtl, keys: listed.map(byteText), keyCount: keys.length };
@@ -54,7 +54,7 @@ function queueNames({ id, keys }: LeaseInfo): readonly string[] {
   return keys.map(byteText).flatMap((key) => (key.endsWith(end) ? [key.slice(0, -end.length)] : []));
 }
 
-/** Returns the wait queue of a lock or election, by create revision. The first entry is the holder or leader. */
+/** Returns the wait queue of a lock or election, ordered by create revision. The first entry is the holder or leader. */
 async function readQueue({ scope, client, options }: RequestContext, name: string): Promise<WaitQueue> {
   const { start, end } = prefixInterval(asKeyText(`${name}/`));
   const isReadable = readableBelow(scope, start).some((part) => part.start === start && part.end === end);

@@ -1,4 +1,4 @@
-/** Handlers that copy, rename and import keys. Loaded only with --write. */
+/** Handlers that copy, rename and import keys. Loaded only if the console was started with --write. */
 import { Readable } from "node:stream";
 import { needsPrecheck, type Relocation, RelocationRun } from "../../../admin/transfer/copy-and-move.js";
 import { checkRecords, Import, type ImportPlan, rejectConflictingDuplicates } from "../../../admin/transfer/import.js";
@@ -7,7 +7,7 @@ import { byteText, byteTextToBytes } from "../../../base/go-formats.js";
 import type { ApiRequest, ApiResponse, TransferResult } from "../../messages.js";
 import { describeError, type RequestContext } from "../request-context.js";
 
-/** Runs to completion even if the page is closed, to avoid leaving a move half done. */
+/** Copies or moves keys. Runs to completion even if the page is closed, to avoid leaving a move half done. */
 export async function relocate({ scope }: RequestContext, request: ApiRequest<"relocate">): Promise<TransferResult> {
   const plan = toRelocation(request);
   const ends = { cluster: scope.cluster, destination: scope.cluster };
@@ -56,7 +56,7 @@ function withProgress(error: unknown, arrived: number): unknown {
   });
 }
 
-/** The default limit of servers on operations per transaction. The import uses smaller transactions if a server has a lower limit. */
+/** A server's default limit on operations per transaction. The import uses smaller transactions if the server has a lower limit. */
 const opsMax = 128;
 
 /** Validates an import file and returns its warnings. Throws Failure if the file cannot be imported. */
@@ -73,7 +73,7 @@ async function checkFile(plan: ImportPlan, content: Buffer): Promise<string> {
   return remarks.filter((remark) => remark !== undefined).join(". ");
 }
 
-/** Validates the whole file before writing anything. */
+/** Imports a file. Validates the whole file before writing anything. */
 export async function importFile(
   { scope }: RequestContext,
   request: ApiRequest<"import">,

@@ -1,4 +1,4 @@
-/** Handlers that modify the store: put, delete, revert and undo. Loaded only with --write. */
+/** Handlers that modify the store: put, delete, revert and undo. Loaded only if the console was started with --write. */
 
 import { errorText } from "../../../admin/error-text.js";
 import { ExitCode, Failure } from "../../../admin/failure.js";
@@ -36,7 +36,8 @@ export async function put(
     const { header } = await client.as(bytes).put(byteTextToBytes(key), byteTextToBytes(value), guarded);
     return { kind: "done", revision: Number(header.revision) };
   } catch (error) {
-    // A put whose response was lost may have been applied, in which case the key needs its lease.
+    // Revoke the new lease only if the put certainly failed. A put whose response was lost may have been applied, and revoking would then
+    // delete the key.
     if (isEtcdError(error) && error.outcome === "not-applied") await lease?.revoke(options);
     if (!(error instanceof ConflictError)) throw error;
     return { kind: "conflict", theirs: error.current && (await toKeyView(context, error.current)) };
@@ -62,7 +63,7 @@ export async function count({ client, options }: RequestContext, request: ApiReq
   };
 }
 
-/** Deletes the keys, unless any was modified or created after the given revision. `force` skips that check. */
+/** Deletes the keys, unless one of them was modified or created after the given revision. `force` skips that check. */
 export async function remove(
   { client, options }: RequestContext,
   request: ApiRequest<"delete">,
@@ -78,14 +79,18 @@ export async function remove(
     const deleted = done.succeeded ? done.results.reduce((sum, result) => sum + result.deleted, 0) : 0;
     isRefused = !done.succeeded;
     keys += deleted;
-    // A transaction that deleted nothing returns the revision of another client's write, which must not be undone.
+    // Record an undo step only if keys were deleted. Otherwise the response has the revision of another client's write, which must not be
+    // undone.
     if (deleted > 0) steps.push({ parts, revision: Number(done.header.revision) });
     return [];
   });
   return { kind: isRefused ? "conflict" : "done", keys, steps };
 }
 
-/** Returns undefined for a forced delete. Throws InputError unless the request has exactly one of `revision` and `force: true`. */
+/**
+ * Returns the revision after which the keys must not have changed, or undefined for a forced delete. Throws InputError unless the request
+ * has exactly one of `revision` and `force: true`.
+ */
 function guardRevision({
   revision,
   force,
