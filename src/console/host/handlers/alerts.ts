@@ -88,7 +88,7 @@ function quorumAlert(members: readonly MemberLoad[], target: ClusterTarget): Ale
     level: "critical",
     what: `${reachable} of ${voters.length} members ${reachable === 1 ? "is" : "are"} reachable, a quorum needs ${needed}: writes are unavailable`,
     remedy:
-      `Restart ${listed(missing.map(memberName))}. If the data is permanently lost, restart one surviving member with ` +
+      `Restart ${listed(missing.map(memberName))}. If a majority is permanently lost, restart one surviving member with ` +
       "--force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.",
     commands,
   };
