@@ -6,7 +6,7 @@ function leaf(title: Title, load: Leaf["load"]): Leaf {
   return { kind: "command", title, load };
 }
 
-/** A litectl-only command, which has lower priority when abbreviations are resolved. */
+/** Returns the node for a command that etcdctl does not have. etcdctl's commands take precedence when an abbreviation is resolved. */
 export function extra(title: Title, load: Leaf["load"]): Leaf {
   return { kind: "command", title, load, isExtension: true };
 }

@@ -49,7 +49,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   protected readonly globals: FlagTable = globalFlags;
   protected given: ReadonlyMap<string, FlagValue> = new Map();
   private args: readonly string[] = [];
-  /** Lets a command run other commands. */
+  /** The program that runs this command. A command uses it to run other commands. */
   protected readonly program: Program;
 
   constructor(argv: string[], config: Config, program: Program) {
@@ -70,8 +70,8 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   }
 
   /**
-   * Opens a session, after prompting for any confirmation that the command needs. The caller must close it. `kind` is the kind of result
-   * that the command will print, if known. Pass `known` if the command has already called `sessionConfig`.
+   * Opens a session, after prompting for any confirmation that the command needs. The caller must close the session. `kind` is the kind of
+   * result that the command will print, if known. If the command has already called `sessionConfig`, pass the result as `loadedConfig`.
    */
   protected async connect(kind?: ResultKind, known?: SessionConfig): Promise<Session> {
     const facts = known ?? (await this.sessionConfig(kind));
@@ -87,7 +87,9 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     return confirmChangeByAddress(line, session);
   }
 
-  /** Returns a function that resolves `--at` or the revision flag to a revision, or to 0n if neither is set. Throws Failure (128). */
+  /**
+   * Returns a function that resolves `--at` or the revision flag to a revision, or to 0n if neither is set. Throws Failure (exit code 128).
+   */
   protected async revisionResolver(given: RevisionFlags): Promise<(session: Session) => Promise<bigint>> {
     if (this.given.get("at") === "" && given.at === "") await writeError("Warning: --at is empty and is ignored");
     if (given.at === "") return async () => given.revision;
@@ -95,7 +97,10 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     return revisionResolver(given);
   }
 
-  /** Merges in the flags from the environment and the context, and checks that the output format supports `kind`. */
+  /**
+   * Combines the command line's flags with those from the environment and the context (a saved connection). Also checks that the output
+   * format supports `kind`.
+   */
   protected async sessionConfig(kind?: ResultKind): Promise<SessionConfig> {
     const { given, context } = await this.settings();
     const values = flagValues(globalFlags, given);
@@ -107,8 +112,8 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   }
 
   /**
-   * Returns a printer for commands that do not connect. Ignores the context, because the command may be about to fix a broken one. Throws
-   * Failure (4) if the format is unknown or does not support reports.
+   * Returns a printer for commands that do not connect. Does not load the active context, because the command may be about to fix a broken
+   * context. Throws Failure (exit code 4) if the format is unknown or does not support reports.
    */
   protected async reportPrinter(): Promise<ResultPrinter> {
     const formatFlags = new Map([...this.given].filter(([name]) => name === "write-out")).set("context", "");
@@ -164,7 +169,7 @@ const shadowedText =
   "conflicting environment variable is shadowed by corresponding command-line flag " +
   "(either unset environment variable or disable flag))";
 
-/** For `--debug`: prints every inherited flag as an environment variable. The session then logs its calls. */
+/** Prints every inherited flag in the form of an environment variable, for `--debug`. */
 async function showFlags(table: FlagTable, given: ReadonlyMap<string, FlagValue>): Promise<void> {
   for (const [name, flag] of Object.entries(table).toSorted(([left], [right]) => (left < right ? -1 : 1))) {
     const line = await withoutSecret(name, formatFlagValue(flag, given.get(name) ?? flag.initial));
@@ -172,7 +177,9 @@ async function showFlags(table: FlagTable, given: ReadonlyMap<string, FlagValue>
   }
 }
 
-/** Masks passwords and tokens. etcdctl prints them, but people without access to the cluster may read the logs. */
+/**
+ * Masks passwords and tokens. etcdctl prints them, but litectl does not, because people without access to the cluster may read the logs.
+ */
 async function withoutSecret(flagName: string, line: string): Promise<string> {
   if (flagName === "endpoints") {
     // Imported lazily, so that the client is loaded only when needed.

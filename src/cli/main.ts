@@ -20,13 +20,13 @@ async function main(argv: readonly string[]): Promise<void> {
 }
 
 /**
- * Exits when stdout or stderr cannot be written: silently on a broken pipe, as a Go program does on SIGPIPE, and with an error otherwise,
- * such as on a full disk.
+ * Exits when stdout or stderr cannot be written. A broken pipe exits silently, as a Go program does on SIGPIPE. Any other failure, such as
+ * a full disk, exits with an error.
  */
 function exitOnWriteError(): void {
   process.stdout.on("error", (error: NodeJS.ErrnoException) => {
     if (error.code === "EPIPE") process.exit(ExitCode.BrokenPipe);
-    // Do not wait for the write: oclif also listens to this event, and throws.
+    // Exit without waiting for this write to finish. Otherwise oclif's listener for the same event would run and throw.
     process.stderr.write(`Error: write /dev/stdout: ${systemErrorMessage(error)}\n`);
     process.exit(ExitCode.Error);
   });

@@ -29,7 +29,7 @@ export async function runCommandLine(words: readonly string[]): Promise<number> 
   }
 }
 
-/** Throws Failure or a client error. */
+/** Resolves and runs the command. Throws Failure or a client error. */
 async function run(argv: readonly string[]): Promise<void> {
   const [first = "", ...rest] = argv;
   if (Object.hasOwn(completionHelpers, first)) return printCompletions(rest, completionHelpers[first] ?? "notes");
@@ -48,7 +48,9 @@ async function run(argv: readonly string[]): Promise<void> {
   }
 }
 
-/** The hidden commands that completion scripts call, as in etcdctl. They print candidates with or without descriptions. */
+/**
+ * The hidden commands that completion scripts call, as in etcdctl. "notes" prints the candidates with descriptions, and "words" without.
+ */
 const completionHelpers: Readonly<Record<string, "notes" | "words">> = {
   __complete: "notes",
   __completeNoDesc: "words",
@@ -90,7 +92,9 @@ const familiarNames: ReadonlyMap<string, string> = new Map([
   ["set", "put"],
 ]);
 
-/** Returns a minimal oclif configuration. Commands need no more, and loading it fully would slow down startup. */
+/**
+ * Returns an oclif configuration without loading it. The commands do not need a loaded configuration, and loading would slow down startup.
+ */
 function configuration(): Config {
   return new Config({ root: import.meta.dirname });
 }
@@ -110,7 +114,7 @@ function groupUsage(node: Group | Root, path: readonly string[]): string {
   return `Usage:\n  ${["litectl", ...path, "[command]"].join(" ")}\n\nCommands: ${Object.keys(node.children).join(" ")}`;
 }
 
-/** Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `top` is the path of a nested program, such as `utl`, or empty. */
+/** Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `programPath` is the path of a nested program, such as `utl`, or empty. */
 async function helpTopic(top: readonly string[], words: readonly string[]): Promise<void> {
   const { node: around } = await resolve(top);
   const names = around.kind === "root" || around.kind === "group" ? Object.keys(around.children) : [];
@@ -175,7 +179,7 @@ async function report(error: unknown, argv: readonly string[]): Promise<number> 
   const exitCode = error instanceof Failure ? error.exitCode : ExitCode.Error;
   if (error instanceof Failure) {
     if (!error.isReported) await writeError(`Error: ${error.message}`);
-    // Hints load the client, so skip them unless stderr is a terminal or the failure has a cause.
+    // Computing hints imports the client, which is slow. Skip the hints unless stderr is a terminal or the failure has a cause.
     if (error.cause === undefined && !isStderrInteractive()) return exitCode;
   } else {
     const { errorText } = await import("../admin/error-text.js");

@@ -14,11 +14,11 @@ export const utlGlobalFlags = {
   }),
 } as const satisfies FlagTable;
 
-/** These commands work on files and ignore the ETCDCTL_* variables. */
+/** Base class of the `utl` commands. They work on files and ignore the ETCDCTL_* variables. */
 export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends BaseCommand<Table> {
   protected override readonly globals: FlagTable = utlGlobalFlags;
 
-  /** Returns the printer. Throws Failure (4) if the format is unknown or does not support `kind`. */
+  /** Returns the printer. Throws Failure (exit code 4) if the format is unknown or does not support `kind`. */
   protected async printer(kind: ResultKind): Promise<ResultPrinter> {
     const format = parseFormat(this.common["write-out"]);
     const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });

@@ -4,7 +4,7 @@ import { litecdVersion } from "../base/versions.js";
 /** The etcdctl version whose command line, output and exit codes litectl matches. */
 const etcdctlLevel = "3.7.0";
 
-/** `program` is the etcd tool that litectl is replacing. */
+/** Returns the output of `version`. `program` is the etcd tool that litectl replaces. */
 export function versionText(program: "etcdctl" | "etcdutl" = "etcdctl"): string {
   const apiVersion = etcdctlLevel.split(".").slice(0, 2).join(".");
   return `${program} version: ${etcdctlLevel}+litectl.${litecdVersion}\nAPI version: ${apiVersion}\n`;

@@ -37,7 +37,7 @@ export async function failedLine(tree: Root, argv: readonly string[]): Promise<F
   const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
   const table = acceptedFlags(tree, path, CommandClass);
   const { given: onLine, args } = tryParse(() => parseCommandLine(words, table)) ?? emptyLine;
-  // An error in the context has already been reported: it is the failure being explained.
+  // If the context (a saved connection) is invalid, the command has already reported that error. Treat the target cluster as unknown.
   const { given, conflicts } = await resolveSettings(onLine, globalFlags).catch(() => ({
     given: onLine,
     conflicts: [""],
@@ -77,7 +77,10 @@ export async function probeEndpoints({ values, hasTarget }: FailedLine): Promise
   return problems.flatMap(({ endpoint, what }) => (what === undefined ? [] : [`${endpoint}: ${what}`]));
 }
 
-/** Returns the HTTP address of each endpoint. Does not log in, because a paused member rejects logins and a login needs a quorum. */
+/**
+ * Returns the HTTP address of each endpoint. Does not log in, because a login needs a quorum, and a member that is paused for lack of disk
+ * space rejects logins.
+ */
 async function httpTargets({
   values,
   given,
@@ -85,7 +88,7 @@ async function httpTargets({
 }: FailedLine): Promise<readonly (readonly [string, HttpTarget])[]> {
   const anonymous = { ...values, user: "" };
   if (!hasTarget || needsTerminal(anonymous)) return [];
-  // Invalid connection flags have already been reported: they are the failure being explained.
+  // If the connection flags are invalid, the command has already reported that error, so ignore it here.
   const connection = await openConnection(anonymous, given).catch(() => undefined);
   if (connection === undefined) return [];
   const { endpoints, options, address } = connection;
@@ -100,7 +103,7 @@ export async function pausedEndpoints(line: FailedLine): Promise<readonly string
   return pauses.flatMap((text) => (text === undefined ? [] : [`${text.charAt(0).toUpperCase()}${text.slice(1)}.`]));
 }
 
-/** Describes the lost quorum. Returns undefined if an endpoint has a leader, or if none responds. */
+/** Returns a sentence that reports a lost quorum. Returns undefined if any endpoint has a leader, or if no endpoint responds. */
 export async function lostQuorum(line: FailedLine): Promise<string | undefined> {
   const targets = await httpTargets(line);
   const text = describeLostQuorum(
@@ -109,13 +112,13 @@ export async function lostQuorum(line: FailedLine): Promise<string | undefined> 
   return text === undefined ? undefined : `${text}.`;
 }
 
-/** Any key works, because only the revision in the response is used. */
+/** The key for revision lookups. Any key works, because only the revision in the response is used. */
 const anyKey = Uint8Array.of(0);
 
 /** Returns the oldest revision that compaction has left readable, or undefined if the lookup fails. */
 export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
   return tryQuery(line, async (raw) => {
-    // The API reports the compact revision only when it cancels a watch that starts before it.
+    // The API reports the compact revision only when it cancels a watch on a compacted revision, so start a watch at revision 1.
     const limit = { signal: AbortSignal.timeout(timeoutMs) };
     for await (const { compactRevision } of raw.watch({ key: anyKey, startRevision: 1n }, limit)) {
       if (compactRevision !== 0n) return compactRevision;
@@ -135,7 +138,7 @@ export function currentRevision(line: FailedLine): Promise<bigint | undefined> {
 export interface FullDisks {
   /** A sentence for each member whose disk is nearly full. */
   readonly lines: readonly string[];
-  /** Whether any of those members is paused. `hasAlarm` is whether the NOSPACE alarm is also active. */
+  /** Whether any of those members is paused for lack of disk space. `hasAlarm` is whether any member reports the NOSPACE alarm. */
   readonly isAnyPaused: boolean;
   readonly hasAlarm: boolean;
 }
@@ -170,7 +173,9 @@ export function fullDisks(line: FailedLine): Promise<FullDisks | undefined> {
   });
 }
 
-/** Runs a query with the failed command's connection flags. Returns undefined if that would prompt for a password, or on any error. */
+/**
+ * Runs a query with the failed command's connection flags. Returns undefined if connecting would prompt for a password, or on any error.
+ */
 async function tryQuery<T>(
   line: FailedLine,
   query: (raw: RawClient, httpTarget: (endpoint: string) => HttpTarget) => Promise<T>,

@@ -1,6 +1,6 @@
 /**
- * Prints hints about a failure on stderr, after etcdctl's error message. A terminal gets plain text. A script gets only a log line with the
- * cause of a timeout or an "EOF", formatted like etcdctl's own log lines so that the script ignores it.
+ * Prints hints about a failure on stderr, after the etcdctl-compatible error message. A terminal gets plain text. A script gets a hint only
+ * for a timeout or an "EOF" error. That hint is formatted like etcdctl's log lines, so that the script ignores it.
  */
 import { status } from "../../../proto/status.js";
 import { CertificateFileProblem } from "../../admin/connection/certificate-files.js";
@@ -13,7 +13,7 @@ import type { FailedLine } from "./diagnostics.js";
 import { advice, tlsAdvice } from "./known-failures.js";
 
 const pauseAdvice =
-  "The member stays paused until it has disk space. Free some, or use another member with --endpoints.";
+  "The member stays paused until it has disk space. Free some space, or use another member with --endpoints.";
 const quorumAdvice = "Start the missing members, or check the network between them. For details, run: litectl doctor";
 
 /** Prints the hints for `error`. `argv` is the command line that failed. */
@@ -40,7 +40,7 @@ async function timeoutLogFields(
   const failed = error instanceof Failure ? error.cause : error;
   if (errorText(failed) !== deadlineText) return undefined;
   const cause = deadlineCause(failed);
-  // If the connection failed, the metrics cannot be fetched either.
+  // `memberCause` fetches the members' metrics. Skip it if the connection failed, because that fetch would fail too.
   const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(tree, argv);
   return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice });
 }
@@ -52,8 +52,8 @@ async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<
 }
 
 /**
- * Checks for a paused member or a lost quorum. Either makes the client retry a login or request until its deadline. A paused member also
- * reports no leader, so a pause takes precedence.
+ * Checks for a member that is paused for lack of disk space, and for a lost quorum. In both cases the client retries a login or request
+ * until its deadline. A paused member also reports that it has no leader, so a pause is reported in preference to a lost quorum.
  */
 async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly string[]; hint: string } | undefined> {
   const { lostQuorum, pausedEndpoints } = await import("./diagnostics.js");
@@ -88,13 +88,13 @@ function errorMessages(error: unknown): readonly string[] {
   return texts.filter((text) => text !== "");
 }
 
-/** Whether the failure comes from a per-endpoint command, which has already printed which endpoints failed, but not why. */
+/** Whether the failure comes from `endpoint` or `defrag`. These commands have already printed which endpoints failed, but not why. */
 function isPerEndpointFailure(error: unknown, { circumstances: { path } }: FailedLine): boolean {
   const isByEndpoint = path[0] === "endpoint" || path[0] === "defrag";
   return isByEndpoint && error instanceof Failure && error.exitCode === ExitCode.Error && error.cause === undefined;
 }
 
-/** Explains a timeout: by probing the endpoints, or else with the cause that the client recorded. */
+/** Explains a timeout by probing the endpoints. If the probes find nothing, uses the cause that the client recorded. */
 async function timeoutHints(error: unknown, line: FailedLine): Promise<readonly string[]> {
   const cause = deadlineCause(error instanceof Failure ? error.cause : error);
   // For a failed TLS handshake, the client's own error is the most precise.
@@ -108,7 +108,10 @@ async function timeoutHints(error: unknown, line: FailedLine): Promise<readonly 
   return [...(seen.length > 0 ? seen : [cause ?? ""]), deadlineAdvice];
 }
 
-/** A nearly full disk causes the same errors as an exceeded quota or a lost quorum. Returns undefined if the disk is not the cause. */
+/**
+ * Returns hints if a nearly full disk caused the error, and undefined otherwise. The disks must be checked because a full disk causes the
+ * same errors as an exceeded quota or a lost quorum.
+ */
 async function diskHints(text: string, defaultHint: string, line: FailedLine): Promise<readonly string[] | undefined> {
   const isNoSpace = text.includes(status.NoSpace.message);
   if (!isNoSpace && !text.includes(status.NoLeader.message)) return undefined;

@@ -102,14 +102,14 @@ const authentication: readonly Remedy[] = [
   [status.RoleNotGranted.message, "Use 'litectl user get' to see a user's roles."],
   [
     status.PermissionNotGranted.message,
-    "The range must match the granted one exactly. Use 'litectl role get' to see a role's permissions.",
+    "The range must exactly match the granted range. Use 'litectl role get' to see a role's permissions.",
   ],
 ];
 
 const data: readonly Remedy[] = [
   [
     status.KeyNotFound.message,
-    "--ignore-value and --ignore-lease need an existing key. Put the key without them first.",
+    "--ignore-value and --ignore-lease need an existing key. First put the key without these flags.",
   ],
   [status.EmptyKey.message, 'A key cannot be empty. To select all keys, use "" with --prefix.'],
   [status.LeaseProvided.message, "--ignore-lease keeps the key's current lease, so remove --lease."],
@@ -216,7 +216,7 @@ const files: readonly Remedy[] = [
 
 const remedies: readonly Remedy[] = [...usage, ...authentication, ...data, ...cluster, ...files];
 
-/** Returns the hint for a word that is not among the `known` subcommands of `where`. */
+/** Returns the hint for an unknown subcommand. `parent` is the command typed before `word`, and `known` lists its subcommands. */
 export function unknownWord(word: string, where: string, known: readonly string[]): string {
   const near = closestMatch(word, known);
   return `'${where}' has no command ${quoted(word)}${near === undefined ? "" : `; did you mean '${where} ${near}'?`}`;
@@ -245,7 +245,10 @@ const permissionByCommand: ReadonlyMap<string, string> = new Map([
 /** Commands that need both read and write permission. */
 const readWriteCommands: readonly string[] = ["copy", "edit", "move", "revert", "txn"];
 
-/** Returns the hint for "permission denied". It names the user only if `--user` is set: the user of a certificate or token is unknown. */
+/**
+ * Returns the hint for "permission denied". The hint names the user only if `--user` is set, because litectl does not know which user a
+ * certificate or token belongs to.
+ */
 function permissionHint({ path, args, user }: FailedCommand): string {
   const name = user === "" ? undefined : userName(user);
   const who = name === undefined ? "The user of the certificate or token" : `User ${quoted(name)}`;

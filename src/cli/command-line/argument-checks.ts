@@ -35,7 +35,7 @@ export const permissionFlags = {
 
 /**
  * Returns the key range of a permission from the arguments `[key, end]` and the flags. An empty key without a flag means the single key
- * `\x00`. Throws Failure (128).
+ * `\x00`. Throws Failure (exit code 128).
  */
 export function permissionRange(args: readonly string[], flags: PermissionFlags) {
   const [key = "", end] = args;
@@ -49,24 +49,27 @@ export function permissionRange(args: readonly string[], flags: PermissionFlags)
   return keyRange({ key: key === "" ? (prefix || fromKey ? "" : "\0") : key, prefix, fromKey });
 }
 
-/** Parses a hexadecimal lease ID. Throws Failure (128) with etcdctl's message. */
+/** Parses a hexadecimal lease ID. Throws Failure (exit code 128) with etcdctl's message. */
 export function leaseIdArgument(text: string): bigint {
   return hexArgument(text, "signed", (problem) => `bad lease ID arg (${problem}), expecting ID in Hex`);
 }
 
-/** Returns the single member argument. Throws Failure (128) with etcdctl's message. */
+/** Returns the single member argument. Throws Failure (exit code 128) with etcdctl's message. */
 export function singleMember(args: readonly string[]): string {
   const [text] = args;
   if (text === undefined || args.length !== 1) throw badArguments("member ID is not provided");
   return text;
 }
 
-/** Parses a hexadecimal member ID. Throws Failure (128) with etcdctl's message. */
+/** Parses a hexadecimal member ID. Throws Failure (exit code 128) with etcdctl's message. */
 export function memberIdArgument(text: string): bigint {
   return hexArgument(text, "unsigned", (problem) => `bad member ID arg (${problem}), expecting ID in Hex`);
 }
 
-/** Parses the member ID of `move-leader`. Throws Failure (128) with only the parser's message. */
+/**
+ * Parses the member ID of `move-leader`. Throws Failure (exit code 128) with the integer parser's message, without a "bad member ID"
+ * prefix.
+ */
 export function transfereeArgument(text: string): bigint {
   return hexArgument(text, "unsigned", String);
 }
@@ -116,7 +119,7 @@ function syntaxProblem(url: string): string | undefined {
   return /^(?::\d*)?$/.test(lastPort) ? undefined : `invalid port ${goQuote(lastPort)} after host`;
 }
 
-/** Splits a URL into its lowercase scheme and the rest, and extracts the host and path from the rest. */
+/** Splits a URL into its lowercase scheme, host and path. `rest` is the text after the scheme, without the query and fragment. */
 function splitUrl(url: string): { scheme: string; rest: string; host: string; path: string } {
   const [, scheme = "", rest = ""] = /^(?:([a-zA-Z][a-zA-Z0-9+.-]*):)?([^?#]*)/s.exec(url) ?? [];
   const [, authority = "", path = ""] = /^\/\/([^/]*)(.*)$/s.exec(rest) ?? [];
@@ -124,8 +127,8 @@ function splitUrl(url: string): { scheme: string; rest: string; host: string; pa
 }
 
 /**
- * Returns the version argument of `downgrade validate` and `downgrade enable`. The server validates it. Throws Failure (128) if it is
- * missing.
+ * Returns the version argument of `downgrade validate` and `downgrade enable`. The server validates the version. Throws Failure (exit code
+ * 128) if the argument is missing.
  */
 export function downgradeTarget(args: readonly string[]): string {
   const [version] = args;
@@ -135,7 +138,7 @@ export function downgradeTarget(args: readonly string[]): string {
   return version;
 }
 
-/** Validates the target version of `utl migrate`: X.Y without leading zeros. Throws Failure (128) with etcdutl's message. */
+/** Validates the target version of `utl migrate`: X.Y without leading zeros. Throws Failure (exit code 128) with etcdutl's message. */
 export function targetVersion(text: string): string {
   const parts = text.split(".");
   if (parts.length !== 2) {

@@ -3,7 +3,7 @@ import type { Config } from "@oclif/core";
 import type { CommandNode } from "./find-command.js";
 import type { FlagTable } from "./flags.js";
 
-/** Runs command lines. It is passed to every command, for those that run other commands, such as `shell`. */
+/** Runs command lines. Every command receives a `Program`, so that commands such as `shell` can run other commands. */
 export interface Program {
   readonly tree: Root;
   /** Runs a command line, prints any error, and returns the exit code. */
@@ -90,8 +90,8 @@ function inheritedFlags(tree: Root, path: readonly string[]): FlagTable {
 }
 
 /**
- * Rebuilds a command's own flags from its oclif definitions. Only the names and whether a flag takes a value are accurate; defaults are
- * not.
+ * Rebuilds a command's own flags from its oclif definitions. The result has the right names and shows whether each flag takes a value, but
+ * its types and defaults are placeholders.
  */
 function ownFlags(CommandClass: CommandClass | undefined): FlagTable {
   const entries = Object.entries(CommandClass?.flags ?? {}).map(([name, { type, char, summary = "" }]) => {

@@ -1,7 +1,4 @@
-/**
- * Resolves a command line to a command: skips flags, expands abbreviated names and suggests similar ones. Also splits the input lines of
- * `txn` and `watch -i` into words. No I/O.
- */
+/** Resolves a command line to a command: skips flags, expands abbreviated names and suggests similar names for a typo. No I/O. */
 
 import { ExitCode, Failure } from "../../admin/failure.js";
 import { suggestions } from "../../base/did-you-mean.js";
@@ -13,11 +10,14 @@ export interface CommandNode {
   /** Flags accepted by this node and all its descendants. */
   readonly flags?: FlagTable;
   readonly children?: Readonly<Record<string, CommandNode>>;
-  /** Set if this node acts as a program of its own, to that program's name. An unknown subcommand is then an error. */
+  /**
+   * The program name, if this node acts as a separate program, as `utl` acts as "etcdutl". An unknown subcommand of such a node is an
+   * error.
+   */
   readonly program?: string;
   /**
-   * Marks a command that etcdctl does not have. If an abbreviation also matches an unmarked command, that command wins. Marked commands are
-   * never suggested.
+   * Marks a command that etcdctl does not have. If an abbreviation matches both a marked and an unmarked command, the unmarked command
+   * wins. Marked commands are never suggested for a typo.
    */
   readonly isExtension?: true;
 }
@@ -97,7 +97,10 @@ function match(children: Readonly<Record<string, CommandNode>>, name: string): s
   return candidates.length === 1 ? candidates[0] : undefined;
 }
 
-/** Returns the names that take precedence for abbreviations and are suggested, so that litectl resolves and suggests as etcdctl does. */
+/**
+ * Returns the commands that are neither extensions nor separate programs. They take precedence for abbreviations, and only they are
+ * suggested for a typo. This makes litectl resolve and suggest commands as etcdctl does.
+ */
 function primaryNames(children: Readonly<Record<string, CommandNode>>): string[] {
   return Object.keys(children).filter((name) => !children[name]?.isExtension && children[name]?.program === undefined);
 }
@@ -105,7 +108,7 @@ function primaryNames(children: Readonly<Record<string, CommandNode>>): string[]
 /** Matches a "…" literal, a '…' string, or anything up to the next whitespace. An unclosed quote character is dropped. */
 const wordPattern = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*/gsu;
 
-/** Splits a line of `txn` or `watch -i` into words, as byte text. Throws Failure (3) for an invalid escape in a "…" literal. */
+/** Splits a line of `txn` or `watch -i` into words, as byte text. Throws Failure (exit code 3) for an invalid escape in a "…" literal. */
 export function splitWords(line: string): readonly string[] {
   return (line.match(wordPattern) ?? []).map((word) => {
     if (word.startsWith("'")) return word.slice(1, -1);

@@ -17,7 +17,7 @@ export type IntegerFlag = FlagBase<"integer", bigint> & UnitOption & { readonly 
 export type StringFlag = FlagBase<"string", string>;
 /** A duration in nanoseconds. `days` allows the unit "d". */
 export type DurationFlag = FlagBase<"duration", bigint> & UnitOption & { readonly days?: boolean };
-/** A comma-separated list. The first use replaces the default, and later uses append. */
+/** A comma-separated list. The flag's first occurrence replaces the default, and later occurrences append to the list. */
 export type ListFlag = FlagBase<"list", readonly string[]>;
 
 export type Flag = BooleanFlag | IntegerFlag | StringFlag | DurationFlag | ListFlag;
@@ -55,7 +55,7 @@ export function list(summary: string, initial: readonly string[]): ListFlag {
   return { kind: "list", summary, initial };
 }
 
-/** The `--at` flag, offered as an alternative to every flag that takes a past revision. */
+/** The `--at` flag. Every command with a flag for a past revision also accepts `--at`, which takes a time instead. */
 export const atFlag = text(
   "a time instead of a revision: 14:00, 'yesterday 14:00', 2026-12-21T14:00:30.250Z or '10m ago'",
 );
@@ -99,14 +99,17 @@ export const contextFlags = {
   member: text("send the command only to the member with this name or ID"),
 } as const satisfies FlagTable;
 
-/** The flags that select a cluster and a user. A context, or a line in `litectl shell`, overrides all of them together. */
+/**
+ * The flags that select a cluster and a user. They are overridden as a set, by a context (a saved connection) or by a line in `litectl
+ * shell` that selects another cluster.
+ */
 export const connectionFlags: readonly string[] = [
   ["auth-jwt-token", "cacert", "cert", "discovery-srv", "discovery-srv-name", "endpoints", "insecure-discovery"],
   ["insecure-skip-tls-verify", "insecure-transport", "key", "password", "user"],
   Object.keys(contextFlags),
 ].flat();
 
-/** The `--cluster` flag of the `endpoint` group. It is inherited, so it also has an environment variable. */
+/** The `--cluster` flag of the `endpoint` group. Like every flag that subcommands inherit, it has an ETCDCTL_* environment variable. */
 export const endpointGroupFlags = {
   cluster: boolean("use every member in the cluster's member list"),
 } as const satisfies FlagTable;

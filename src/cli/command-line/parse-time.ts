@@ -1,6 +1,8 @@
 /**
- * Parses the value of `--at`: a duration, a time of day, ISO 8601, or the output of litectl, `date` or `git log`. The formats are listed
- * explicitly because natural-language date libraries silently skip parts that they cannot parse, such as the zone in git's format.
+ * Parses the value of `--at`: a duration, a time of day, ISO 8601, or a time as printed by litectl, `date` or `git log`.
+ *
+ * The formats are listed explicitly instead of using a natural-language date library. Such libraries silently skip the parts that they
+ * cannot parse, such as the time zone in git's format.
  */
 
 import { badArguments } from "../../admin/failure.js";
@@ -20,12 +22,12 @@ const [day, month, year] = [String.raw`(?<day>\d\d?)`, "(?<month>[a-z]+)", Strin
 const forms = [
   `(?:(?<relative>today|yesterday) )?${clock}${zone}`,
   String.raw`${year}-(?<month>\d\d)-(?<day>\d\d)(?:[t ]${clock}${zone})?`,
-  // litectl, the console, `date -R`, and `date` in many English locales.
+  // The formats of litectl, the web console, `date -R`, and `date` in many English locales.
   `${weekday}${day} ${month}(?: ${year})?,? ${clock}${zone}`,
-  // `date`
+  // The formats of `date`.
   `${weekday}(?:${month} ${day}) ${clock}${zone} ${year}`,
   `${weekday}${day} ${month} ${clock}${zone} ${year}`,
-  // `git log`
+  // The format of `git log`.
   `${weekday}${month} ${day} ${clock} ${year}${zone}`,
 ].map((form) => new RegExp(`^${form}$`));
 
@@ -40,7 +42,10 @@ const units = [
   [/^ms$/, 1],
 ] as const;
 
-/** Uses the local time zone unless the text names one. Throws Failure (128) for a time that is invalid, ambiguous or in the future. */
+/**
+ * Parses a time, in the local time zone unless the text names a zone. Throws Failure (exit code 128) for a time that is invalid, ambiguous
+ * or in the future.
+ */
 export function parseTime(words: string, now: Date): PastTime {
   const text = words
     .toLowerCase()
@@ -62,7 +67,7 @@ function yesterday(now: Date): string {
   return `yesterday ${now.toTimeString().slice(0, 8)}`;
 }
 
-/** `10m`, `1h30m ago`, `2 days ago`, `now`, and `@` with seconds since 1970. */
+/** Parses `10m`, `1h30m ago`, `2 days ago`, `now`, or `@` followed by a Unix timestamp. Returns undefined for any other text. */
 function relativeTime(text: string, now: Date): PastTime | undefined {
   if (text === "now") return { time: now, isWholeSecond: false };
   const [, seconds, fraction] = /^@(\d+)(?:\.(\d+))?$/.exec(text) ?? [];
@@ -104,7 +109,10 @@ function calendarTime(fields: Fields, now: Date, invalid: (reason: string) => Er
   return { time, isWholeSecond: fraction === undefined };
 }
 
-/** Returns the date and time interpreted as UTC, as `today` is. Returns undefined if the date or time is out of range. */
+/**
+ * Returns the parsed date and time in ms, treating them as UTC. A missing date or year is taken from the UTC fields of `today`. Returns
+ * undefined if the date or time is out of range.
+ */
 function wallClockMs(fields: Fields, today: Date): number | undefined {
   const { hour = "0", minute = "0", second = "0", half, fraction } = fields;
   const isHour = half === undefined ? Number(hour) < 24 : Number(hour) >= 1 && Number(hour) <= 12;
@@ -130,12 +138,12 @@ function dateMs(fields: Fields, today: Date): number | undefined {
   return date.getUTCMonth() === monthIndex && isWeekday ? date.getTime() : undefined;
 }
 
-/** A name may be abbreviated to three letters or more. */
+/** Returns the index of a month or weekday name, or -1. The name may be abbreviated to three letters or more. */
 function indexOfName(names: readonly string[], given: string): number {
   return names.findIndex((name) => given.length >= 3 && name.startsWith(given));
 }
 
-/** Returns undefined unless the zone is UTC or a valid offset. */
+/** Returns the zone's offset from UTC, or undefined unless the zone is UTC or a valid numeric offset. */
 function zoneOffsetMs(name: string): number | undefined {
   if (["z", "utc", "gmt"].includes(name)) return 0;
   const [, sign, hours, minutes = "0"] = /([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?$/.exec(name) ?? [];
@@ -146,7 +154,10 @@ function localOffsetMs(timeMs: number): number {
   return -new Date(timeMs).getTimezoneOffset() * 60_000;
 }
 
-/** Returns the instants that have this local wall-clock time, in order. There are none or two at a daylight saving transition. */
+/**
+ * Returns the instants that have this local wall-clock time, in order. Usually there is one. At a daylight saving transition there are none
+ * or two.
+ */
 function localTimes(wallMs: number): readonly Date[] {
   const offsets = new Set([-86_400_000, 86_400_000].map((awayMs) => localOffsetMs(wallMs + awayMs)));
   return [...offsets]
@@ -155,8 +166,11 @@ function localTimes(wallMs: number): readonly Date[] {
 }
 
 /**
- * Returns the abbreviations that `date` may print for the local zone. Others are rejected, because CST or IST can mean several zones. Each
- * English locale has only the abbreviations of its region; the initials of the full name cover zones such as JST.
+ * Returns the abbreviations that `date` may print for the local time zone. Abbreviations of other zones are rejected, because CST or IST,
+ * for example, can mean several zones.
+ *
+ * Several English locales are queried, because each has only the abbreviations of its own region. If none has an abbreviation, the initials
+ * of the zone's full name are used, which covers zones such as JST.
  */
 function localZoneNames(time: Date): readonly string[] {
   const nameIn = (locale: string, timeZoneName: "short" | "long"): string =>

@@ -14,7 +14,7 @@ export interface CommandLine {
   readonly wantsHelp: boolean;
 }
 
-/** Throws InputError with pflag's messages. */
+/** Parses the words into flags and arguments. Throws InputError with the messages of pflag, etcdctl's flag parser. */
 export function parseCommandLine(words: readonly string[], table: FlagTable): CommandLine {
   return new LineParser(words, { ...table, help: helpFlag }).parse();
 }
@@ -63,7 +63,7 @@ class LineParser {
     else this.set(name, flag, this.nextWord(`--${name}`));
   }
 
-  /** Parses combined short flags. A flag that needs a value takes the rest of the word, or else the next word. */
+  /** Parses combined short flags. A flag that needs a value takes the rest of the word, or the next word if nothing is left. */
   private cluster(letters: string): void {
     let rest = letters;
     while (rest !== "") {
@@ -116,7 +116,7 @@ function parseValue(flag: Flag, value: string, before?: FlagValue): FlagValue {
   }
 }
 
-/** Converts a duration with a unit to seconds. Returns undefined if it is invalid or not a whole number of seconds. */
+/** Converts a duration with a unit to seconds. Returns undefined if the duration is invalid or is not a whole number of seconds. */
 function wholeSeconds(value: string): bigint | undefined {
   const ns = /[a-z]$/.test(value) ? tryParse(() => parseDuration(value, { days: true })) : undefined;
   return ns === undefined || ns % second !== 0n ? undefined : ns / second;
@@ -175,7 +175,7 @@ function csvError(line: string, index: number, problem: string): InputError {
 interface EnvironmentValues {
   /** Flag values from the environment. */
   readonly values: ReadonlyMap<string, FlagValue>;
-  /** Variables whose flag is also on the command line. etcdctl treats that as a fatal error. */
+  /** Variables whose flag is also on the command line. etcdctl treats such a conflict as a fatal error. */
   readonly conflicts: readonly string[];
   /** Unrecognized ETCDCTL_* variables. Names only, because a value may be a password. */
   readonly unknown: readonly string[];
@@ -185,8 +185,8 @@ interface EnvironmentValues {
 const special: readonly string[] = ["ETCDCTL_API", "ETCDCTL_COMPAT", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
 /**
- * Reads the `inherited` flags from the environment. As in etcdctl, an invalid value counts as unset, except that an invalid boolean, such
- * as ETCDCTL_INSECURE_TRANSPORT=no, counts as false.
+ * Reads the `inherited` flags from their ETCDCTL_* variables. As in etcdctl, an invalid value counts as unset. The exception is an invalid
+ * boolean, such as ETCDCTL_INSECURE_TRANSPORT=no, which counts as false.
  */
 export function readEnvironment(
   env: Readonly<Record<string, string | undefined>>,

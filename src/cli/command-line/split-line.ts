@@ -1,6 +1,6 @@
 /**
- * Splits a line into words like a POSIX shell: whitespace, quotes, backslashes, comments, and ~ for the home directory. Other shell syntax,
- * such as pipes and variables, is rejected so that no line means something different than in a shell. No I/O.
+ * Splits a line into words like a POSIX shell. Supports whitespace, quotes, backslashes, comments, and ~ for the home directory. Other
+ * shell syntax, such as pipes and variables, is rejected, so that an accepted line means the same as in a shell. No I/O.
  */
 import { InputError } from "../../base/go-formats.js";
 

@@ -9,9 +9,9 @@ export default class Completion extends BaseCommand<typeof flags> {
   static override summary = "Generate completion script";
   static override description =
     "Prints a script that completes commands, flags and their values, and the cluster's keys, members, leases, users and\n" +
-    "roles. Keys are completed up to the next slash. Lookups use the connection flags on the line being typed. They time\n" +
-    "out after 900 ms in total, but get at least 500 ms on a busy machine, and the shell reports the timeout. Set\n" +
-    "LITECTL_COMPLETION_TIMEOUT to another limit, such as 3s, or to 0 to disable lookups.";
+    "roles. Keys are completed up to the next slash. Lookups use the connection flags on the line being typed. Completion\n" +
+    "times out after 900 ms, but lookups always get 500 ms. The shell reports a timeout. To change the limit, set\n" +
+    "LITECTL_COMPLETION_TIMEOUT, for example to 3s; 0 disables lookups.";
   static override usage = "completion <shell>";
   static override examples = [
     "source <(litectl completion bash)",

@@ -53,11 +53,13 @@ export default class ConsoleCommand extends BaseCommand<typeof flags> {
 interface ConsoleOptions extends ServeOptions {
   readonly linkPort: number;
   readonly opensBrowser: boolean;
-  /** The parts of the URL before and after the secret that open the console at a linked key. */
+  /**
+   * The parts of a shared link that open the console at a key. In the console's URL, `query` goes before the secret and `route` after it.
+   */
   readonly link: { readonly query: string; readonly route: string };
 }
 
-/** Throws Failure (128). */
+/** Validates the arguments and flags. Throws Failure (exit code 128) if they are invalid. */
 function parseOptions(args: readonly string[], values: FlagValues<typeof flags>): ConsoleOptions {
   const link = /^[^?#]*(\?context=[\w.-]+)?#(\/\w+\/[\w%/.!~*'()-]*)$/.exec(args[0] ?? "");
   if (args.length > (link === null ? 0 : 1)) {
@@ -80,7 +82,7 @@ function parseOptions(args: readonly string[], values: FlagValues<typeof flags>)
   };
 }
 
-/** Opens a session for another context. Throws Failure if that would prompt for a password, or if the login fails. */
+/** Opens a session for another context. Throws Failure if the login would need a password prompt, or if it fails. */
 async function openContextSession({ name, user, passwordCommand }: NamedContext, first: Session): Promise<Session> {
   if (user !== undefined && passwordCommand === undefined) {
     const hint = `set a --password-command for it, or run litectl --context ${name} console`;
@@ -90,7 +92,7 @@ async function openContextSession({ name, user, passwordCommand }: NamedContext,
   return await openContext(first, name);
 }
 
-/** Serves the console, prints its URL and opens it, then waits for a signal. Throws Failure if the port is in use. */
+/** Serves the console, prints its URL and opens a browser, then waits for a signal. Throws Failure if the port is in use. */
 async function show(session: Session, plan: Omit<ClustersOptions, "cluster">, options: ConsoleOptions): Promise<void> {
   const { Clusters: ClustersClass } = await import("../../console/host/clusters.js");
   const { startRedirectServer } = await import("../../console/host/redirect-server.js");

@@ -48,8 +48,8 @@ export default class Copy extends BaseCommand<typeof copyFlags> {
 }
 
 /**
- * Parses the arguments of `copy` and `move`. "elsewhere" is a copy to another cluster. Throws Failure (128) for an invalid source or
- * destination.
+ * Parses the arguments of `copy` and `move`. `operation` is "elsewhere" for a copy to another cluster. Throws Failure (exit code 128) for
+ * an invalid source or destination.
  */
 export function parseRelocation(
   args: readonly string[],
@@ -74,7 +74,7 @@ export function parseRelocation(
   };
 }
 
-/** Within one cluster, the destination must not be the source or lie under it. */
+/** Checks a copy or move within one cluster. The destination must differ from the source, and must not start with the source prefix. */
 function checkNames(from: string, to: string, isPrefix: boolean): void {
   if (from === to) throw badArguments(`the source and the destination are both ${goQuote(from)}`);
   if (isPrefix && from === "")

@@ -65,7 +65,7 @@ export default class Del extends BaseCommand<typeof commandFlags> {
 
 /** Returns a hint with the command that restores the deleted prefix. */
 function restoreHint({ context, endpoints, given }: Session, prefix: string, revision: bigint): string {
-  // Omit `--endpoints` if its variable is set, because setting both is an error.
+  // Omit `--endpoints` if ETCDCTL_ENDPOINTS is set, because setting both is an error.
   const hasEndpointsFlag = given.has("endpoints") && process.env["ETCDCTL_ENDPOINTS"] === undefined;
   const endpointFlags = hasEndpointsFlag ? ["--endpoints", endpoints.join(",")] : [];
   const targetFlags = context === undefined ? endpointFlags : ["--context", context.name];

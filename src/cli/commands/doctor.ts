@@ -60,7 +60,8 @@ and "members" is 0 if the number is unknown.`;
     } catch (error) {
       if (isExamined) throw error;
       const { Session: SessionClass } = await import("../session/session.js");
-      // A login needs a quorum, and with authentication enabled the member list needs a login.
+      // The failure may be a login that lacked a quorum, so try again without logging in. With authentication enabled, the member list is
+      // then unavailable.
       await using session = await SessionClass.open(withoutLogin(facts));
       const diagnosis = await ProgressLine.during(progressText, () => examineWithoutLogin(session));
       if (diagnosis === undefined) throw error;
@@ -76,7 +77,7 @@ and "members" is 0 if the number is unknown.`;
 
 const progressText = (): string => "checking the members";
 
-/** Removes the user, and also `--member`, which needs the member list. */
+/** Returns the configuration without the user. Also removes `--member`, because resolving it needs the member list, which needs a login. */
 function withoutLogin(facts: SessionConfig): SessionConfig {
   const given = new Map([...facts.given].filter(([name]) => name !== "member"));
   return { ...facts, given, values: { ...facts.values, user: "" } };

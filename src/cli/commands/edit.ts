@@ -63,7 +63,10 @@ interface EditOptions {
   readonly mode: "dry-run" | "write";
 }
 
-/** Edits a key. Throws Failure, whose message includes the draft's path if the draft has unsaved changes. */
+/**
+ * Edits a key. The value is edited in a temporary file, the draft. Throws Failure, whose message includes the draft's path if the draft has
+ * changes that were not written to the key.
+ */
 export async function editKey(session: Session, key: Uint8Array, options: EditOptions): Promise<void> {
   const before = await readKeyState(session, key);
   const text = readableText(before?.value ?? new Uint8Array());
@@ -103,7 +106,7 @@ interface Task {
   readonly draft: Draft;
 }
 
-/** Reopens the editor until the text is valid. Throws Failure (3) if the user gives up. */
+/** Reopens the editor until the text is valid. Throws Failure (exit code 3) if the user gives up. */
 async function editUntilValid(task: Task, both?: Merged): Promise<string> {
   const { editor, draft } = task;
   for (;;) {
@@ -160,8 +163,11 @@ async function finish(session: Session, change: KeyChange, task: Task & Pick<Edi
 }
 
 /**
- * Resolves a concurrent change: merges automatically if the edits touch different lines, and otherwise opens both versions in the editor.
- * Returns undefined if the user gives up, if there is no terminal, or if one side deleted the key. Both changes have been printed by then.
+ * Resolves a concurrent change. If the two edits touch different lines, merges them and asks for confirmation. Otherwise opens both
+ * versions in the editor.
+ *
+ * Returns undefined if the user gives up, if there is no terminal, or if one side deleted the key. In those cases the changes have already
+ * been printed.
  */
 async function mergeConcurrentChange(
   { key, before, after }: KeyChange,
@@ -204,7 +210,10 @@ async function showBoth({ before, after }: KeyChange, theirs: State): Promise<vo
   await writeError(lines.join("\n"));
 }
 
-/** Keeps a draft with unsaved changes, converted to its stored form, and returns a message with its path. Deletes an unchanged draft. */
+/**
+ * If the draft has changes that were not written to the key, keeps the file and returns a message with its path. The file is converted to
+ * the form in which the value would be stored. An unchanged draft is deleted.
+ */
 async function keepOrRemoveDraft({ draft, form }: Task): Promise<string | undefined> {
   const left = await draft.readIfExists();
   const typed = left && Buffer.from(left).toString();
@@ -216,7 +225,7 @@ async function keepOrRemoveDraft({ draft, form }: Task): Promise<string | undefi
   return `Your text is saved in ${draft.path}. To write it, run: litectl put KEY < FILE`;
 }
 
-/** Adds the path of a draft with unsaved changes to the error. */
+/** Adds the draft's path to the error, if the draft has changes that were not written to the key. */
 async function withDraft(session: Session, error: unknown, task: Task): Promise<unknown> {
   const draftNote = await keepOrRemoveDraft(task);
   if (draftNote === undefined) return error;

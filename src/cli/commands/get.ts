@@ -25,7 +25,7 @@ export const getFlags = {
   stream: boolean("receive the range as a stream"),
 } as const satisfies FlagTable;
 
-/** Adds the flags that are not allowed in a `txn` line. */
+/** The flags of the `get` command: `getFlags`, plus the flags that a `txn` line does not accept. */
 const ownFlags = { ...getFlags, at: atFlag, ...decodeFlags } as const;
 
 export default class Get extends BaseCommand<typeof ownFlags> {
@@ -92,7 +92,7 @@ export function getRequest(args: readonly string[], flags: GetFlags): RangeReque
   };
 }
 
-/** Parses `--consistency`. Throws Failure (4) for an unknown value, and quotes `reportedValue` in the message. */
+/** Parses `--consistency`. Throws Failure (exit code 4) for an unknown value, and quotes `reportedValue` in the message. */
 export function isSerializable(consistency: string, reportedValue: string): boolean {
   if (consistency !== "l" && consistency !== "s")
     throw badFeature(`unknown consistency flag ${goQuote(reportedValue)}`);
@@ -138,7 +138,8 @@ function sorting(flags: GetFlags): Pick<RangeRequest, "sortOrder" | "sortTarget"
   if (sortOrder === undefined) throw badFeature(`bad sort order ${flags.order}`);
   const sortTarget = targets.get(flags["sort-by"].toUpperCase());
   if (sortTarget === undefined) throw badFeature(`bad sort target ${flags["sort-by"]}`);
-  // Ascending key order is the default. Requesting it explicitly makes the server read the whole range before applying the limit.
+  // Ascending key order is the default, so send no sort order. An explicit order makes the server read the whole range before applying the
+  // limit.
   return sortTarget === 0 && sortOrder === 1 ? { sortOrder: 0, sortTarget } : { sortOrder, sortTarget };
 }
 

@@ -14,12 +14,12 @@ const flags = {
 export default class History extends BaseCommand<typeof flags> {
   static override summary = "Shows the revision history of a key";
   static override description =
-    "Shows every uncompacted revision of a key, from the oldest to the current one. On a terminal, also shows the time\n" +
-    "and user of each change, which litecd records and etcd does not.\n" +
+    "Shows every uncompacted revision of a key, oldest first. On a terminal, also shows the time and user of each change,\n" +
+    "which litecd records and etcd does not.\n" +
     `${decodeText}\n\n` +
     "With -w json each line is an object with revision and change: created, changed, deleted or compacted (older history\n" +
-    "is gone). The first two also have version, value and any lease. If known, time (UTC), user and expired_lease (the\n" +
-    "lease whose end deleted the key) are included. uncertain means that a clock was wrong.";
+    "is gone). Puts also have version, value and any lease. If known, time (UTC), user and expired_lease (the lease whose\n" +
+    "end deleted the key) are included. uncertain marks a time from a wrong clock.";
   static override usage = "history [options] <key>";
   static override examples = ["litectl history config/colour", "litectl history config/colour --diff"];
   static override flags = oclifFlags(flags);

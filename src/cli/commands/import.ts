@@ -51,7 +51,7 @@ export default class Import extends BaseCommand<typeof flags> {
   }
 }
 
-/** Throws Failure (4) for an unknown policy, and Failure (128) for conflicting flags. */
+/** Throws Failure (exit code 4) for an unknown policy, and Failure (exit code 128) for conflicting flags. */
 function parsePlan(values: FlagValues<typeof flags>): ImportPlan {
   const move = parseKeyMove(values);
   const existing = (["refuse", "skip", "overwrite"] as const).find((policy) => policy === values.existing);

@@ -29,7 +29,7 @@ export default class Lock extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: { ttl } }: Call<typeof flags>): Promise<void> {
     const [name, ...command] = args;
     if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
-    // With a command nothing is printed, so any format is accepted.
+    // When `lock` runs a command, it prints nothing itself, so any output format is accepted.
     await using session = await this.connect(command.length === 0 ? "range" : undefined);
     // Disposing of the lease revokes it, which also deletes the lock's key.
     await using lease = await session.client.leases.grant(ttl > 0n ? Number(ttl) : ttlFallback, noDeadline);
@@ -53,8 +53,8 @@ async function show(session: Session, { key }: QueuePosition): Promise<void> {
 }
 
 /**
- * Runs the command and releases the lock. As in etcdctl, existing environment variables override the lock's. Throws Failure with the
- * command's exit code.
+ * Runs the command and releases the lock. As in etcdctl, ETCD_LOCK_KEY and ETCD_LOCK_REV keep their values if they are already set. If the
+ * command fails, throws Failure with the command's exit code.
  */
 async function runWithLock(queue: QueueEntry, position: QueuePosition, command: readonly string[]): Promise<void> {
   const variables = { ETCD_LOCK_KEY: byteText(position.key), ETCD_LOCK_REV: `${position.revision}` };

@@ -82,13 +82,14 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
   }
 }
 
-/** Throws Failure (128) for conflicting flags. */
+/** Throws Failure (exit code 128) for conflicting flags. */
 function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: PrefixMapping): void {
   const { auth, leases, until } = values;
   if (values["dry-run"] && (auth || leases || until !== "")) {
     throw badArguments("--dry-run only compares keys: remove --auth, --leases and --until");
   }
-  // Permissions refer to key names, and a mirror within one cluster would renew the source's own leases forever.
+  // Under another prefix, copied permissions would refer to the wrong keys. Such a mirror may also run within one cluster, where `--leases`
+  // would renew the source's own leases forever.
   if ((auth || leases) && Buffer.compare(prefix, destPrefix) !== 0) {
     throw badArguments("--auth and --leases cannot be used with a different destination prefix");
   }
@@ -113,7 +114,8 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
 }
 
 function buildPlan(values: FlagValues<typeof flags>, move: PrefixMapping, revision: bigint): MirrorPlan {
-  // `--rev` is the first revision to copy. The revision that `--at` resolves to counts as already copied.
+  // `--rev` names the first revision to copy. `--at` names a revision that counts as already copied, so copying starts at the next
+  // revision.
   const since = values.at === "" ? revision : revision + 1n;
   return {
     ...move,
@@ -125,7 +127,10 @@ function buildPlan(values: FlagValues<typeof flags>, move: PrefixMapping, revisi
   };
 }
 
-/** Runs the mirror and shows progress on a terminal. Without `--until`, also prints etcdctl's running totals to stdout. */
+/**
+ * Runs the mirror and shows progress on a terminal. Without `--until`, also prints the number of copied changes to stdout periodically, as
+ * etcdctl does.
+ */
 async function report(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
   if (showsProgress()) await mirror.measure();
   using progress = new ProgressLine(progressText(mirror));

@@ -40,7 +40,7 @@ async function show(pages: string, words: readonly string[]): Promise<void> {
   if (!(await readdir(pages)).includes(page)) {
     throw badArguments(`no manual page for '${words.join(" ")}': list the commands with 'litectl help'`);
   }
-  // The page may be embedded in the standalone binary, where man cannot read it.
+  // Copy the page to a temporary file. The page may be embedded in the standalone binary, where `man` cannot read it.
   const directory = await mkdtemp(join(tmpdir(), "litectl-man-"));
   try {
     const path = join(directory, page);

@@ -52,7 +52,7 @@ export default class Put extends BaseCommand<typeof commandFlags> {
     await using session = await this.connect("put");
     if (ttl > 0n) return await putWithTtl(session, request, ttl);
     if (request.ignoreValue && !request.ignoreLease && request.lease === 0n) {
-      await writeLog("info", "--ignore-value alone detaches the key from its lease; --ignore-lease keeps it");
+      await writeLog("info", "--ignore-value detaches the key from its lease; add --ignore-lease to keep the lease");
     }
     const response = await session.raw.kv.put(request, session.deadline());
     await session.print({ kind: "put", response });
@@ -61,7 +61,10 @@ export default class Put extends BaseCommand<typeof commandFlags> {
 
 const second = 1_000_000_000n;
 
-/** Returns `--ttl` in seconds, or 0n for no lease. Throws Failure (128) for an invalid TTL, or if another flag also sets the lease. */
+/**
+ * Returns `--ttl` in seconds, or 0n for no lease. Throws Failure (exit code 128) for an invalid TTL, or if another flag also sets the
+ * lease.
+ */
 function parseTtlSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<typeof commandFlags>): bigint {
   if (ttl === 0n) return 0n;
   if (ttl < 0n || ttl % second !== 0n) throw badArguments("--ttl must be a whole number of seconds, such as 30s or 1h");
@@ -82,8 +85,8 @@ async function putWithTtl(session: Session, request: PutRequest, seconds: bigint
 const usage = "put command needs 1 argument and input from stdin or 2 arguments";
 
 /**
- * Builds the request from the arguments and flags. Throws Failure if they are invalid. Calls `readValue` if there is no value argument; an
- * empty result is an error.
+ * Builds the request from the arguments and flags. Throws Failure if they are invalid. If there is no value argument, calls `readValue`,
+ * which must not return an empty value.
  */
 export async function putRequest(
   args: readonly string[],

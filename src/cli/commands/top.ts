@@ -14,7 +14,7 @@ const flags = {
   once: boolean("print one sample and exit"),
 } as const;
 
-/** Minimum interval, because each sample sends requests to the cluster. */
+/** Minimum `--interval`, in nanoseconds. It limits the load, because each sample sends requests to the cluster. */
 const intervalMin = 100_000_000n;
 
 export default class Top extends BaseCommand<typeof flags> {
@@ -67,10 +67,13 @@ export async function runTop(session: Session, { intervalMs, once }: SamplingOpt
   }
 }
 
-/** Maximum wait for the watch to be created before the first sample. */
+/** Maximum wait, before the first sample, for the creation of the watch that counts writes. */
 const watchMsMax = 2_000;
 
-/** Draws samples until the user quits. A failed sample shows its error instead, because the next one may succeed. */
+/**
+ * Draws samples on the full screen until the user quits. If a sample fails, shows the error and continues, because the next sample may
+ * succeed.
+ */
 async function live(measurer: LoadSampler, intervalMs: number): Promise<void> {
   const { measurementLines } = await import("../output/top-lines.js");
   const { Screen } = await import("../terminal/full-screen.js");

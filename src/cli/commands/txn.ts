@@ -51,8 +51,9 @@ export default class Txn extends BaseCommand<typeof flags> {
 }
 
 /**
- * Reads lines up to a blank one, parsing each immediately so that errors are reported early. The end of input also ends the last section,
- * because files may lack the blank line. On a terminal, the end of input cancels the transaction.
+ * Reads one section of the transaction, which ends at a blank line. Each line is parsed immediately, so that errors are reported early. The
+ * end of input also ends the last section, because a file may lack the final blank line. On a terminal, the end of input cancels the
+ * transaction.
  */
 async function readSection<T>(
   parse: (line: string) => Promise<T>,
@@ -62,7 +63,7 @@ async function readSection<T>(
   for (;;) {
     const text = (await standardInput.textLine())?.trim();
     if (text === undefined && (name !== "failure requests" || process.stdin.isTTY)) {
-      // The message is etcdctl's. The cause selects the hint printed after it.
+      // "EOF" is etcdctl's message. The text of `cause` selects the hint that is printed after the message.
       throw new Failure(ExitCode.InvalidInput, "EOF", { cause: new Error(`txn input ended in the ${name}`) });
     }
     if (text === undefined || text === "") return parsed;
@@ -74,7 +75,7 @@ async function parseWithoutWarning(line: string): Promise<RequestOp> {
   return (await parseRequest(line)).op;
 }
 
-/** Parses a request. If it has a warning, prints it and pauses so that the user can interrupt. */
+/** Parses a request. If the request has a warning, prints the warning and pauses so that the user can interrupt. */
 async function parseWithWarning(line: string): Promise<RequestOp> {
   const { op, warning } = await parseRequest(line);
   if (warning !== undefined) {
@@ -84,7 +85,7 @@ async function parseWithWarning(line: string): Promise<RequestOp> {
   return op;
 }
 
-/** Parses `TARGET("KEY") OP "VALUE"` from a trimmed line. Throws Failure (3) if it is malformed. */
+/** Parses `TARGET("KEY") OP "VALUE"` from a trimmed line. Throws Failure (exit code 3) if it is malformed. */
 export function parseCompare(line: string): Compare {
   const paren = line.indexOf("(");
   if (paren === -1) throw invalid(`malformed comparison: ${line}`);
@@ -95,7 +96,7 @@ export function parseCompare(line: string): Compare {
   }
   const what = comparison(target, value, line);
   const result = operators.get(operator);
-  // etcdctl crashes here.
+  // etcdctl crashes on an unknown operator, so this message is litectl's own.
   if (result === undefined) throw invalid(`malformed comparison: ${line} (unknown operator ${operator})`);
   return { result, ...what, key: byteTextToBytes(key), rangeEnd: new Uint8Array() };
 }
@@ -161,8 +162,8 @@ interface TxnRequestLine {
 }
 
 /**
- * Parses a `put`, `get` or `del` line with that command's arguments and flags. Throws Failure (3) if the line is not a request, or the
- * command's own failure for invalid arguments.
+ * Parses a `put`, `get` or `del` line with that command's arguments and flags. Throws Failure (exit code 3) if the line is not a request,
+ * or the command's own failure for invalid arguments.
  */
 export async function parseRequest(line: string): Promise<TxnRequestLine> {
   const words = splitWords(line);
@@ -188,7 +189,7 @@ const requests = {
     flags: putFlags,
     parse: async (words) => {
       const { args, given } = requestLine(words, putFlags);
-      // The rest of the input belongs to the transaction, so a put without a value gets none.
+      // The rest of stdin belongs to the transaction, so a put cannot read its value from stdin.
       const value = await putRequest(args, flagValues(putFlags, given), () => Promise.resolve(new Uint8Array()));
       return { op: { request: { $case: "requestPut", value } }, warning: undefined };
     },
@@ -211,7 +212,7 @@ const requests = {
   },
 } as const satisfies Record<string, RequestNode>;
 
-/** `--help` is an unknown flag here. */
+/** Parses the flags and arguments of a request line. Rejects `--help` as an unknown flag. */
 function requestLine(words: readonly string[], table: FlagTable): CommandLine {
   const line = parseCommandLine(words, table);
   if (line.wantsHelp) throw new InputError("unknown flag: --help");

@@ -43,7 +43,7 @@ export default class Wait extends BaseCommand<typeof flags> {
   }
 }
 
-/** Throws Failure (128). */
+/** Parses the value of `--for`. Throws Failure (exit code 128) if it is invalid. */
 function parseCondition(words: string): Condition {
   const [, value] = /^value=(.*)$/s.exec(words) ?? [];
   if (value !== undefined) return { kind: "value", value: byteTextToBytes(value) };
@@ -69,11 +69,11 @@ interface KeyState {
 
 interface WaitOptions {
   readonly wanted: Condition;
-  /** 0n waits forever. */
+  /** Maximum wait. 0n means no timeout. */
   readonly timeoutNs: bigint;
 }
 
-/** Prints the key once the condition holds. Throws Failure (124) on timeout. */
+/** Prints the key once the condition holds. Throws Failure (exit code 124) on timeout. */
 export async function waitFor(session: Session, key: Uint8Array, { wanted, timeoutNs }: WaitOptions): Promise<void> {
   const startedMs = performance.now();
   const timeoutController = new AbortController();
@@ -130,8 +130,9 @@ function statesInUpdate(update: Snapshot<Uint8Array> | Delta<Uint8Array>): reado
 }
 
 /**
- * Whether a key may have changed between two reads whose intervening history was compacted. A key that is absent both times may have been
- * created and deleted. A false positive is better than waiting for a change that has already happened.
+ * Whether a key may have changed between two reads, when the history between them has been compacted. A key that is absent in both reads
+ * may have been created and deleted, so it counts as changed. A false positive is better than waiting for a change that has already
+ * happened.
  */
 function mayDiffer(before: Pair | undefined, now: Pair | undefined): boolean {
   return before === undefined || before.modRevision !== now?.modRevision;

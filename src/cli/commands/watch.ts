@@ -24,7 +24,7 @@ const watchLineFlags = {
   "prev-kv": boolean("include the previous key-value pair"),
   prefix: boolean("watch all keys with this prefix"),
   "progress-notify": boolean("request periodic progress notifications while idle"),
-  rev: integer("first revision to report; 0 is new events only"),
+  rev: integer("first revision to report; 0 reports only new events"),
 } as const satisfies FlagTable;
 
 export const watchFlags = {
@@ -144,7 +144,7 @@ class PrintedWatch {
   private readonly watch: RawWatch;
   /** Why the server canceled the watch. */
   reason = "";
-  /** Number of outstanding progress requests. Each is sent after the response to the previous one. */
+  /** Number of progress requests that still need a response. They are sent one at a time. */
   private pendingProgress = 0;
   private isCreated = false;
 
@@ -181,7 +181,10 @@ class PrintedWatch {
     if (this.order.command.length > 0) await runForEach(this.order.command, response);
   }
 
-  /** While catching up, the client sends progress requests of its own. Their responses are not printed. */
+  /**
+   * Prints a progress notification if the user requested one. The client also sends its own progress requests while it catches up, and the
+   * responses to those are not printed.
+   */
   private async progressed(response: WatchResponse): Promise<void> {
     if (!this.order.request.progressNotify && this.pendingProgress === 0) return;
     this.pendingProgress = Math.max(0, this.pendingProgress - 1);
@@ -214,7 +217,7 @@ function cancelReason({ compactRevision, cancelReason: reason }: WatchResponse):
   return reason === "" ? status.FutureRev.message : reason;
 }
 
-/** Runs the command for each event in sequence. Throws Failure (1) on the first failure. */
+/** Runs the command for each event in sequence. Throws Failure (exit code 1) on the first failure. */
 async function runForEach(command: readonly string[], { header, events }: WatchResponse): Promise<void> {
   for (const { type, kv } of events) {
     const key = kv?.key ?? new Uint8Array();
@@ -240,7 +243,7 @@ interface WatchEnvironment {
   readonly rangeEnd: string;
 }
 
-/** A watch request, and the command to run for every event (none if empty). */
+/** A watch request, and the command to run for every event. `command` is empty if there is no command. */
 interface WatchSpec {
   readonly request: Pick<WatchCreateRequest, "key" | "rangeEnd" | "startRevision" | "prevKv" | "progressNotify">;
   readonly command: readonly string[];
@@ -252,7 +255,7 @@ interface DashedArguments {
   readonly argsBeforeDashes: number | undefined;
 }
 
-/** Reads the watch environment variables. Throws Failure (128) for a range end without a key. */
+/** Reads the watch environment variables. Throws Failure (exit code 128) for a range end without a key. */
 export function watchEnvironment(env: Readonly<Record<string, string | undefined>>): WatchEnvironment {
   const key = env["ETCDCTL_WATCH_KEY"] ?? "";
   const rangeEnd = env["ETCDCTL_WATCH_RANGE_END"] ?? "";
@@ -262,7 +265,7 @@ export function watchEnvironment(env: Readonly<Record<string, string | undefined
 
 type LineFlags = FlagValues<typeof watchLineFlags>;
 
-/** Parses the command line of a non-interactive watch. Throws Failure (128). */
+/** Parses the command line of a non-interactive watch. Throws Failure (exit code 128). */
 export function parseWatchSpec(line: DashedArguments, flags: LineFlags, env: WatchEnvironment): WatchSpec {
   const { keys, command } = keysAndCommand(line, env);
   if (keys.length === 0) throw badArguments("bad number of arguments");
@@ -284,7 +287,10 @@ function keysAndCommand({ args, argsBeforeDashes }: DashedArguments, env: WatchE
   return { keys: env.rangeEnd === "" ? [env.key] : [env.key, env.rangeEnd], command };
 }
 
-/** Returns undefined if a range end is combined with `--prefix`. Given more than two keys, watches only the first. */
+/**
+ * Builds the watch request. Returns undefined if a range end is combined with `--prefix`. If there are more than two key arguments, only
+ * the first key is watched.
+ */
 function createRequest(keys: readonly string[], flags: LineFlags): WatchSpec["request"] | undefined {
   const [key = "", end] = keys;
   const isRange = keys.length === 2;
@@ -304,7 +310,7 @@ type WatchLine =
   /** An invalid line. The message is printed to stderr and reading continues. */
   | { readonly kind: "wrong"; readonly message: string };
 
-/** Parses a line of `watch -i`. Throws Failure (128) for errors that end the command. */
+/** Parses a line of `watch -i`. Throws Failure (exit code 128) for errors that end the command. */
 export function parseWatchLine(line: string, env: WatchEnvironment): WatchLine {
   const [name, ...words] = splitWords(line);
   if (name === undefined) return wrong(`Invalid command: ${line} (watch and progress supported)`);

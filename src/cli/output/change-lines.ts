@@ -17,14 +17,14 @@ import { shortTimeText, timeText } from "./times.js";
 interface KeyChange {
   readonly kind: ChangeKind;
   readonly revision: bigint;
-  /** 0n if none. */
+  /** The key's lease ID, or 0n if it has no lease. */
   readonly lease: bigint;
   readonly author?: string | undefined;
 }
 
 const changeStyles = { created: "green", changed: "yellow", deleted: "red" } as const;
 
-/** Formats the heading of a change. Callers omit `key` if it is clear from the context. */
+/** Formats the heading of a change. Callers omit `key` if all their output is about one key. */
 function changeLine(pen: TextFormatter, { kind, revision, lease, author }: KeyChange, key?: Uint8Array): string {
   const name = key === undefined ? "" : ` ${pen(key, "bold")}`;
   const binding = lease === 0n ? "" : pen(`, lease ${leaseId(lease)}`, "dim");
@@ -75,7 +75,7 @@ export async function fetchEventTimestamps(
     const known = await client.moments(range, revisions, options);
     return revisions.map((revision) => known.get(revision) ?? {});
   } catch (error) {
-    // The events are still printed without server timestamps.
+    // An etcd error is not fatal: print the events without server timestamps.
     if (!isEtcdError(error)) throw error;
     const now: EventTimestamp = { time: new Date(), seen: true };
     return revisions.map((revision) => (revision > beganAt ? now : {}));
@@ -140,14 +140,17 @@ export function historyReport(past: HistoryEntry, plan: HistoryView): ReportItem
 
 type PastChange = Exclude<HistoryEntry, { readonly kind: "compacted" }>;
 
-/** Output for scripts. Omits the time and author, so that it is the same for every server. */
+/** Formats a change for scripts. Omits the time and author, so that the output is the same for litecd and etcd. */
 function plainText(pen: TextFormatter, past: PastChange, plan: HistoryView): string {
   const { kind, revision } = past;
   if (past.kind === "deleted") return changeLine(pen, { kind, revision, lease: 0n });
   return changeLine(pen, { kind, revision, lease: past.lease ?? 0n }) + valueText(pen, past, plan);
 }
 
-/** Output for a terminal: `21 December 14:02:11, ada: replicas 7 → 9`. The value follows only if there is no such summary. */
+/**
+ * Formats a change for a terminal, with a one-line summary where possible: `21 December 14:02:11, ada: replicas 7 → 9`. If the change
+ * cannot be summarized, the value is printed below the line.
+ */
 function terminalText(pen: TextFormatter, past: PastChange, plan: HistoryView): string {
   const { time, revision, kind } = past;
   const when = time === undefined ? `revision ${revision}` : `${timeText(time)}${uncertaintySuffix(past)}`;

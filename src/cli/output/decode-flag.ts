@@ -14,16 +14,16 @@ export const decodeFlags = {
 export const decodeText =
   "On a terminal, JSON is indented and a binary value is replaced by a description. --decode selects a decoding, also for\n" +
   "a pipe: json indents, gzip decompresses, none prints raw values, and k8s shows a Kubernetes object as JSON, with field\n" +
-  "numbers instead of names outside its metadata. A value that is not in the selected format is shown as without the flag.";
+  "numbers instead of names outside its metadata. The flag is ignored for values in another format.";
 
 interface Pair {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
-/** Returns the pair with its value converted for display. Throws Failure (1) if the value cannot be decompressed. */
+/** Returns the key-value pair with its value converted for display. Throws Failure (exit code 1) if the value cannot be decompressed. */
 export type PairView = <Kv extends Pair>(pair: Kv) => Kv;
 
-/** Parses the value of `--decode`. Throws Failure (4) for an unknown decoding. */
+/** Parses the value of `--decode`. Throws Failure (exit code 4) for an unknown decoding. */
 export function parseDecoding(flag: string): Decoding | undefined {
   const decoding = decodings.find((known) => known === flag);
   if (decoding === undefined && flag !== "") {
@@ -35,8 +35,10 @@ export function parseDecoding(flag: string): Decoding | undefined {
 }
 
 /**
- * Returns the function that converts pairs for display: raw, decoded or readable. Values are made readable on a terminal, or everywhere if
- * `readable` is `always`. Throws Failure (4) if a decoding is combined with an output format other than `simple`.
+ * Returns the function that converts key-value pairs for display. It applies `decoding`, if set. It also makes values readable, by
+ * indenting JSON and describing binary values. By default it does so only on a terminal; see `readable`.
+ *
+ * Throws Failure (exit code 4) if a decoding is combined with an output format other than `simple`.
  */
 export async function pairView(
   readers: OutputSettings,

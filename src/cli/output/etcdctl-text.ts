@@ -15,7 +15,7 @@ export function alarmName(alarm: AlarmType): string {
   return ["NONE", "NOSPACE", "CORRUPT"][alarm] ?? String(alarm);
 }
 
-/** Every byte as \xNN. */
+/** Formats every byte as \xNN. */
 export function hexBytes(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     .toString("hex")
@@ -36,7 +36,10 @@ export function memberRows(members: readonly Member[]): string[][] {
   });
 }
 
-/** A column of a terminal table. Empty columns are omitted. If the table is too wide, spare columns are dropped from left to right. */
+/**
+ * A column of a table that must fit the terminal. Empty columns are omitted. If the table is still too wide, the columns marked `isSpare`
+ * are dropped from left to right.
+ */
 export interface NarrowColumn {
   readonly heading: string;
   readonly isSpare?: boolean;
@@ -127,7 +130,7 @@ export const narrowStatusColumns: readonly NarrowColumn[] = [
   { heading: "ERRORS" },
 ];
 
-/** A member whose name is unknown is identified by its endpoint. */
+/** Returns the rows of `endpoint status` for a terminal. A member whose name is unknown is identified by its endpoint. */
 export function narrowStatusRows(
   endpoints: readonly EndpointStatus[],
   names: ReadonlyMap<bigint, string> | undefined,
@@ -169,7 +172,7 @@ export function fileHashRow({ hash, hashRevision, compactRevision }: FileHash): 
   return [String(hash), String(hashRevision), String(compactRevision)];
 }
 
-/** Values of Permission.Type. The third value, READWRITE, matches neither. */
+/** The values of the protobuf enum Permission.Type. The third value, READWRITE, is listed as both readable and writable. */
 const read = 0;
 const write = 1;
 

@@ -77,7 +77,7 @@ function item(lines: readonly Line[]): string {
   return `${text(lines)}\n`;
 }
 
-/** Omits the Revision line if the revision is 0, as it is in membership responses. */
+/** Formats a response header. Omits the Revision line if the revision is 0, as it is in membership responses. */
 function header(value: rpc.ResponseHeader | undefined, style: Style): Line[] {
   const { clusterId, memberId, revision, raftTerm } = value ?? noHeader;
   const id = (number: bigint) => (style.hex ? hexId(number) : number);

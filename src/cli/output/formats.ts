@@ -5,7 +5,7 @@ import type { Printer, Result, ResultKind, ResultOf, Style } from "./results.js"
 export const formats = ["simple", "fields", "json", "protobuf", "table", "wide"] as const;
 export type Format = (typeof formats)[number];
 
-/** Parses the value of `--write-out`. Throws Failure (4) for an unknown format. */
+/** Parses the value of `--write-out`. Throws Failure (exit code 4) for an unknown format. */
 export function parseFormat(name: string): Format {
   const format = formats.find((known) => known === name);
   if (format === undefined) throw badFeature("unsupported output format");
@@ -42,7 +42,7 @@ export class ResultPrinter {
     this.style = style;
   }
 
-  /** Throws Failure (4) if the format cannot show results of this kind. Call it before a request is sent. */
+  /** Throws Failure (exit code 4) if the format cannot show results of this kind. Call it before a request is sent. */
   mustSupport(kind: ResultKind): void {
     if (this.printer[kind] === undefined) throw badFeature(`${this.format} not supported as output format`);
   }

@@ -35,7 +35,10 @@ export function maxLineWidth(stream: "stdout" | "stderr"): number {
 
 /** Minimum wrap width. A narrower terminal does its own wrapping. */
 const columnsMin = 40;
-/** A description line is considered hand-wrapped in the source if its next word would have reached this column. */
+/**
+ * Used to detect hand-wrapped help text. A line break counts as wrapping if the next word would have reached this column on the line
+ * before.
+ */
 const marginColumns = 108;
 
 /** Word-wraps text to `columns`, indenting continuation lines by `hang`. Lines that were hand-wrapped in the source are joined first. */
@@ -134,5 +137,5 @@ function aligned(entries: readonly (readonly [name: string, summary: string])[],
     .join("");
 }
 
-/** If fewer columns remain next to the names, summaries are printed below them. */
+/** Minimum width for the summaries. If fewer columns are left next to the names, each summary is printed below its name. */
 const summaryColumnsMin = 30;

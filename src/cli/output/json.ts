@@ -1,4 +1,4 @@
-/** The json format: Go's encoding/json of the client's response structs, one line each. */
+/** The json format: one line per response, matching what Go's encoding/json prints for the response structs of etcd's Go client. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { readableText, reportText } from "../../admin/values/report-json.js";
@@ -100,7 +100,7 @@ function line(members: readonly JsonMember[]): string {
   return `${jsonObject(members)}\n`;
 }
 
-/** An empty list is printed as null, because etcdctl starts with a nil slice. */
+/** Formats a JSON array. An empty list is printed as null, as etcdctl prints a nil Go slice. */
 function list(items: readonly string[]): string {
   return `${items.length === 0 ? "null" : jsonArray(items)}\n`;
 }
@@ -147,7 +147,7 @@ function rangeMembers(response: rpc.RangeResponse): JsonMember[] {
   ];
 }
 
-/** Formats one part of a range. Concatenated, the parts equal the JSON line of the whole range. */
+/** Formats one part of a large range that is printed incrementally. The concatenated parts equal the JSON line of the whole range. */
 function rangeText({ response, ...part }: ResultOf<"range">): string {
   const { begins, ends } = edges(part);
   if (begins && ends) return line(rangeMembers(response));
@@ -195,7 +195,7 @@ function opMember({ response }: rpc.ResponseOp): string {
   }
 }
 
-/** The Go client's struct has no JSON tags, so its names are capitalized and empty fields are included. */
+/** The Go client's WatchResponse struct has no JSON tags, so etcdctl capitalizes the field names and includes empty fields. */
 function watchMembers(response: rpc.WatchResponse): JsonMember[] {
   const events = response.events.map(({ type, kv, prevKv }) => {
     return jsonObject([
@@ -235,7 +235,7 @@ function memberListMembers(
   ];
 }
 
-/** With --hex the ids of member responses are hex strings. */
+/** Formats the header of a membership response. With `--hex`, the cluster and member IDs are hex strings. */
 function memberHeader(from: Header, style: Style): string | undefined {
   if (from === undefined) return undefined;
   if (!style.hex) return jsonObject(headerMembers(from));

@@ -14,7 +14,7 @@ export const protobufPrinter: Printer = {
       rpc.WatchResponse.fromPartial({ ...(header && { header }), events, compactRevision, canceled, created }),
     ).finish();
   },
-  // etcdctl prints only the header for these four, because its Go structs embed the header and inherit its Marshal method.
+  // etcdctl prints only the header for the four lease responses. Their Go structs embed the header and so inherit its Marshal method.
   leaseGrant: ({ response }) => encodeHeaderOnly(response),
   leaseTimeToLive: ({ response }) => encodeHeaderOnly(response),
   leaseList: ({ response }) => encodeHeaderOnly(response),
@@ -30,7 +30,7 @@ export const protobufPrinter: Printer = {
   userList: ({ response }) => rpc.AuthUserListResponse.encode(response).finish(),
   authStatus: ({ response }) => rpc.AuthStatusResponse.encode(response).finish(),
   downgrade: ({ response }) => rpc.DowngradeResponse.encode(response).finish(),
-  // Every message whose only field is `header = 1` has the same bytes.
+  // These responses contain only `header`, as field 1. All such messages encode to the same bytes, so PutResponse can encode any of them.
   change: ({ response }) => rpc.PutResponse.encode({ header: response.header, prevKv: undefined }).finish(),
 };
 
@@ -38,7 +38,10 @@ function encodeHeaderOnly({ header }: HeaderOnly): Uint8Array {
   return header === undefined ? new Uint8Array() : rpc.ResponseHeader.encode(header).finish();
 }
 
-/** Fields are encoded in field-number order, so the concatenated parts of a range equal the message of the whole range. */
+/**
+ * Encodes one part of a large range that is printed incrementally. Fields are encoded in field-number order, so the concatenated parts
+ * equal the message of the whole range.
+ */
 function rangePart({ response, ...part }: ResultOf<"range">): Uint8Array {
   const { begins, ends } = edges(part);
   const { header, kvs, more, count } = response;

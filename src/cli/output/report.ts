@@ -1,4 +1,7 @@
-/** Output of the inspection commands that etcdctl lacks: JSON, coloured text for a terminal, or the same text with raw bytes for a pipe. */
+/**
+ * Output of the commands that etcdctl lacks, such as `find`, `history` and `tree`. It is JSON with `-w json`, coloured text on a terminal,
+ * and the same text with raw bytes in a pipe.
+ */
 
 import type { ReportData } from "../../admin/values/report-json.js";
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
@@ -11,7 +14,7 @@ import type { ResultPrinter } from "./formats.js";
 /** Formats untrusted text for output. Pass keys and values as bytes, so that `--hex` applies to them. */
 export interface TextFormatter {
   (text: string | Uint8Array, paint?: Parameters<typeof styled>[0]): string;
-  /** Formats a value as separate lines. On a terminal they are indented, so that they cannot be mistaken for lines of the listing. */
+  /** Formats a value on its own lines. On a terminal the lines are indented, so that they cannot be mistaken for litectl's own output. */
   readonly block: (value: Uint8Array) => string;
 }
 
@@ -32,8 +35,8 @@ export interface OutputSettings {
 }
 
 /**
- * Creates the formatter. On a terminal it escapes control characters, including line feeds, so that text cannot inject lines into a
- * listing. A pipe gets the raw bytes.
+ * Creates a text formatter. On a terminal, the formatter escapes control characters, including line feeds, so that a key or value cannot
+ * forge lines of output. A pipe gets the raw bytes.
  */
 export function createFormatter({
   isHumanReadable,

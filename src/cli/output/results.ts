@@ -18,7 +18,7 @@ export type Result =
   | { readonly kind: "leaseKeepAlive"; readonly response: rpc.LeaseKeepAliveResponse }
   | { readonly kind: "alarm"; readonly response: rpc.AlarmResponse }
   | { readonly kind: "memberList"; readonly response: rpc.MemberListResponse }
-  /** `name` and `peerUrls` are the command's arguments, which the new member must be started with. */
+  /** `name` and `peerUrls` are the arguments of `member add`. The output includes them in the settings for starting the new member. */
   | {
       readonly kind: "memberAdd";
       readonly response: rpc.MemberAddResponse;
@@ -109,7 +109,7 @@ export interface SnapshotSummary {
   /** Number of live keys. */
   readonly keys: number;
   readonly sizeBytes: number;
-  /** x.y.z. */
+  /** The storage version, as x.y.z. */
   readonly version: string;
 }
 

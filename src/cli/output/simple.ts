@@ -57,7 +57,7 @@ export const simplePrinter: Printer = {
 /** The markers of `diff -u`, plus a tilde for a key whose value differs. */
 const differenceMarks = { missing: "-", surplus: "+", changed: "~" } as const;
 
-/** Values that contain whitespace or quotes are quoted, so that the line can be parsed. */
+/** Formats a log event as one line. Field values that contain whitespace or quotes are quoted, so that the line can be parsed. */
 function eventLine({ level, message, time, facts }: ResultOf<"event">): string {
   const words = Object.entries(facts).map(([name, value]) => {
     return `${name}=${/^[^\s"]+$/.test(String(value)) ? value : goQuote(String(value))}`;

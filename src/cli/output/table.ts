@@ -49,7 +49,9 @@ export const tablePrinter: Printer = {
   },
 };
 
-/** Larger tables use {@link boxTable}, because the table library is quadratic in the number of rows. */
+/**
+ * Maximum rows rendered with the table library, whose running time is quadratic in the number of rows. Larger tables use {@link boxTable}.
+ */
 export const libraryRowsMax = 1_000;
 
 /** Renders a table whose cells are in column order. On a terminal, control characters are escaped before widths are measured. */
@@ -57,7 +59,7 @@ export function table(columns: readonly string[], rows: readonly (readonly strin
   const cells = process.stdout.isTTY
     ? rows.map((row) => row.map((cell) => escapeToOneLine(byteTextToBytes(cell))))
     : rows;
-  // In a pipe, control characters are printed raw, as in etcdctl. The library would alter cells that contain them.
+  // In a pipe, control characters are printed raw, as in etcdctl. The library would alter them, so such tables use `boxTable`.
   const isPlain = cells.every((row) => row.every((text) => !/\p{Cc}/u.test(text)));
   return isPlain && rows.length <= libraryRowsMax
     ? libraryTable(columns, cells)
@@ -154,7 +156,7 @@ function rightAligned(text: string, width: number): string {
   return " ".repeat(width - cellWidth(text)) + text;
 }
 
-/** With odd padding, the extra space goes on the right. */
+/** Centres the text. If the padding is odd, the extra space goes on the right. */
 function centred(text: string, width: number): string {
   const padding = width - cellWidth(text);
   const left = Math.floor(padding / 2);

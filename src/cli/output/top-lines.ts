@@ -11,7 +11,7 @@ import { type ResultOf } from "./results.js";
 
 const memberColumns = ["MEMBER", "ROLE", "CALLS/S", "READ", "FSYNC", "SIZE", "IN USE", "QUOTA"];
 
-/** Formats the cluster summary, the members, and at most `partsMax` key prefixes. */
+/** Formats the cluster summary, the members, and at most `prefixesMax` key prefixes. */
 export function measurementLines(measurement: Measurement, partsMax: number): readonly string[] {
   const { members } = measurement;
   return [

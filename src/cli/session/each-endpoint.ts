@@ -2,7 +2,10 @@
 import { badArguments, ExitCode } from "../../admin/failure.js";
 import type { Session } from "./session.js";
 
-/** Returns the configured endpoints or, with `cluster`, the client URLs of all members. Throws Failure (1). */
+/**
+ * Returns the configured endpoints or, with `cluster`, the client URLs of all members. Throws Failure (exit code 1) if the member list is
+ * unavailable.
+ */
 export async function chosenEndpoints(session: Session, cluster: boolean): Promise<readonly string[]> {
   if (!cluster) return session.endpoints;
   if (session.given.has("member"))
@@ -22,5 +25,5 @@ export function elapsedNs(startedNs: bigint): bigint {
   return process.hrtime.bigint() - startedNs;
 }
 
-/** Options for calls without a deadline. As in etcdctl, they wait forever for an unresponsive endpoint. */
+/** Options for calls without a deadline. As in etcdctl, such calls wait forever for an unresponsive endpoint. */
 export const noDeadline = { timeoutMs: Number.POSITIVE_INFINITY } as const;

@@ -2,12 +2,15 @@
 import { badArguments, Failure } from "../../admin/failure.js";
 import type { Session } from "./session.js";
 
-/** A member ID has 16 hex digits, rarely a few less. A hex string shorter than this may be a name. */
+/**
+ * A hex string of at least this length is always treated as an ID, and a shorter one may be a name. Member IDs have 16 hex digits, or
+ * rarely a few less.
+ */
 const idDigitsMin = 12;
 
 /**
- * Resolves `text` to a member ID. `parseId` parses an ID and throws Failure (128) if it is invalid. That error, which is etcdctl's, is thrown
- * if no member has the name either.
+ * Resolves `text` to a member ID. `parseId` parses an ID, and throws Failure (exit code 128) with etcdctl's message if the ID is invalid.
+ * That error is rethrown only if no member is named `text`.
  */
 export async function memberId(session: Session, text: string, parseId: (text: string) => bigint): Promise<bigint> {
   const id = tryParseId(text, parseId);

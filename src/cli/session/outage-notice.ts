@@ -7,7 +7,10 @@ import { escapeToOneLine } from "../terminal/control-characters.js";
 import { askPassword } from "../terminal/passwords.js";
 import { isStderrInteractive, writeError, writeLog, writeStyled } from "../terminal/streams.js";
 
-/** If set, `passwordCommand` supplies the password instead of a prompt. */
+/**
+ * Returns the callbacks that a connection uses to interact with the user. If set, `passwordCommand` supplies the password instead of a
+ * prompt.
+ */
 export function createPrompter(passwordCommand: readonly string[] | undefined): UserInteraction {
   return {
     passwordCommand,
@@ -22,7 +25,7 @@ const noticeDelayMs = 1_000;
 /**
  * Reports on stderr why a client has no connection, without repeating a message. A terminal gets a notice after a short delay. A script
  * gets a log line in etcdctl's format, and only for problems that need intervention, such as an expired certificate. The owner must dispose
- * of it.
+ * of this object.
  */
 export class OutageNotice implements Disposable {
   private readonly client: EtcdClient;
@@ -73,7 +76,7 @@ export class OutageNotice implements Disposable {
       if (state === "connected" || state === "closed") return;
       const reason = this.reason === "" ? `${endpoints.join(", ")}: no response yet` : this.reason;
       this.report(reason, (text) => {
-        // Erase any rest of a progress line.
+        // The escape sequence erases whatever is left of a progress line.
         void writeStyled(`waiting for ${escapeToOneLine(Buffer.from(text))}\u001b[K\n`, "stderr");
       });
     }, noticeDelayMs).unref();

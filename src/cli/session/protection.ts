@@ -1,6 +1,7 @@
 /**
- * Confirmation before destructive commands. For the cluster of a protected context, the user must type the context's name. In `litectl
- * shell`, `del` asks for a yes.
+ * Confirmation before destructive commands. A context is a saved connection, and `context add --protected` marks it as protected. To change
+ * the cluster of a protected context, the user must type the context's name. In `litectl shell`, `del` also shows a yes/no prompt for other
+ * clusters.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { ExitCode, Failure, quietFailure } from "../../admin/failure.js";
@@ -15,12 +16,12 @@ import type { Session, SessionConfig } from "./session.js";
 type Confirmation =
   /** No confirmation. */
   | { readonly kind: "none" }
-  /** A yes/no prompt, in the interactive shell, where a typo would take effect immediately. */
+  /** A yes/no prompt. Used in the interactive shell, where a typo would otherwise take effect immediately. */
   | { readonly kind: "yes" }
   /** The user must type the name of the protected context. */
   | { readonly kind: "name"; readonly name: string };
 
-/** Returns the required confirmation for a session or its configuration. A matching `--confirm-context` makes it "none". */
+/** Returns the confirmation that a change requires. A protected context needs none if `--confirm-context` names it. */
 function requiredConfirmation({ context, given }: Pick<SessionConfig, "context" | "given">): Confirmation {
   if (context?.protected === true) {
     return given.get("confirm-context") === context.name ? { kind: "none" } : { kind: "name", name: context.name };
@@ -96,7 +97,10 @@ export async function confirmDestinationChange(destination: Session, given: Line
   await promptForName({ name: context.name, deed: "", isNamed: true });
 }
 
-/** Caches the protected contexts that match each client's cluster, because the commands of a shell share a client. */
+/**
+ * Caches the names of the protected contexts that match a client's cluster. The commands in `litectl shell` share a client, so the lookup
+ * runs only once.
+ */
 const protectedContextCache = new WeakMap<EtcdClient, readonly string[]>();
 
 async function confirmIfProtected(session: Session, given: Line["given"], deed: string): Promise<void> {
@@ -117,7 +121,10 @@ async function confirmIfProtected(session: Session, given: Line["given"], deed: 
 
 const identityTimeoutMs = 1_000;
 
-/** Records the identity of a protected context's cluster, if the cluster was unreachable when the context was added. */
+/**
+ * Records the identity (such as the cluster ID) of a protected context's cluster, if it is still missing. It is missing if the cluster was
+ * unreachable when the context was added.
+ */
 async function recordIdentity(session: Session): Promise<void> {
   const { context } = session;
   if (context?.protected !== true) return;
@@ -161,7 +168,10 @@ async function promptForName({ name, deed, isNamed: wasNamed }: NamePrompt): Pro
   throw quietFailure(ExitCode.Error);
 }
 
-/** Prompt timeout, because a script that runs in a terminal would otherwise wait forever. It does not apply in `litectl shell`. */
+/**
+ * Timeout of the prompt for the context's name. Without it, a script that runs in a terminal would wait forever. The timeout does not apply
+ * in `litectl shell`.
+ */
 const promptTimeoutMs = 60_000;
 
 function withPromptTimeout(input: Promise<string>): Promise<string | undefined> {

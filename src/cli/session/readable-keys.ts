@@ -1,4 +1,7 @@
-/** Key readers for users with partial read permission: they read only the permitted ranges, and a warning lists those ranges. */
+/**
+ * Key readers for users who may read only some keys. A reader reads only the permitted ranges, and litectl prints a warning that lists
+ * those ranges.
+ */
 
 import type { KeyReader } from "../../admin/keys/ranges.js";
 import { everything, isEverything, ReadablePart, rangeText, readableBy } from "../../admin/keys/readable-keys.js";
@@ -19,8 +22,8 @@ interface Pairing {
 }
 
 /**
- * Returns readers for both sides of a comparison, limited to the keys that both users may read, so that other keys do not show as
- * differences.
+ * Returns readers for both sides of a comparison. The readers are limited to the keys that the users on both sides may read. Otherwise a
+ * key that only one user can read would show as a difference.
  */
 export async function comparisonReaders(
   here: Session,
@@ -49,8 +52,8 @@ function createReader({ client }: Session, intervals: readonly Interval[]): KeyR
 }
 
 /**
- * Returns the ranges that the user may read. Returns `everything` if all or none of `wanted` is readable, or if the permissions are
- * unavailable. The server then reports any denial.
+ * Returns the ranges that the user may read, and prints a warning, if only part of `wanted` is readable. Otherwise returns `everything`,
+ * which applies no filter and leaves it to the server to deny the read. Also returns `everything` if the permissions cannot be fetched.
  */
 async function readableIntervals(session: Session, wanted: Interval): Promise<readonly Interval[]> {
   const { user, values } = session;

@@ -8,14 +8,14 @@ import { writeError } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
 export interface RevisionFlags {
-  /** 0n if not set. */
+  /** The value of the revision flag, or 0n if it is not set. */
   readonly revision: bigint;
   readonly at: string;
   /** Name of the revision flag that `--at` replaces. */
   readonly flag?: string;
 }
 
-/** Validates the flags and returns a function that looks up the revision. Throws Failure (128) for invalid flags. */
+/** Validates the flags and returns a function that looks up the revision. Throws Failure (exit code 128) for invalid flags. */
 export function revisionResolver({
   revision,
   at,
@@ -26,7 +26,7 @@ export function revisionResolver({
   return (session) => revisionAt(session, time, flag);
 }
 
-/** Returns the latest revision at that time. Throws Failure (1) if the server cannot determine it. */
+/** Returns the latest revision at the time `past`. Throws Failure (exit code 1) if the server cannot determine the revision. */
 async function revisionAt(session: Session, past: PastTime, flag: string): Promise<bigint> {
   const format = past.isWholeSecond ? timeText : exactTimeText;
   const { revision, earliest, missing, unordered } = await findRevision(

@@ -30,12 +30,14 @@ export interface SessionConfig {
   readonly values: GlobalValues;
   /** Flags set on the command line, in the environment or by the context. */
   readonly given: ReadonlyMap<string, FlagValue>;
-  /** The active context, if any. */
+  /** The active context (a saved connection), if any. */
   readonly context?: NamedContext | undefined;
   readonly printer: ResultPrinter;
 }
 
-/** Long enough to outlast a leader election, which must not abort a long-running command. */
+/**
+ * Default timeout of each call of a long-running command. It outlasts a leader election, so that an election does not abort the command.
+ */
 const longDeadlineMs = 30_000;
 
 /** Owns the client. A command opens a session and closes it when done. */
@@ -62,7 +64,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     this.connection = connection;
   }
 
-  /** Throws Failure for invalid flags or files, a failed DNS lookup or a failed login. */
+  /** Connects and logs in. Throws Failure for invalid flags or files, a failed DNS lookup or a failed login. */
   static async open(facts: SessionConfig): Promise<Session> {
     const log = facts.values.debug ? (await import("./call-log.js")).logCalls() : undefined;
     const member = String(facts.given.get("member") ?? "");
@@ -85,7 +87,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     }
   }
 
-  /** Throws Failure (2) if there are no endpoints. */
+  /** The client, created on first use. Throws Failure (exit code 2) if there are no endpoints. */
   get client(): EtcdClient {
     const { endpoints, options, address } = this.connection;
     if (endpoints.length === 0) throw new Failure(ExitCode.BadConnection, "etcdclient: no available endpoints");
@@ -104,7 +106,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return auth && createClient({ ...options, auth, endpoints: [address(endpoint)] });
   }
 
-  /** The client with values as bytes. */
+  /** A view of the client that reads and writes values as bytes. */
   get store(): Kv<Uint8Array> {
     return this.client.as(bytes);
   }
@@ -148,15 +150,15 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return this.isDeadlineGiven ? this.deadline() : { timeoutMs: longDeadlineMs };
   }
 
-  /** Shares one `--command-timeout` between several calls. The returned function gives the time left. */
+  /** Shares one `--command-timeout` between several calls. The returned function gives call options with the time that is left. */
   remaining(): () => CallOptions {
     const endMs = performance.now() + milliseconds(this.values["command-timeout"]);
     return () => ({ timeoutMs: Math.max(0, endMs - performance.now()) });
   }
 
   /**
-   * Waits up to `--dial-timeout` for any response, for commands whose calls have no deadline. On timeout, throws the client's error with
-   * its details about the endpoints.
+   * Waits up to `--dial-timeout` for any response from a server. Commands whose calls have no deadline call this first. On timeout, throws
+   * the client's error, which has details about the endpoints.
    */
   async waitUntilReachable(): Promise<void> {
     const request = { key: Uint8Array.of(0), serializable: true, countOnly: true };
@@ -178,12 +180,12 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return this.given.has("command-timeout");
   }
 
-  /** True if stdout is a terminal and no output format was requested. Otherwise the output matches etcdctl's byte for byte. */
+  /** True if stdout is a terminal and no output format was requested. If false, the output matches etcdctl's byte for byte. */
   get isHumanReadable(): boolean {
     return isAtTerminal() && !this.given.has("write-out");
   }
 
-  /** Returns call options that target one endpoint, given as the user wrote it. */
+  /** Returns call options that send the call to one endpoint. `endpoint` is in the form that the user wrote. */
   at(endpoint: string, options: CallOptions): CallOptions {
     return { ...options, target: { endpoint: this.connection.address(endpoint) } };
   }

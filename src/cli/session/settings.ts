@@ -1,6 +1,8 @@
 /**
- * Resolves a command's settings, in order of precedence: its own flags, the flags of `litectl shell`, ETCDCTL_* variables, then the
- * context. If endpoints are set in any way that etcdctl supports, the default context is ignored, so litectl behaves exactly like etcdctl.
+ * Resolves a command's settings. In order of precedence, they come from the command's own flags, the flags of `litectl shell`, ETCDCTL_*
+ * variables, and the context (a saved connection).
+ *
+ * If endpoints are set in any way that etcdctl supports, the default context is ignored. litectl then behaves exactly like etcdctl.
  */
 import { existsSync } from "node:fs";
 import type { NamedContext } from "../../admin/connection/contexts.js";
@@ -18,12 +20,15 @@ export interface Settings {
   readonly given: Given;
   /** The active context, if any. */
   readonly context: NamedContext | undefined;
-  /** See `readEnvironment`. If there are conflicts, no context is loaded. */
+  /**
+   * ETCDCTL_* variables whose flag is also on the command line. If there are any, no context is loaded. `unknown` lists unrecognized
+   * ETCDCTL_* variables.
+   */
   readonly conflicts: readonly string[];
   readonly unknown: readonly string[];
 }
 
-/** Selects the context for commands that set neither `--context` nor endpoints. */
+/** The environment variable that selects the context for commands that set neither `--context` nor endpoints. */
 const contextVariable = "LITECTL_CONTEXT";
 
 /**
@@ -50,7 +55,7 @@ function withShellFlags(onLine: Given): Given {
 
 async function selectContext(typed: Given, given: Given): Promise<NamedContext | undefined> {
   const onLine = typed.get("context");
-  // A variable with an invalid value counts too, because etcdctl then uses its default endpoint.
+  // A variable counts as setting the endpoints even if its value is invalid. etcdctl then uses its default endpoint, so litectl must too.
   const variables = ["endpoints", "discovery-srv"]
     .map(environmentName)
     .filter((name) => (process.env[name] ?? "") !== "");
@@ -58,7 +63,7 @@ async function selectContext(typed: Given, given: Given): Promise<NamedContext |
   if (onLine === "" || (onLine === undefined && hasEndpoints)) return undefined;
   if (onLine !== undefined && variables.length > 0) {
     throw new Failure(
-      ExitCode.Error, // same code as for a flag that conflicts with its variable
+      ExitCode.Error, // the same exit code as for a flag that conflicts with its ETCDCTL_* variable
       `--context conflicts with ${variables[0]}: unset the variable or remove the flag`,
     );
   }

@@ -5,7 +5,7 @@ import type { EtcdClient } from "../../client/index.js";
 import type { FlagValue, GlobalValues } from "../command-line/flags.js";
 
 export interface ShellState {
-  /** Flags that apply to every command, as if typed on its line. */
+  /** Flags that apply to every command, as if they were typed on each command line. */
   readonly flags: ReadonlyMap<string, FlagValue>;
   /** Returns the cached connection for these flags, or opens one with `open`. */
   readonly connection: (values: GlobalValues, open: () => Promise<Connection>) => Promise<Connection>;

@@ -1,4 +1,7 @@
-/** Flags and workloads of `check`. They are separate from the checks, which import the client and are loaded only when they run. */
+/**
+ * Flags and workloads of `check`. They are kept apart from `performance-check.ts`, which imports the client and is loaded only when a check
+ * runs.
+ */
 import { badFeature } from "../../admin/failure.js";
 import { boolean, type FlagValues, text } from "../command-line/flags.js";
 
@@ -28,12 +31,12 @@ export interface DataLoad {
   readonly clients: number;
 }
 
-/** Returns the workload for a `--load` value. Throws Failure (4). */
+/** Returns the `check perf` workload for a `--load` value. Throws Failure (exit code 4) for an unknown value. */
 export function perfLoad(name: string): PerfLoad {
   return perfLoads[parseSize(name)];
 }
 
-/** Returns the workload for a `--load` value. Throws Failure (4). */
+/** Returns the `check datascale` workload for a `--load` value. Throws Failure (exit code 4) for an unknown value. */
 export function dataLoad(name: string): DataLoad {
   return dataLoads[parseSize(name)];
 }

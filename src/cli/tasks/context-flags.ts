@@ -1,4 +1,7 @@
-/** Builds a context from the flags of `context add` and `context set`, and records the cluster identity of a protected context. */
+/**
+ * Builds a context (a saved connection) from the flags of `context add` and `context set`. For a protected context, also records the
+ * cluster's identity, so that the cluster is recognized when a command selects it by address.
+ */
 import { resolve } from "node:path";
 import type { Context } from "../../admin/connection/contexts.js";
 import { badArguments } from "../../admin/failure.js";
@@ -14,15 +17,15 @@ export const contextOwnFlags = {
 /** The flags that a context stores. */
 const storedFlags: readonly string[] = ["endpoints", "cacert", "cert", "key", "user", ...Object.keys(contextOwnFlags)];
 
-/** Throws Failure (128) for a name that would need shell quoting. */
+/** Throws Failure (exit code 128) for a name that would need shell quoting. */
 export function checkContextName(name: string): void {
   if (/^\w[\w.-]*$/.test(name)) return;
   throw badArguments(`a context name may contain only letters, digits, '.', '_' and '-': ${JSON.stringify(name)}`);
 }
 
 /**
- * Builds a context from the flags, on top of `before` if given. An empty value clears a setting, and setting the user clears the previous
- * password command. Throws the Failure that connecting would throw for invalid endpoints or certificates.
+ * Builds a context from the flags. Settings without a flag are taken from `before`, if given. An empty value clears a setting, and setting
+ * the user clears the previous password command. Invalid endpoints or certificates throw the same Failure as when connecting.
  */
 export async function buildContext(given: ReadonlyMap<string, FlagValue>, before?: Context): Promise<Context> {
   const unsupported = [...given.keys()].find((flag) => !storedFlags.includes(flag) && flag !== "write-out");
@@ -80,10 +83,16 @@ async function commandWords(command: string): Promise<readonly string[] | undefi
   throw badArguments("--password-command must name a program");
 }
 
-/** Short, because the user is waiting and the context is saved even if its cluster is down. */
+/**
+ * Timeout for fetching the cluster's identity. It is short because the user is waiting, and the context is saved even if the cluster is
+ * down.
+ */
 const identityTimeoutMs = 2_000;
 
-/** Records the cluster identity of a protected context, or clears it for any other. Returns false if the cluster was unreachable. */
+/**
+ * Records the cluster identity of a protected context. For an unprotected or removed context, clears the record. Returns false if the
+ * cluster was unreachable.
+ */
 export async function recordClusterIdentity(name: string, context: Context | undefined): Promise<boolean> {
   const { fetchIdentity, rememberCluster } = await import("../../admin/connection/protected-clusters.js");
   if (context?.protected !== true) {
@@ -102,4 +111,5 @@ export async function recordClusterIdentity(name: string, context: Context | und
 
 /** Shown on a terminal when a protected context was saved but its cluster was unreachable. */
 export const unreachableNotice =
-  "The cluster is unreachable. Until a command connects through this context, protection matches it by address only.";
+  "The cluster is unreachable, so its ID was not recorded. Until a command connects through this context, " +
+  "litectl recognizes the protected cluster only by its addresses.";

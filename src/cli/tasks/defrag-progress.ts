@@ -34,7 +34,7 @@ export class DefragProgress implements Disposable {
     return new DefragProgress(endpoints, sizes);
   }
 
-  /** Call before each endpoint, in order. */
+  /** Starts timing the next endpoint. Call it before defragmenting each endpoint, in order. */
   next(): void {
     this.at++;
     this.startedMs = performance.now();
@@ -63,7 +63,9 @@ export class DefragProgress implements Disposable {
     return left === undefined ? start : `${start}, ${left}`;
   }
 
-  /** Formats the rate and time left once a member has finished. Assumes that all members are equally fast. */
+  /**
+   * Formats the rate and the time left. Returns undefined until the first member has finished. Assumes that all members are equally fast.
+   */
   private left(passedMs: number): string | undefined {
     const { bytes, ms } = this.finished;
     if (bytes === 0 || ms === 0) return undefined;

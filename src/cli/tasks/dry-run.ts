@@ -68,7 +68,10 @@ export async function dryRunPut(session: Session, request: PutRequest): Promise<
   await print(session, putReport(request, { keyRevision, store: header?.revision ?? 0n }));
 }
 
-/** Throws Failure (1) with the server's message if the server would reject the put. `keyRevision` is undefined if the key does not exist. */
+/**
+ * Throws Failure (exit code 1) with the server's message if the server would reject the put. `keyRevision` is undefined if the key does not
+ * exist.
+ */
 async function checkPut(session: Session, request: PutRequest, keyRevision: bigint | undefined): Promise<void> {
   const { lease, ignoreLease, ignoreValue } = request;
   if (ignoreLease && lease !== 0n) throw new Failure(ExitCode.Error, status.LeaseProvided.message);
@@ -94,7 +97,7 @@ function putReport({ key }: PutRequest, { keyRevision, store }: PutRevisions): D
       };
 }
 
-/** Throws Failure (1) with the message of `lease revoke` if the lease does not exist. */
+/** Throws Failure (exit code 1) with the message of `lease revoke` if the lease does not exist. */
 export async function dryRunRevocation(session: Session, lease: bigint): Promise<void> {
   const { TTL, keys } = await session.raw.lease.leaseTimeToLive({ ID: lease, keys: true }, session.deadline());
   if (TTL < 0n) throw new Failure(ExitCode.Error, `failed to revoke lease (${status.LeaseNotFound.message})`);
@@ -129,7 +132,10 @@ export async function dryRunTxn(session: Session, request: Pick<TxnRequest, "com
   await print(session, { lines: [verdict, ...lines], data });
 }
 
-/** Returns the read that replaces a request in a dry run. The read for a `get` fails if the `get` would, but returns no keys. */
+/**
+ * Returns the read that replaces a request in a dry run. A `get` becomes a count-only read, which fails in the same cases but returns no
+ * keys.
+ */
 function toRead({ request }: RequestOp) {
   switch (request?.$case) {
     case "requestPut":
@@ -154,8 +160,8 @@ function rangeIn(op: ResponseOp | undefined) {
 }
 
 /**
- * Throws Failure (1), like the server, if a key is put twice, or both put and deleted. The server cannot check this in a dry run, because
- * reads may overlap.
+ * Throws Failure (exit code 1) with the server's message if a key is put twice, or is both put and deleted. The server cannot detect this
+ * in a dry run, because it receives only reads, and reads may overlap.
  */
 function checkDuplicateKeys(requests: readonly RequestOp[]): void {
   const deleted = requests.flatMap(({ request }) => {

@@ -71,7 +71,9 @@ export function paintedLine({ isHumanReadable }: Pick<Session, "isHumanReadable"
   return colour === undefined ? escapeControls(byteTextToBytes(line)) : styled(colour, line);
 }
 
-/** Reverts a prefix, printing each key as it is processed and then a summary. Throws Failure (1) if a key changed concurrently. */
+/**
+ * Reverts a prefix, printing each key as it is processed and then a summary. Throws Failure (exit code 1) if a key changed concurrently.
+ */
 export async function revertPrefix(
   session: Session,
   { prefix, ...rest }: Omit<RevertPlan, "range"> & { readonly prefix: Uint8Array },
@@ -80,7 +82,7 @@ export async function revertPrefix(
   const plan = { ...rest, range: scanRange(prefix) };
   const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
   const { isDryRun, revision: targetRevision } = plan;
-  // Suggest a revision, because a relative time such as "10m" would mean something else on the next attempt.
+  // Suggest `--to` with the revision, because a relative `--at` such as "10m" would select a different revision on the next attempt.
   const advice = `To finish it, repeat the command with --to ${targetRevision}.`;
   using _ = reportingInterruption(() => {
     const done = formatCount(counts.written + counts.deleted, "key");

@@ -1,6 +1,6 @@
 /**
  * The wait queue of `lock` and `elect`, compatible with etcd's concurrency recipes. Each contender has one leased key under the lock's
- * name, and the lowest create revision goes first.
+ * name. The contender whose key has the lowest create revision is at the front of the queue.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { hexId } from "../../base/format-numbers.js";
@@ -9,7 +9,7 @@ import { prefixEnd } from "../../base/keys.js";
 import type { CallOptions, Lease, RawClient } from "../../client/index.js";
 import { noDeadline } from "../session/each-endpoint.js";
 
-// Enum values of the protocol.
+// Enum values of etcd's protobuf messages: sort orders, a sort target and an event type.
 const descending = 2;
 const ascending = 1;
 const byCreateRevision = 2;
@@ -70,7 +70,10 @@ export class QueueEntry {
     return found?.createRevision ?? response.header?.revision ?? 0n;
   }
 
-  /** Waits until the queue has no older key. Returns the revision at which that was observed, or undefined if there was no wait. */
+  /**
+   * Waits until the queue has no older key. Returns the revision at which the last older key was seen to be deleted, or undefined if there
+   * was no wait.
+   */
   private async waitForOthers(maxCreateRevision: bigint, options: CallOptions): Promise<bigint | undefined> {
     let seen: bigint | undefined;
     for (;;) {

@@ -6,7 +6,10 @@ import { systemErrorMessage } from "../../base/system-errors.js";
 /** The module of offline tools. */
 export type Offline = typeof import("../../server/offline/index.js");
 
-/** Loads the offline tools, and with them SQLite, and passes them to `work`. Throws Failure with etcdutl's messages. */
+/**
+ * Imports the offline tools, which loads SQLite, and passes the tools to `work`. Throws Failure with etcdutl's messages. `operation` names
+ * the file operation in the message for a system error.
+ */
 export async function offline<T>(work: (tools: Offline) => T | Promise<T>, operation = "open"): Promise<T> {
   const tools = await import("../../server/offline/index.js");
   try {

@@ -4,7 +4,7 @@ import { errorText } from "../../admin/error-text.js";
 
 interface WritersOptions {
   readonly clients: number;
-  /** Resolves when the next write may start. False stops the writer. */
+  /** Resolves with true when the next write may start, or with false to stop the writer. */
   readonly nextSlot: () => boolean | Promise<boolean>;
   readonly write: () => Promise<unknown>;
   readonly clock: Pick<Clock, "now">;
@@ -84,10 +84,13 @@ export const realClock: Clock = { now: () => performance.now(), sleep: (ms) => d
 interface PaceOptions {
   readonly perSecond: number;
   readonly durationMs: number;
-  /** Maximum missed slots that can be made up after all writers were busy. Older slots are dropped. */
+  /**
+   * A slot is permission to start one write. If slots were missed because all writers were busy, at most this many are granted late. Older
+   * slots are dropped.
+   */
   readonly backlogMax: number;
   readonly clock: Clock;
-  /** Stops granting slots. A wait that is in progress is not cut short. */
+  /** When this signal aborts, no more slots are granted. A wait that is in progress is not cut short. */
   readonly signal: AbortSignal;
 }
 

@@ -18,7 +18,10 @@ import { Pace, realClock, type Summary, Writers } from "./paced-writers.js";
 const perfPair = { keyBytes: 256, valueBytes: 1024 };
 const deleteTimeoutMs = 30_000;
 
-/** Runs the check and prints the results. Returns false if the cluster fails it. An interrupt only shortens the run. */
+/**
+ * Runs `check perf` and prints the results. Returns false if the cluster fails the check. An interrupt ends the writes early, but the keys
+ * are still deleted and the results printed.
+ */
 export async function checkPerf(session: Session, load: PerfLoad, flags: CheckValues): Promise<boolean> {
   const { prefix } = flags;
   await assertPrefixEmpty(session, prefix, `'etcdctl del --prefix ${prefix}'`);
@@ -76,7 +79,7 @@ async function unreadable(when: "before" | "after"): Promise<false> {
   return false;
 }
 
-/** Puts all pairs, or as many as possible until `stop` aborts. */
+/** Puts the workload's key-value pairs. Stops early if `stop` aborts. */
 async function putAll(
   session: Session,
   { pairs, clients }: DataLoad,
@@ -96,11 +99,11 @@ async function putAll(
 
 /** Timeout for checking that the prefix is empty. */
 const readTimeoutMs = 60_000;
-/** Timeout of one write. It is long so that only an unresponsive server hits it. */
+/** Timeout of one write. It is long so that a write times out only if the server is unresponsive. */
 const writeTimeoutMs = 30_000;
 const compactTimeoutMs = 30_000;
 
-/** Throws Failure (3) if the prefix has keys, because the check would delete them. `advice` is the delete command to suggest. */
+/** Throws Failure (exit code 3) if the prefix has keys, because the check would delete them. `advice` is the delete command to suggest. */
 async function assertPrefixEmpty(session: Session, prefix: string, advice: string): Promise<void> {
   await session.waitUntilReachable();
   const request = { ...keyRange({ key: prefix, prefix: true }), limit: 1n, keysOnly: true };
@@ -109,7 +112,7 @@ async function assertPrefixEmpty(session: Session, prefix: string, advice: strin
     throw new Failure(ExitCode.InvalidInput, `prefix ${goQuote(prefix)} has keys. Delete with ${advice} first`);
 }
 
-/** Returns a function that puts a pair of this size under a new random key. */
+/** Returns a function that puts a key-value pair of this size, with a new random key on each call. */
 function putter(session: Session, prefix: string, size: { keyBytes: number; valueBytes: number }) {
   const start = byteTextToBytes(prefix);
   const value = new Uint8Array(size.valueBytes);
@@ -186,7 +189,7 @@ export function perfVerdict(result: Summary, writesPerSecond: number): Verdict {
   return { lines, isPassed };
 }
 
-/** `usedBytes` is the growth of the server's memory. */
+/** Returns the result of `check datascale`. `usedBytes` is the growth of the server's memory. */
 export function dataVerdict(result: Summary, usedBytes: number): Verdict {
   if (result.errors.size > 0) return { lines: errorLines(result), isPassed: false };
   const used = (usedBytes / (1024 * 1024)).toFixed(2);

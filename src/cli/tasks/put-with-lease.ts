@@ -17,7 +17,7 @@ interface LeasedPut {
 
 /** Puts the key with a new lease of `ttl` seconds. Rejects with the client's error. On a signal, revokes the lease and then exits. */
 export async function putWithLease(session: Session, request: PutRequest, ttl: bigint): Promise<LeasedPut> {
-  // Choose the ID here, so that the lease can be revoked even if the grant's response is lost.
+  // Choose the lease ID on the client, so that the lease can be revoked even if the grant's response is lost.
   const lease = BigInt.asUintN(63, randomBytes(8).readBigUInt64BE()) || 1n;
   const signal = abortOnInterrupt();
   const remaining = session.remaining();
@@ -38,7 +38,10 @@ export async function putWithLease(session: Session, request: PutRequest, ttl: b
   }
 }
 
-/** Revokes the lease. If the put was applied but its response was lost, this also deletes the key, which would have expired anyway. */
+/**
+ * Revokes the lease. If the put was applied but its response was lost, revoking also deletes the key. That is acceptable, because the key
+ * would have expired anyway.
+ */
 async function revokeLease(session: Session, lease: bigint): Promise<void> {
   try {
     await session.raw.lease.leaseRevoke({ ID: lease }, session.deadline());

@@ -1,7 +1,8 @@
 /**
- * Reads a range of any size at a single revision, in chunks that fit in memory, for `get` to print incrementally. The first chunk is a page
- * that provides the header. The rest comes from the SDK's scan, which uses RangeStream if the server supports it and pagination otherwise.
- * A range that the server must sort or filter comes in one response.
+ * Reads a range of any size at a single revision, in parts that fit in memory, so that `get` can print it incrementally.
+ *
+ * An ordinary Range request reads the first page and provides the response header. The SDK's scan reads the remaining keys, with
+ * RangeStream if the server supports it and with pagination otherwise. A range that the server must sort or filter is read in one response.
  */
 import type { RangeRequest, RangeResponse, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { deadlineText } from "../../admin/error-text.js";
@@ -15,12 +16,15 @@ import type { Session } from "../session/session.js";
 type Pairs = RangeResponse["kvs"];
 type Chunk = Pick<RangeResponse, "kvs" | "count" | "more">;
 
-/** A range of up to this many keys takes one request. At the server's default limit of 1.5 MiB per value, that is at most 96 MiB. */
+/** Number of keys in the first page. With the server's default limit of 1.5 MiB per value, the page is at most 96 MiB. */
 export const firstPageKeys = 64;
 /** Number of keys formatted at a time. */
 const partKeys = 512;
 
-/** Yields at least one part; the final one is `whole` or `last`. Can throw a client error even after yielding parts. */
+/**
+ * Yields the range in one or more parts. The position of the final part is `whole` or `last`. Can throw a client error even after yielding
+ * parts.
+ */
 export async function* rangeParts(session: Session, request: RangeRequest): AsyncGenerator<RangePart> {
   if (!isScannable(request)) {
     yield* slices(await session.raw.kv.range(request, session.deadline()));
@@ -39,27 +43,30 @@ export async function* rangeParts(session: Session, request: RangeRequest): Asyn
 }
 
 /**
- * Like `rangeParts`, but uses only RangeStream and fails if the server lacks it. A range that is not sorted by key comes in one response,
- * because etcd 3.7 sorts each chunk of a stream separately, which repeats some keys and omits others.
+ * Like `rangeParts`, but uses RangeStream and fails if the server lacks it. A range that is not sorted by key is read in one response
+ * instead. The reason is that etcd 3.7 sorts each chunk of a stream separately, which repeats some keys and omits others.
  */
 export async function* streamedParts(session: Session, request: RangeRequest): AsyncGenerator<RangePart> {
-  // An explicit sort order still goes to the stream, so that the server rejects it with its own message.
+  // A request with an explicit sort order is still sent to RangeStream, so that the server rejects it with its own message.
   if (request.sortTarget !== 0 && request.sortOrder === 0) {
     yield* slices(await session.raw.kv.range(request, session.deadline()));
     return;
   }
-  // The stream sends its header last, which is too late for printing.
+  // Fetch the header with a separate request. The stream sends its header last, but the header is printed first.
   const { header } = await session.raw.kv.range({ ...request, limit: 1n, keysOnly: true }, session.deadline());
   const revision = request.revision > 0n ? request.revision : (header?.revision ?? 0n);
   yield* labelled(header, streamWithRetry(session, { ...request, revision }));
 }
 
-/** Streams the range. If a lagging member does not have the revision yet, retries with a linearizable read, which waits for it. */
+/**
+ * Streams the range. If a lagging member does not have the revision yet, retries with a linearizable read, which waits for the member to
+ * catch up.
+ */
 async function* streamWithRetry(session: Session, request: RangeRequest): AsyncGenerator<Chunk> {
   try {
     yield* streamed(session, request);
   } catch (error) {
-    // The server returns this error before any data, so the retry repeats no chunk.
+    // The server returns FutureRev before any data, so the retry does not repeat a chunk.
     if (!request.serializable || !session.isError(error, "FutureRev")) throw error;
     yield* streamed(session, { ...request, serializable: false });
   }
@@ -106,7 +113,7 @@ async function* withTotals(parts: AsyncIterable<Pairs>, totals: Omit<Chunk, "kvs
   for await (const kvs of parts) yield { kvs, ...totals };
 }
 
-/** The deadline applies to each wait for the server, and excludes time blocked on stdout. */
+/** Yields the chunks of a RangeStream call. The deadline applies to each wait for the server, and excludes time spent blocked on stdout. */
 async function* streamed(session: Session, request: RangeRequest): AsyncGenerator<Chunk> {
   const stalled = new AbortController();
   const { timeoutMs } = session.deadline();
@@ -136,7 +143,10 @@ function* slices({ header, kvs, count, more }: RangeResponse): Generator<RangePa
   }
 }
 
-/** Labels each part with its position, which requires holding it until the next arrives. Skips empty parts unless all are empty. */
+/**
+ * Labels each part with its position in the range. A part is held back until the next one arrives, to find out whether it is the last.
+ * Empty parts are skipped, unless all parts are empty.
+ */
 async function* labelled(header: ResponseHeader | undefined, chunks: AsyncIterable<Chunk>): AsyncGenerator<RangePart> {
   let held: Chunk | undefined;
   let begun = false;

@@ -16,11 +16,14 @@ interface SaveOptions {
   readonly path: string;
   readonly call: CallOptions;
   readonly onProgress: (amount: Amount) => void;
-  /** Verifies the file before it is renamed into place. If it throws, the file is removed. Not called for a pipe or a device. */
+  /** Verifies the file before it is renamed into place. If this callback throws, the file is removed. Not called for a pipe or a device. */
   readonly examine?: (part: string) => Promise<void>;
 }
 
-/** Saves a snapshot and returns the server's version, or an empty string if the server reports none. Throws Failure (5). */
+/**
+ * Saves a snapshot and returns the server's version, or an empty string if the server reports none. Throws Failure (exit code 5) on any
+ * error.
+ */
 export async function saveSnapshot(session: Session, { path, examine, ...options }: SaveOptions): Promise<string> {
   try {
     if (path === "-") return await receive(session, standardOutput, options);
@@ -47,7 +50,7 @@ function toEtcdctlError(error: unknown): unknown {
     case "open":
       return snapshotFailure(`could not open ${path} (${openFailure(path, error)})`, error);
     case "rename": {
-      // Go's rename rejects a directory target itself, with a different error than the system call.
+      // Go's rename reports "file exists" if the target is a directory, whereas the system call reports EISDIR.
       const text = error.code === "EISDIR" ? "file exists" : systemErrorMessage(error);
       return snapshotFailure(`could not rename ${path} to ${dest} (rename ${path} ${dest}: ${text})`, error);
     }
@@ -65,9 +68,11 @@ type Sink = Pick<PendingFile, "write" | "sync">;
 const standardOutput: Sink = { write: (data) => writeBytes(data as Uint8Array), sync: () => Promise.resolve() };
 
 const digestBytes = 32;
-/** A database's size is a multiple of this smallest page size, so the remainder must be the digest. */
+/**
+ * The smallest database page size. A database's size is a multiple of it, so the remainder of a snapshot's size must be the digest's size.
+ */
 const pageBytesMin = 512;
-/** Bytes written between fsyncs. A single fsync at the end would stall the log of a member on the same disk for seconds. */
+/** Bytes written between fsyncs. With a single fsync at the end, a member on the same disk could not write its Raft log for seconds. */
 const syncBytes = 8 * 1024 * 1024;
 
 /** Streams the snapshot into the sink and checks its digest. */
@@ -90,7 +95,7 @@ async function receive(
     }
     onProgress({ done: sizeBytes, total: sizeBytes + Number(response.remainingBytes) });
     version = response.version === "" ? version : response.version;
-    // The stream ends with the digest of the preceding bytes, so hold back the last bytes until more arrive.
+    // The stream ends with the digest of the preceding bytes. Leave the last `digestBytes` bytes out of the hash until more data arrives.
     const seen = Buffer.concat([held, response.blob]);
     hash.update(seen.subarray(0, -digestBytes));
     held = seen.subarray(-digestBytes);
@@ -112,8 +117,11 @@ export interface Source {
 }
 
 /**
- * Returns the first endpoint that responds. A member without a leader may be stale, so it is chosen only as a last resort. Throws Failure
- * (5) if the endpoints belong to different clusters, because a backup of one would miss the data of the others.
+ * Chooses the endpoint to take a snapshot from: the first one that responds and has a leader. A member without a leader may be stale, so it
+ * is chosen only as a last resort.
+ *
+ * Throws Failure (exit code 5) if the endpoints belong to different clusters, because a backup of one cluster would miss the data of the
+ * others.
  */
 export async function selectSource(session: Session, signal?: AbortSignal): Promise<Source> {
   const { separateStoresProblem } = await import("../../admin/health/diagnosis.js");

@@ -70,12 +70,12 @@ interface AgentOptions {
   readonly intervalMs: number;
   readonly retention: Retention;
   readonly afterSave: AfterSave | undefined;
-  /** Opens a new session for each snapshot, because certificates may have been renewed. The agent closes it. */
+  /** Opens a session, which the agent closes. Each snapshot uses a new session, because certificates may have been renewed. */
   readonly connect: () => Promise<Session>;
   readonly report: (level: "info" | "warn", message: string, facts: EventFields) => Promise<void>;
 }
 
-/** Initial retry delay. It doubles after each failure, up to `retryMsMax` or the interval. */
+/** Initial retry delay. The delay doubles after each failure, up to `retryMsMax` or the snapshot interval, whichever is shorter. */
 const retryMsMin = 10_000;
 const retryMsMax = 5 * 60 * 1000;
 /** Maximum sleep before checking the clock again, because the clock may be adjusted or the machine suspended. */
@@ -90,7 +90,7 @@ class SnapshotAgent {
     this.#options = options;
   }
 
-  /** Takes one snapshot immediately. Reports a failure and then throws it. */
+  /** Takes one snapshot immediately. On failure, reports the error and then throws it. */
   async once(signal: AbortSignal): Promise<void> {
     const failure = (await this.#attempt(signal)) ?? (await this.#follow(signal));
     if (failure === undefined) return;
@@ -100,7 +100,9 @@ class SnapshotAgent {
     throw failure;
   }
 
-  /** Takes snapshots until the signal aborts. The interval is respected across restarts of the agent. */
+  /**
+   * Takes snapshots until the signal aborts. After a restart, the first snapshot is due one interval after the newest existing snapshot.
+   */
   async run(signal: AbortSignal): Promise<void> {
     const { intervalMs, report } = this.#options;
     let dueMs = await this.#firstDue();
@@ -153,7 +155,7 @@ class SnapshotAgent {
     const { directory, intervalMs } = this.#options;
     const [newest] = await directory.snapshots();
     const nowMs = Date.now();
-    // A timestamp in the future means that the clock was set back.
+    // If the clock was set back, the newest snapshot's timestamp is in the future. Count the interval from now in that case.
     return newest === undefined ? nowMs : Math.min(newest.takenMs, nowMs) + intervalMs;
   }
 
@@ -171,7 +173,7 @@ class SnapshotAgent {
       await this.#tidy();
       return undefined;
     } catch (error) {
-      // The servers are unreachable, the disk is full, or verification failed. The caller reports the error, and nothing was pruned.
+      // The servers are unreachable, the disk is full, or verification failed. Old snapshots are kept, and the caller reports the error.
       return error instanceof Error ? error : new Error(String(error));
     }
   }
@@ -241,12 +243,13 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
 }
 
 /**
- * Throws Failure if the member may be stale. Stale snapshots would displace good ones, and `snapshot verify --max-age` would not notice.
+ * Throws Failure if the member's data may be stale. Stale snapshots would cause good ones to be removed, and `snapshot verify --max-age`
+ * would not notice.
  */
 async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
   const remedy = "use 'litectl snapshot save' to save it anyway";
   if (status.leader === 0n) throw snapshotFailure(`${staleSource(endpoint)}; ${remedy}`);
-  // A learner serves no linearizable reads.
+  // Skip the check on a learner, because a learner serves no linearizable reads.
   if (status.isLearner) return;
   try {
     await session.raw.cluster.memberList(
@@ -270,7 +273,7 @@ async function assertDiskSpace(path: string, { dbSize }: StatusResponse): Promis
   );
 }
 
-/** Aborts its signal when the agent stops or the stream is idle for too long. */
+/** An idle timeout for the snapshot stream. `signal` aborts when the agent stops or the stream is idle for too long. */
 class IdleLimit {
   readonly signal: AbortSignal;
   readonly #idle = new AbortController();
@@ -301,14 +304,14 @@ export interface AfterSave {
 const graceMs = 5_000;
 
 /**
- * Runs the command and returns its duration in ms. Rejects with Failure (5) if it fails or times out. Its output goes to stderr, so that it
- * does not mix with the events on stdout.
+ * Runs the after-save command and returns its duration in ms. Rejects with Failure (exit code 5) if the command fails or times out. The
+ * command's output goes to stderr, so that it does not mix with the events on stdout.
  */
 async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal): Promise<number> {
   const startedMs = performance.now();
   const child = spawn("/bin/sh", ["-c", plan.command, "sh", file], {
     stdio: ["ignore", 2, 2],
-    detached: true, // a separate process group, so that its children can be killed too
+    detached: true, // start a process group, so that the command's children can be killed too
   });
   let isTimedOut = false;
   const end = (name: NodeJS.Signals): void => {

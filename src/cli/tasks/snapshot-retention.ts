@@ -32,7 +32,9 @@ export class SnapshotDirectory {
     this.path = path;
   }
 
-  /** Creates the directory, accessible only to its owner, if it is missing. Rejects with the system error if it is not writable. */
+  /**
+   * Creates the directory if it is missing, with access only for its owner. Rejects with the system error if the directory is not writable.
+   */
   static async open(name: string): Promise<SnapshotDirectory> {
     await mkdir(fileName(name), { recursive: true, mode: 0o700 });
     const path = utf8Path(name);

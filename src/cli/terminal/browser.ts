@@ -14,16 +14,17 @@ const openers: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   win32: ["cmd", "/c", "start", '""'],
 };
 
-/** How long the redirect file exists, in ms. Must allow for a cold start of the browser. */
+/** Time until the redirect file is removed, in ms. It must be long enough for a cold start of the browser. */
 const redirectFileTtlMs = 30_000;
 
 /**
- * Opens `address` through a redirect file that only its owner can read, because other users can see command-line arguments. A missing
- * browser is not reported, since the address is also printed. Returns a function that removes the file, which is otherwise removed after
- * `redirectFileTtlMs`.
+ * Opens `address` in the browser. The address is passed in a redirect file that only its owner can read, because other users can see
+ * command-line arguments. A missing browser is not reported, since the caller also prints the address.
+ *
+ * Returns a function that removes the file. Otherwise the file is removed after `redirectFileTtlMs`.
  */
 export function openBrowser(address: string): () => void {
-  // Browsers installed as snaps cannot read the temporary directory or hidden files in the home directory.
+  // Use the home directory on systems with Snap. Browsers installed as snaps cannot read the temporary directory or hidden files.
   const home = existsSync("/snap") ? homedir() : tmpdir();
   const folder = mkdtempSync(join(home, "litectl-console-"));
   const file = join(folder, "console.html");

@@ -17,8 +17,8 @@ export function chosenEditor(env: NodeJS.ProcessEnv = process.env): string | und
 const lineFeed = 0x0a;
 
 /**
- * A text being edited in a temporary file. Editors add a final line feed, so if the text has none, one is added on writing the file and
- * removed on reading it.
+ * Text that is being edited in a temporary file. Editors add a final line feed. If the text has no final line feed, this class adds one
+ * when it writes the file and removes it when it reads the file.
  */
 export class Draft {
   readonly path: string;
@@ -31,7 +31,9 @@ export class Draft {
     this.endsWithLineFeed = endsWithLineFeed;
   }
 
-  /** Creates the file in its own directory, which also holds the editor's swap and backup files. `name` may be any text. */
+  /**
+   * Creates the file in its own directory, which also holds the editor's swap and backup files. Unsafe characters in `name` are replaced.
+   */
   static async create(text: Uint8Array, name: string): Promise<Draft> {
     const directory = await mkdtemp(join(tmpdir(), "litectl-edit-"));
     const path = join(
@@ -47,7 +49,7 @@ export class Draft {
     return new Draft(path, directory, endsWithLineFeed);
   }
 
-  /** Runs the editor and waits for it to exit. Throws Failure (1) if the editor cannot be started or fails. */
+  /** Runs the editor and waits for it to exit. Throws Failure (exit code 1) if the editor cannot be started or fails. */
   async edit(editor: string): Promise<void> {
     const command = ["/bin/sh", "-c", `${editor} "$@"`, editor, this.path];
     const ending = await withSignalsIgnored(() => runCommand(command, exactEnvironment(), "inherit"));

@@ -7,25 +7,28 @@ import { escapeToOneLine } from "./control-characters.js";
 import { throwIfCommandEnded } from "./prompts.js";
 import { cutToWidth } from "./width.js";
 
-/** Escape sequences that enter the alternate screen and hide the cursor, and that undo both. */
+/** Escape sequences: `enter` switches to the alternate screen and hides the cursor, and `leave` undoes both. */
 const enter = "\u001b[?1049h\u001b[?25l";
 const leave = "\u001b[?25h\u001b[?1049l";
 const [home, eraseLine, eraseBelow] = ["\u001b[H", "\u001b[K", "\u001b[J"];
 
-/** `q`, Escape, Ctrl-C and Ctrl-D. Other keys that start with Escape send longer sequences and do not match. */
+/**
+ * The keys that quit: `q`, Escape, Ctrl-C and Ctrl-D. Keys such as the arrows send longer sequences that start with Escape, and do not
+ * match.
+ */
 const quitKeys: readonly string[] = ["q", "Q", "\u001b", "\u0003", "\u0004"];
 
 /** Returns the lines for a screen with `rows` rows. Control characters in them are escaped when drawn. */
 type Content = (rows: number) => readonly string[];
 
-/** The caller must dispose of the screen. A fatal signal restores the terminal before the process exits. */
+/** The full-screen view. The caller must dispose of it. On a fatal signal, the terminal is restored before the process exits. */
 export class Screen implements Disposable {
   /** Aborted when the user presses a quit key. */
   readonly quitSignal: AbortSignal;
   private readonly undo: () => void;
   private content: Content = () => [];
 
-  /** Throws Failure (130) if the command was terminated. */
+  /** Throws Failure (exit code 130) if the command was terminated. */
   constructor() {
     throwIfCommandEnded();
     const controller = new AbortController();
@@ -35,7 +38,7 @@ export class Screen implements Disposable {
     };
     const redraw = (): void => this.draw();
     const unregister = onFatalSignal(restore);
-    // In the shell, an earlier command may have paused stdin.
+    // Resume stdin, because an earlier command in `litectl shell` may have paused it.
     if (process.stdin.isTTY) process.stdin.setRawMode(true).on("data", read).resume();
     process.stdout.on("resize", redraw).write(enter);
     this.undo = () => {

@@ -14,7 +14,7 @@ export async function askPassword(prompt: string): Promise<string> {
   return password;
 }
 
-/** Prompts twice for a new password. Throws Failure (128) if it is empty or the two entries differ. */
+/** Prompts twice for a new password. Throws Failure (exit code 128) if it is empty or the two entries differ. */
 export async function askNewPassword(user: string): Promise<string> {
   const first = await askPassword(`Password of ${user}: `);
   if (first === "") throw badArguments("empty password");
@@ -29,8 +29,8 @@ export async function readPassword(): Promise<string> {
 }
 
 /**
- * Throws Failure (128) if a new password is not valid UTF-8. All invalid bytes would map to the same replacement character, so different
- * passwords would be accepted.
+ * Throws Failure (exit code 128) if a new password is not valid UTF-8. All invalid bytes would be converted to the same replacement
+ * character, so several different passwords would then match.
  */
 export function assertValidUtf8(password: string): void {
   if (/\p{Surrogate}/u.test(password)) throw badArguments("the password is not valid UTF-8");
@@ -41,7 +41,7 @@ async function pipedLine(prompt: string): Promise<string> {
   return (await standardInput.textLine()) ?? "";
 }
 
-/** Disables echo before showing the prompt, so that type-ahead never becomes visible. */
+/** Reads a line without echo. Echo is disabled before the prompt is shown, so that an immediate reply is never visible. */
 async function hiddenLine(prompt: string): Promise<Buffer> {
   process.stdin.setRawMode(true);
   try {
@@ -58,7 +58,7 @@ const endsLine: readonly number[] = [0x0a, 0x0d, keys.endOfInput];
 /** etcdctl's exit code for a signal during a password prompt. */
 const interruptedPrompt = 255;
 
-/** Reads up to the end of the line and leaves the remaining input for the next prompt. Throws Failure (255) on a signal. */
+/** Reads up to the end of the line and leaves the remaining input for the next prompt. Throws Failure (exit code 255) on a signal. */
 function typedLine(): Promise<Buffer> {
   const typed: number[] = [];
   const signals = signalSource();

@@ -7,12 +7,12 @@ import { cutToWidth } from "./width.js";
 const redrawMs = 1_000;
 
 /**
- * Moves the cursor to the first column and erases to the end of the screen. The cursor returns to that column after each draw, so if a
- * narrower window wraps the line, this sequence still erases all of it and nothing else.
+ * Moves the cursor to the first column and erases to the end of the screen. Each draw leaves the cursor at the start of the progress line.
+ * This sequence therefore erases the whole line, even if a resize has wrapped it.
  */
 const wipe = "\r\u001b[J";
 
-/** The effect of a signal: either it kills the process, or the operation handles it and stops by itself. */
+/** The effect of a signal. With "dies", the signal kills the process. With "ends-itself", the operation handles the signal and stops. */
 type OnSignal = "dies" | "ends-itself";
 
 /** Draws nothing unless {@link showsProgress} is true. The caller must dispose of the line, which erases it. */
@@ -72,8 +72,8 @@ export class ProgressLine implements Disposable {
 }
 
 /**
- * Whether stderr is a terminal that can erase a line. With TERM=dumb it cannot, and the reader is often a program that expects etcdctl's
- * output.
+ * Whether stderr is a terminal that can erase a line. A terminal with TERM=dumb cannot, and is often read by a program that expects
+ * etcdctl's output.
  */
 export function showsProgress(): boolean {
   return process.stderr.isTTY && process.env["TERM"] !== "dumb";
@@ -82,7 +82,7 @@ export function showsProgress(): boolean {
 /** The progress of an operation. */
 export interface Amount {
   readonly done: number;
-  /** undefined if unknown. */
+  /** The total amount of work, or undefined if it is unknown. */
   readonly total: number | undefined;
 }
 

@@ -8,8 +8,8 @@ import { standardInput, writeError } from "./streams.js";
 const endedCode = 130;
 
 /**
- * Throws Failure (130) if the command was terminated. Call it before reading the keyboard: in the shell, a terminated command can run on
- * for a while and must not disturb the next one.
+ * Throws Failure (exit code 130) if the command was terminated. Call this before reading the keyboard. In `litectl shell`, a terminated
+ * command can keep running for a while, and must not take the next command's input.
  */
 export function throwIfCommandEnded(): void {
   if (virtualProcess()?.isOver === true) throw quietFailure(endedCode);
@@ -27,7 +27,9 @@ export async function askLine(prompt: string): Promise<string> {
 interface ConfirmOptions {
   /** The choice that Enter alone selects. Default: no. */
   readonly initial?: boolean;
-  /** Default: one minute, which gives a user time to think but does not block an unattended script on a terminal for long. */
+  /**
+   * How long to wait for a reply. The default of one minute gives a user time to think, but does not block an unattended script for long.
+   */
   readonly timeoutMs?: number;
 }
 
@@ -74,8 +76,8 @@ export function canPrompt(): boolean {
 }
 
 /**
- * Prompts for confirmation if needed. Throws Failure (1) if the user declines or does not reply within `timeoutMs` (default: one minute),
- * and Failure (130) if the command was terminated.
+ * Prompts for confirmation if needed. Throws Failure (exit code 1) if the user declines or does not reply within `timeoutMs` (default: one
+ * minute), and Failure (exit code 130) if the command was terminated.
  */
 export async function requireConfirmation(
   { description, isConfirmed }: PendingAction,

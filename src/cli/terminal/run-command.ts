@@ -10,8 +10,8 @@ type CommandOutcome =
   | { readonly kind: "notStarted"; readonly text: string };
 
 /**
- * Runs a command with `env` as its entire environment. It inherits stdout and stderr, and stdin is either empty or inherited. Arguments and
- * environment values may contain arbitrary bytes.
+ * Runs a command with `env` as its entire environment. The command inherits stdout and stderr, and its stdin is either empty or inherited.
+ * Arguments and environment values may contain arbitrary bytes.
  */
 export function runCommand(
   command: readonly string[],
@@ -31,7 +31,10 @@ function isText(words: readonly (string | undefined)[]): boolean {
   return words.every((word = "") => byteTextToBytes(word).length === Buffer.byteLength(word));
 }
 
-/** Node can pass only valid UTF-8 to a process, so a shell script builds the raw bytes and then execs the command. */
+/**
+ * Wraps the command in a shell script that builds the raw bytes and then execs the command. This is needed because Node can pass only valid
+ * UTF-8 to a process.
+ */
 function viaShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly string[] {
   const variables = Object.entries(env).filter(([name, value]) => /^[a-z_]\w*$/i.test(name) && !isText([value]));
   const script = [
@@ -43,7 +46,7 @@ function viaShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly 
   return ["/bin/sh", "-c", script.join("\n")];
 }
 
-/** Temporary variable for each word, named so that it does not collide with a variable that the command uses. */
+/** The shell variable in which the script builds each word. Its name is chosen not to collide with a variable that the command uses. */
 const shellVariable = "litectl_word";
 
 /** Returns a line that sets the variable to the text plus a dot. The dot stops the shell from stripping trailing line feeds. */
@@ -70,7 +73,9 @@ const signalWords: Partial<Record<NodeJS.Signals, string>> = {
   SIGTERM: "terminated",
 };
 
-/** Go's error text depends on whether the program was looked up in PATH, which happens for names without a slash. */
+/**
+ * Returns Go's error text for a program that cannot be started. The text differs for a name without a slash, which is looked up in PATH.
+ */
 function startFailure(program: string, error: Error): string {
   return program.includes("/")
     ? `fork/exec ${program}: ${systemErrorMessage(error)}`

@@ -1,4 +1,7 @@
-/** stdin, stdout and stderr. Pipes get raw bytes, terminals get escaped control characters, and input is read by line or in full. */
+/**
+ * Access to stdin, stdout and stderr. Output to a pipe is raw, and output to a terminal has its control characters escaped. Input is read
+ * by line or in full.
+ */
 
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
 import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
@@ -27,7 +30,7 @@ export function writeError(line: string, end = "\n"): Promise<void> {
   return write(process.stderr, line + end);
 }
 
-/** Writes a message in the format of etcdctl's log lines, which scripts that read stderr skip. */
+/** Writes a message to stderr in the format of etcdctl's log lines. Scripts that read etcdctl's stderr already skip such lines. */
 export function writeLog(level: "info" | "warn" | "fatal", message: string, facts: Record<string, string> = {}) {
   const members = Object.entries({ level, ts: new Date().toISOString(), msg: message, ...facts });
   return writeError(jsonObject(members.map(([name, value]) => [name, jsonString(value)])));
@@ -43,7 +46,10 @@ export function isStderrInteractive(): boolean {
   return process.stderr.isTTY && process.env["TERM"] !== "dumb";
 }
 
-/** Strings are treated as byte text, so that keys and file names are written unchanged. */
+/**
+ * Writes to a stream. A string is treated as byte text (see `byteText`), so that keys and file names with invalid UTF-8 are written
+ * unchanged.
+ */
 function write(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<void> {
   const bytes = typeof data === "string" ? byteTextToBytes(data) : data;
   return writeRaw(stream, stream.isTTY ? escapeControls(bytes) : bytes);
@@ -60,8 +66,8 @@ function writeRaw(stream: NodeJS.WriteStream, data: string | Uint8Array): Promis
 }
 
 /**
- * Reads a command's stdin, by line or in full. If the first read is of a line, the input is decoded as text in any encoding that
- * `utf8Chunks` supports. Otherwise its bytes are passed through unchanged.
+ * Reads a command's stdin, by line or in full. If the first call reads a line, the input is decoded as text in any encoding that
+ * `utf8Chunks` supports. Otherwise the bytes are passed through unchanged.
  */
 export class InputReader {
   private readonly source: () => AsyncIterable<Buffer>;
@@ -72,7 +78,7 @@ export class InputReader {
     this.source = source;
   }
 
-  /** The input to use instead, if the command runs in a shell that provides its own stdin. */
+  /** The input that `litectl shell` provides for the current command in place of stdin, if any. */
   private get other(): CommandInput | undefined {
     const input = virtualProcess()?.input;
     return input === this ? undefined : input;

@@ -1,7 +1,9 @@
 /**
  * The display width of text on a terminal: two columns for East Asian wide characters and emoji, none for combining marks and control
- * characters. This is separate from `etcdctl-text.ts` because creating the segmenter takes milliseconds, which commands without a table or a
- * progress line can save.
+ * characters.
+ *
+ * Creating the segmenter takes milliseconds. This file is separate from `etcdctl-text.ts` so that commands without a table or a progress
+ * line avoid that cost.
  */
 const segments = new Intl.Segmenter("en", { granularity: "grapheme" });
 

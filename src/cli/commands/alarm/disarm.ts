@@ -22,7 +22,7 @@ export default class AlarmDisarm extends BaseCommand<typeof flags> {
       const response = await maintenance.alarm({ action: actions.deactivate, memberID, alarm }, session.deadline());
       alarms.push(...response.alarms);
     }
-    // The responses have no common header, and etcdctl prints none either.
+    // The result combines several responses, so it has no header. etcdctl prints no header either.
     await session.print({ kind: "alarm", response: { header: undefined, alarms } });
   }
 }

@@ -1,4 +1,4 @@
-/** `auth enable`: enables authentication. If the root user lacks the root role, grants it first. */
+/** `auth enable`: enables authentication. First grants the root role to the root user, if the user lacks that role. */
 import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../command.js";
 import type { Session } from "../../session/session.js";

@@ -34,7 +34,7 @@ export default class ContextShow extends BaseCommand<typeof flags> {
     await writeOut(printer.print({ kind: "report", text: lines.join(""), data }));
   }
 
-  /** Returns the named context, or else the active one. Throws Failure (1) if none is active. */
+  /** Returns the named context, or else the active one. Throws Failure (exit code 1) if none is active. */
   private async chosen(named: string | undefined): Promise<Context & { readonly name: string }> {
     const { getContext, readContexts } = await import("../../../admin/connection/contexts.js");
     if (named !== undefined) return { name: named, ...getContext(named, readContexts()) };

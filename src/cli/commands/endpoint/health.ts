@@ -26,7 +26,8 @@ export default class EndpointHealthCheck extends BaseCommand<typeof flags> {
     await Promise.all(checks);
     await session.print({ kind: "endpointHealth", endpoints });
     const unhealthy = endpoints.filter((one) => !one.isHealthy);
-    // With a login, an endpoint may have failed only because the token was issued by a different cluster.
+    // Check whether the endpoints belong to different clusters. With a login, include the unhealthy endpoints: they may have failed only
+    // because a different cluster issued the token.
     const reached = endpoints.filter(({ isHealthy }) => isHealthy || session.user !== "");
     const { separateStoresProblem } = await import("../../../admin/health/diagnosis.js");
     const problem = await separateStoresProblem(
@@ -49,7 +50,10 @@ async function check(session: Session, endpoint: string): Promise<EndpointHealth
   return { endpoint, isHealthy: error === "", tookNs: elapsedNs(startedNs), error };
 }
 
-/** A linearizable read needs a quorum. "Permission denied" also proves that the endpoint is healthy. */
+/**
+ * Tests the endpoint with a linearizable read, which needs a quorum. Returns the error message, if any. "Permission denied" counts as
+ * healthy.
+ */
 async function proposalProblem(session: Session, endpoint: string): Promise<string | undefined> {
   try {
     await session.raw.kv.range({ key: Buffer.from("health") }, session.at(endpoint, session.deadline()));
@@ -66,6 +70,6 @@ async function alarmProblem(session: Session, endpoint: string): Promise<string 
     const names = alarms.map(({ alarm }) => (alarm === 1 || alarm === 2 ? alarmName(alarm) : "UNKNOWN"));
     return `Active Alarm(s): ${names.map((name) => `${name} `).join("")}`;
   } catch {
-    return "Unable to fetch the alarm list"; // etcdctl's message for any cause
+    return "Unable to fetch the alarm list"; // etcdctl prints this message whatever the cause
   }
 }

@@ -48,7 +48,10 @@ export default class EndpointStatusList extends BaseCommand<typeof flags> {
 
 const unknownVersion = "unknown";
 
-/** Reads the litecd version from `/version`, which every release serves, because Status has no field for it. Prints errors to stderr. */
+/**
+ * Reads the litecd version from the HTTP path `/version`, because the Status RPC has no field for it. Every release serves that path.
+ * Prints errors to stderr.
+ */
 async function readLitecdVersion(session: Session, endpoint: string): Promise<string> {
   const { readPage } = await import("../../../admin/members/http-pages.js");
   try {
@@ -63,7 +66,7 @@ async function readLitecdVersion(session: Session, endpoint: string): Promise<st
   }
 }
 
-/** Timeout for fetching member names. It is short because the table can fall back to endpoints. */
+/** Timeout for fetching member names. It is short because the table can show endpoints instead of names. */
 const namesMsMax = 1_000;
 
 /** Fetches the member names from the first endpoint that responded. */

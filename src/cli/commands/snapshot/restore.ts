@@ -1,4 +1,4 @@
-/** `snapshot restore`: the etcdutl command, which etcdctl 3.5 also has. */
+/** `snapshot restore`: the same command as `utl snapshot restore`. It is also available here because etcdctl 3.5 has it. */
 import { oclifFlags } from "../../command.js";
 import { type FlagTable, globalFlags } from "../../command-line/flags.js";
 import UtlSnapshotRestore, { restoreFlags } from "../utl/snapshot/restore.js";

@@ -1,4 +1,4 @@
-/** `snapshot status`: the etcdutl command, which etcdctl 3.5 also has. */
+/** `snapshot status`: the same command as `utl snapshot status`. It is also available here because etcdctl 3.5 has it. */
 import { oclifFlags } from "../../command.js";
 import { type FlagTable, globalFlags } from "../../command-line/flags.js";
 import UtlSnapshotStatus from "../utl/snapshot/status.js";

@@ -22,7 +22,7 @@ export default class UserGet extends BaseCommand<typeof flags> {
     const { auth } = session.raw;
     const response = await auth.userGet({ name: user }, noDeadline);
     if (!detail) return await session.print({ kind: "userGet", response, user });
-    // As in etcdctl, plain text separates the responses in every output format.
+    // As in etcdctl, the user name and the blank lines are printed as plain text in every output format.
     await writeOut(`User: ${user}\n`);
     for (const role of response.roles) {
       await writeOut("\n");

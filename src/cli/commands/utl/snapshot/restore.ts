@@ -103,7 +103,7 @@ interface ClusterMember {
   readonly peerUrls: readonly string[];
 }
 
-/** Parses and validates the initial cluster as etcdutl does. Throws Failure (1) with etcdutl's messages. */
+/** Parses and validates the initial cluster as etcdutl does. Throws Failure (exit code 1) with etcdutl's messages. */
 function initialCluster(given: FlagValues<RestoreFlags>): readonly ClusterMember[] {
   const advertised = checkedUrls(given["initial-advertise-peer-urls"].split(","));
   const members = parseMembers(given["initial-cluster"]);
@@ -150,7 +150,7 @@ function mismatch({ name, peerUrls }: ClusterMember, advertised: readonly string
   }
   const surplus = advertised.filter((url) => !peerUrls.includes(url));
   if (surplus.length === 0) return undefined;
-  // Like etcdutl, prints the advertised URLs where the URLs of --initial-cluster would be expected.
+  // After `--initial-cluster=`, the message lists the advertised URLs instead of that flag's URLs. This matches etcdutl.
   return `--initial-advertise-peer-urls has ${surplus.join(",")} but missing from --initial-cluster=${named(advertised)}`;
 }
 
