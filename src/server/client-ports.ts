@@ -18,7 +18,7 @@ import type { Logger } from "./runtime/logger.js";
 import type { Admission } from "./tls/acceptor.js";
 import { getClientCommonName } from "./tls/names.js";
 
-/** At shutdown, calls in flight get this long plus two election timeouts to finish, which equals the request timeout. */
+/** At shutdown, calls in flight get this long plus two election timeouts to finish. That sum equals the request timeout. */
 const drainBaseMs = 5000;
 
 export interface ClientPortsOptions {

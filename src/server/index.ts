@@ -4,7 +4,7 @@
  * @module litecd/server
  */
 
-// Since TypeScript 6 the types of Node have to be asked for.
+// TypeScript 6 and later load Node's types only when they are referenced explicitly.
 /// <reference types="node" preserve="true" />
 export type { ServerConfig } from "./config/config.js";
 export { defaultConfig, parseConfig } from "./config/parse.js";

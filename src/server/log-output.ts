@@ -9,8 +9,8 @@ import { createLogger, type Logger, type LogLevel } from "./runtime/logger.js";
 export interface OpenLog {
   readonly logger: Logger;
   /**
-   * Toggles between "debug" and the configured level, and returns the new level. Triggered by SIGUSR2 and not by a request, so that clients
-   * cannot change the level.
+   * Toggles between "debug" and the configured level, and returns the new level. Only SIGUSR2 triggers this. There is no HTTP endpoint for
+   * it, so that clients cannot change the level.
    */
   toggleDebug(): LogLevel;
 }
@@ -133,7 +133,7 @@ interface Backup {
   readonly atMs: number;
 }
 
-/** `log/litecd.log` -> `log/litecd-2026-12-18T21-16-12.139.log`. */
+/** Returns the path of a rotated file. For example, `log/litecd.log` becomes `log/litecd-2026-12-18T21-16-12.139.log`. */
 function backupName(path: string, time: string): string {
   const extension = extname(path);
   return `${path.slice(0, path.length - extension.length)}-${time}${extension}`;

@@ -119,13 +119,19 @@ function defaultLogger(world: World, format: LogConfig["format"]): Logger {
   return createLogger({ level: "info", format, write, now: () => new Date() }, "main");
 }
 
-/** The log format when the configuration is invalid: JSON, unless stderr is a terminal and JSON was not requested. */
+/**
+ * Returns the log format to use when the configuration is invalid. It is "console" on a terminal unless JSON was requested, and JSON
+ * otherwise.
+ */
 function formatWithoutConfig({ argv, env, stderr }: World): LogConfig["format"] {
   const requested = / --?log-format[= ](\w+)/.exec(argv.join(" "))?.[1] ?? env["ETCD_LOG_FORMAT"];
   return stderr.isTTY === true && requested !== "json" ? "console" : "json";
 }
 
-/** Whether plain text may be written to stderr: it is a terminal, and does not carry a JSON log that a program may be parsing. */
+/**
+ * Whether plain text may be written to stderr. That requires a terminal that does not also receive a JSON log, which a program may be
+ * parsing.
+ */
 function allowsPlainText({ stderr }: World, { log }: ServerConfig): boolean {
   return stderr.isTTY === true && (log.format !== "json" || log.outputs.every(({ kind }) => kind === "file"));
 }
@@ -174,7 +180,10 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
   world.exit(unread.aborted ? exitBrokenPipe : 0);
 }
 
-/** Logs the error. The hint follows as plain text where that is allowed, and is a field of the log line otherwise. */
+/**
+ * Logs the error with its hint. The hint is printed as plain text if `allowsPlainText` permits it, and is a field of the log line
+ * otherwise.
+ */
 async function reportFailure(
   world: World,
   { config, logger }: Pick<Start, "config" | "logger">,
@@ -215,7 +224,7 @@ interface ProxyStart {
   readonly unread: AbortSignal;
 }
 
-/** Runs the gateway or the gRPC proxy (proxy/main.ts). */
+/** Runs the TCP gateway or the gRPC proxy (proxy/main.ts). */
 async function proxy(world: World, { name, words, unread }: ProxyStart): Promise<void> {
   const { runProxy } = await import("../proxy/main.js");
   let hasRun = false;
@@ -256,8 +265,8 @@ const signals: readonly Signal[] = [
 ];
 
 /**
- * Returns a signal that aborts on SIGTERM or SIGINT, when stdout or stderr is closed, or when the parent's IPC channel disconnects, so that
- * `--dev` members do not outlive their parent. A second SIGTERM or SIGINT exits immediately.
+ * Returns a signal that aborts on SIGTERM or SIGINT, or when stdout or stderr is closed. It also aborts when the parent's IPC channel
+ * disconnects, so that `--dev` members do not outlive their parent. A second SIGTERM or SIGINT exits immediately.
  */
 function shutdownSignal(world: World, unread: AbortSignal, onSignal: (signal: Signal) => void): AbortSignal {
   const controller = new AbortController();
@@ -281,7 +290,7 @@ function aborted(signal: AbortSignal): Promise<"aborted"> {
   });
 }
 
-/** Uses etcd's messages, because users search for them. */
+/** Logs that this member was removed. Uses etcd's messages, because users search for them. */
 async function warnOfRemoval(logger: Logger, { dataDir }: ServerConfig): Promise<void> {
   const error = "the member has been permanently removed from the cluster";
   logger.warn("server error", { error, ...(await hintField(error)) });

@@ -49,9 +49,12 @@ export interface RunningServer {
   readonly clientUrls: readonly string[];
   /** The additional URLs that serve metrics, from `listenMetricsUrls`. */
   readonly metricsUrls: readonly string[];
-  /** Resolves when this member has been removed from the cluster. The caller must then close it. Never rejects. */
+  /** Resolves when this member has been removed from the cluster. The caller must then close the server. Never rejects. */
   readonly removed: Promise<void>;
-  /** Shuts down gracefully: transfers leadership, ends streams, and waits for calls in flight. All acknowledged writes are on disk. */
+  /**
+   * Shuts down gracefully: transfers leadership, ends streams, and waits for calls in flight. When the promise resolves, all acknowledged
+   * writes are on disk.
+   */
   close(): Promise<void>;
 }
 
@@ -116,7 +119,7 @@ function allListenUrls(config: ServerConfig): readonly string[] {
   return [...listenPeerUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
 }
 
-/** Creates the file descriptor reserve. A burst of excess connections is logged only once. */
+/** Creates the reserve that keeps file descriptors available for the member itself. A burst of excess connections is logged only once. */
 function createFileReserve(logger: Logger, metrics: Metrics): FileReserve {
   return fileReserve({
     onExcess: () => metrics.excessConnections.inc(),
@@ -194,7 +197,7 @@ function createClusterVersion({ config, logger, onFatal }: StartOptions, member:
   });
 }
 
-/** A member without fsync needs no ballast: its data may be lost anyway. */
+/** With `--unsafe-no-fsync` the data may be lost anyway, so the monitor checks only the quota and writes no ballast file. */
 function createSpaceMonitor({ config, logger, onFatal }: StartOptions, metrics: Metrics): SpaceMonitor {
   return new SpaceMonitor({
     clock: systemClock,

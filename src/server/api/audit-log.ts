@@ -1,7 +1,7 @@
 /**
- * Audit log: records changes to users, roles and members, and failed logins, with the caller and its address. Only the member that receives
- * a request has the address, so that member writes the log line. Fields are copied individually, so that no password, hash or token can
- * reach the log.
+ * Audit log: records failed logins and changes to users, roles and members. Each line names the caller and the caller's address. The member
+ * that receives a request writes the line, because no other member has that address. Fields are copied individually, so that no password,
+ * hash or token can reach the log.
  */
 import { isUtf8 } from "node:buffer";
 import { Permission_Type } from "../../../proto/gen/etcd/auth.js";
@@ -40,7 +40,7 @@ const refusalCodes: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,
 ]);
 
-/** Errors that also prove that a change was not applied, although their etcd status codes are not in `refusalCodes`. */
+/** Errors that prove that a change was not applied, but whose etcd status codes are not in `refusalCodes`. */
 const refusalMessages: ReadonlySet<string> = new Set(
   [status.MemberNotEnoughStarted, status.TooManyRequests, status.Unhealthy].map(({ message }) => message),
 );
@@ -65,8 +65,8 @@ export class AuditLog {
   }
 
   /**
-   * Runs `apply` and logs the change, unless the change is rejected. A request that times out or is cancelled may still be applied, so it
-   * is logged too; otherwise a caller could hide a change by disconnecting. `resultFields` adds log fields from the result.
+   * Runs `apply` and logs the change. A rejected change is not logged. A request that times out or is cancelled is logged, because the
+   * change may still be applied. Otherwise a caller could hide a change by disconnecting. `resultFields` adds log fields from the result.
    */
   async record<T>(
     { message, fields: changed, level }: Change,
@@ -85,14 +85,14 @@ export class AuditLog {
     } catch (error) {
       if (isRefusal(error)) throw error;
       const line = { change: message, ...fields, error };
-      // Any client can send and cancel such requests, so only administrators bypass the rate limit.
+      // Any client can send a change and cancel it, which could flood the log. Only administrators bypass the rate limit.
       if (isAdmin) this.logger.warn(unknownOutcome, line);
       else this.unknownOutcomes.warn(`${remoteHost(context)} ${user}`, line);
       throw error;
     }
   }
 
-  /** Logs a failed login. Pass undefined as `user` for an unknown name, which may be a password typed into the wrong field. */
+  /** Logs a failed login. If the user does not exist, pass undefined as `user`: the name may be a password typed into the wrong field. */
   loginFailed(user: string | undefined, reason: string, context: CallContext): void {
     const name = truncateForLog(user);
     this.failedLogins.warn(`${remoteHost(context)} ${name}`, { "user-name": name, reason, ...sourceFields(context) });
@@ -166,7 +166,10 @@ function range({ key, rangeEnd }: { readonly key: Uint8Array; readonly rangeEnd:
   return { key: keyField(key), "range-end": keyField(rangeEnd) };
 }
 
-/** A key that is not UTF-8 is logged in hex: with replacement characters, different ranges would look the same. */
+/**
+ * Formats a key for the log. A key that is not UTF-8 is logged in hex, because replacement characters would make different keys look the
+ * same.
+ */
 function keyField(key: Uint8Array): string | undefined {
   return truncateForLog(isUtf8(key) ? Buffer.from(key).toString() : `0x${Buffer.from(key).toString("hex")}`);
 }

@@ -139,7 +139,10 @@ async function hashPassword(deps: GuardedDependencies, password: string, context
   return deps.passwords.hash(password, context);
 }
 
-/** Before rejecting, catches up and checks again: this member may not yet have applied the caller's grant of the root role. */
+/**
+ * Rejects unless the caller has the root role. This member may not have applied a recent grant of that role yet, so a failed check is
+ * repeated after a linearizable read.
+ */
 async function assertAdmin({ replica, guard }: GuardedDependencies, context: CallContext): Promise<void> {
   const caller = await guard.caller(context);
   try {
@@ -222,8 +225,9 @@ async function checkPassword(
 }
 
 /**
- * Returns a hash to check an unknown user name against: the hash of an existing user, always the same for a given name. The check then
- * takes as long as for a real user, whose hash may have been created with a different `--bcrypt-cost`.
+ * Returns the hash that the password of an unknown user is checked against, so that the check takes as long as for a real user. The hash
+ * belongs to an existing user, because stored hashes may have been created with a different `--bcrypt-cost`. A given name always gets the
+ * same hash.
  */
 function decoyHash(auth: AuthView, name: string): string | undefined {
   const hashes = auth
@@ -243,9 +247,9 @@ const bearer = "Bearer ";
 /**
  * Identifies the caller of an RPC by its token or client certificate. Permissions are checked in three ways:
  *
- * - Reads and writes are checked by the state machine at the revision that they operate on, so a member never serves data that is newer
- *   than its permissions.
- * - Membership changes and member-local operations (defragment, snapshot, hash, move leader) are checked here, by the member that receives
+ * - The state machine checks reads and writes at the revision that they operate on. A member therefore never checks new data against old
+ *   permissions.
+ * - This class checks membership changes and member-local operations (defragment, snapshot, hash, move leader), on the member that receives
  *   the request.
  * - A watch is checked only when it is created, and continues after a permission is revoked, as in etcd.
  */
@@ -263,7 +267,8 @@ export class Guard {
     const { metadata, certificateName } = context;
     const token = metadata.get("token")?.[0] ?? metadata.get("authorization")?.[0];
     if (token !== undefined) return this.identifyByToken(token, context);
-    // A gRPC gateway connects with the server's own certificate, which does not identify the original caller.
+    // Ignore the certificate of a call from a JSON gateway (grpc-gateway). Such a gateway connects with the server's own certificate, which
+    // does not identify the original caller.
     const named = certificateName !== undefined && certificateName !== "" && !metadata.has("grpcgateway-accept");
     return named ? { kind: "user", name: certificateName, authRevision: auth.revision } : anonymousCaller;
   }

@@ -1,4 +1,7 @@
-/** The Cluster service. As in etcd, the input is validated first. The leader decides whether a membership change is allowed. */
+/**
+ * The Cluster service: lists, adds, removes, updates and promotes members. As in etcd, a request is validated before the caller's
+ * permissions are checked. The leader decides whether a membership change is allowed.
+ */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { LogFields } from "../runtime/logger.js";

@@ -1,4 +1,7 @@
-/** The Election service. The oldest key under an election's name is the leader, and its value is the proclaimed value. */
+/**
+ * The Election service. Each candidate creates a key under the election's name. The candidate with the oldest key is the leader, and the
+ * value of that key is the leader's proclaimed value.
+ */
 import type * as election from "../../../proto/gen/etcd/election.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RequestOp } from "../../../proto/gen/etcd/rpc.js";

@@ -132,7 +132,7 @@ const keyTypes = new Map([
   ["EdDSA", "ed25519"],
 ]);
 
-/** jose neither signs nor verifies with a shorter key (RFC 7518, section 3.3). */
+/** Minimum size of an RSA key. The jose library rejects shorter keys (RFC 7518, section 3.3). */
 const rsaBitsMin = 2048;
 
 function assertKeyMatchesMethod(method: string, { asymmetricKeyType, asymmetricKeyDetails }: KeyObject): void {

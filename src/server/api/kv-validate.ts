@@ -1,6 +1,6 @@
 /**
- * Validates KV requests before anything is read or proposed, in etcd's order and with etcd's errors. Undefined enum values are rejected
- * here, because applying a Raft log entry must not fail on them.
+ * Validates KV requests before anything is read or proposed. The checks run in etcd's order and throw etcd's errors. Unknown enum values
+ * are rejected here, because a request must not fail on such a value when its Raft log entry is applied.
  */
 import type {
   CompactionRequest,
@@ -40,7 +40,8 @@ export function validateCompaction(request: CompactionRequest): void {
 }
 
 /**
- * `opsMax` limits the length of a transaction's longest list (compare, success or failure), summed along each chain of nested transactions.
+ * Validates a transaction. Its size is the length of its longest list (compare, success or failure). The size of a transaction plus the
+ * sizes of all transactions that enclose it must not exceed `opsMax`.
  */
 export function validateTxn(request: TxnRequest, opsMax: number): void {
   for (const steps = txnChecks(request, opsMax); steps.next().done !== true; );
@@ -109,8 +110,10 @@ interface Writes {
 
 /**
  * Collects the writes of a list of operations. Throws DuplicateKey if the order of two writes would matter: two puts of the same key, or a
- * put within a deleted range. The two branches of a nested transaction may put the same key, since only one of them runs. As in etcd, a
- * nested put is checked against the deletes of the enclosing list and of earlier sibling transactions, but not of later siblings.
+ * put within a deleted range.
+ *
+ * The two branches of a nested transaction may put the same key, since only one branch runs. A nested put is checked against the deletes in
+ * the enclosing list and in earlier nested transactions of that list. As in etcd, deletes in later nested transactions are not considered.
  */
 function* collectWrites(ops: readonly RequestOp[]): Generator<number, Writes> {
   const puts = new Set<KeyText>();

@@ -80,12 +80,15 @@ async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallC
   return response;
 }
 
-/** Number of operations that can be validated in about 10 ms. With nesting, the default limits allow tens of thousands. */
+/**
+ * Number of transaction operations to validate in one time slice, which takes about 10 ms. With nested transactions, the default limits
+ * allow tens of thousands of operations in one request.
+ */
 const sliceOperationsMax = 2000;
 
 /**
- * Validates a large transaction in time slices. Also yields to the event loop before and after, because decoding the request and encoding
- * the command each take as long as several slices.
+ * Validates a large transaction in time slices. Also yields to the event loop before the first slice and after the last one, because
+ * decoding the request and encoding the Raft command are both slow.
  */
 async function validateInSlices({ clock, limits }: KvDependencies, request: rpc.TxnRequest): Promise<void> {
   await yieldToEventLoop(clock);
@@ -99,7 +102,7 @@ async function validateInSlices({ clock, limits }: KvDependencies, request: rpc.
   await yieldToEventLoop(clock);
 }
 
-/** A transaction with only compares is linearizable too, whereas etcd serves it from local state. */
+/** Runs a read-only transaction. A transaction with only compares is linearizable here, whereas etcd serves it from local state. */
 async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   if (!isSerializable(request)) await replica.linearizableRead(context);

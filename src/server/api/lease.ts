@@ -33,8 +33,8 @@ export function createLease(dependencies: GuardedDependencies, quota: Quota): Le
 }
 
 /**
- * Chooses the id and the effective TTL before proposing, so that all members agree on them. As in etcd, a TTL that is too large or a
- * duplicate id is detected when the entry is applied, after the alarm check.
+ * Grants a lease. The id and the effective TTL are chosen before the proposal, so that all members store the same values. As in etcd, a
+ * duplicate id or an excessive TTL is detected only when the Raft entry is applied, after the check for alarms.
  */
 async function grant(
   deps: GuardedDependencies,
@@ -86,8 +86,8 @@ async function* keepAlive(
 }
 
 /**
- * Gets the remaining TTL from the leader, the only member that tracks it. The keys come from this member after a linearizable read, and the
- * caller needs read permission on them.
+ * Returns a lease's remaining TTL, which only the leader tracks. If the request asks for the lease's keys, this member reads them after a
+ * linearizable read. The caller needs read permission on those keys.
  */
 async function timeToLive(
   deps: LongReadDependencies,
@@ -115,8 +115,8 @@ async function timeToLive(
 }
 
 /**
- * Lists the stored leases. The leader sorts them by remaining TTL. Its expiry heap can lag behind the state, so the heap is used only for
- * the order.
+ * Lists the stored leases. On the leader, the list is sorted by remaining TTL. The leader's expiry heap provides only the order, because
+ * the heap can lag behind the stored leases.
  */
 async function leases(deps: LongReadDependencies, context: CallContext): Promise<rpc.LeaseLeasesResponse | Encoded> {
   const { replica, guard } = deps;

@@ -1,6 +1,6 @@
 /**
- * The Lock service, and the wait queue of keys that locks and elections share: the oldest key under a name holds the lock. The service
- * calls the KV and Lease handlers in-process, with the caller's permissions and limits.
+ * The Lock service, and the wait queue that both locks and elections use. Each waiter creates a key under the lock's name, and the waiter
+ * with the oldest key holds the lock. The service calls the KV and Lease handlers in-process, with the caller's permissions and limits.
  */
 import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { LockRequest, LockResponse } from "../../../proto/gen/etcd/lock.js";
@@ -119,8 +119,8 @@ export interface Candidate {
 }
 
 /**
- * Creates the caller's key with its lease, unless the key exists. The same transaction reads the queue, so a caller without read permission
- * is never enqueued: such a caller could neither wait for the lock nor leave the queue.
+ * Creates the caller's key with its lease, unless the key exists. The same transaction reads the queue, so that it fails for a caller
+ * without read permission. Such a caller must not be enqueued, because it could neither wait for the lock nor leave the queue.
  */
 export async function enqueue(
   { kv }: LockDependencies,
@@ -203,7 +203,10 @@ interface WatchedRange {
   readonly startRevision: bigint;
 }
 
-/** Yields events from a start revision. Ends if unread events are compacted; the caller must then read the keys again. */
+/**
+ * Yields events from a start revision. Ends if a compaction removes events that have not been yielded yet. The caller must then read the
+ * keys again.
+ */
 export async function* watchEvents(
   { hub, clock, guard, replica }: LockDependencies,
   watched: WatchedRange,

@@ -60,7 +60,10 @@ export function createMaintenance(deps: GuardedDependencies, serving: ServingSta
   };
 }
 
-/** Rejects undefined enum values, because applying a Raft log entry must not fail on them. */
+/**
+ * Lists, raises or clears alarms. Unknown enum values are rejected here, because a request must not fail on such a value when its Raft log
+ * entry is applied.
+ */
 async function alarm(
   { replica, guard }: GuardedDependencies,
   request: rpc.AlarmRequest,
@@ -78,7 +81,10 @@ function isEnumValue(names: Readonly<Record<string, number>>, value: number): bo
   return Object.values(names).includes(value);
 }
 
-/** Returns the status from local state, even without a leader. A paused member reports no leader, since it is not replicating. */
+/**
+ * Returns the status from local state, even without a leader. A member that is paused for lack of disk space reports no leader, since it is
+ * not replicating.
+ */
 function statusNow({ replica, limits }: GuardedDependencies): rpc.StatusResponse {
   const { committedIndex, appliedIndex, term, learner, paused, diskShortage, leader: known } = replica.status();
   const leader = paused === true ? undefined : known;

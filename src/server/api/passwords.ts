@@ -19,7 +19,7 @@ export interface Passwords {
   close(): Promise<void>;
 }
 
-/** bcrypt ignores any further bytes, so longer passwords are rejected, as in etcd. */
+/** Maximum password length. bcrypt ignores any further bytes, so longer passwords are rejected, as in etcd. */
 export const passwordBytesMax = 72;
 
 /** Length of a bcrypt hash, in characters. */
@@ -52,8 +52,8 @@ interface Job {
 }
 
 /**
- * Source code of the worker threads. It is a string because there is no file that Node could run directly when the server runs from its
- * TypeScript sources or from a bundle. An invalid bcrypt hash matches no password.
+ * Source code of the worker threads. The code is a string because Node has no separate file to run when the server runs from its TypeScript
+ * sources or from a bundle. An invalid bcrypt hash matches no password.
  */
 const threadSource = `
 const { parentPort, workerData } = require("node:worker_threads");

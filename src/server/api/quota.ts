@@ -1,6 +1,6 @@
 /**
- * Checks the space quota in the API layer, before a request is validated, as etcd does. The state machine also rejects writes during an
- * alarm; this check keeps writes that would fail out of the Raft log.
+ * Checks the space quota in the API layer, before a request is validated, as etcd does. The state machine also rejects writes while a
+ * NOSPACE alarm is raised. Checking here keeps those writes out of the Raft log.
  */
 import {
   AlarmRequest_AlarmAction,
@@ -89,7 +89,7 @@ export class Quota {
       try {
         await raiseSpaceAlarm(replica, context.signal);
       } catch (error) {
-        // The write is rejected anyway, and the next write retries the alarm.
+        // The write is rejected anyway, and the next write tries to raise the alarm again.
         logger.warn("failed to raise the NOSPACE alarm", { error });
       }
     }

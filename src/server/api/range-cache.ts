@@ -73,7 +73,7 @@ export class RangeResponseCache {
   }
 }
 
-/** Returns the cache key: equal for two requests exactly when they have the same response. */
+/** Returns the cache key of a request. The key contains every field that affects a cacheable response. */
 function cacheKey({ key, rangeEnd, limit, keysOnly }: RangeRequest): string {
   return `${key.length} ${limit} ${keysOnly} ${keyText(key)}${keyText(rangeEnd)}`;
 }
@@ -81,14 +81,17 @@ function cacheKey({ key, rangeEnd, limit, keysOnly }: RangeRequest): string {
 /** Maximum bytes of key-value pairs copied into one chunk. Larger buffers are slow to allocate. */
 const chunkBytesMax = 2 ** 20;
 
-/** Encodes a response as chunks. The pairs are already in wire format, so each is copied only once. `response` holds all other fields. */
+/**
+ * Encodes a response as chunks. The key-value pairs in `pairs` are already in wire format, so each is copied only once. `response` holds
+ * all other fields.
+ */
 export function encodeRangeResponse(response: RangeResponse, pairs: readonly Uint8Array[]): readonly Uint8Array[] {
   const head = encoded((writer) => RangeResponse.encode(response, writer));
   const [first = [], ...others] = groupIntoChunks(pairs);
   return [encodePairs(first, head), ...others.map((chunk) => encodePairs(chunk))];
 }
 
-/** Groups the pairs into chunks of at most {@link chunkBytesMax}. A larger pair gets its own chunk. */
+/** Groups key-value pairs into chunks of at most {@link chunkBytesMax}. A pair above that size gets its own chunk. */
 function groupIntoChunks(pairs: readonly Uint8Array[]): readonly (readonly Uint8Array[])[] {
   const chunks: Uint8Array[][] = [];
   let bytes = chunkBytesMax;

@@ -1,10 +1,10 @@
 /**
- * Range and RangeStream. Reading a million keys at once would block the event loop for seconds and could trigger a leader election, so a
- * Range uses one of these strategies:
+ * The Range and RangeStream RPCs. Reading a million keys at once would block the event loop for seconds and could trigger a leader
+ * election. A Range therefore uses one of these strategies:
  *
  * - Cached: the same request was already served at the current revision.
- * - Chunked: chunks are read inline at one revision, yielding to the event loop between time slices.
- * - Worker thread: after the first chunk, an idle worker continues an unlimited read of the latest revision.
+ * - Chunked: chunks are read inline (on the main thread) at one revision. The read yields to the event loop between time slices.
+ * - Worker thread: if the request has no limit and reads the latest revision, an idle worker continues after the first chunk.
  * - Whole range: a count, sort or filter needs all keys at once (see whole-range.ts).
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -45,11 +45,11 @@ import {
 } from "./whole-range.js";
 import type { LongReadDependencies, ReadQueue } from "./worker-reads.js";
 
-/** Keys in the first chunk of a Range: enough for most ranges, and few enough that each value may be large. */
+/** Number of keys in the first chunk of a Range. Most ranges fit into this chunk, and reading it is fast even if the values are large. */
 const unaryFirstChunkKeys = 32;
 /** How long chunks are read before yielding to the event loop. */
 const timeSliceMs = 5;
-/** Maximum attempts at a chunked read whose revision is compacted before it finishes. */
+/** Maximum attempts at a chunked read. A read is retried if its revision is compacted before the read finishes. */
 const attemptsMax = 3;
 
 export interface RangeDependencies extends LongReadDependencies {
@@ -68,7 +68,9 @@ export async function range(
   return decoded(RangeResponse, await rangeEncoded(deps, request, context));
 }
 
-/** Returns the response for a transport: already encoded, unless the range was read inline in one call. */
+/**
+ * Returns the response for the gRPC server. The response is already encoded, unless the whole range was read at once on the main thread.
+ */
 export async function rangeEncoded(
   deps: RangeDependencies,
   request: RangeRequest,
@@ -175,7 +177,7 @@ async function finishWorkerRead(
   const { deps, request, caller } = call;
   const { state } = deps.replica;
   const { revision, more, last } = workerResult;
-  // The caller's permissions may have changed by that revision.
+  // Check again, because the caller's permissions may have changed since the first chunk.
   state.assertAllowed({ caller, accessType: "read" }, request);
   const before = workerResult.restarted ? [] : first.pairs;
   const chunk = { pairs: last === undefined ? [] : [last], more, revision };
@@ -280,7 +282,10 @@ function partialResponse(kvs: readonly KeyValue[]): RangeStreamResponse {
   return { rangeResponse: { header: undefined, kvs: [...kvs], more: false, count: 0n } };
 }
 
-/** As in etcd, a sort target without a sort order is allowed. Clients fall back to a unary call when an order is rejected. */
+/**
+ * Rejects filters, and explicit sort orders other than ascending by key. Clients then fall back to a unary Range. As in etcd, a sort target
+ * without a sort order is allowed.
+ */
 function validateRangeStream(request: RangeRequest): void {
   validateRange(request);
   if (request.sortOrder !== RangeRequest_SortOrder.NONE && !isInKeyOrder(request))

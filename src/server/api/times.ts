@@ -1,4 +1,7 @@
-/** The Times service, a litecd extension: looks up when a revision was written, and by which user. */
+/**
+ * The Times service, a litecd extension. It finds the revision that was current at a given time, and looks up when and by which user a
+ * revision was written.
+ */
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { yieldToEventLoop } from "../replica/waiting.js";

@@ -20,12 +20,12 @@ export interface TokenProvider {
 
 const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const secretLetters = 16;
-/** 15 digits keep the index a safe integer. */
+/** Format of a simple token: the secret, a dot and a Raft log index. The limit of 15 digits keeps the index a safe integer. */
 const pattern = /^([A-Za-z]{16})\.(\d{1,15})$/;
 
 /**
- * A simple token is 16 random letters plus the index of the Raft log entry that assigned it. The entry holds only a digest of the letters,
- * so every member that has applied the entry can verify the token, but the token cannot be recovered from the log.
+ * A simple token is a secret of 16 random letters, plus the index of the Raft log entry that assigned the token. The entry holds only a
+ * digest of the secret. Every member that has applied the entry can verify the token, but nobody can recover the token from the log.
  */
 export class SimpleTokens implements TokenProvider {
   private readonly replica: Replica;
@@ -46,7 +46,10 @@ export class SimpleTokens implements TokenProvider {
     return `${secret}.${response.index}`;
   }
 
-  /** If the token's entry has not been applied yet, another member may have just issued the token, so this member catches up first. */
+  /**
+   * Another member may have just issued the token. If this member has not applied the token's Raft entry yet, it catches up before
+   * checking.
+   */
   async identify(token: string, options: WaitOptions): Promise<Identity | undefined> {
     const [, secret = "", digits = ""] = pattern.exec(token) ?? [];
     if (secret === "") return undefined;

@@ -1,6 +1,6 @@
 /**
- * Types of the API handlers, which are plain functions of a request and its context. They do not depend on gRPC, so both the gRPC server
- * and the HTTP gateway can call them.
+ * Types of the API handlers, which are plain functions of a request and its context. The handlers do not depend on gRPC, so both the gRPC
+ * server and the JSON gateway can call them.
  */
 import type * as election from "../../../proto/gen/etcd/election.js";
 import type * as health from "../../../proto/gen/etcd/health.js";
@@ -13,7 +13,7 @@ import type { Replica } from "../replica/types.js";
 
 /** Information about a call and its client. */
 export interface CallContext {
-  /** Lower-case keys; values as sent. */
+  /** The call's gRPC metadata. Keys are in lower case, and values are unchanged. */
   readonly metadata: ReadonlyMap<string, readonly string[]>;
   /** Aborts when the client cancels or disconnects, or when the deadline passes. */
   readonly signal: AbortSignal;
@@ -43,7 +43,10 @@ export function decoded<Response>(type: rpc.MessageFns<Response>, response: Resp
   return response instanceof Encoded ? type.decode(Buffer.concat(response.chunks)) : response;
 }
 
-/** Appends fields that a worker thread has encoded, if any, to a response. The first chunk holds everything except the list. */
+/**
+ * Combines a response with fields that a worker thread has encoded. `list` is the encoded repeated field, such as the key-value pairs, and
+ * `head` holds any other encoded fields. Returns `response` unchanged if there is no `list`.
+ */
 export function withEncoded<Response>(
   type: rpc.MessageFns<Response>,
   response: Response,
@@ -54,7 +57,7 @@ export function withEncoded<Response>(
 
 export interface KvHandlers {
   range: Unary<rpc.RangeRequest, rpc.RangeResponse>;
-  /** Each `…Encoded` handler serves the same RPC as its namesake, but may return an already encoded response. */
+  /** Same as `range`, but may return an already encoded response. The other `…Encoded` handlers follow the same pattern. */
   rangeEncoded: Unary<rpc.RangeRequest, rpc.RangeResponse | Encoded>;
   rangeStream: ServerStream<rpc.RangeRequest, rpc.RangeStreamResponse>;
   put: Unary<rpc.PutRequest, rpc.PutResponse>;

@@ -1,4 +1,7 @@
-/** The Watch service: passes client requests to a stream of the watch hub, and sends that stream's messages back in order. */
+/**
+ * The Watch service. The watch hub matches events to watchers. This file passes a client's requests to a stream of the hub, and sends that
+ * stream's messages back in order.
+ */
 import { encoded } from "../../../proto/encoded.js";
 import { Event } from "../../../proto/gen/etcd/kv.js";
 import {
@@ -88,7 +91,10 @@ async function readRequests(
   }
 }
 
-/** The feed may be closed during any wait. A watcher created after that would never be removed from the hub. */
+/**
+ * Handles one request. Checks `feed.closed` after every wait, because a watcher created on a closed feed would never be removed from the
+ * hub.
+ */
 async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], assert: PermissionCheck): Promise<void> {
   const { stream } = feed;
   if (feed.closed) return;
@@ -110,7 +116,10 @@ async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], as
 /** Rejects unless the caller has read permission on the watched range. */
 type PermissionCheck = (request: WatchCreateRequest) => Promise<void>;
 
-/** Checks the range as requested, because an interval does not distinguish a single key from a range that contains one key. */
+/**
+ * Checks read permission on the request's own key and range end. The watcher's interval cannot be used, because it does not distinguish a
+ * single key from a range that contains one key.
+ */
 async function assertReadable(
   { replica, guard }: GuardedDependencies,
   request: WatchCreateRequest,
@@ -139,7 +148,7 @@ async function denialReason(check: Promise<void>): Promise<string | undefined> {
   }
 }
 
-/** An empty key means the smallest possible key. */
+/** Returns the first key of the watched range. An empty key means the smallest possible key. */
 function startKey({ key }: WatchCreateRequest): Uint8Array {
   return key.length === 0 ? Uint8Array.of(0) : key;
 }
@@ -238,7 +247,10 @@ function encodedBytes(event: Event): number {
   return encoded((writer) => Event.encode(event, writer)).length + 6;
 }
 
-/** Not "no leader", which permanently ends a watch in etcd's client. After this error, clients resume on another member. */
+/**
+ * The error that ends watches while this member is paused. Clients then resume on another member. The "no leader" error is not used,
+ * because it permanently ends a watch in etcd's client.
+ */
 const suspended: WireStatus = {
   code: Code.UNAVAILABLE,
   message: "litecd: this member is paused because its disk is nearly full",
@@ -252,7 +264,7 @@ export interface WatchFeedOptions {
   readonly abortStatus: WireStatus;
 }
 
-/** Wraps a stream of the watch hub as an async iterable, for the Watch, Lock and Election services. The creator must close it. */
+/** Wraps a stream of the watch hub as an async iterable, for the Watch, Lock and Election services. Call `close` when done. */
 export class WatchFeed {
   readonly stream: WatchStream;
   closed = false;
@@ -294,8 +306,8 @@ export class WatchFeed {
   }
 
   /**
-   * Resolves when the response queue has capacity. Waiting for this before each request applies backpressure to a client that sends
-   * requests but does not read responses.
+   * Resolves when the response queue has capacity. The Watch service awaits this before it handles each request. That applies backpressure
+   * to a client that sends requests but does not read responses.
    */
   async waitForCapacity(): Promise<void> {
     while (this.stream.full && !this.options.signal.aborted) await this.taken.wait();

@@ -1,6 +1,6 @@
 /**
- * Range reads that run inline if short and on the worker thread if long: whole ranges that are counted, sorted or filtered, and chunks at
- * historical revisions.
+ * Range reads that run inline (on the main thread) if they are short, and on the worker thread if they are long. This covers whole ranges
+ * that are counted, sorted or filtered, and chunks at historical revisions.
  */
 import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { firstChunkRequest, splitPairs } from "../state/range-chunks.js";

@@ -1,4 +1,6 @@
-/** Runs long reads that cannot be split into chunks on the range worker thread, so that they do not block the event loop. */
+/**
+ * Runs long reads on the range worker thread, so that they do not block the event loop. Used for reads that cannot be split into chunks.
+ */
 import { status, WireError } from "../../../proto/status.js";
 import { abortErrorOr } from "../replica/waiting.js";
 import type { Caller } from "../state/auth-types.js";
@@ -45,7 +47,7 @@ export class ReadQueue {
   /** Runs `work` after all earlier work has finished. */
   async run<T>(work: () => Promise<T>): Promise<T> {
     const result = this.last.then(work);
-    // Drop the result, or a response of hundreds of megabytes could stay in memory until the next long read.
+    // Drop the result. Otherwise a response of hundreds of megabytes could stay in memory until the next long read.
     this.last = result.then(ignore, ignore);
     return result;
   }

@@ -6,15 +6,15 @@ import { createHash } from "node:crypto";
 import { versionCompatibility } from "../../base/versions.js";
 import type { InitialMember, ServerConfig } from "./config.js";
 
-/** A running cluster, as reported by one of its members. */
+/** A view of a running cluster: its state as reported by one of its members. */
 export interface ClusterView {
   readonly clusterId: bigint;
   readonly members: readonly ViewedMember[];
-  /** The cluster's member version (x.y.z); empty until it has been decided. */
+  /** The cluster version (x.y.z), in litecd's own numbering; empty until the leader has set it. */
   readonly clusterVersion: string;
   /** Ids of removed members, which must not rejoin. */
   readonly removed: readonly bigint[];
-  /** Identifies the history that the member's data belongs to; absent if unknown. */
+  /** Identifies the history that the member's data belongs to, which distinguishes clusters with the same id. Absent if unknown. */
   readonly origin?: string | undefined;
 }
 
@@ -53,8 +53,8 @@ export function otherPeerUrls({ initialCluster, name }: ServerConfig): readonly 
 }
 
 /**
- * Returns the reason why an initial member must not bootstrap, if any: it already belonged to this cluster and has lost its data. With an
- * empty log, it could vote for a leader that lacks entries which it once acknowledged.
+ * Returns the reason why an initial member must not bootstrap, if any. A member must not bootstrap if it already belonged to this cluster
+ * and has lost its data. With an empty log, the member could vote for a leader that lacks entries that the member once acknowledged.
  */
 export function newClusterProblem(config: ServerConfig, view: ClusterView): string | undefined {
   return rejoinProblem(view, computeMemberId(config.initialAdvertisePeerUrls, config.initialClusterToken));
@@ -66,9 +66,9 @@ function lostDataProblem({ id, clientUrls }: ViewedMember): string | undefined {
 }
 
 /**
- * Returns the ids of a joining member, or the reason why it cannot join. One view that lists the member is enough to accept it, and one
- * view in which it was removed or has started before is enough to reject it, since the other views may be stale. `ours` is this member's
- * version.
+ * Returns the ids of a joining member, or the reason why it cannot join. `ours` is this member's version.
+ *
+ * Some views may be stale. The member is accepted if any view lists it, unless any view shows that it was removed or has started before.
  */
 export function joiningIdentity(
   config: ServerConfig,
@@ -155,14 +155,14 @@ export function computeClusterId(initialMembers: readonly InitialMember[], clust
 const addAgain =
   "run 'litectl member remove ID' and 'litectl member add', then start with the settings that 'member add' prints";
 
-/** Hints for the errors in this file, matched by pattern. The error keeps etcd's wording so that users can search for it. */
+/** Hints for the errors in this file, matched by pattern. The errors keep etcd's wording so that users can search for them. */
 const hints: readonly (readonly [problem: RegExp, remedy: string])[] = [
   [/^couldn't find local name/, "add this member to --initial-cluster, under the name given in --name"],
   [/which differs from --initial-advertise-peer-urls/, "use the same peer URLs for this member in both flags"],
   [/has a duplicate url/, "each member needs its own peer URLs"],
   [
     /permanently removed from the cluster$/,
-    "to rejoin, add it as a new member with 'litectl member add', then start with an empty --data-dir and " +
+    "to rejoin, add this member again with 'litectl member add', then start with an empty --data-dir and " +
       "the settings that the command prints",
   ],
   [/has already been bootstrapped$/, `this member has started before, but its data is missing: ${addAgain}`],

@@ -134,7 +134,7 @@ export interface ServerConfig {
   readonly dataDir: string;
   /** Separate directory for the Raft log. If undefined, the log is in the data directory. */
   readonly walDir: string | undefined;
-  /** Number of applied entries, beyond `snapshotCatchUpEntries`, that triggers a Raft log compaction. Default: 10000. */
+  /** The Raft log is compacted when it holds this many applied entries in addition to `snapshotCatchUpEntries`. Default: 10000. */
   readonly snapshotEntries: number;
   /** Applied entries that remain after a Raft log compaction, so that slow followers can catch up. Default: 5000. */
   readonly snapshotCatchUpEntries: number;
@@ -176,7 +176,10 @@ export interface ServerConfig {
   readonly strictReconfigCheck: boolean;
   /** Maximum number of learners. Default: 1. */
   readonly learnersMax: number;
-  /** Whether to keep the data and remove all other members. Ignored if it was also set at the previous start. Default: false. */
+  /**
+   * Whether to remove all other members from the cluster at startup, keeping the data. Ignored if the option was also set at the previous
+   * start. Default: false.
+   */
   readonly forceNewCluster: boolean;
 
   /** Maximum database size, in bytes. 0 means the default of 2 GiB, and a negative value disables the quota. */
@@ -242,9 +245,9 @@ export interface ServerConfig {
   readonly metrics: "basic" | "extensive";
   /** Whether to serve the profiling endpoints under `/debug/pprof/`. Default: false. */
   readonly debugEndpoints: boolean;
-  /** Unary RPCs that take longer than this are logged, in ms. Default: 300. */
+  /** Duration in ms above which a unary RPC is logged as slow. Default: 300. */
   readonly slowCallMs: number;
-  /** Requests that take longer than this to apply are logged, in ms. Default: 100. */
+  /** Duration in ms above which applying a request is logged as slow. Default: 100. */
   readonly slowApplyMs: number;
   /** Distributed tracing settings. Default: undefined (disabled). */
   readonly tracing: TracingConfig | undefined;

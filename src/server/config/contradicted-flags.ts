@@ -1,6 +1,7 @@
 /**
- * Finds cluster flags that contradict a member's data. These flags apply only to an empty data directory, so an operator who changes them
- * later runs a different cluster than the settings describe. Flags that are only outdated by membership changes cause no warning.
+ * Warns about cluster flags that contradict a member's data directory. These flags apply only when the directory is empty. An operator who
+ * changes them later would not notice that the change is ignored. A flag that is merely outdated after a membership change causes no
+ * warning.
  */
 import { computeClusterId, computeMemberId } from "./bootstrap-checks.js";
 import type { ConfigWarning, InitialMember, ServerConfig } from "./config.js";
@@ -42,7 +43,7 @@ function initialCluster(config: ServerConfig, stored: StoredCluster): ConfigWarn
   const unknown = config.initialCluster.filter((named) => {
     return named.name !== config.name && !known.some((member) => isSameMember(named, member));
   });
-  // Only the ids of removed members are stored, so each of them may account for one unknown entry.
+  // An unknown entry may be a removed member, of which only the id is stored. Allow one unknown entry for each removed member.
   if (unknown.length <= stored.removedCount) return undefined;
   return {
     message: "--initial-cluster is ignored: the data directory belongs to a cluster with different members",
@@ -74,7 +75,7 @@ function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredClu
   };
 }
 
-/** The ids of the initial members depend on the token that the cluster was bootstrapped with. */
+/** Detects a changed cluster token by recomputing the ids of the initial members, which are derived from the token. */
 function token({ initialClusterToken }: ServerConfig, { initialMembers }: StoredCluster): ConfigWarning | undefined {
   if (initialClusterToken === flags["initial-cluster-token"].defaultText) return undefined;
   if (initialMembers.every((member) => computeMemberId(member.peerUrls, initialClusterToken) === member.id))

@@ -32,7 +32,9 @@ const decidedByDev: readonly FlagName[] = [
   "config-file",
 ];
 
-/** TLS flags. They are rejected because `--dev` members use plaintext, and ignoring them silently would be easy to miss. */
+/**
+ * TLS flags, which `--dev` rejects because its members use plaintext. If the flags were ignored, a user could believe that TLS is enabled.
+ */
 const tlsFlags = [
   "auto-tls",
   "cert-file",

@@ -18,7 +18,10 @@ const gates: ReadonlyMap<string, string | undefined> = new Map([
   ["TxnModeWriteWithSharedBuffer", "experimental-txn-mode-write-with-shared-buffer"],
 ]);
 
-/** Gates that have an effect. LeaseCheckpointPersist only requests what litecd always does: lease checkpoints are stored on disk. */
+/**
+ * Gates that have an effect. LeaseCheckpointPersist is listed because litecd always does what the gate requests: it stores lease
+ * checkpoints on disk.
+ */
 const effective: ReadonlySet<string> = new Set([
   "CompactHashCheck",
   "InitialCorruptCheck",
@@ -40,7 +43,7 @@ function gateStage(gate: string): Feature["stage"] {
   return beta.has(gate) ? "BETA" : "ALPHA";
 }
 
-/** Lists all gates. A gate counts as enabled only if it is set and has an effect, so the list reflects the member's behaviour. */
+/** Lists all gates. A gate is reported as enabled only if it is set and has an effect in litecd. */
 export function listFeatures(given: FeatureGates): readonly Feature[] {
   return [...gates.keys()].map((name) => ({
     name,

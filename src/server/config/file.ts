@@ -71,14 +71,15 @@ function setValue({ path, target, value }: Assignment, settings: Settings): void
 }
 
 /**
- * litecd 0.1.0 converted an unquoted number to a string that could differ from the file. A member or cluster created that way still has the
- * converted name, so the warning shows the value to use.
+ * Returns a warning for an unquoted number that litecd 0.1.0 converted to a string with different text. A member or cluster created by that
+ * version still has the converted name, so the warning shows the value to use.
  */
 function legacyNameWarning(path: string, value: unknown): readonly ConfigWarning[] {
   const reading = legacyStringValue(value);
   if (reading === undefined) return [];
   const message =
-    "litecd 0.1.0 read this unquoted number as a different string; if it created this member, use the value in 'keeps'";
+    "litecd 0.1.0 read this unquoted number as a different string; " +
+    "if that version created this member, use the value in the 'keeps' field";
   return [{ message, fields: { written: `${path}: ${formatAsWritten(value)}`, keeps: `${path}: ${reading}` } }];
 }
 
@@ -88,7 +89,7 @@ interface Parsed {
   readonly repeated: readonly string[];
 }
 
-/** The line breaks of YAML 1.1. The library recognizes only LF and CRLF, and would read the others as part of a comment or value. */
+/** The line breaks of YAML 1.1. The yaml package recognizes only LF and CRLF, and would read the others as part of a comment or value. */
 const lineBreaks = /\r\n?|[\u0085\u2028\u2029]/g;
 
 function parseDocument(content: string): Parsed {
@@ -96,7 +97,7 @@ function parseDocument(content: string): Parsed {
   const yaml = createRequire(import.meta.url)("yaml") as typeof import("yaml");
   try {
     const document = yaml.parseDocument(content.replace(lineBreaks, "\n"), {
-      // By default, the library writes warnings to stderr, including lines of the file.
+      // By default, the yaml package writes warnings to stderr, and they quote lines of the config file.
       logLevel: "error",
       // etcd's parser reads yes and no as booleans, but does not support dates or base-60 numbers.
       version: "1.1",

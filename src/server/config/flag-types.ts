@@ -7,7 +7,10 @@ export type Effect = "now" | "later" | "never";
 export interface Flag<Value> {
   /** The value's type as shown in the help; undefined for boolean flags, which take no argument. */
   readonly argument: string | undefined;
-  /** The value used when the flag has no argument. If this is set, the next word is taken as the argument only if it is a number. */
+  /**
+   * The value used when the flag is given without an argument. For such a flag, the next word on the command line is its argument only if
+   * the word is a number.
+   */
   readonly bareText?: string;
   /** The default value, in command-line syntax. */
   readonly defaultText: string;
@@ -17,7 +20,7 @@ export interface Flag<Value> {
   readonly badValueExit?: 1;
   /** Parses a string. Throws {@link BadValue}. */
   parse(text: string): Value;
-  /** Parses a config file value, in which an unquoted scalar may be an `Unquoted`. Throws {@link BadValue}. */
+  /** Parses a config file value. Numbers and booleans arrive wrapped in `Unquoted`. Throws {@link BadValue}. */
   fromFile(value: unknown): Value;
 }
 
@@ -48,7 +51,7 @@ export function choice<Word extends string>(
   return { argument: "word", defaultText: words[0], effect, meaning, parse, fromFile: oneText(parse) };
 }
 
-/** Like `choice`, for flags that etcd validates after parsing all flags. */
+/** Like `choice`, but an invalid value exits with code 1 instead of 2. Used for flags that etcd validates after parsing all flags. */
 export function lateChoice<Word extends string>(
   words: readonly [Word, ...Word[]],
   effect: Effect,
@@ -104,7 +107,7 @@ interface IntegerConstraints {
   readonly unit: Unit | undefined;
 }
 
-/** Describes the expected value, for the error about `written`. */
+/** Describes the expected value, for an error message. `written` is the rejected input. */
 function describeInteger({ min, max, unit }: IntegerConstraints, written: string): string {
   const advice = unit === undefined ? undefined : unitHint(written, unit);
   if (advice !== undefined) return `an integer number of ${unit}, without a unit suffix: ${advice}`;
@@ -234,7 +237,7 @@ function unitHint(given: string, unit: Unit): string | undefined {
   return Number.isSafeInteger(count) ? `${given} is ${count}` : undefined;
 }
 
-/** Converts a size with both the decimal and the binary unit, since users often write GB and mean GiB. */
+/** Returns a hint such as "8 GB is 8000000000, 8 GiB is 8589934592". Both units are shown, since users often write GB and mean GiB. */
 function sizeHint(given: string, bytesEach: number): string | undefined {
   const [, amount, prefix = ""] = /^\s*(\d+(?:\.\d+)?)\s*([kmgt])i?b?\s*$/i.exec(given) ?? [];
   if (amount === undefined) return undefined;
@@ -312,7 +315,10 @@ export class Unquoted {
   }
 }
 
-/** A string must be quoted because YAML parses it as another type. {@link formatQuoted} returns the correct form. */
+/**
+ * Thrown when a string in the config file needs quotes, because YAML parses it as another type. {@link formatQuoted} returns the quoted
+ * form.
+ */
 export class NeedsQuotes extends BadValue {
   constructor(what: "number" | "boolean") {
     super(`is a ${what} in YAML, but must be a quoted string`);

@@ -1,6 +1,6 @@
 /**
- * The server's flags: type, default, whether the flag has an effect in litecd, and help text. The help text is also the source of `man
- * litecd`, the sample config file and the flag reference.
+ * The server's flags: type, default, effect and help text. The effect is "now" if litecd implements the flag, and "never" if the flag is
+ * accepted but ignored. The help text is also the source of `man litecd`, the sample config file and the flag reference.
  */
 import { featureGates } from "./feature-gates.js";
 import {
@@ -26,7 +26,7 @@ const member = {
   "snapshot-count": integer(
     10_000,
     "now",
-    "Applied entries, beyond --snapshot-catchup-entries, that trigger a Raft log compaction.",
+    "Compact the Raft log when it holds this many applied entries in addition to --snapshot-catchup-entries.",
   ),
   "snapshot-catchup-entries": integer(
     5000,
@@ -230,8 +230,8 @@ const logging = {
   "log-rotation-config-json": text(
     '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
     "now",
-    "Log rotation settings: maxsize in MiB, maxage in days and maxbackups in files (0 means no limit for these two), " +
-      "localtime for file names in local time, and compress for gzip.",
+    "Log rotation settings: maxsize in MiB, maxage in days (0 means no limit), maxbackups in files (0 means no limit), " +
+      "localtime to use local time in file names, and compress to use gzip.",
   ),
 } as const;
 
@@ -355,7 +355,7 @@ export function flagOfExperimentalName(name: string): FlagName | undefined {
   return onceExperimental.find((flag) => name === `experimental-${flag}`);
 }
 
-/** Flags of old etcd versions, ignored without a warning. They never consume the next argument as a value. */
+/** Flags of old etcd versions, which are ignored without a warning. They never consume the next argument as a value. */
 export const ignoredFlags: ReadonlySet<string> = new Set([
   "cluster-active-size",
   "cluster-remove-delay",

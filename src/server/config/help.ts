@@ -4,7 +4,7 @@ import { pathInFile } from "./file.js";
 import { type Flag, parseDurationMs } from "./flag-types.js";
 import { type FlagName, flagSections } from "./flags.js";
 
-/** The first line has etcd's format, because scripts parse it. */
+/** Returns the output of `--version`. The first line has etcd's format, because scripts parse that line. */
 export function versionText(): string {
   return [
     `etcd Version: ${serverVersion}`,
@@ -70,7 +70,7 @@ function term(name: string, meaning: string): string {
 
 const columnsMax = 100;
 
-/** Wraps text to the terminal width, and indents all lines except the first. */
+/** Wraps text to `columnsMax` columns, and indents all lines except the first. */
 function wrapText(text: string, margin: number): string {
   const lines: string[] = [];
   for (const word of text.split(" ")) {
@@ -173,8 +173,8 @@ const preamble = `# All options of the litecd config file, with their defaults. 
 `;
 
 /**
- * Returns a config file with every option that has an effect, commented out and set to its default. Lines that start with "# " are prose.
- * Any other leading "#" can be removed to enable the option.
+ * Returns a config file with every option that has an effect, commented out and set to its default. Lines that start with "#" and a single
+ * space are explanations. On the other lines, removing the "#" enables the option.
  */
 export function sampleConfig(): string {
   const shown = Object.entries(flagSections).map(([title, rows]) => {

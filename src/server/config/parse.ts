@@ -139,8 +139,10 @@ function readConfigText(path: string, readFile: (path: string) => string): strin
 type Request = "start" | "help" | "version";
 
 /**
- * Parses a command line like Go's flag package: one or two dashes, `--x v` or `--x=v`, and boolean flags alone or with `=`. Stops at the
- * first argument that is not a flag. Throws ConfigError with exit code 2 for an invalid flag or value, and 1 for extra arguments.
+ * Parses a command line like Go's flag package. A flag has one or two dashes, and its value is given as `--x v` or `--x=v`. A boolean flag
+ * takes a value only with `=`. Parsing stops at the first argument that is not a flag.
+ *
+ * Throws ConfigError with exit code 2 for an invalid flag or value, and with exit code 1 for extra arguments.
  */
 function readArguments(argv: readonly string[], settings: Settings): Request {
   const rest = [...argv];
@@ -168,7 +170,7 @@ interface Argument {
   readonly text: string | undefined;
 }
 
-/** Sets one flag. Without `=value`, the value may be taken from `rest`. */
+/** Sets one flag. If the flag was given without `=value`, its value may be taken from `rest`, the remaining arguments. */
 function setArgument({ name, text }: Argument, rest: string[], settings: Settings): void {
   const target = findTarget(name);
   if (target === undefined) throw unknownFlag(name);
@@ -276,8 +278,8 @@ function flagsWithoutEffect(settings: Settings): readonly ConfigWarning[] {
 const wildcardUrl = /^(https?):\/\/0\.0\.0\.0:(\d+)$/;
 
 /**
- * Derives the advertised URLs that are not set, as etcd does. If a member listens on all interfaces, the default `localhost` URL is useless
- * to other machines, and its port may be wrong.
+ * Derives the advertised URLs that are not set, as etcd does. This applies to a member that listens on all interfaces. The default URL
+ * would not work for such a member: other machines cannot reach `localhost`, and the default port may be wrong.
  */
 function withAdvertisedUrls(
   config: ServerConfig,

@@ -1,4 +1,7 @@
-/** The flags that were set on the command line, in the environment or in a config file, with their values and spellings. */
+/**
+ * The flags that were set on the command line, in the environment or in a config file. Records each flag's value and spelling. The spelling
+ * is the name that the user wrote, which may have etcd 3.5's `experimental-` prefix.
+ */
 import type { ConfigWarning } from "./config.js";
 import { gateOfExperimentalSwitch } from "./feature-gates.js";
 import { BadValue, toggle } from "./flag-types.js";
@@ -18,7 +21,7 @@ export class ConfigError extends Error {
   }
 }
 
-/** A setting: a flag under one of its spellings, or an etcd 3.5 boolean flag that is now a feature gate. */
+/** The setting that a flag name refers to: a flag, or the feature gate that replaces a boolean flag of etcd 3.5. */
 export type Target =
   | { readonly kind: "flag"; readonly flag: FlagName; readonly spelling: string }
   | { readonly kind: "gate"; readonly gate: string; readonly spelling: string };
@@ -47,7 +50,9 @@ const gateSwitch = toggle(false, "later", "");
 
 /** The flags that were set. All other flags have their defaults. */
 export class Settings {
-  /** Where the settings came from. A file may omit `advertise-client-urls` where the command line may not. */
+  /**
+   * Where the settings came from. With `listen-client-urls`, the command line must also set `advertise-client-urls`, but a file need not.
+   */
   readonly source: "flags" | "file";
   private readonly given = new Map<FlagName, unknown>();
   private readonly spellings = new Map<FlagName, string>();

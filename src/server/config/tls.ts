@@ -6,7 +6,7 @@ import { BadValue, isSecureUrl } from "./flag-types.js";
 import type { FlagName, FlagValues } from "./flags.js";
 import { ConfigError, withErrorPrefix } from "./settings.js";
 
-/** Throws ConfigError. */
+/** Builds the client and peer TLS configs. Throws ConfigError. */
 export function tlsConfig(values: FlagValues) {
   const protocol = tlsProtocol(values);
   const config = {
@@ -20,7 +20,8 @@ export function tlsConfig(values: FlagValues) {
 }
 
 function clientTlsConfig(values: FlagValues, protocol: TlsProtocol): TlsConfig {
-  // Validated but unused: etcd's gateway connects to the server with this certificate, but litecd's gateway runs in-process.
+  // These flags are validated but unused. etcd's JSON gateway connects to the server with this certificate, but litecd's JSON gateway runs
+  // in-process.
   keyPairFiles(values, "client-cert-file", "client-key-file");
   return {
     side: "client",
@@ -143,7 +144,7 @@ function warningsForSide(tls: TlsConfig, urls: readonly string[]): readonly Conf
     ],
     [
       !tls.requireCertificate && isUsed && (tls.nameRule.kind !== "any" || tls.crlFile !== undefined),
-      "allowed names or a revocation list are set, but client certificates are not required: every connection is accepted",
+      "allowed certificate names or a revocation list are set, but client certificates are not required: every connection is accepted",
     ],
     [
       tls.requireCertificate && isUsed && tls.trustedCaFile === undefined,

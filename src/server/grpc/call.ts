@@ -22,8 +22,8 @@ import type { MethodCounts } from "./metrics.js";
 import type { CallHost, Method } from "./types.js";
 
 /**
- * The stream operations that a call uses. gRPC calls have an HTTP/2 stream; the JSON gateway supplies its own implementation, so that its
- * calls get the same checks, metrics and limits.
+ * The stream operations that a call uses. A gRPC call has an HTTP/2 stream. The JSON gateway supplies its own implementation, so that its
+ * calls get the same checks, metrics and limits as gRPC calls.
  */
 export type CallStream = Pick<
   Stream,
@@ -45,13 +45,16 @@ export interface Receiver {
   abort(reason: WireError): void;
 }
 
-/** Smaller responses are not charged to the connection, because the limit on concurrent calls already bounds them. */
+/**
+ * Minimum size of a response that counts against the connection's memory limit. The limit on concurrent calls already bounds the memory of
+ * smaller responses.
+ */
 const largeResponseBytes = 4 * 1024;
 
 /**
- * Extra time after the client's deadline before the server ends a call. Until its own timer fires, etcd's Go client treats
- * DEADLINE_EXCEEDED as transient and retries a write that may have been applied. That timer can be late on a busy machine, and the client's
- * clock can run slower.
+ * Extra time after the client's deadline before the server ends a call, so that the client's own timer fires first. If etcd's Go client
+ * receives DEADLINE_EXCEEDED before its timer fires, it retries a write that may have been applied. The client's timer can be late on a
+ * busy machine, and its clock can run slower than the server's.
  */
 const graceMs = (timeoutMs: number): number => 50 + timeoutMs / 1000;
 
@@ -67,7 +70,10 @@ export class Call implements CallContext, StreamListener {
   private controller: AbortController | undefined;
   private abortReason: WireError | undefined;
   private cancelDeadline: (() => void) | undefined;
-  /** Request bytes charged to the connection for this call. `waitingBytes` is the part that belongs to a queued request. */
+  /**
+   * Request bytes of this call that count against the connection's memory limit. `waitingBytes` is the part that belongs to a queued
+   * request.
+   */
   private chargedBytes = 0;
   private waitingBytes = 0;
   private wasDequeued = false;
@@ -117,7 +123,7 @@ export class Call implements CallContext, StreamListener {
     return this.incoming.headers["user-agent"] ?? "";
   }
 
-  /** Created lazily, since most handlers never use it. */
+  /** Created lazily, since most handlers never use the signal. */
   get signal(): AbortSignal {
     if (this.controller === undefined) {
       this.controller = new AbortController();
@@ -174,7 +180,7 @@ export class Call implements CallContext, StreamListener {
 
   resume(): void {
     this.isPaused = false;
-    // A single frame may hold thousands of requests.
+    // Deliver buffered requests before resuming the stream: a single frame may hold thousands, which can pause the call again.
     this.deliver();
     if (!this.isPaused) this.incoming.stream.resume();
   }
@@ -301,7 +307,7 @@ export class Call implements CallContext, StreamListener {
     if (more !== 0) this.host.load.chargeRequest(more);
   }
 
-  /** Charges response bytes to the connection and returns the callback that releases them once they are sent or dropped. */
+  /** Counts a response against the connection's memory limit. Returns a callback to run when the response has been sent or dropped. */
   private trackResponse({ length }: Uint8Array): (() => void) | undefined {
     if (length < largeResponseBytes) return undefined;
     this.host.load.chargeResponse(length);

@@ -1,23 +1,23 @@
 /**
- * Per-connection memory limits for partial messages, queued requests and unread responses. Without them, a client could exhaust memory
- * before authenticating. Requests over the byte limit fail. New requests wait while too many responses are unread or too many handlers are
- * running.
+ * Per-connection memory limits for partial messages, queued requests and unread responses. Without these limits, a client could exhaust
+ * memory before authenticating. A request that exceeds the byte limit fails. New requests wait while too many responses are unread or too
+ * many handlers are running.
  */
 import { Code, WireError } from "../../../proto/status.js";
 
 export interface LoadLimits {
-  /** Maximum bytes of partial messages and queued requests. A call that exceeds it fails. */
+  /** Maximum bytes of partial messages and queued requests. A call that exceeds this limit fails. */
   readonly unfinishedBytesMax: number;
-  /** Maximum bytes of unsent responses. Above it, new requests wait. */
+  /** Maximum bytes of unsent responses. Above this limit, new requests wait. */
   readonly unsentBytesMax: number;
 }
 
-/** Far above what clients normally have in flight, most of which is in the network rather than in these buffers. */
+/** The defaults are far above normal use. Most of a client's in-flight data is in the network, not in these buffers. */
 export const defaultLoadLimits: LoadLimits = { unfinishedBytesMax: 256 << 20, unsentBytesMax: 128 << 20 };
 
 /**
- * Maximum concurrent handlers. Handlers of cancelled calls count until they finish, so that cancelling cannot bypass the limit on
- * concurrent calls.
+ * Maximum concurrent handlers per connection. The handler of a cancelled call counts until it finishes. Otherwise a client could bypass the
+ * limit on concurrent calls by cancelling them.
  */
 const handlersMax = 10_000;
 
@@ -59,7 +59,7 @@ export class ConnectionLoad {
     };
   }
 
-  /** Charges buffered request bytes, or releases them if `bytes` is negative. Throws a WireError above the limit. */
+  /** Adds buffered request bytes to the total, or subtracts them if `bytes` is negative. Throws a WireError above the limit. */
   chargeRequest(bytes: number): void {
     this.unfinishedBytes += bytes;
     if (bytes > 0 && this.unfinishedBytes > this.limits.unfinishedBytesMax) {
@@ -68,7 +68,7 @@ export class ConnectionLoad {
     }
   }
 
-  /** Charges the bytes of an unsent response. */
+  /** Adds the bytes of an unsent response to the total. */
   chargeResponse(bytes: number): void {
     this.unsentBytes += bytes;
   }

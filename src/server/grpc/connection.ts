@@ -49,9 +49,15 @@ export interface ConnectionEvents {
 /** Flow control windows per stream and per connection. HTTP/2's default of 64 KiB would slow down large values. */
 const streamWindowBytes = 1 << 20;
 const connectionWindowBytes = 4 << 20;
-/** Maximum decompressed size of a request's headers. On the wire they can be a thousand times smaller. */
+/**
+ * Maximum decompressed size of a request's headers. Compressed headers can be a thousand times smaller, so their size is not a useful
+ * limit.
+ */
 const headerListBytesMax = 64 * 1024;
-/** Cap on concurrent streams, even if the flag is "unlimited". This many use about 60 MB, far more streams than any client opens. */
+/**
+ * Cap on concurrent streams per connection, however high `--max-concurrent-streams` is. No real client opens this many streams, which use
+ * about 60 MB.
+ */
 const streamsMax = 10_000;
 
 /** Base class for a source of calls. Holds the state that its calls share. */
@@ -140,7 +146,7 @@ export class Connection extends CallSource {
 
   private requested(stream: Stream, head: Head): void {
     if (!this.load.busy) return this.events.onRequest(this, stream, head);
-    // Queue the call instead of failing it: another user of this connection may have cancelled thousands of calls.
+    // Queue the call instead of failing it. The overload may come from another user of this connection who cancelled thousands of calls.
     const forget = this.load.whenFree(() => {
       stream.resume();
       this.events.onRequest(this, stream, head);
@@ -192,7 +198,10 @@ export class Connection extends CallSource {
     this.awaitPingAck(this.movedBytes(), mark);
   }
 
-  /** Closes the connection if the ping times out and no data has moved. On a slow link, the ping can be queued behind other data. */
+  /**
+   * Closes the connection if the ping times out and no data was transferred meanwhile. On a slow link, the ping can be queued behind other
+   * data.
+   */
   private awaitPingAck(movedBytes: number, mark: string | undefined): void {
     const { timeoutMs } = this.options.keepalive;
     if (timeoutMs <= 0) return;
@@ -213,7 +222,7 @@ export class Connection extends CallSource {
 export class VirtualConnection extends CallSource {
   private readonly inUse: Set<VirtualConnection>;
 
-  /** The instance is a member of `inUse` while it has active calls. */
+  /** The connection adds itself to the `inUse` set while it has active calls. */
   constructor(options: ConnectionOptions, remote: string, inUse: Set<VirtualConnection>) {
     // As in etcd, client certificates authenticate only over gRPC.
     super(options, { remote, certificateName: undefined });
@@ -266,8 +275,10 @@ export class PingGuard {
   }
 
   /**
-   * Records a ping. Returns "too many" if the connection must be closed. A ping is always allowed if the server has sent anything since the
-   * previous one, even part of a response, because Go clients use pings to estimate bandwidth while receiving.
+   * Records a ping. Returns "too many" if the connection must be closed.
+   *
+   * Go clients send pings to estimate bandwidth while they receive data. A ping is therefore always allowed if the server has sent anything
+   * since the previous ping, even part of a response.
    */
   ping({ nowMs, activeCalls, sentFrames }: PingState): "fine" | "too many" {
     const sinceMs = nowMs - this.lastPingMs;

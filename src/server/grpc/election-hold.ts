@@ -1,7 +1,9 @@
 /**
- * Delays calls that require a leader (`hasleader: true`) during an election. An etcd follower keeps reporting a dead leader until its
- * election timeout, so it accepts clients that reconnect. A litecd follower drops that leader immediately, and a "no leader" error would
- * permanently end the watches of etcd's Go client, even as the response to the preceding Authenticate call.
+ * Delays calls that require a leader (`hasleader: true`) during an election, instead of failing them.
+ *
+ * A "no leader" error permanently ends the watches of etcd's Go client. This happens even if the error is the response to the Authenticate
+ * call that precedes a watch. etcd avoids the error because its followers report a dead leader until the election timeout. A litecd
+ * follower stops reporting a dead leader immediately, so clients that reconnect must wait for the new leader.
  */
 import { parseMetadata, parseTimeoutMs } from "../../grpc/frames.js";
 import type { Clock } from "../runtime/clock.js";
@@ -24,7 +26,9 @@ const pollMs = 5;
 /** No-op callbacks for a paused stream, which only reports its close event. */
 export const pausedListener = { onData: () => undefined, onEnd: () => undefined, onDrain: () => undefined };
 
-/** Held streams are paused, so flow control and the stream limit bound their memory use. */
+/**
+ * Holds calls until the election ends. The streams of held calls are paused, so flow control and the stream limit bound their memory use.
+ */
 export class ElectionHold {
   private readonly options: ElectionHoldOptions;
   private readonly calls = new Set<HeldCall>();
@@ -41,8 +45,9 @@ export class ElectionHold {
   }
 
   /**
-   * Calls `begin` when the election ends, unless the client disconnects first. A call waits for at most half of its timeout, because "no
-   * leader" proves that a write was not applied, whereas an expired deadline does not.
+   * Calls `begin` when the election ends, unless the client disconnects first. A call waits for at most one election timeout, and at most
+   * half of its own timeout. It is better to fail with "no leader", which proves that a write was not applied, than to let the deadline
+   * expire.
    */
   hold({ stream, headers }: IncomingStream, begin: () => void): void {
     const { clock, electionTimeoutMs } = this.options;

@@ -9,7 +9,10 @@ import type { DuplexMethod, Method, ServerStreamMethod, UnaryMethod } from "./ty
 /** Throws a WireError if the call may not proceed (no leader, invalid metadata). `request` is undefined for streaming calls. */
 export type Admit = (call: Call, request: unknown) => void;
 
-/** Starts serving a call. As in etcd, a unary call is admitted after its request is read, and a streaming call immediately. */
+/**
+ * Starts serving a call. As in etcd, the `admit` check runs after the request is read for a unary call, and immediately for a streaming
+ * call.
+ */
 export function serve(method: Method, call: Call, admit: Admit): void {
   switch (method.kind) {
     case "unary":

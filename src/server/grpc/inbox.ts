@@ -16,7 +16,10 @@ interface Waiter<Request> {
   reject(reason: unknown): void;
 }
 
-/** Iteration ends after the last request once the client half-closes. If the call is aborted, it throws the reason immediately. */
+/**
+ * An async iterator over a stream's requests. After the client half-closes, iteration ends with the last request. If the call is aborted,
+ * the iterator throws the abort reason immediately.
+ */
 export class Inbox<Request> implements AsyncIterableIterator<Request, undefined> {
   private readonly flowControl: FlowControl;
   private buffered: Request[] = [];

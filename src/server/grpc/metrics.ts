@@ -8,7 +8,7 @@ import { type Method, splitPath } from "./types.js";
 /** Label values for status codes, indexed by code. */
 const codeLabels: readonly string[] = Object.keys(Code).map(toCodeLabel);
 
-/** `INVALID_ARGUMENT` -> `InvalidArgument`. */
+/** Converts a status code name to its label value, for example `INVALID_ARGUMENT` to `InvalidArgument`. */
 function toCodeLabel(name: string): string {
   if (name === "OK") return name;
   if (name === "CANCELLED") return "Canceled";
@@ -24,7 +24,7 @@ const kindLabels = { unary: "unary", serverStream: "server_stream", duplex: "bid
 /** Histogram buckets for call duration, in seconds. */
 const handlingBounds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
-/** Counters for one method. They are plain fields because every call updates them. */
+/** Counters for one method. They are plain number fields for speed, because every call updates them. */
 export class MethodCounts {
   started = 0;
   received = 0;
@@ -44,7 +44,10 @@ export class MethodCounts {
 
 export type MetricsLevel = "basic" | "extensive";
 
-/** Metrics for all methods. Every series starts at zero, because alerts cannot compare against a missing series. */
+/**
+ * Metrics for all methods. Every series is exported from the start with the value zero, because alert rules do not work on a missing
+ * series.
+ */
 export class CallMetrics {
   readonly sentBytes: Counter;
   readonly receivedBytes: Counter;
@@ -69,14 +72,17 @@ export class CallMetrics {
     return counts;
   }
 
-  /** Counts a request by the API version that the client reports. The value is arbitrary, so the label's cardinality is capped. */
+  /**
+   * Counts a request by the API version that the client reports. Clients can send any version string, so the number of label values is
+   * capped. Beyond the cap, new versions are counted as "unknown".
+   */
   countRequest(type: "unary" | "stream", version = "unknown"): void {
     const cached = this.requestsBy.get(`${type} ${version}`);
     if (cached !== undefined) cached.inc();
     else this.firstRequest(type, this.requestsBy.size < versionsMax ? version : "unknown").inc();
   }
 
-  /** Counts a failure to receive from a watch or keep-alive stream. */
+  /** Counts a failure to receive a message from a watch or lease keep-alive stream. */
   countReceiveFailure(method: Method): void {
     const api = streamNames.get(method.path);
     if (api !== undefined) this.streamFailures.labels({ Type: "receive", API: api }).inc();
@@ -115,7 +121,7 @@ export class CallMetrics {
   }
 }
 
-/** Maximum number of distinct (type, version) label pairs. */
+/** Maximum number of distinct combinations of the `type` and `client_api_version` labels. */
 const versionsMax = 100;
 
 /** Values of the `API` label in the stream failure metric. */

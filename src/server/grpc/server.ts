@@ -1,7 +1,7 @@
 /**
  * The client-facing gRPC server, which serves connections accepted by the listeners. It is built on litecd's own HTTP/2 code rather than a
- * gRPC library, because clients depend on etcd's exact error texts, limits and ping behaviour. The grpc-js server has different texts for
- * unknown methods, oversized messages and malformed messages.
+ * gRPC library, because clients depend on etcd's exact error texts, limits and ping behaviour. For example, the grpc-js server has
+ * different error texts for unknown methods, oversized messages and malformed messages.
  */
 import type { Socket } from "node:net";
 import type { MemberListRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -46,7 +46,7 @@ export interface RpcServerOptions {
   readonly logger: Logger;
   readonly clock: Clock;
   readonly limits: RpcLimits;
-  /** Streams that require a leader are ended after three election timeouts without one. */
+  /** The election timeout. Streams that require a leader are ended after three election timeouts without a leader. */
   readonly electionTimeoutMs: number;
   readonly hasLeader: () => boolean;
   /** Whether the leader was lost less than an election timeout ago. Calls that require a leader then wait instead of failing. */
@@ -55,7 +55,9 @@ export interface RpcServerOptions {
   readonly isLearner: () => boolean;
   /** Whether this member is paused for lack of disk space. */
   readonly isPaused?: (() => boolean) | undefined;
-  /** Handles non-gRPC HTTP requests on TLS connections. They are rejected if this is unset or the connection is plaintext. */
+  /**
+   * Handles non-gRPC HTTP requests on TLS connections. Such requests are rejected if this option is unset or the connection is plaintext.
+   */
   readonly onHttpRequest?: ((request: PlainHttpRequest) => void) | undefined;
   /** Called when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
@@ -70,7 +72,7 @@ export interface PlainHttpRequest extends Head {
 export interface RpcServer {
   /** Takes over an HTTP/2 connection. `certificateName` is the name in the client's verified certificate. */
   accept(socket: Socket, certificateName?: string): void;
-  /** Creates a virtual connection for a non-gRPC client at `remote`. Close it when the client disconnects. */
+  /** Creates a virtual connection, which groups the calls of a JSON gateway client at `remote`. Close it when the client disconnects. */
   virtualConnection(remote: string): VirtualConnection;
   /** Serves a call on a virtual connection. The stream translates between the client's protocol and gRPC. */
   serveVirtual(incoming: IncomingStream, virtualConnection: VirtualConnection): void;
@@ -242,7 +244,10 @@ function timeoutProblem(timeout: string | undefined): string | undefined {
   return `strconv.ParseUint: parsing ${quoted(timeout.slice(0, -1))}: invalid syntax`;
 }
 
-/** Uses the same test as etcd. Content types that only resemble gRPC's are rejected later. */
+/**
+ * Whether a request is routed to the gRPC server, by the same loose test as in etcd. `checkHeaders` later rejects content types that only
+ * resemble gRPC's.
+ */
 function mayBeGrpc(headers: FieldMap): boolean {
   return headers["content-type"]?.includes("application/grpc") === true;
 }
@@ -305,7 +310,7 @@ export class LeaderWatch {
   }
 }
 
-/** Requests that a learner serves, keyed by path. It rejects all others, since it may be far behind. */
+/** Requests that a learner serves, keyed by path. A learner rejects all other requests, since its data may be far behind. */
 const servedByLearners = new Map<string, (request: unknown) => boolean>([
   // The cast is safe because this method's codec decoded the request.
   ["/etcdserverpb.KV/Range", (request) => (request as RangeRequest).serializable],
@@ -319,8 +324,9 @@ export function learnerServes(method: Method, request: unknown): boolean {
 }
 
 /**
- * The error that a paused member sends to etcd's Go client, which abandons writes, watches and leases on "no leader". This exact text makes
- * the client retry any request, even a write, at its next endpoint. Send it only before the handler runs, or to end a stream.
+ * The error that a paused member sends to etcd's Go client in place of "no leader". On "no leader", that client abandons its writes,
+ * watches and leases. This exact text makes the client retry any request, even a write, at its next endpoint. To avoid applying a write
+ * twice, send this error only before the handler runs, or to end a stream.
  */
 const tryAnotherMember: WireStatus = { code: Code.UNAVAILABLE, message: "there is no connection available" };
 

@@ -1,6 +1,7 @@
 /**
- * Detects clients that have stopped reading. Node reports only completed writes, and the kernel accepts megabytes at a time, so on a slow
- * link minutes can pass with no visible progress. The kernel's send queue is therefore checked as well.
+ * Detects clients that have stopped reading. Node reports only completed writes, and the kernel accepts megabytes at a time. On a slow
+ * link, minutes can therefore pass without a completed write. To distinguish a slow client from a stalled one, the detector also checks the
+ * kernel's send queue.
  */
 import { existsSync, readFileSync, readlinkSync } from "node:fs";
 import type { Socket } from "node:net";
@@ -63,7 +64,10 @@ export class StallDetector {
   }
 }
 
-/** Undocumented fields of Node's socket handle. Without them a stalled client is still detected, but a slow one may be mistaken for it. */
+/**
+ * Undocumented fields of Node's socket handle. If Node removes them, stalled clients are still detected, but a slow client may be treated
+ * as stalled.
+ */
 interface Handle {
   /** The socket's file descriptor. */
   readonly fd: number;
@@ -88,7 +92,10 @@ function sendQueueBytes(socket: Socket, clock: Clock): number | undefined {
   }
 }
 
-/** Cache TTL for the kernel's TCP table. It has a line per socket on the machine, and thousands of lines take tens of ms to read. */
+/**
+ * Cache TTL for the kernel's TCP table. The table has a line for each socket on the machine, and reading thousands of lines takes tens of
+ * ms.
+ */
 const tableTtlMs = 1_000;
 let table: { readonly atMs: number; readonly text: string } | undefined;
 
@@ -103,7 +110,8 @@ function readTcpTable(clock: Clock): string {
 }
 
 /**
- * Returns a socket's tx_queue. Columns: slot, two addresses, state, "tx_queue:rx_queue" in hex, timer, retransmits, uid, timeout, inode.
+ * Returns a socket's tx_queue from the TCP table. The table's columns are: slot, two addresses, state, "tx_queue:rx_queue" in hex, timer,
+ * retransmits, uid, timeout, inode.
  */
 function parseSendQueue(text: string, inode: string): number | undefined {
   for (let at = text.indexOf(` ${inode} `); at >= 0; at = text.indexOf(` ${inode} `, at + 1)) {

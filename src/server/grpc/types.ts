@@ -17,7 +17,7 @@ interface MethodBase<Request, Response> {
 export interface UnaryMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
   readonly kind: "unary";
   readonly handler: Unary<Request, Response>;
-  /** Variant of `handler` that returns large responses already encoded. */
+  /** Variant of `handler` that may return an already encoded response, for large responses. */
   readonly encoded?: Unary<Request, Response | Encoded>;
 }
 
@@ -29,7 +29,7 @@ export interface ServerStreamMethod<Request = unknown, Response = unknown> exten
 export interface DuplexMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
   readonly kind: "duplex";
   readonly handler: Duplex<Request, Response>;
-  /** Variant of `handler` that yields responses shared by several clients already encoded. */
+  /** Variant of `handler` that may yield already encoded responses, so that several clients can share one encoding. */
   readonly encoded?: Duplex<Request, Response | Encoded>;
 }
 
@@ -43,8 +43,9 @@ interface Definition<Request, Response> {
 }
 
 /**
- * Creates a unary method. Like {@link serverStream} and {@link duplex}, it type-checks the handler against the codecs and then erases the
- * types so that all methods fit in one table. This is safe because a decoded request only reaches its own handler.
+ * Creates a unary method. Like {@link serverStream} and {@link duplex}, this function type-checks the handler against the codecs. It then
+ * erases the types so that all methods fit in one table. Erasing them is safe because a decoded request only reaches its own method's
+ * handler.
  */
 export function unary<Req, Res>(
   { path, requestType: request, responseType: response }: Definition<Req, Res>,

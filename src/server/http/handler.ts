@@ -7,7 +7,7 @@ import type { Logger } from "../runtime/logger.js";
 import { openFilesMax } from "../runtime/process.js";
 import { type CheckKind, checksByKind, type HttpHealth, healthVerdict, runChecks } from "./health-checks.js";
 
-/** The versions reported by /version, as plain x.y.z because clients parse them. */
+/** The versions reported by /version. They have the form x.y.z without a suffix, because clients parse them. */
 export interface HttpVersions {
   readonly server: string;
   storage(): string;
@@ -23,7 +23,10 @@ export interface HttpHandlerOptions {
   readonly logger: Logger;
   /** Serves a JSON gateway request and returns true, or returns false for other requests. Unset with `--enable-grpc-gateway=false`. */
   readonly gateway?: ((request: IncomingMessage, response: ServerResponse) => boolean) | undefined;
-  /** "metrics" is for `--listen-metrics-urls`: only metrics and health endpoints, without access rules. */
+  /**
+   * Which endpoints to serve. "metrics" is for `--listen-metrics-urls`: it serves only the metrics and health endpoints, without access
+   * rules.
+   */
   readonly paths: "all" | "metrics";
   /** Whether to serve profiles. Applies only if `paths` is "all". */
   readonly debug?: boolean;
@@ -185,8 +188,8 @@ export interface AccessRules {
   /** Origins allowed by CORS. An empty list or `*` allows all. */
   readonly corsOrigins: readonly string[];
   /**
-   * Host names allowed in plaintext requests. An empty list or `*` allows all. This prevents DNS rebinding, where a web page points its own
-   * name at this server to bypass the browser's same-origin policy.
+   * Host names allowed in plaintext requests. An empty list or `*` allows all. The list prevents DNS rebinding, in which a web page points
+   * its own host name at this server to bypass the browser's same-origin policy.
    */
   readonly hostWhitelist: readonly string[];
 }
@@ -279,7 +282,9 @@ function memoryStats(): Readonly<Record<string, number>> {
   return { Alloc: heapUsed + external, Sys: rss, ...heap, ...usage };
 }
 
-/** Matches flags whose values are secret. The server may be embedded, so this also covers the host application's flags. */
+/**
+ * Matches flags whose values are secret. The pattern is broad because the server may be embedded in an application that has its own flags.
+ */
 const secretFlag =
   /^(?!--?initial-cluster-token)(--?[\w-]*(?:password|passwd|secret|user|credentials?|api-?key|token))(=|$)/i;
 

@@ -1,4 +1,4 @@
-/** The checks behind /health, /livez and /readyz, which match etcd's. */
+/** The checks behind /health, /livez and /readyz. They follow etcd's checks, and add litecd's own checks for low disk space. */
 
 import { type DiskShortage, describeShortage } from "../../base/disk-shortage.js";
 import type { Metrics } from "../metrics/definitions.js";

@@ -22,7 +22,8 @@ export interface HttpServer {
 
 export interface HttpServerOptions {
   /**
-   * Timeout in ms for an idle connection, and for receiving a request's headers even if bytes keep arriving. Defaults to 5 min, as in etcd.
+   * Timeout in ms for an idle connection. It also limits the total time to receive a request's headers, even if bytes keep arriving.
+   * Defaults to 5 min, as in etcd.
    */
   readonly headerMsMax?: number;
   /** Handles protocol upgrades. If unset, upgrade requests are served as ordinary requests. */
@@ -37,7 +38,7 @@ export interface Upgrades {
   upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void;
 }
 
-/** Maximum pipelined requests per connection. A connection that exceeds it is closed. */
+/** Maximum pipelined requests per connection. A connection that exceeds this limit is closed. */
 const pipelinedMax = 100;
 const headerMsMaxDefault = 300_000;
 
@@ -47,7 +48,9 @@ export function createHttpServer(handler: RequestListener, options: HttpServerOp
 
 class InjectedHttpServer implements HttpServer {
   private readonly server: Server;
-  /** Per connection: the active request, followed by pipelined requests. They run in order, since each may depend on the last. */
+  /**
+   * Each connection's active request, followed by its pipelined requests. Requests run in order, since each may depend on the previous one.
+   */
   private readonly requests = new Map<Socket, (() => void)[]>();
   private readonly headerMsMax: number;
   /** Header timeout timers of the connections that are waiting for a request. */
@@ -56,7 +59,8 @@ class InjectedHttpServer implements HttpServer {
 
   constructor(handler: RequestListener, { headerMsMax = headerMsMaxDefault, upgrades }: HttpServerOptions) {
     this.headerMsMax = headerMsMax;
-    // Runtimes with this option may consume the body before the "upgrade" event, so a declined request must not reach that event.
+    // Decline upgrades in this callback where the runtime supports it. Such a runtime may consume the request body before the "upgrade"
+    // event, which would then be too late to serve the request normally.
     const options = { shouldUpgradeCallback: (request: IncomingMessage) => upgrades?.acceptsUpgrade(request) === true };
     this.server = createServer(options as ServerOptions, (request, response) => {
       if (this.closing) response.shouldKeepAlive = false;
@@ -131,8 +135,9 @@ class InjectedHttpServer implements HttpServer {
 const upgradeHeader = /^(?:upgrade|http2-settings)$/i;
 
 /**
- * Serializes a request without its upgrade headers so that it can be parsed again. Once an "upgrade" listener is set, Node does not serve
- * such requests itself. For example, `curl --http2` requests an h2c upgrade, which is unsupported, and gets an HTTP/1 response.
+ * Serializes a request without its upgrade headers, so that Node can parse it again as an ordinary request. This is needed because Node
+ * does not serve upgrade requests itself once an "upgrade" listener is set. For example, `curl --http2` requests an unsupported h2c upgrade
+ * and must get an HTTP/1 response.
  */
 export function withoutUpgrade({ method, url, httpVersion, rawHeaders }: IncomingMessage, head: Buffer): Buffer {
   const lines = [`${method} ${url} HTTP/${httpVersion}`];

@@ -1,6 +1,6 @@
 /**
- * A single JSON gateway call. It presents an HTTP/2-like stream of gRPC frames to the gRPC server, and exchanges JSON with the client over
- * HTTP or a WebSocket.
+ * A single JSON gateway call. Towards the gRPC server, the call acts like an HTTP/2 stream of gRPC frames. With the client, it exchanges
+ * JSON over HTTP or a WebSocket.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
@@ -41,7 +41,7 @@ export interface GatewayCallOptions {
 
 /** Allowed size ratio of JSON to protobuf. Base64 adds a third to bytes fields, and field names add more. */
 export const jsonFactor = 2;
-/** Larger responses are converted and written in chunks. */
+/** Responses above this size are converted and written in chunks. */
 const longMessageBytes = 256 * 1024;
 /** Buffered response bytes at which backpressure starts. */
 const bufferedBytesMax = 16 * 1024;
@@ -57,7 +57,7 @@ export class GatewayCall implements CallStream {
   private readonly splitter: JsonSplitter;
   private readonly cancelTimeout: (() => void) | undefined;
   private entered = false;
-  /** Bytes of an incomplete message that are charged to the connection. */
+  /** Bytes of an incomplete request message, which count against the connection's memory limit. */
   private countedBytes = 0;
   /** The response whose frame is being written in several parts. */
   private partialResponse:
@@ -214,7 +214,8 @@ export class GatewayCall implements CallStream {
         const { value, done } = chunks.next();
         if (done === true) return written();
         this.options.writer.message(value, (error) => {
-          // Writes to a dead socket fail without any I/O, so continuing would starve its close event.
+          // Stop after an error. Writes to a dead socket fail without any I/O, so continuing would keep the event loop from delivering the
+          // socket's close event.
           if (error) this.destroy();
           // Yield between chunks so that a fast reader cannot starve other clients.
           if (value.isLast) writeNext();
@@ -278,7 +279,7 @@ export class GatewayCall implements CallStream {
     this.enter();
   }
 
-  /** Charges an incomplete message to the connection. Throws a WireError if the connection exceeds its buffer limit. */
+  /** Counts an incomplete message against the connection's memory limit. Throws a WireError if the limit is exceeded. */
   private count(bytes: number): void {
     const more = bytes - this.countedBytes;
     this.countedBytes = bytes;
@@ -339,7 +340,7 @@ class UnaryWriter implements ResponseWriter {
     const { response } = this;
     if (response.destroyed) return sent();
     if (response.headersSent) {
-      // After an error, a part of an object must not look like a complete response.
+      // After an error, destroy the connection so that the partial JSON does not look like a complete response.
       if (status.code === Code.OK) response.end(sent);
       else response.destroy();
       return;
@@ -376,11 +377,11 @@ class StreamWriter implements ResponseWriter {
   }
 }
 
-/** Browsers cannot set WebSocket headers, so a token may be sent as the subprotocol that follows this one. */
+/** Browsers cannot set WebSocket headers, so a client may send its token in the list of subprotocols: `Bearer, <token>`. */
 const tokenProtocol = "Bearer";
 /** Maximum buffered chunks per message. Each chunk has a fixed memory cost, however small it is. */
 const bufferedChunksMax = 16 * 1024;
-/** Pings get no pong while this many bytes await sending, since the pending data already shows that the server is alive. */
+/** Pings get no pong while this many bytes are waiting to be sent. The pending data already shows the client that the server is alive. */
 const unreadBytesMax = 64 * 1024;
 
 export interface Handshake {

@@ -1,7 +1,7 @@
 /**
- * The JSON gateway: turns HTTP and WebSocket requests for `/v3/…` into gRPC calls. etcd's gateway connects to its own server as a client;
- * this gateway passes the server an in-process stream of gRPC frames. Permissions, errors, deadlines, metrics and limits therefore match
- * those of any other call, and only the encoding is handled here.
+ * The JSON gateway: turns HTTP and WebSocket requests for `/v3/…` into gRPC calls. etcd's JSON gateway connects to its own server as a
+ * client. This gateway instead passes an in-process stream of gRPC frames to the server. Permissions, errors, deadlines, metrics and limits
+ * are therefore the same as for any other call, and the gateway only converts the encoding.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";

@@ -105,7 +105,7 @@ export function streamErrorBody({ code, message }: WireStatus): string {
 const prefix = "grpc-metadata-";
 /** A WebSocket's subprotocols may hold a token: `Bearer, <token>`. */
 const tokenProtocol = /^Bearer\s*,\s*([^\s,]+)/;
-/** Headers reserved for the gRPC protocol and its clients, which gateway clients may not set. */
+/** Headers that are reserved for the gRPC protocol and gRPC clients. A client of the JSON gateway may not set them. */
 const reserved = /^(?::|grpc-|content-type$|te$|user-agent$)/;
 
 /**

@@ -1,7 +1,10 @@
 /**
- * A JSON parser that is as strict as the protobuf JSON mapping requires. Unlike `JSON.parse`, it preserves every digit of a number (lease
- * IDs exceed JavaScript's precision), rejects duplicate names, and returns Maps so that no name is special. Also splits a byte stream into
- * JSON objects.
+ * A JSON parser that is as strict as the protobuf JSON mapping requires, and a splitter that divides a byte stream into JSON objects. The
+ * parser differs from `JSON.parse` in three ways:
+ *
+ * - It preserves every digit of a number, because lease IDs exceed JavaScript's precision.
+ * - It rejects duplicate names.
+ * - It returns objects as Maps, so that a name such as `__proto__` has no special meaning.
  */
 import { isUtf8 } from "node:buffer";
 
@@ -31,7 +34,9 @@ export class TooLong extends Error {
   }
 }
 
-/** Maximum nesting of objects and arrays. Messages nested deeper than about two thirds of this are rejected later. */
+/**
+ * Maximum nesting of objects and arrays. The effective limit is about a third lower, because later checks reject deeply nested messages.
+ */
 export const jsonDepthMax = 200;
 
 const literals = { t: ["true", true], f: ["false", false], n: ["null", null] } as const;

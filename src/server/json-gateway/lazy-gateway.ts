@@ -9,7 +9,10 @@ import type { Gateway, GatewayOptions } from "./gateway.js";
 export interface LazyGatewayOptions extends GatewayOptions {
   readonly logger: Logger;
   readonly access: AccessRules;
-  /** Whether the request has a client certificate whose CommonName would authenticate it over gRPC. The gateway cannot use that name. */
+  /**
+   * Whether the request has a client certificate whose CommonName would authenticate it over gRPC. The JSON gateway cannot use that name,
+   * so it rejects such requests.
+   */
   readonly hasCertificateName: (request: IncomingMessage) => boolean;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Assembles a member from its log, state and peer connections, and runs its startup steps: the early first election, and publishing its
- * name and client URLs. Production and the simulator inject different dependencies, so this file does no I/O and uses only the injected
- * clock.
+ * Assembles a member from its Raft log, state database and peer connections. Also implements two startup steps: starting the first election
+ * early, and publishing the member's name and client URLs. Production and the simulator inject different dependencies, so this file does no
+ * I/O and uses only the injected clock.
  */
 import { WireError } from "../../../proto/status.js";
 import { RaftCore } from "../raft/core.js";
@@ -26,7 +26,8 @@ const watchTickMsMin = 10;
 const raftLimits: RaftLimits = {
   messageBytesMax: mebibyte / 2,
   inflightMessagesMax: 256,
-  // The window plus one append must fit in a peer connection's bulk queue (peer/link.ts): after a drop, the whole window is resent.
+  // These bytes plus one append must fit in a peer connection's bulk queue (peer/link.ts). If the queue drops a message, all in-flight
+  // appends are resent.
   inflightBytesMax: 12 * mebibyte,
   uncommittedBytesMax: 64 * mebibyte,
   appliedLagEntriesMax: 5000,
@@ -102,7 +103,7 @@ export interface AssembledMember {
   /** Starts the timers and Raft messaging, and takes part in elections. */
   start(): void;
   /**
-   * Stops the replica, first attempting a leadership transfer if `transfer` is set, then closes the log and the state. Resolves when their
+   * Stops the replica, then closes the log and the state. If `transfer` is set, a leadership transfer is attempted first. Resolves when all
    * pending work has finished. Later calls return the same promise.
    */
   close(how?: { readonly transfer?: boolean }): Promise<void>;
@@ -180,9 +181,11 @@ const checkIntervalMs = 10;
 const heartbeatsAwaited = 3;
 
 /**
- * Starts the first election as soon as a quorum is reachable and no leader is known, instead of waiting one to two election timeouts
- * (`--initial-election-tick-advance`). This is always safe, because a pre-vote comes first. Stops when there is a leader, when this member
- * has campaigned, or when the normal election timeout takes over. Returns a function that cancels it.
+ * Starts the first election as soon as a quorum is reachable and no leader is known (`--initial-election-tick-advance`). Otherwise the
+ * election would start only after one to two election timeouts. Starting early is safe, because a pre-vote comes first.
+ *
+ * The checks stop when there is a leader, when this member has campaigned, or after two election timeouts. Returns a function that cancels
+ * the checks.
  */
 export function startEarlyElection(options: FirstElectionOptions): () => void {
   const { clock, electionMs } = options;
@@ -208,8 +211,8 @@ function quorumReachable({ replica, peers }: FirstElectionOptions): boolean {
 }
 
 /**
- * Members campaign one after another in id order, to avoid a split vote. If the cluster has had a leader before, each member first waits
- * long enough to receive its heartbeat.
+ * Returns how long this member waits before it campaigns. Members campaign one after another in id order, to avoid a split vote. If the
+ * cluster has had a leader before, each member also waits long enough to receive that leader's heartbeat.
  */
 function campaignDelayMs({ replica, heartbeatMs }: FirstElectionOptions): number {
   const { memberId, term } = replica.status();
@@ -240,8 +243,10 @@ const retryMs = 100;
 
 /**
  * Publishes the member's name and client URLs through the Raft log, before the member serves clients. Retries without a time limit until a
- * leader commits them. A member that is paused for lack of disk space cannot publish, but still starts if it has published before, so that
- * it can report the shortage.
+ * leader commits the entry.
+ *
+ * A member that is paused for lack of disk space cannot publish. If it has published before, it starts anyway, so that it can report the
+ * shortage.
  */
 export async function publish(options: PublishOptions): Promise<void> {
   const { replica, clock, logger, signal } = options;
@@ -251,7 +256,7 @@ export async function publish(options: PublishOptions): Promise<void> {
       return;
     } catch (error) {
       signal.throwIfAborted();
-      // There is no leader yet, or it changed during the request.
+      // A WireError means that there is no leader yet, or that the leader changed during the request. Retry in both cases.
       if (!(error instanceof WireError)) throw error;
       const facts = { "local-member-id": replica.status().memberId, error };
       // A pause for lack of disk space has already been logged, with its reason.
@@ -264,8 +269,10 @@ export async function publish(options: PublishOptions): Promise<void> {
 }
 
 /**
- * Makes one attempt to publish. A member that has already published only checks for a quorum. A joining member first waits until it has the
- * state: if the leader's snapshot included its proposal, the proposal would never get a response.
+ * Makes one attempt to publish. A member that has already published only checks for a quorum.
+ *
+ * A joining member waits until it has received the state before it proposes. Otherwise the leader's snapshot could include the proposal,
+ * and the proposal would never get a response.
  */
 async function attempt({ replica, name, clientUrls, signal }: PublishOptions): Promise<void> {
   const { memberId } = replica.status();

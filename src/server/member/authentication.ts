@@ -16,7 +16,7 @@ export interface Authentication {
   close(): Promise<void>;
 }
 
-/** The caller must close the result. Rejects if the JWT keys cannot be read or do not suit the signing method. */
+/** Sets up authentication. The caller must close the result. Rejects if the JWT keys cannot be read or do not suit the signing method. */
 export async function openAuthentication(config: ServerConfig, logger: Logger): Promise<Authentication> {
   const { authToken, authTokenTtlSeconds, bcryptCost } = config;
   const cost = isBcryptCost(bcryptCost) ? bcryptCost : bcryptCostDefault;

@@ -51,7 +51,10 @@ export interface BootstrapPlan {
   readonly bootstrap: Bootstrap;
   /** The peers that a joining member connects to until it has the membership. Empty for an initial member. */
   readonly firstPeers: readonly FirstPeer[];
-  /** The origin of the cluster being joined, if a member reported one. */
+  /**
+   * The origin of the cluster being joined, if a member reported one. An origin identifies the history that a cluster's data belongs to
+   * (raft-log/origin.ts).
+   */
   readonly origin?: string | undefined;
 }
 
@@ -66,13 +69,19 @@ export class BootstrapRefused extends Error {
   readonly reason = "bootstrap";
 }
 
-/** Files of the Raft log, which exist before the identity is written. The sentinel and the state are created afterwards. */
+/** Matches the files of the Raft log. They are the only files that are created before the member's identity is written. */
 const unfinishedLog = /^raft\.db(-wal|-shm|-journal)?$/;
 
-/** An initial member only checks whether it was a member before, and continues without a response. A joining member needs one. */
+/**
+ * Timeouts for querying peers. An initial member only checks whether it was a member before, so it can continue without a response. A
+ * joining member needs a response, so it waits longer.
+ */
 const bootstrapTimeoutMs = 1000;
 const joinTimeoutMs = 5000;
-/** After one peer accepts a joining member, the other peers have this long to report that it was a member before. */
+/**
+ * Extra wait after one peer accepts a joining member. During this time, other peers can still report that the joining member was a member
+ * before.
+ */
 const objectionMs = 1000;
 
 /**
@@ -119,7 +128,10 @@ async function planNewCluster(options: BootstrapOptions): Promise<BootstrapPlan>
   };
 }
 
-/** Plans a join. One peer that lists this member is enough, unless another peer reports that it was a member before. */
+/**
+ * Plans a join. It is enough that one peer lists this member, unless another peer reports that this member was removed or has started
+ * before.
+ */
 async function planJoin(options: BootstrapOptions): Promise<BootstrapPlan> {
   const seen: ClusterView[] = [];
   const decide = () => joiningIdentity(options.config, seen, memberVersion);
@@ -145,7 +157,7 @@ function otherMembers(seen: readonly ClusterView[], memberId: bigint): readonly 
   return [...byId.values()];
 }
 
-/** Finds the first peers again for a member that joined earlier, but stopped before it received the membership. */
+/** Returns the peers to connect to, for a member that joined earlier but stopped before it received the membership. */
 export async function findFirstPeers(options: BootstrapOptions, memberId: bigint): Promise<readonly FirstPeer[]> {
   // Only initial members use a discovery service.
   if (options.config.discovery.kind === "service") return [];
@@ -159,7 +171,7 @@ export async function findFirstPeers(options: BootstrapOptions, memberId: bigint
 
 interface QueryLimits {
   readonly timeoutMs: number;
-  /** Checked after each response. Once it returns true, the remaining peers have {@link objectionMs} to respond. */
+  /** Checked after each response. Once this function returns true, the remaining peers have {@link objectionMs} to respond. */
   readonly enough?: () => boolean;
   /** Called for each peer URL at which an etcd server responds. */
   readonly onEtcd?: (error: PeerIsEtcd) => void;
@@ -240,7 +252,7 @@ function nowSeconds(clock: Clock): number {
   return Math.floor(clock.wallMs() / 1000);
 }
 
-/** Logs a warning for each flag that contradicts the stored data. Call this before the core takes ownership of the log's entries. */
+/** Logs a warning for each flag that contradicts the stored data. Call this before the Raft core takes ownership of the log's entries. */
 export function warnOfContradictedFlags(config: ServerConfig, logger: Logger, { initial, state }: Durable): void {
   const warnings = contradictedFlags(config, {
     ...initial.identity,

@@ -1,7 +1,10 @@
 /**
  * Maintains the cluster version, the highest version that all members support. The leader queries each member's version and writes the
- * lowest to the Raft log. During a downgrade, the leader first writes the target version, so that older members can join, and finishes the
- * downgrade once all members run the target. All versions here are member versions (`memberVersion`), not the versions reported to clients.
+ * lowest to the Raft log. During a downgrade, the leader first writes the target version, so that older members can join. It finishes the
+ * downgrade once all members run the target version.
+ *
+ * All versions here are member versions (`memberVersion`), which use litecd's own numbering. They differ from the etcd versions reported to
+ * clients.
  */
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/abort.js";
@@ -25,7 +28,9 @@ export interface ClusterVersionOptions {
   readonly logger: Logger;
   /** This member's version. */
   readonly memberVersion: string;
-  /** Maximum wait for a new cluster's version, in ms. Up to half of it is spent waiting for initial members that have not responded. */
+  /**
+   * Maximum wait for a new cluster's version, in ms. The leader waits up to half of this time for initial members that have not responded.
+   */
   readonly bootstrapWaitMs: number;
   /** Interval between downgrade checks, in ms; 0 disables them. */
   readonly downgradeCheckMs: number;
@@ -34,8 +39,8 @@ export interface ClusterVersionOptions {
 }
 
 /**
- * Intervals between version checks, in ms. Short while the version is unknown, since a new cluster waits for it before serving. Long once
- * the version equals this member's, since it cannot increase further.
+ * Intervals between version checks, in ms. The interval is short while the cluster version is unknown, because a new cluster does not serve
+ * until then. It is long once the cluster version equals this member's version, because the cluster version cannot increase further.
  */
 const checkMs = { unknown: 10, older: 500, ours: 4000 } as const;
 const requestTimeoutMs = 1000;
@@ -71,7 +76,7 @@ export class ClusterVersion {
     onAbort(this.ended.signal, cancel);
   }
 
-  /** Resolves when the cluster has a version, or after `bootstrapWaitMs`, since a member can serve without one. */
+  /** Resolves when the cluster has a version. Also resolves after `bootstrapWaitMs`, since a member can serve without a cluster version. */
   known(): Promise<void> {
     if (this.announced !== undefined) return Promise.resolve();
     return new Promise((resolve) => {
@@ -131,7 +136,10 @@ export class ClusterVersion {
     return clock.monotonicMs() - this.bootstrapSinceMs < bootstrapWaitMs / 2;
   }
 
-  /** Acts only on a target seen by two consecutive checks, so a downgrade that is canceled in between has no effect. */
+  /**
+   * Advances a downgrade. Acts only if two consecutive checks see the same target, so a downgrade that is canceled in between has no
+   * effect.
+   */
   private async checkDowngrade(): Promise<void> {
     const { replica, logger } = this.options;
     const target = replica.state.downgradeTarget();
@@ -145,7 +153,10 @@ export class ClusterVersion {
     logger.info("the cluster has been downgraded", { "member-version": target });
   }
 
-  /** Proposes only as the leader: a member that lost leadership during its queries must not overwrite the new leader's decision. */
+  /**
+   * Proposes a new cluster version, but only as the leader. A member that lost leadership during its queries must not overwrite the new
+   * leader's decision.
+   */
   private async set(version: string): Promise<void> {
     const { replica, logger } = this.options;
     const from = replica.state.clusterVersion() ?? "";
@@ -162,7 +173,7 @@ export class ClusterVersion {
       replica.state.members().map(async ({ id }) => {
         if (id === memberId) return memberVersion;
         const request = { kind: { $case: "clusterView", value: {} } } as const;
-        // The request fails if the member is unreachable or too slow. It is repeated at the next interval.
+        // The request fails if the member is unreachable or too slow. The next check repeats the request.
         const response = await peers.ask(id, request, { timeoutMs: requestTimeoutMs }).catch(() => undefined);
         return response?.kind?.$case === "clusterView" ? response.kind.value.serverVersion : undefined;
       }),
@@ -212,8 +223,10 @@ export function versionRefusal(ours: string, clusterVersion: string | undefined)
 
 /**
  * Returns the next cluster version as x.y.0, or undefined if it does not change. `versions` holds each member's x.y.z, or undefined if
- * unknown. A new cluster takes the lowest version; if a version is unknown, it allows for a member one minor version older than the newest.
- * Afterwards the version only increases, and only when all members' versions are known.
+ * unknown.
+ *
+ * A new cluster takes the lowest member version. An unknown version is assumed to be one minor version below the newest. After that, the
+ * cluster version only increases, and only when all members' versions are known.
  */
 export function nextVersion(
   current: string | undefined,

@@ -1,4 +1,7 @@
-/** Opens the log and the state in a member's data directory: on worker threads for a server, or inline for tests that run from source. */
+/**
+ * Opens the Raft log and the state database in a member's data directory. A server runs them on worker threads. Tests that run from source
+ * open them inline, on the main thread.
+ */
 import { openLogStore } from "../raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -21,7 +24,7 @@ export interface DurableOptions {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Opens a data directory. Can be used only once. */
+/** Opens a data directory. Each opener can be used only once. */
 export interface DurableOpener {
   /** The caller must close the result with {@link closeDurable}. Rejects with StorageRefused or StorageFailure, leaving nothing open. */
   open(options: DurableOptions): Promise<Durable>;
@@ -73,7 +76,9 @@ export function openStores(options: DurableOptions): Stores {
   }
 }
 
-/** A missing or empty state file is rebuilt from the log, as long as the log still has its first entry. */
+/**
+ * Returns the options for opening the state. A missing or empty state file is rebuilt from the log, if the log still has its first entry.
+ */
 function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialState): Omit<StateOptions, "onFailure"> {
   removeStrayStateFiles(dir, initial.stateFile);
   return {

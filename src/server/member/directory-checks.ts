@@ -12,7 +12,7 @@ interface FlagDirectory {
   readonly directory: string;
 }
 
-/** The directory given in this flag is not accessible. */
+/** The directory given in `--data-dir` or `--wal-dir` is not accessible. */
 export class DirectoryRefused extends StorageRefused {
   readonly flag: FlagDirectory["flag"];
 
@@ -23,7 +23,10 @@ export class DirectoryRefused extends StorageRefused {
   }
 }
 
-/** Changes nothing on disk. Throws {@link DirectoryRefused}, or OfflineRefused if a directory holds data of another program. */
+/**
+ * Checks the directories without changing anything on disk. Throws {@link DirectoryRefused}, or OfflineRefused if a directory holds data of
+ * another program.
+ */
 export function assertUsable(config: ServerConfig): void {
   const { dataDir, walDir } = config;
   checkDirectory({ flag: "--data-dir", directory: dataDir }, () => {
@@ -57,7 +60,7 @@ function assertWritable(dir: string): void {
   accessSync(nearest, W_OK | X_OK);
   for (const name of names) {
     const file = join(path, name);
-    // A dangling symlink means that the log's disk is missing, which is reported elsewhere with its own error.
+    // Skip a dangling symlink. It means that the Raft log's disk is missing, which a later check reports with its own error.
     if (memberFiles.test(name) && existsSync(file)) accessSync(file, R_OK | W_OK);
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Monitors the space quota and the free disk space. Exceeding the quota raises the cluster-wide NOSPACE alarm, regardless of which member
- * received the writes. A nearly full disk affects only this member, and is reported to its replica. Also maintains the ballast file, which
- * is deleted to free space when the disk is full.
+ * received the writes. A nearly full disk affects only this member, and is reported to its replica. Also maintains the ballast, a
+ * placeholder file that is deleted to free space when the disk is full.
  */
 import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -41,11 +41,14 @@ export interface SpaceMonitorOptions {
 }
 
 const intervalMs = 500;
-/** The bytes that may be written until the next measurement limit write throughput, so a small allowance is renewed more often. */
+/**
+ * The allowance is the number of bytes that the member may write until the next disk measurement. A small allowance would limit write
+ * throughput, so the disks are then measured more often.
+ */
 const smallAllowance = { bytes: 128 * 1024 * 1024, intervalMs: 50 } as const;
-/** A smaller WAL is not worth truncating. */
+/** Minimum size limit for the state database's SQLite WAL. A smaller WAL is not worth truncating. */
 const walBytesMin = 1024 * 1024;
-/** Delay before the ballast is written, so that it does not slow down startup. Short-lived members do not need one. */
+/** Delay before the ballast file is written, so that writing it does not slow down startup. Short-lived members need no ballast. */
 const ballastAfterMs = 10_000;
 
 type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
@@ -70,7 +73,10 @@ export class SpaceMonitor {
     this.startedMs = options.clock.monotonicMs();
   }
 
-  /** Must be called for every applied batch. Only a put grows the state, so a disarmed alarm stays off until the next put, as in etcd. */
+  /**
+   * Must be called for every applied batch. The quota is checked only after a put, since only puts grow the state. As in etcd, a disarmed
+   * alarm therefore stays off until the next put.
+   */
   applied(batch: readonly Applied[]): void {
     this.grown ||= batch.some(({ changes }) => changes !== undefined && changes.counts.puts > 0);
   }
@@ -107,7 +113,10 @@ export class SpaceMonitor {
     await Promise.all([...Object.values(this.checking), this.defragmenting]);
   }
 
-  /** Never rejects. Unlike etcd, which defragments before it starts, the member keeps serving meanwhile. */
+  /**
+   * Defragments if the state file has enough free space to reclaim. Never rejects. The member keeps serving meanwhile, whereas etcd
+   * defragments before it starts.
+   */
   private async defragment({ state, maintenance }: WatchedReplica): Promise<void> {
     const { defragBytesMin, logger } = this.options;
     const { allocatedBytes, inUseBytes } = state.size();
@@ -156,14 +165,15 @@ export class SpaceMonitor {
       const allowanceBytes = lowest === undefined ? Math.min(...disks.map(reserveBytes)) : Number.POSITIVE_INFINITY;
       replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) }, allowanceBytes);
       this.intervalsMs.disks = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
-      // On a small disk, the WAL alone could cause a shortage, and would never shrink while writes are rejected.
+      // Limit the size of the SQLite WAL. On a small disk, the WAL alone could cause a shortage, and it would never shrink while writes are
+      // rejected.
       const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
       replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
       if (lowest === undefined) for (const disk of disks) await this.ensureBallast(disk);
     } catch (error) {
       this.report(error, "failed to check the free disk space");
       this.intervalsMs.disks = intervalMs;
-      // Lift the limit: an allowance that is never renewed would eventually block all writes.
+      // Remove the write allowance. Without new measurements, the allowance would run out and block all writes.
       if (this.lowDirs.size === 0) replica.diskMeasured(undefined);
     }
   }
@@ -175,7 +185,7 @@ export class SpaceMonitor {
     const isLow = space.freeBytes < (wasLow ? resumeBytes(space) : freeBytesMin(space));
     if (needsBallastSpace(space) && dropBallast(dir)) {
       logger.warn("the disk is almost full: deleted the ballast file to keep working", { dir });
-      // The next check decides whether the shortage is over.
+      // Keep the free space below the threshold for resuming. The next check decides whether the shortage is over.
       space = { ...space, freeBytes: Math.min((await measure(dir)).freeBytes, resumeBytes(space) - 1) };
     }
     const neededBytes = isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space));

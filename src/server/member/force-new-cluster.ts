@@ -20,14 +20,19 @@ import type { Durable } from "../workers/threaded.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 
-/** Lost members may not respond at all, in which case each round of requests delays the recovery by this timeout. */
+/**
+ * Timeout of a request to another member. If lost members do not respond at all, each round of requests delays the recovery by this long.
+ */
 const requestTimeoutMs = 2000;
 
 /** The other members still have a quorum. Nothing was changed. */
 export class ForceRefused extends Error {
   override readonly name = "ForceRefused";
   readonly reason = "forceRefused";
-  /** The systemd unit does not restart on this code. A restart loop would force a new cluster as soon as the quorum was briefly lost. */
+  /**
+   * The systemd unit does not restart litecd after this exit code. A restart loop would force a new cluster as soon as the quorum was
+   * briefly lost.
+   */
   readonly exitCode = 2;
 }
 
@@ -49,7 +54,8 @@ export async function forceOnce(options: BootstrapOptions, durable: DurableOptio
     const known = [...state.reader.members(), ...peerAddressesIn(entries)];
     await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...otherPeerUrls(config)]);
     const forgotten = forceNewCluster(log, state.reader);
-    // Write the origin after the log: a new origin without the forced entries would lock this member out of its cluster.
+    // The origin identifies the history of the data, and peers with a different origin are rejected. Write the new origin after the log. If
+    // a crash left a new origin with the old log, this member would be locked out of its cluster.
     writeOriginRecord(durable.dir, { origin: forcedOrigin(systemRandom.below(2 ** 32)), forceFlagUsed: true });
     logger.warn("forced a new cluster with this member as its only member", { "forgotten-members": forgotten });
   } finally {
@@ -123,10 +129,12 @@ function peerUrlsExcept(
 }
 
 /**
- * Returns the options that block peers from before a `--force-new-cluster`. The forced member's log has diverged from theirs but counts as
- * committed, so any Raft message between them can violate an invariant on either side. They are therefore blocked from startup, before
- * their removal has been applied, and without the grace period of a normal removal. Call this before the core takes ownership of the log's
+ * Returns the options that block peers from before a `--force-new-cluster`. Call this before the Raft core takes ownership of the log's
  * entries.
+ *
+ * The forced member's log has diverged from the logs of its former peers, but counts as committed. Any Raft message between them could
+ * violate an invariant on either side. The former peers are therefore blocked from startup, even before their removal has been applied.
+ * They do not get the grace period of a normal removal.
  */
 export function peerAdmission(
   { initial, state }: Durable,
@@ -135,8 +143,8 @@ export function peerAdmission(
   return {
     origin,
     forgotten: new Set(forciblyRemovedMembers(initial.entries)),
-    // The old cluster may have added members that this member never saw. A sole voter takes part in every membership change, so any id that
-    // is missing from its state belongs to the old cluster.
+    // The old cluster may have added members that this member never saw. While this member is the only voter, it takes part in every
+    // membership change. An id that is missing from its state must therefore belong to the old cluster.
     isNonMember: (id) => {
       if (!isForcedOrigin(origin)) return false;
       const members = state.reader.members();

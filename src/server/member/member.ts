@@ -56,7 +56,9 @@ export interface MemberOptions {
   /** Notified of each applied batch and each installed snapshot, before the waiting calls get their responses. */
   readonly follower?: AppliedListener;
   readonly security: Security;
-  /** Rejects connections that would use up the member's reserved file descriptors. If absent, all connections are accepted. */
+  /**
+   * Rejects connections that would use up the member's reserved file descriptors. If this option is absent, all connections are accepted.
+   */
   readonly reserve?: FileReserve;
   /** Aborts the wait for responses from other members. */
   readonly signal: AbortSignal;
@@ -72,7 +74,7 @@ export interface Member {
   readonly hub: WatchHub;
   readonly peers: PeerNetwork;
   readonly clock: Clock;
-  /** Resolves when this member has been removed from the cluster. The caller must then close it. */
+  /** Resolves when this member has been removed from the cluster. The caller must then close the member. */
   readonly removed: Promise<void>;
   /** Starts taking part in the cluster. */
   start(): void;
@@ -89,7 +91,7 @@ export class MemberRemoved extends Error {
 }
 
 /**
- * Opens the data directory, bootstrapping or joining a cluster if it is empty, and listens for peers. Rejects with BootstrapRefused,
+ * Opens the data directory and listens for peers. If the directory is empty, bootstraps or joins a cluster. Rejects with BootstrapRefused,
  * ForceRefused, StorageRefused, StorageFailure, PeerUrlError, the system error for a port in use, or the signal's reason.
  */
 export async function openMember(given: MemberOptions): Promise<Member> {
@@ -114,8 +116,8 @@ export async function openMember(given: MemberOptions): Promise<Member> {
 }
 
 /**
- * A member that has applied its own removal still starts, and stops once a peer confirms the removal. If no other member had applied the
- * removal yet, they might need its vote to elect a leader.
+ * Warns if this member has applied its own removal. The member still starts, and stops once a peer confirms the removal. If no other member
+ * has applied the removal yet, the others may need this member's vote to elect a leader.
  */
 function warnIfRemoved({ logger }: MemberOptions, { initial, state }: Durable): void {
   const { memberId } = initial.identity;
@@ -126,15 +128,18 @@ function warnIfRemoved({ logger }: MemberOptions, { initial, state }: Durable): 
 }
 
 /**
- * The only member of a cluster may start with any newer version, since it has no peers to be incompatible with. An older version must not
- * start, since it may not be able to read the log.
+ * Throws if this member's version is incompatible with the cluster version. The only member of a cluster may start with any newer version,
+ * since it has no peers. An older version must never start, since it may not be able to read the log.
  */
 function assertVersion({ state: { reader } }: Durable): void {
   const refusal = versionRefusal(memberVersion, reader.clusterVersion());
   if (refusal !== undefined && (refusal.isBehind || reader.members().length > 1)) throw refusal;
 }
 
-/** Updates origin.json for this start, and returns the member's origin. */
+/**
+ * Updates origin.json for this start, and returns the member's origin. The origin identifies the history that the member's data belongs to
+ * (raft-log/origin.ts).
+ */
 function updateOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }: Opened): string | undefined {
   if (joinedOrigin !== undefined) writeOriginRecord(dir, { origin: joinedOrigin });
   return memberOrigin(recordForceFlag(dir, config.forceNewCluster), durable.initial);
@@ -145,7 +150,7 @@ interface Removals {
   isRemoved: (id: bigint) => boolean;
 }
 
-/** Reads removals from the state, until the replica has been created. */
+/** Looks up removed members in the state. Used only until the replica has been created. */
 function removalsFromState({ state }: Durable): Removals {
   return { isRemoved: (id) => state.reader.isRemoved(id) };
 }
@@ -162,7 +167,7 @@ export function storageDirectories(config: Pick<ServerConfig, "dataDir" | "walDi
 
 const ballastFreed = "the disk is full: deleted the ballast file; delete keys and compact, or enlarge the disk";
 
-/** Deletes the ballast file on each disk. Returns false if there was none. */
+/** Deletes the ballast file, which reserves emergency space, on each disk. Returns false if there was no ballast file. */
 function freeBallast({ config, logger }: MemberOptions): boolean {
   const dropped = storageDirectories(config).filter(dropBallast).length > 0;
   if (dropped) logger.warn(ballastFreed);
@@ -289,7 +294,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
     files,
     revisionHistory,
     peers,
-    // Peers must be closed before the state, which is used to check incoming connections.
+    // Close peer connections before the state, because incoming connections are checked against the state.
     closePeers: () => peers.close(),
     onRemoved: removal.resolve,
   });
@@ -328,8 +333,8 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
 }
 
 /**
- * Heartbeat intervals that a member keeps running after a leadership transfer. Meanwhile it returns proposals that peers still forward to
- * it, so that they can resend them to the new leader.
+ * Heartbeat intervals that a member keeps running after a leadership transfer. During this time, peers may still forward proposals to the
+ * member. The member sends those proposals back, so that the peers can resend them to the new leader.
  */
 const graceHeartbeats = 2;
 

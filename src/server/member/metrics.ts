@@ -30,7 +30,7 @@ export function observePeers(metrics: Metrics, memberId: bigint): PeerObserver {
   };
 }
 
-/** Lazily creates one instrument per member. Cached by id, so that later lookups do not format the label. */
+/** Lazily creates one instrument per member. Instruments are cached by member id, so that the label is formatted only once. */
 function perMember<Instrument>(create: (id: string) => Instrument): (id: bigint) => Instrument {
   const known = new Map<bigint, Instrument>();
   return (id) => {
@@ -123,7 +123,8 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
     metrics.serverFeatureEnabled.labels({ name, stage }).set(flag(enabled));
   }
   metrics.beforeScrape(() => {
-    // A snapshot that does not fit on the disk needs more space than the threshold from the last measurement.
+    // During a shortage, report the space that is actually needed. A snapshot that does not fit on the disk needs more than the usual
+    // threshold.
     const { diskShortage: short } = replica.status();
     if (short !== undefined) metrics.diskNeededBytes.labels({ dir: short.dir }).set(short.neededBytes);
   });
@@ -133,8 +134,8 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
 }
 
 /**
- * Returns a function that sets gauges to 1 for current label sets and to 0 for former ones. A series that simply disappeared would not show
- * the change.
+ * Returns a function that sets the gauge of each current label set to 1, and the gauges of earlier label sets to 0. Old series are kept
+ * because a series that disappears does not show up as a change.
  */
 function presenceGauges<Name extends string>(
   family: Family<Name, Gauge>,
@@ -167,8 +168,8 @@ const fromZeroByte = new Uint8Array(1);
 const countOfAllKeys = RangeRequest.fromPartial({ key: fromZeroByte, rangeEnd: fromZeroByte, countOnly: true });
 
 /**
- * The number of keys. Counted at the first scrape and then updated from applied entries, because a full count takes time proportional to
- * the number of keys and blocks all other calls.
+ * The number of keys. The keys are counted at the first scrape, and the count is then updated from applied entries. Counting at every
+ * scrape would block all other calls for a time proportional to the number of keys.
  */
 export class KeyCount {
   private readonly state: Pick<StateReader, "range">;

@@ -19,7 +19,7 @@ export interface Security {
   };
 }
 
-/** Rejects with TlsRefused. */
+/** Loads the client and peer TLS settings. Rejects with TlsRefused. */
 export async function openSecurity(config: ServerConfig, logger: Logger): Promise<Security> {
   return { clients: await openClientTls(config, logger.in("tls")), peers: await openPeerTls(config, logger.in("tls")) };
 }

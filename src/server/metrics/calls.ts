@@ -1,5 +1,5 @@
 /**
- * Wraps every unary handler, for both gRPC and the gateway, to record its latency and log slow calls. This keeps metrics, logging and
+ * Wraps every unary handler, for both gRPC and the JSON gateway, to record its latency and log slow calls. This keeps metrics, logging and
  * tracing out of the handlers.
  */
 import { encodedLength } from "../../../proto/encoded-length.js";
@@ -50,7 +50,7 @@ export function observeCalls(services: Services, options: CallObserverOptions): 
   });
 }
 
-/** Streaming handlers, whose duration is not a meaningful latency. */
+/** Streaming handlers. They are not wrapped, because the duration of a stream is not a meaningful latency. */
 const streams: ReadonlySet<string> = new Set([
   "kv.rangeStream",
   "watch.watch",
@@ -88,7 +88,7 @@ export function wrapUnaryHandlers(services: Services, wrap: HandlerWrapper): Ser
     });
     return [service, Object.fromEntries(all)];
   });
-  // The keys are those of `services`, which the return type of `Object.fromEntries` cannot express.
+  // The cast restores the keys of `services`, which the return type of `Object.fromEntries` loses.
   return Object.fromEntries(wrapped) as Services;
 }
 
@@ -137,7 +137,7 @@ interface CallStats {
   readonly content: string;
 }
 
-/** As in etcd, only basic KV calls are described in the log, because other calls may contain secrets. */
+/** The stats logged for calls other than basic KV calls. As in etcd, such calls are not described, because they may contain secrets. */
 const undescribed: CallStats = { requests: -1, requestBytes: -1, responses: -1, responseBytes: -1, content: "" };
 
 function collectStats({ path, request, response }: SlowCall): CallStats {
@@ -166,7 +166,7 @@ function collectStats({ path, request, response }: SlowCall): CallStats {
 
 interface Measured<Req, Res> {
   readonly req: Req;
-  /** The response. For an encoded response, only the first chunk is decoded, which has every field except the list. */
+  /** The response. For an encoded response, only the first chunk is decoded. That chunk has every field needed for the log. */
   readonly res: Res | undefined;
   readonly sizes: Pick<CallStats, "requestBytes" | "responseBytes">;
 }

@@ -392,7 +392,7 @@ export function createMetrics(): Metrics {
     return [field, instrument] as const;
   });
   return {
-    // The keys are those of `definitions`, which the return type of `Object.fromEntries` cannot express.
+    // The cast restores the keys of `definitions`, which the return type of `Object.fromEntries` loses.
     ...(Object.fromEntries(instruments) as unknown as EtcdMetrics),
     add: (metric) => void registered.push(metric),
     beforeScrape: (refresh) => void refreshers.push(refresh),

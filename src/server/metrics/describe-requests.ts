@@ -66,7 +66,7 @@ function describeCommand(body: CommandBody): string {
   }
 }
 
-/** Describes an auth operation by its names only. The other fields are hashes and digests. */
+/** Describes an auth operation. Only user and role names are included, because other fields can hold password hashes and token digests. */
 function describeAuth(op: NonNullable<Auth["op"]>): string {
   const what = `auth_${snakeCase(op.$case)}`;
   switch (op.$case) {
@@ -130,7 +130,7 @@ export function describeTxn({ compare, success, failure }: TxnRequest): string {
 }
 
 function describeCompare({ target, key, rangeEnd, targetUnion }: Compare): string {
-  // The operand of a value comparison is a value, so log only its size.
+  // A compare on the value contains user data, so log only its size.
   const value = targetUnion?.$case === "value" ? `value_size:${targetUnion.value.length} ` : "";
   return `compare:<target:${enumName(Compare_CompareTarget, target)} ${describeKeys({ key, rangeEnd })}${value}>`;
 }

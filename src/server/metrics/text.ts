@@ -4,7 +4,7 @@ import { collectDefaultMetrics, Registry } from "prom-client";
 import { openFilesMax } from "../runtime/process.js";
 import type { Metric } from "./definitions.js";
 
-/** Shared by all servers in the process, because the library's process collectors cannot be stopped. */
+/** Shared by all servers in the process, because the metrics library's process collectors cannot be stopped. */
 let processRegistry: Registry | undefined;
 
 /** Renders the metrics that have at least one sample, followed by process metrics, in Prometheus text format 0.0.4. */

@@ -1,7 +1,7 @@
 /**
- * Distributed tracing for `--enable-distributed-tracing`: a span per unary call, with child spans for Raft, apply and reads. Spans are
- * exported with the gRPC client that is already a dependency, because the OpenTelemetry packages would add 27 MB for every SDK user. Loaded
- * only when the flag is set.
+ * Distributed tracing for `--enable-distributed-tracing`: a span per unary call, with child spans for Raft, apply and reads. This module is
+ * loaded only when the flag is set. Spans are exported with the gRPC client that is already a dependency. The OpenTelemetry packages would
+ * add 27 MB to the installation of every SDK user.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Client, credentials } from "@grpc/grpc-js";
@@ -37,7 +37,10 @@ export class Tracing {
   private readonly exporter: Exporter;
   /** The span of the current call. */
   private readonly current = new AsyncLocalStorage<OpenSpan>();
-  /** Timing of the last applied batch. A call that waits for an entry in it resumes before the next batch is applied. */
+  /**
+   * Timing of the last applied batch. A call resumes before the next batch is applied, so this is the batch that contained the call's
+   * entry.
+   */
   private applied = { startedMs: 0, endedMs: 0 };
 
   constructor(options: TracingOptions) {
@@ -68,7 +71,7 @@ export class Tracing {
     });
   }
 
-  /** Returns a replica that records proposals and read barriers in the current call's trace. */
+  /** Returns a replica that records proposals and ReadIndex waits in the current call's trace. */
   replica<Traced extends Replica>(replica: Traced): Traced {
     const propose: Replica["propose"] = async (body, options) => {
       const startedMs = this.tracer.nowMs();
