@@ -1,8 +1,7 @@
 /** Resolves a command line to a command: skips flags, expands abbreviated names and suggests similar names for a typo. No I/O. */
 
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { suggestions } from "../../base/did-you-mean.js";
-import { goQuote, InputError, unquote } from "../../base/go-formats.js";
+import { goQuote, InputError } from "../../base/go-formats.js";
 import type { FlagTable } from "./flags.js";
 
 /** The properties of a command or group that resolution needs. */
@@ -103,18 +102,4 @@ function match(children: Readonly<Record<string, CommandNode>>, name: string): s
  */
 function primaryNames(children: Readonly<Record<string, CommandNode>>): string[] {
   return Object.keys(children).filter((name) => !children[name]?.isExtension && children[name]?.program === undefined);
-}
-
-/** Matches a "…" literal, a '…' string, or anything up to the next whitespace. An unclosed quote character is dropped. */
-const wordPattern = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*/gsu;
-
-/** Splits a line of `txn` or `watch -i` into words, as byte text. Throws Failure (exit code 3) for an invalid escape in a "…" literal. */
-export function splitWords(line: string): readonly string[] {
-  return (line.match(wordPattern) ?? []).map((word) => {
-    if (word.startsWith("'")) return word.slice(1, -1);
-    if (!word.startsWith('"')) return word;
-    const text = unquote(word);
-    if (text === undefined) throw new Failure(ExitCode.InvalidInput, "invalid syntax");
-    return text;
-  });
 }
