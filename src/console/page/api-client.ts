@@ -1,13 +1,16 @@
-/** The page's client for the host's API. The secret arrives in the URL fragment, and is stored for links that are opened in a new tab. */
+/**
+ * The page's client for the API of the host, which is the `litectl console` process. Requests are authenticated with a secret that arrives
+ * in the URL fragment. The page stores the secret, so that links opened in a new tab also work.
+ */
 import type { ApiMethod, ApiRequest, ApiResponse, Updates } from "../messages.js";
 
 /** The storage key includes the path, because several consoles may share an origin behind a proxy. */
 const storageKey = `litectl-secret:${location.pathname}`;
 
-/** The current context. Empty for the cluster that the console was started for. */
+/** The name of the litectl context (saved cluster settings) that the page shows. Empty for the cluster that the console was started for. */
 export const context = new URLSearchParams(location.search).get("context") ?? "";
 
-/** Moves the secret from the URL to local storage, so that it is not shared when the URL is copied or shown. */
+/** Moves the secret from the URL to local storage, so that copying or showing the URL does not reveal the secret. */
 function takeSecret(): string {
   const [, found, route = "/keys/"] = /^#([\w-]{32})(\/.*)?$/.exec(location.hash) ?? [];
   if (found !== undefined) {
@@ -18,7 +21,8 @@ function takeSecret(): string {
 }
 
 const secret = takeSecret();
-// The URL of a restarted console differs only in its fragment, so the browser does not reload the page by itself.
+// Reload when the URL has a new secret. The URL of a restarted console differs only in its fragment, so the browser does not reload by
+// itself.
 addEventListener("hashchange", () => {
   if (takeSecret() !== secret) location.reload();
 });
@@ -53,7 +57,7 @@ export async function callApi<Q extends ApiMethod>(
 
 let hasStaleResponses = false;
 
-/** Whether a response was read without a quorum since the last call. */
+/** Returns whether any response was read without a quorum since the last call of this function, and resets the flag. */
 export function takeStaleFlag(): boolean {
   const had = hasStaleResponses;
   hasStaleResponses = false;
@@ -79,7 +83,10 @@ const retryMs = 1_000;
 /** Delay after a response with events, so that frequent changes arrive in batches. */
 const batchMs = 100;
 
-/** Polls for updates until the signal aborts, and passes each to the callback (undefined on failure). Pauses while the page is hidden. */
+/**
+ * Polls for updates until the signal aborts. Passes each result to `onUpdates`, or undefined if a poll fails. Pauses while the page is
+ * hidden.
+ */
 export async function pollUpdates(
   { since, below }: ApiRequest<"news">,
   onUpdates: (updates: Updates | undefined, problem: string) => void,

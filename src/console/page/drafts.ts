@@ -1,4 +1,7 @@
-/** Unsaved edits, by key. A draft survives navigation to other keys, and leaving the page with a draft asks for confirmation. */
+/**
+ * Drafts: the unsaved edits of each key. A draft survives navigation to other keys. The browser asks for confirmation before the user
+ * leaves a page that has a draft.
+ */
 import { type EditedForm, editedForm } from "../../admin/values/one-line-json.js";
 import type { DisplayValue, KeyView } from "../messages.js";
 import { Channel } from "./hooks.js";
@@ -32,7 +35,7 @@ export const drafts = {
   get: (key: string): Draft | undefined => byKey.get(key),
   /** Returns the keys that have unsaved changes. */
   modifiedKeys: (): readonly string[] => [...byKey].flatMap(([key, draft]) => (isModified(draft) ? [key] : [])),
-  /** Called on every keystroke, so it does not trigger a render. */
+  /** Stores a draft without triggering a render, because this runs on every keystroke. */
   update: (key: string, draft: Draft): void => void byKey.set(key, draft),
   begin(key: string, draft: Draft): void {
     byKey.set(key, draft);
@@ -44,7 +47,8 @@ export const drafts = {
   },
 };
 
-// Let the browser ask for confirmation. Drafts are not put in browser storage, which is on disk, because values may be secrets.
+// Ask for confirmation, since leaving the page loses the drafts. They are not saved in browser storage, because it is on disk and values
+// may be secrets.
 addEventListener("beforeunload", (event) => {
   if (drafts.modifiedKeys().length > 0) event.preventDefault();
 });

@@ -28,7 +28,10 @@ export interface DifferenceOptions {
   readonly syntax: DisplayValue["syntax"];
 }
 
-/** Returns CRLF if every line ends with it, and LF otherwise. With LF, a CR is an ordinary character, so line endings are preserved. */
+/**
+ * Returns CRLF if every line ends with CRLF, and LF otherwise. In LF mode the editor treats a CR as an ordinary character, so mixed line
+ * endings are preserved.
+ */
 function detectLineEnding(text: string): string {
   return text.includes("\r\n") && !/[^\r]\n|^\n/.test(text) ? "\r\n" : "\n";
 }
@@ -66,10 +69,13 @@ const sideBySidePxMin = 560;
 const mergeViewOptions = { collapseUnchanged: { margin: 3, minSize: 4 }, diffConfig: { override: wordChanges } };
 
 const diffLimits = { scanLimit: 5_000, timeout: 500 };
-/** Maximum number of distinct words. Higher character codes are surrogates, which form pairs. */
+/** Maximum number of distinct words in a word-level diff. Each word needs its own character code, and higher codes are surrogates. */
 const wordCodesMax = 0xd800;
 
-/** Computes a word-level diff by mapping each word to one character. The default diff would mark only one digit of 50 and 20. */
+/**
+ * Computes a word-level diff by mapping each word to one character. For a change from 50 to 20, the default diff would highlight only the
+ * first digit.
+ */
 function wordChanges(before: string, after: string): readonly Change[] {
   const wordCodes = new Map<string, string>();
   const encodeWords = (text: string): { readonly encoded: string; readonly starts: readonly number[] } => {
@@ -87,7 +93,7 @@ function wordChanges(before: string, after: string): readonly Change[] {
 
 /** Opens a diff view, and returns a function that closes it. */
 export function openDifference(parent: HTMLElement, { before, after, syntax }: DifferenceOptions): () => void {
-  // If the two values have different line endings, the diff must show that.
+  // Use CRLF mode only if both values use CRLF, so that the diff shows a change of line endings.
   const lineEnd =
     detectLineEnding(`${before.text}\r\n${after.text}`) === "\r\n" && `${before.text}${after.text}`.includes("\n")
       ? "\r\n"

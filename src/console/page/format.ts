@@ -8,7 +8,7 @@ const invisible = /[\u0000-\u001f\u007f-\u00a0\u200b-\u200f\u2028-\u202e\u2060-\
 export function printable(text: string): string {
   return text.replace(invisible, (character) => {
     const code = character.charCodeAt(0);
-    // Byte text encodes a byte that is not valid UTF-8 as a lone surrogate.
+    // The host encodes a byte that is not valid UTF-8 as a lone surrogate. Show the original byte.
     const byte = code >= 0xdc80 && code <= 0xdcff ? code - 0xdc00 : code;
     return byte < 0x100 ? `\\x${byte.toString(16).padStart(2, "0")}` : `\\u${code.toString(16)}`;
   });
@@ -64,7 +64,7 @@ function time(ms: number): string {
 
 const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
-/** Formats a time as `14:02:11` or `14:02`. Adds the date unless it is today, and the year unless it is the current one. */
+/** Formats a time as `14:02:11` or `14:02`. Adds the date if the time is not today, and the year if it is not this year. */
 export function formatTime(ms: number, exactness: "second" | "minute" = "second"): string {
   const [day, now] = [new Date(ms), new Date()];
   const clock = time(ms).slice(0, exactness === "second" ? 8 : 5);

@@ -69,7 +69,7 @@ function useHealth(): HealthState {
         ...own,
       ];
       setHealthState({ health: updates?.health, alerts });
-      // Marking the update as incomplete makes the views reload, which replaces the data that they read without a quorum.
+      // When the quorum returns, mark the update as incomplete. The views then reload any data that they read without a quorum.
       const mustReload = updates?.hasQuorum === true && takeStaleFlag();
       if (updates !== undefined) liveUpdates.emit(mustReload ? { ...updates, isWhole: false } : updates);
       if (alerts.length === 0 && !wasHealthy.current) recovery.emit();

@@ -80,8 +80,11 @@ export const recovery = new Channel<void>();
 const retryMs = 2_000;
 
 /**
- * Runs `work` immediately, whenever the returned function is called, and after a failure once the cause may have cleared. Runs never
- * overlap, and a new run never cancels the current one: otherwise work that is triggered faster than it completes would never finish.
+ * Runs `work` immediately, and again whenever the returned function is called. Failed work is retried after a delay if the error is
+ * transient, and when the cluster becomes healthy again.
+ *
+ * Runs never overlap, and a new run never cancels the current run. Otherwise work that is triggered faster than it completes would never
+ * finish.
  */
 export function runWithRetry(
   work: () => Promise<void>,
@@ -130,7 +133,7 @@ export function useRequest<Q extends ApiMethod>(
   const wanted = JSON.stringify(request);
   const [state, setState] = useState<RequestState<Q> & { readonly wanted: string }>();
   const active = useRef<{ readonly again: () => void; version: unknown }>(undefined);
-  // A layout effect sends the request without waiting for a paint, which would have nothing to show yet.
+  // Use a layout effect so that the request is sent before the first paint, which has nothing to show yet.
   useLayoutEffect(() => {
     active.current = undefined;
     if (request === undefined) return undefined;

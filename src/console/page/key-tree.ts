@@ -1,4 +1,7 @@
-/** The model of the key tree. Levels are loaded on demand and kept up to date by change events. */
+/**
+ * The model of the key tree. A level is the list of direct children of a prefix. Each child is a branch: either a key or a longer prefix.
+ * Levels are loaded on demand and kept up to date by change events.
+ */
 import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
 import type { KeyEvent } from "../messages.js";
 import { callApi, errorMessage, isTransient } from "./api-client.js";
@@ -27,7 +30,7 @@ interface Step {
 
 /** Maximum number of branches that are loaded automatically for one level. */
 export const branchesMax = 200_000;
-/** Levels with more keys are measured only on request, because measuring reads all values. */
+/** The sizes of a level with more keys than this are measured only on request, because measuring reads all values. */
 const measuredKeysMax = 100_000;
 const recentMax = 5_000;
 /** Delay before reloading levels that failed to load or are stale. */
@@ -41,18 +44,18 @@ export class KeyTree {
   private readonly rerender: () => void;
   private readonly levels = new Map<string, Level>();
   private readonly open = new Set<string>();
-  /** The level listed next to the tree, and whether its sizes are needed regardless of its key count. */
+  /** The level shown in the table next to the tree. `needsSizes` means that its sizes must be measured however many keys it has. */
   private listed = { prefix: "", needsSizes: false };
   /** The path to the selected key or prefix: maps each level's prefix to the branch name in that level. */
   private wanted = new Map<string, string>();
-  /** Priority requests that other reads wait for: first the lookup of the selected key, then the read of its neighbours. */
+  /** Two priority requests that other reads wait for. The first looks up the selected key, and the second reads that key's neighbours. */
   private sketching: Promise<unknown> = Promise.resolve();
   private seeking: Promise<unknown> = Promise.resolve();
   /** Levels that are being loaded. Size requests wait for them. */
   private readonly filling = new Set<Promise<void>>();
   private readonly signal: AbortSignal;
   private reloadTimer: ReturnType<typeof setTimeout> | undefined;
-  /** Recent events, which are replayed on a level after it has loaded, since the load may have missed them. */
+  /** Recent events. They are replayed on a level after it has loaded, since the loaded data may be older than the events. */
   private readonly recent: KeyEvent[] = [];
   /** The past revision being shown. Undefined for live data. */
   private readonly past: number | undefined;
@@ -101,7 +104,7 @@ export class KeyTree {
     this.changed("rows");
   }
 
-  /** Keeps a level loaded, whether or not it is expanded, until another level is listed. */
+  /** Sets the level shown in the table next to the tree. That level stays loaded even if it is collapsed in the tree. */
   list(prefix: string, needsSizes: boolean): void {
     this.listed = { prefix, needsSizes };
     const level = this.levels.get(prefix);
@@ -109,7 +112,7 @@ export class KeyTree {
     else if (level.isRead) this.measure(prefix, level).catch((error: unknown) => this.failAndReread(error));
   }
 
-  /** Expands the ancestors of a key or prefix, and loads its neighbours before the branches that precede it. */
+  /** Expands the ancestors of a key or prefix. Its neighbours are loaded first, ahead of the earlier branches of each level. */
   reveal(part: KeyPart): void {
     const path = pathTo(part, this.separator);
     this.wanted = new Map(path.map(({ name }, at) => [path[at - 1]?.name ?? "", name]));
@@ -153,7 +156,10 @@ export class KeyTree {
     this.changed("rows");
   }
 
-  /** For requests that have no retry of their own. Schedules a reload, because only a successful read clears the error. */
+  /**
+   * Shows the error of a request that is not retried. For a transient error, also schedules a reload, because only a successful read clears
+   * the error.
+   */
   private failAndReread(error: unknown): void {
     this.fail(error);
     if (isTransient(error)) this.scheduleReload();
@@ -169,8 +175,8 @@ export class KeyTree {
   }
 
   /**
-   * Shows the path to a key before its levels are loaded. A single-key lookup is fast, whereas servers count all keys of a range for every
-   * page. If the key exists, so do its ancestor prefixes.
+   * Shows the path to a key before the levels on that path are loaded. Looking up one key is enough, because if the key exists, so do its
+   * ancestor prefixes. The lookup is much faster than loading a level, for which the server counts all keys in the range on every page.
    */
   private async sketch(key: string, path: readonly KeyPart[]): Promise<void> {
     try {
@@ -196,7 +202,7 @@ export class KeyTree {
     }
   }
 
-  /** Loads a level. On a reload, the old level stays visible until the new one is complete. */
+  /** Loads a level. On a reload, the old level stays visible until the new level is complete. */
   private async read(prefix: string): Promise<void> {
     const before = this.levels.get(prefix);
     const level = new Level(prefix, this.past, before?.bytes);
@@ -214,7 +220,7 @@ export class KeyTree {
       if (before === undefined && !level.isRead) this.levels.delete(prefix);
       this.fail(error);
       setTimeout(() => {
-        // The user may have expanded the level again in the meantime, which starts its own load.
+        // Skip the retry if the user has expanded the level again in the meantime, since that started another load.
         const isTried = before === undefined && !level.isRead && this.levels.has(prefix);
         if (!this.signal.aborted && !isTried) void this.read(prefix);
       }, retryMs);
@@ -264,7 +270,10 @@ export class KeyTree {
   }
 }
 
-/** Applies an event to the sizes: sets the key's size and, if its previous size is known, adds the difference to its ancestors. */
+/**
+ * Applies an event to the sizes. Sets the size of the key. If the key's previous size is known, also adds the difference to the key's
+ * ancestors.
+ */
 function updateSizes(steps: readonly Step[], { kind, bytes }: KeyEvent): void {
   const own = steps.at(-1);
   const before = own?.level?.bytes.get(`key${own.part.name}`) ?? (kind === "created" ? 0 : undefined);

@@ -1,4 +1,7 @@
-/** The loaded branches of one tree level, in key order, and how change events update them. No I/O. */
+/**
+ * One level of the key tree: the direct children (branches) of a prefix, each of which is a key or a longer prefix. Holds the loaded
+ * branches in key order, and updates them from change events. Does no I/O.
+ */
 import type { KeyPart } from "../../base/key-parts.js";
 import type { Level as Answered, Branch, KeyEvent } from "../messages.js";
 
@@ -20,7 +23,7 @@ export function isSameEntry(one: Pick<Entry, "kind" | "name">, other: Pick<Entry
 interface BranchRun {
   readonly from: string;
   branches: Branch[];
-  /** The continuation key. Undefined at the end of the level. */
+  /** The key at which the next page starts. Undefined at the end of the level. */
   next: string | undefined;
   /** The revision at which the branches were read. Only later events need to be applied. */
   revision: number | undefined;
@@ -31,12 +34,12 @@ export class Level {
   readonly head: BranchRun;
   /** Whether `head` has finished loading. */
   isRead = false;
-  /** Once this is "done", a branch that is missing from `bytes` has size 0. */
+  /** Progress of measuring the sizes. Once this is "done", a branch that is missing from `bytes` has size 0. */
   measuring: "not" | "begun" | "done" = "not";
   /** Total size of keys and values per branch, keyed by kind and name. */
   readonly bytes: Map<string, number>;
   private readonly prefix: string;
-  /** A separate run that starts at a selected name that `head` has not reached yet. */
+  /** A second run, which starts at the selected name. It lets the tree show the selection before `head` has loaded that far. */
   private island: BranchRun | undefined;
 
   constructor(prefix: string, revision: number | undefined, bytes = new Map<string, number>()) {
@@ -76,7 +79,9 @@ export class Level {
     this.trimIsland();
   }
 
-  /** Adds a provisional branch that is known to exist, until its page is loaded. A provisional prefix has a key count of 0. */
+  /**
+   * Adds a provisional branch, which is known to exist and is shown until its page is loaded. A provisional prefix has a key count of 0.
+   */
   sketch({ kind, name }: KeyPart): void {
     if (this.covers(name)) return;
     this.island = {
@@ -121,14 +126,14 @@ function lowerBound(branches: readonly Branch[], name: string): number {
   return low;
 }
 
-/** Compares by bytes, like the store. JavaScript's string order differs for non-ASCII characters. */
+/** Compares names by their bytes, as the server does. JavaScript's string order differs for non-ASCII characters. */
 function isBefore(one: string, other: string): boolean {
   return toByteString(one) < toByteString(other);
 }
 
 const encoder = new TextEncoder();
 
-/** Converts byte text to a string with one character per byte. */
+/** Converts a name to a string with one character per byte. In a name, a lone surrogate represents a byte that is not valid UTF-8. */
 function toByteString(text: string): string {
   return text.replace(/\P{ASCII}/gu, (character) => {
     const code = character.charCodeAt(0);

@@ -2,7 +2,8 @@
 import { render } from "preact";
 import { App } from "./app.js";
 
-// Ignore a repeating Enter key. It would activate whatever gets the focus next, and confirm dialogs that the user has not read.
+// Ignore repeats of a held-down Enter key. Each repeat would activate the next focused element, and could confirm a dialog that the user
+// has not read.
 addEventListener(
   "keydown",
   (event) => {

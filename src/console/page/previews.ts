@@ -26,7 +26,9 @@ export function usePreviews(): Previews {
     wanted.round,
   );
   const taken = useRef(response);
-  /** Keys that had an event after they were requested. The event may be newer than the response, so it takes precedence. */
+  /**
+   * Keys that had an event after their previews were requested. The event may be newer than the response, so the event takes precedence.
+   */
   const fresher = useRef(new Set<string>());
   if (taken.current !== response) {
     taken.current = response;

@@ -7,11 +7,14 @@ export interface Route {
   readonly view: (typeof views)[number];
   /** The kind of selection in the keys view. */
   readonly kind: "key" | "prefix";
-  /** Byte text. Empty if nothing is selected. */
+  /** The selected key, prefix or lease id. Empty if nothing is selected. Bytes that are not valid UTF-8 are encoded as lone surrogates. */
   readonly name: string;
 }
 
-/** Returns the URL fragment of a route. JSON escapes preserve bytes that are not valid UTF-8, which `encodeURIComponent` rejects. */
+/**
+ * Returns the URL fragment of a route. The name is JSON-escaped first, because `encodeURIComponent` throws on the lone surrogates that
+ * encode non-UTF-8 bytes.
+ */
 export function routeHash({ view, kind, name }: Route): string {
   const word = view === "keys" && kind === "prefix" ? "below" : view;
   const escaped = encodeURIComponent(JSON.stringify(name).slice(1, -1));
@@ -45,12 +48,12 @@ export function leaseRoute(id: string): Route {
   return { view: "leases", kind: "key", name: id };
 }
 
-/** Returns the page URL for a context, or for the cluster that the console was started for. */
+/** Returns the page URL for a litectl context. Without a context, the URL is for the cluster that the console was started for. */
 export function pageUrl(context: string | undefined, base = location.origin + location.pathname): string {
   return context === undefined ? base : `${base}?context=${encodeURIComponent(context)}`;
 }
 
-/** Converts a link to another user's console into a link to this one. Returns undefined if the text is not a console link. */
+/** Converts a link to another user's console into a link to this console. Returns undefined if the text is not a console link. */
 export function toLocalLink(text: string): string | undefined {
   const [, query = "", hash] =
     /^https?:\/\/[^\s?#]+(\?context=[\w.-]+)?(#\/(?:keys|below|leases)\/\S*)$/.exec(text.trim()) ?? [];

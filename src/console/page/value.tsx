@@ -23,7 +23,10 @@ export function useEditor(): { readonly isLoaded: boolean; readonly problem: str
   return { isLoaded: editor !== undefined, problem: problem ?? "" };
 }
 
-/** The editor holds the typed text itself. Changing the `text` prop creates a new editor. */
+/**
+ * Shows or edits a value. The editor holds the typed text itself, so do not pass that text back: changing the `text` prop creates a new
+ * editor.
+ */
 export function Value({ onText, ...options }: EditorOptions): JSX.Element {
   const container = useRef<HTMLDivElement>(null);
   const latest = useRef(onText);
@@ -43,7 +46,7 @@ export interface Side {
   readonly value: Pick<DisplayValue, "text" | "raw" | "syntax"> | undefined;
 }
 
-/** Compares the formatted values, or the stored values if they differ only in whitespace. */
+/** Shows a diff of the formatted values. If those are equal, shows a diff of the stored values, which may differ in whitespace. */
 export function Difference({ before, after }: Record<"before" | "after", Side>): JSX.Element {
   const container = useRef<HTMLDivElement>(null);
   const form = before.value?.text === after.value?.text ? "raw" : "text";

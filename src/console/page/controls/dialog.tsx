@@ -17,8 +17,9 @@ interface ConfirmButtonProps {
 }
 
 /**
- * A button that ignores double clicks, and stays disabled until it has been shown for `readingMs` without being pressed. The delay is
- * needed because some keyboards, such as those of remote desktops, do not mark key repeats. Change its `key` prop to restart the delay.
+ * A button that resists accidental presses. It ignores double clicks, and stays disabled until it has been shown for `readingMs` without
+ * being pressed. The delay guards against a held-down key, since some keyboards (such as those of remote desktops) do not mark key repeats.
+ * Change the `key` prop to restart the delay.
  */
 export function ConfirmButton({
   variant,
@@ -89,16 +90,19 @@ export function useWork(): Work {
 interface DialogAction {
   readonly words: string;
   readonly variant: "main" | "danger";
-  /** Undefined disables the button. */
+  /** Performs the action. If undefined, the button is disabled. */
   readonly act: (() => Promise<unknown>) | undefined;
-  /** Changing this value restarts the button's delay, since the user is then confirming something different. */
+  /** Identifies what the user is confirming. When this value changes, the button is briefly disabled again. */
   readonly about?: unknown;
 }
 
 interface ConfirmDialogProps {
   readonly title: string;
   readonly action: DialogAction;
-  /** The dialog cannot be closed while the operation is in progress, because closing would not cancel the operation. */
+  /**
+   * The state of the dialog's operation. The dialog cannot be closed while the operation is in progress, because closing would not cancel
+   * it.
+   */
   readonly work: Work;
   /** An additional error message to show in the dialog. */
   readonly objection?: string;
@@ -197,7 +201,7 @@ interface FieldProps {
   readonly children: ComponentChildren;
 }
 
-/** An input for a key name. It takes the focus even if it is mounted after its dialog. */
+/** An input for a key name. The input takes the focus even if it is mounted later than its dialog. */
 export function NameField({ text, onText, children }: FieldProps): JSX.Element {
   const field = useRef<HTMLInputElement>(null);
   useLayoutEffect(() => {

@@ -29,7 +29,8 @@ export function Menu({ label, variant, items, children }: MenuProps): JSX.Elemen
     if (!(currentTarget as Element).contains(relatedTarget as Node | null)) setOpen(false);
   };
   return (
-    // Some browsers do not focus a clicked button, which would close the menu before the click completes.
+    // Keep the focus in place on mouse down. Some browsers do not focus a clicked button, and losing the focus would close the menu before
+    // the click completes.
     <div class={`menu ${variant}`} onFocusOut={leave} onMouseDown={(event) => isOpen && event.preventDefault()}>
       <button
         type="button"

@@ -10,7 +10,7 @@ export function useNameText(): (name: string) => string {
   return (name) => nameText(name, separator);
 }
 
-/** Placeholder for a key whose name equals the prefix of its level. */
+/** Placeholder for a key whose name equals its parent prefix, such as the key `a/` listed under `a/`. */
 export const emptyName = "(empty name)";
 
 export function Name({ text }: { readonly text: string }): JSX.Element {

@@ -76,7 +76,7 @@ function copyWithExecCommand(text: string): boolean {
 
 const briefMs = 3_000;
 
-/** Shows up to one transient and one persistent notice, so that a transient one never replaces a persistent one. */
+/** Shows at most two notices: one transient and one persistent. A transient notice therefore never replaces a persistent notice. */
 export function Notices(): JSX.Element {
   const [brief, setBrief] = useState<Notice>();
   const [lasting, setLasting] = useState<Notice & { readonly id: number }>();

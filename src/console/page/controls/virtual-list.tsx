@@ -9,7 +9,7 @@ const debounceMs = 40;
 
 interface ListProps<T> {
   readonly items: readonly T[];
-  /** Whether two items have the same identity, even if one is an older version. */
+  /** Whether two items represent the same thing, even if one of them has older data. */
   readonly isSame: (one: T, other: T) => boolean;
   /** Height of each row and of the header. */
   readonly heightPx: number;
@@ -111,12 +111,12 @@ function useScrollAnchoring<T>(
 ): Record<"onPointerMove" | "onPointerLeave", (event: PointerEvent) => void> {
   const before = useRef({ ...now, chosen: -1 });
   const pointerY = useRef<number>(undefined);
-  /** Adds space below the last row, since a short list could not be scrolled otherwise. */
+  /** Adds space below the last row. Without that space, a short list could not be scrolled to keep a row in place. */
   const setMinHeight = (px: number): void =>
     box.current?.querySelector<HTMLElement>(".whole")?.style.setProperty("min-height", `${px}px`);
   useLayoutEffect(() => {
     const { current: element } = box;
-    // A hidden element cannot be scrolled. It is updated when it becomes visible again.
+    // A hidden element cannot be scrolled. Its scroll position is updated when it becomes visible again.
     if (element === null || element.clientHeight === 0) return;
     const headPx = now.head === undefined ? 0 : now.heightPx;
     const viewport = { top: element.scrollTop, height: element.clientHeight - headPx };
@@ -155,7 +155,8 @@ function nextTop<T>(
   const pointed = pointerY === undefined ? Infinity : Math.floor((viewport.top + pointerY) / heightPx);
   const isPointed = pointed < before.items.length;
   const keepsChosen = was !== undefined && isVisible(before.chosen);
-  // A list that is scrolled to the top stays there to show new rows, unless that pushes the selected row out of view.
+  // A list that is scrolled to the top stays at the top to show new rows. The exception is when that would push the selected row out of
+  // view.
   if (!isPointed && viewport.top === 0 && (!keepsChosen || isVisible(chosen))) return 0;
   const anchor = isPointed ? pointed : keepsChosen ? before.chosen : Math.floor(viewport.top / heightPx);
   const old = before.items[anchor];
@@ -163,7 +164,10 @@ function nextTop<T>(
   return found === -1 ? viewport.top : Math.max(0, viewport.top + (found - anchor) * heightPx);
 }
 
-/** Returns the scroll position that shows a row: at the nearest edge if the row is close, and a third of the way down otherwise. */
+/**
+ * Returns the scroll position that brings a row into view. A nearby row is placed at the nearest edge, and a distant row a third of the way
+ * down.
+ */
 function topFor(linePx: number, heightPx: number, { top, height }: Viewport): number {
   if (linePx < top - height || linePx > top + 2 * height) return Math.max(0, Math.round(linePx - height / 3));
   return linePx < top ? linePx : linePx + heightPx - height;

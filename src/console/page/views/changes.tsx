@@ -59,7 +59,7 @@ function withUpdates(
   );
 }
 
-/** Polls for changes. While polling is paused, the host buffers the events. */
+/** Polls for changes. While polling is paused, the console's host process buffers the events. */
 function useChanges({ below, isPaused }: ListProps): {
   readonly lines: readonly ChangeRow[];
   readonly problem: string;

@@ -128,7 +128,7 @@ function Member({
   );
 }
 
-/** A member that has never started has no client URLs. */
+/** Lists a member's URLs. The list can be empty: a member that has never started has no client URLs. */
 function Addresses({ label, urls }: { readonly label: string; readonly urls: readonly string[] }): JSX.Element {
   if (urls.length === 0) return <></>;
   return (

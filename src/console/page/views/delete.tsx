@@ -22,7 +22,8 @@ interface DeleteProps extends PartList {
 }
 
 export function DeleteDialog({ parts, within, revision, onClose, onDone }: DeleteProps): JSX.Element {
-  // A write that happens while the dialog is open makes the delete fail. The dialog then shows the new state for another attempt.
+  // If a selected key is written while the dialog is open, the delete fails. The dialog then shows the current keys, and the user can try
+  // again.
   const [{ round, seen, refusal }, setTry] = useState({ round: 0, seen: revision, refusal: "" });
   const { response: count, problem } = useRequest("count", { parts }, round);
   const [typed, setTyped] = useState("");
@@ -42,7 +43,7 @@ export function DeleteDialog({ parts, within, revision, onClose, onDone }: Delet
   const isReady = keys > 0 && (keys <= oneClickKeysMax || typed === word);
   const about = `${round} ${count?.revision}`;
   const act = (): Promise<void> => remove({ revision: seen ?? count?.revision ?? 0 });
-  // A key that is rewritten constantly, such as a heartbeat, makes every conditional delete fail.
+  // Offer an unconditional delete. A key that is rewritten constantly, such as a heartbeat, would make every conditional delete fail.
   const anyway = {
     words: "Delete anyway",
     warning:

@@ -1,6 +1,6 @@
 /**
- * Edits a value in two steps: typing, then reviewing the diff. A save replaces only the value that the diff showed. If another client has
- * changed the key in the meantime, the diff shows that client's value next to the user's.
+ * Edits a value in two steps: typing, then reviewing the diff. A save succeeds only if the key still has the value that the diff showed. If
+ * another client has changed the key in the meantime, the diff shows that client's value next to the user's value.
  */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
@@ -29,7 +29,7 @@ interface Step {
   readonly draft: Draft;
   /** A warning to show before the user continues. */
   readonly notice: string;
-  /** Whether the user has been warned that the value no longer has its previous syntax, such as JSON. */
+  /** Whether the user has already been warned that the new value is not valid in the old value's syntax (JSON or YAML). */
   readonly isForced?: boolean;
 }
 
@@ -39,7 +39,8 @@ function useEditing({ name, current, onOutdated }: EditProps) {
   const latest = (): Draft => drafts.get(name) ?? createDraft(current);
   const [step, setStep] = useState<Step>(() => ({ kind: "typing", draft: latest(), notice: "" }));
   const work = useWork();
-  // The event for the user's own write can arrive before the response, and must not be shown as a conflict.
+  // Freeze the displayed key during a save. The event for the user's own write can arrive before the response, and would look like a
+  // conflict.
   const shown = useRef(current);
   if (!work.isBusy) shown.current = current;
   const stored = shown.current;
@@ -91,7 +92,7 @@ async function put({ name, step, stored, ttl }: Saving): Promise<Pick<Step, "not
   if (response.kind === "conflict") return { notice: notices.overtaken };
   if (response.kind === "malformed") return { notice: `${response.problem}. Fix it, or save anyway.`, isForced: true };
   const steps = [{ parts: [{ kind: "key", name } as const], revision: response.revision }];
-  // No undo if a TTL was set, since the old value would be restored with the new lease.
+  // Offer no undo if a TTL was set, since undoing would restore the old value with the new lease.
   notifyDone(`Saved ${printable(name)}.`, ttl === undefined ? steps : []);
   return undefined;
 }
@@ -222,7 +223,7 @@ function TtlField({ seconds, onSeconds, hasLease }: TtlFieldProps): JSX.Element 
   );
 }
 
-/** Discards a draft, and offers to undo that if it had changes. */
+/** Discards a draft. If the draft had changes, shows a notice with an Undo button. */
 function drop(name: string, draft: Draft): void {
   const undo = (): void => {
     const other = drafts.get(name);

@@ -1,4 +1,7 @@
-/** The history of a key, newest first, with the diff of each revision, the other keys it changed, and a diff between any two revisions. */
+/**
+ * The history of a key, newest first. Each revision shows its diff and the other keys that it changed. The user can also compare any two
+ * revisions.
+ */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Change, DisplayValue, History } from "../../messages.js";
@@ -19,7 +22,7 @@ interface HistoryProps {
 export function HistoryPanel({ name, version, onTake }: HistoryProps): JSX.Element {
   const { response, problem } = useRequest("history", { key: name }, version);
   const { shown = response, pointer, release } = useFreezeOnHover(response);
-  // Unfreeze the list when editing starts or ends, since the layout shifts anyway.
+  // The list is frozen while the pointer is over it. Unfreeze it when editing starts or ends, since the layout shifts anyway.
   useEffect(release, [onTake === undefined, response === undefined]);
   const { changes = [], older = 0, compacted } = shown ?? {};
   const waiting = response?.changes.filter(({ revision }) => revision > (changes[0]?.revision ?? 0)).length ?? 0;

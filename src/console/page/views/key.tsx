@@ -179,7 +179,7 @@ interface LeaseTtlProps {
   readonly lease: NonNullable<KeyView["lease"]>;
 }
 
-/** Shows the remaining TTL. It polls, because renewing a lease causes no event on the key. */
+/** Shows the remaining TTL of the key's lease. Polls for it, because renewing a lease causes no event on the key. */
 function LeaseTtl({ name, lease }: LeaseTtlProps): JSX.Element {
   const { response } = useRequest("key", { key: name }, usePollCounter(ttlPollMs));
   const { ttl, id } = response?.kv?.lease ?? lease;

@@ -84,7 +84,7 @@ function Preload(): JSX.Element {
 
 /** Tracks which pane a small screen shows, and manages the focus. */
 function usePanes(route: Route) {
-  /** The URL fragment for which the tree pane is shown. */
+  /** A small screen shows the tree pane while the URL fragment equals this value, and the detail pane otherwise. */
   const [treeAt, setTreeAt] = useState(routeHash(keyRoute("")));
   const detail = useRef<HTMLElement>(null);
   const [focusRequest, setFocusRequest] = useState<{ readonly focus: "tree" | "detail" }>();
@@ -94,7 +94,8 @@ function usePanes(route: Route) {
     if (focusRequest?.focus === "detail") detail.current?.focus();
     if (focusRequest?.focus === "tree") document.querySelector<HTMLElement>(".side .list")?.focus();
   }, [focusRequest]);
-  // If the link that led here was unmounted, move the focus. Keyboard navigation would otherwise restart at the top of the page.
+  // If the clicked link was unmounted by the navigation, focus the detail pane. Keyboard navigation would otherwise restart at the top of
+  // the page.
   const first = useRef(route);
   useEffect(() => {
     if (route !== first.current && document.activeElement === document.body) detail.current?.focus();

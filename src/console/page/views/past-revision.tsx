@@ -10,7 +10,7 @@ import { notify, revertText } from "../controls/notices.js";
 import { formatTime, number, printable } from "../format.js";
 import { type Past, runWithRetry, usePast } from "../hooks.js";
 
-/** The banner that is shown while a past revision is being viewed, with a button that returns to the current one. */
+/** The banner that is shown while a past revision is being viewed, with a button that returns to the current revision. */
 export function PastBar(): JSX.Element {
   const { past, setPastView } = usePast();
   if (past === undefined) return <></>;
@@ -100,7 +100,7 @@ async function compare(
 interface PanelProps {
   readonly prefix: string;
   readonly past: Past;
-  /** Whether the user may write any key under the prefix. */
+  /** Whether the user may write at least one key under the prefix. */
   readonly mayWrite: boolean;
 }
 

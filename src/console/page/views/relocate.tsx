@@ -19,13 +19,16 @@ interface RelocateProps {
 
 const words = { copy: { action: "Copy", done: "copied" }, move: { action: "Rename", done: "renamed" } } as const;
 
-/** Returns the destination name. If the source prefix ends with the separator, so does the destination: "new" for "old/" means "new/". */
+/**
+ * Returns the destination name. If the source prefix ends with the separator, the separator is added to the destination. For example,
+ * renaming "old/" to "new" gives "new/".
+ */
 function resolveDestination({ kind, name }: KeyPart, typed: string, separator: string): string {
   const isLevel = kind === "prefix" && typed !== "" && name.endsWith(separator);
   return isLevel && !typed.endsWith(separator) ? typed + separator : typed;
 }
 
-/** The form state. A conflict and the consent to overwrite apply only to the destination that is currently typed. */
+/** The form state. `refused` and `overwrites` apply only to the destination that is currently typed, and are reset when it changes. */
 interface RelocateForm {
   readonly typed: string;
   readonly refused?: TransferResult;

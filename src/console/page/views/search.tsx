@@ -85,7 +85,7 @@ const debounceMs = 150;
 const isPattern = (text: string): boolean => /^\S*\*\S*$/.test(text);
 const wordsIn = (text: string): readonly string[] => [...new Set(text.split(/\s+/))];
 
-/** Searches names first, since they are fast to read and usually what the user wants. */
+/** Runs a search. Names are searched before values, since names are fast to read and usually what the user wants. */
 async function run(
   { text, revision }: { readonly text: string; readonly revision: number | undefined },
   onProgress: (found: Found) => void,

@@ -25,7 +25,7 @@ interface TreeProps extends NavigationProps {
   readonly isHidden: boolean;
 }
 
-/** While hidden, the tree applies change events but does not follow the selection. */
+/** Renders the key tree. While the tree is hidden, it applies change events but does not expand or scroll to the selection. */
 export function TreePanel(props: TreeProps): JSX.Element {
   const { tree, route, isHidden, onBrowse, onEnter } = props;
   const rows = useMemo(() => tree.rows(), [tree, tree.versions.rows]);
