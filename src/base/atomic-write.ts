@@ -44,12 +44,15 @@ export interface PendingFile {
   readonly sync: () => Promise<void>;
 }
 
-/** The files contain keys, values and possibly secrets. */
+/** File mode that allows access only to the owner, because the files contain keys, values and possibly secrets. */
 const ownerOnly = 0o600;
 
-/** Creates the temporary file, replacing one left by a killed process. Fails if the name is taken by anything but a regular file. */
+/**
+ * Creates the temporary file. A regular file with that name, left by a killed process, is replaced. Anything else with that name is an
+ * error.
+ */
 async function openTemporaryFile(tempPath: Buffer): Promise<FileHandle> {
-  // The file usually does not exist. Any other error recurs in `open`, which reports it.
+  // Ignore errors from `lstat`. Usually the file does not exist, and `open` reports any other problem.
   const found = await lstat(tempPath).catch(() => undefined);
   if (found?.isFile() === true) await rm(tempPath, { force: true });
   return open(tempPath, "wx", ownerOnly);
@@ -79,7 +82,8 @@ async function isSpecialFile(name: Buffer): Promise<boolean> {
     const found = await stat(name);
     return !found.isFile() && !found.isDirectory();
   } catch (error) {
-    // The file is new, or opening the temporary file will report the error. A symlink loop must fail here, or it would be followed forever.
+    // A symlink loop must fail here, or `followSymlinks` would never end. Otherwise the file is new, or opening the temporary file will
+    // report the error.
     if (errorCode(error) === "ELOOP") throw error;
     return false;
   }
@@ -91,7 +95,7 @@ async function followSymlinks(name: Buffer): Promise<Buffer> {
   try {
     target = await readlink(name, { encoding: "buffer" });
   } catch (error) {
-    // Treating an unreadable symlink as a plain file would replace the link. The other errors mean that there is no link to follow.
+    // EIO may come from an unreadable symlink, which the rename would replace. Other errors mean that there is no link to follow.
     if (errorCode(error) === "EIO") throw error;
     return name;
   }

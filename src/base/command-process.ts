@@ -11,7 +11,7 @@ export interface CommandProcess {
   readonly input: CommandInput | undefined;
   /** Prompts the user for a line, and resolves with "" at the end of input. Undefined if the shell is not interactive. */
   readonly ask: ((prompt: string) => Promise<string>) | undefined;
-  /** True once the command has been terminated. Some of its code may still be running, but it can neither connect nor print. */
+  /** True once the command has been terminated. Some of its code may still be running, but that code can neither connect nor print. */
   readonly isOver: boolean;
   /** Terminates the command, as the signal would terminate a process. */
   readonly end: (signal: NodeJS.Signals) => void;
@@ -31,7 +31,7 @@ export function virtualProcess(): CommandProcess | undefined {
   return find();
 }
 
-/** Installs the lookup function behind `virtualProcess`. */
+/** Sets the function that `virtualProcess` calls to find the current command's virtual process. */
 export function setVirtualProcessLookup(finder: () => CommandProcess | undefined): void {
   find = finder;
 }

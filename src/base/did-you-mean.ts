@@ -8,7 +8,10 @@ export function suggestions(typed: string, known: readonly string[]): readonly s
     .toSorted();
 }
 
-/** Returns the closest known word, or undefined if none is close enough for `typed` to be a typo or a unique prefix of it. */
+/**
+ * Returns the known word that `typed` is a typo of, or else the only known word that starts with `typed`. Returns undefined if there is
+ * neither.
+ */
 export function closestMatch(typed: string, known: readonly string[]): string | undefined {
   const lower = typed.toLowerCase();
   const near = known.map((word) => ({ word, edits: editDistance(lower, word.toLowerCase()) }));

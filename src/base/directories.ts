@@ -3,8 +3,9 @@ import { existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 
 /**
- * Creates a directory and any missing parents, and returns the directories created, deepest first. Throws the system error. Creates them
- * one at a time, because Node's recursive mkdir loops forever if the OS keeps reporting a missing parent, as in /proc.
+ * Creates a directory and any missing parents, and returns the directories created, deepest first. Throws the system error.
+ *
+ * Node's recursive mkdir is not used, because it loops forever if the OS keeps reporting a missing parent, as in /proc.
  */
 export function makeDirectories(path: string, mode: number): readonly string[] {
   const missing: string[] = [];

@@ -1,8 +1,9 @@
 /**
- * Syncs that survive a power cut. Every sync that durability depends on goes through this module.
+ * File syncs that survive a power cut. Every sync that durability depends on goes through this module.
  *
- * On macOS, fsync and fdatasync stop at the drive's volatile cache; only fcntl(F_FULLFSYNC) flushes it. Node and Deno issue that call
- * in their sync functions. Bun does not, so there it follows each sync. SQLite's own syncs are covered by `PRAGMA fullfsync`.
+ * On macOS, fsync and fdatasync only move data to the drive's volatile cache. Flushing that cache takes fcntl(F_FULLFSYNC). Node and Deno
+ * issue that call in their sync functions. Bun does not, so under Bun this module issues it after each sync. SQLite's own syncs are covered
+ * by `PRAGMA fullfsync`.
  */
 import { fdatasync, fdatasyncSync, fsyncSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
@@ -14,21 +15,21 @@ export function syncDescriptor(descriptor: number): void {
   flushDriveCache(descriptor);
 }
 
-/** Like {@link syncDescriptor}, without the metadata that is not needed to read the content. */
+/** Like {@link syncDescriptor}, but skips metadata that is not needed to read the content. */
 export function syncData(descriptor: number): void {
   fdatasyncSync(descriptor);
   flushDriveCache(descriptor);
 }
 
 /**
- * {@link syncData} in the thread pool. The descriptor must stay open until `done` is called. With Bun on macOS, the calling thread
- * waits for the flush of the drive's cache, but not for the transfer of the data to the drive.
+ * Runs {@link syncData} in the thread pool. The descriptor must stay open until `done` is called. With Bun on macOS, the final flush of the
+ * drive's cache still blocks the calling thread.
  */
 export function syncDataAsync(descriptor: number, done: (error: Error | null) => void): void {
   fdatasync(descriptor, (error) => done(error ?? tryFlushDriveCache(descriptor)));
 }
 
-/** {@link syncDescriptor} for an open file or directory; it blocks as little as {@link syncDataAsync}. */
+/** Like {@link syncDescriptor}, for a `FileHandle`. Runs in the thread pool, with the same exception as {@link syncDataAsync}. */
 export async function syncHandle(file: FileHandle): Promise<void> {
   await file.sync();
   flushDriveCache(file.fd);
@@ -46,7 +47,10 @@ interface Ffi {
 /** F_FULLFSYNC in macOS's <sys/fcntl.h>. */
 const fullSyncCommand = 51;
 
-/** File systems without F_FULLFSYNC, such as SMB mounts, return these. The sync before it is all that they offer. */
+/**
+ * Errors from file systems that lack F_FULLFSYNC, such as SMB mounts. They are ignored, because an ordinary sync is the best available
+ * there.
+ */
 const unsupported: readonly string[] = ["ENOTSUP", "EOPNOTSUPP", "ENOTTY", "EINVAL", "ENODEV"];
 
 /** Issues F_FULLFSYNC and returns errno, or 0. Loaded on first use. */

@@ -12,8 +12,8 @@ export function fileName(name: string): string | Buffer {
 }
 
 /**
- * Returns a valid UTF-8 path to the file or directory, for APIs that only accept strings, such as SQLite. The path refers to a descriptor
- * that stays open. Returns `name` unchanged if it is valid UTF-8 or does not exist.
+ * Returns a valid UTF-8 path to the file or directory, for APIs that only accept strings, such as SQLite. Opens the file, leaves it open,
+ * and returns its path under /proc/self/fd. Returns `name` unchanged if the name is valid UTF-8 or the file does not exist.
  */
 export function utf8Path(name: string): string {
   const bytes = fileName(name);

@@ -1,6 +1,6 @@
 /**
- * State shared by all copies of this package in a process. An application may load one copy with `import` and another with a third-party
- * `require`.
+ * State shared by all copies of this package in a process. For example, an application may load one copy with `import` while one of its
+ * dependencies loads another with `require`.
  */
 
 /**

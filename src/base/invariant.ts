@@ -1,6 +1,6 @@
 /** Invariant checks. A violation is never just logged: it stops the member and reports the offending values. */
 
-/** Thrown by {@link invariant}. Only the code that exits the process may catch it. */
+/** Thrown by {@link invariant}. Only the code that exits the process may catch this error. */
 export class InvariantError extends Error {
   override readonly name = "InvariantError";
   readonly details: Readonly<Record<string, unknown>>;

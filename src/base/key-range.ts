@@ -46,7 +46,7 @@ function checkFields(range: object): void {
   }
 }
 
-/** Options with which other clients turn a key into a range. */
+/** Options that other client libraries use to turn a key into a range. */
 const rangeFlags: ReadonlySet<string> = new Set([
   "prefix",
   "withPrefix",
@@ -74,7 +74,7 @@ export function refuseRangeOption(call: string, range: unknown, [name, value]: r
 /** Options that narrow a read. */
 const narrowing = ["limit", "range", "modRevision", "createRevision"];
 
-/** Throws a TypeError if the options of a delete were meant to exclude some keys of its range. */
+/** Throws a TypeError if a delete has an option, such as `limit`, that was meant to protect some keys in the range from deletion. */
 export function refuseNarrowedDelete(call: string, range: unknown, options: unknown): void {
   if (typeof options === "string" || ArrayBuffer.isView(options)) {
     throw new TypeError(`${call} takes options after the range, not a second key: pass { from, to } as the range`);
@@ -84,14 +84,14 @@ export function refuseNarrowedDelete(call: string, range: unknown, options: unkn
   if (name !== undefined) throw new TypeError(`${call} has no option "${name}": it deletes every key in the range`);
 }
 
-/** Applies `refuseRangeOption` to every field of `options`, which must not have range fields of its own. */
+/** Applies `refuseRangeOption` to every field of `options`. Use only for functions that have no valid option named like a range field. */
 export function refuseRangeOptions(call: string, range: unknown, options: object | undefined): void {
   for (const option of Object.entries(options ?? {})) refuseRangeOption(call, range, option);
 }
 
 /**
- * An application may pass its whole configuration as options, including the prefix from which it built the key or range. This is harmless
- * for a single key, and for a range that lies entirely inside the prefix.
+ * Whether a `prefix` option can safely be ignored. That is the case for a single key, and for a range that lies entirely inside the prefix.
+ * Such an option appears when an application passes its whole configuration as options.
  */
 function isRedundantPrefix(range: unknown, prefix: unknown): boolean {
   if (typeof range !== "object" || range === null || ArrayBuffer.isView(range)) return true;

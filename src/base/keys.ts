@@ -48,7 +48,10 @@ export function contains(interval: Interval, key: KeyText): boolean {
   return interval.start <= key && (interval.end === undefined || key < interval.end);
 }
 
-/** Returns the `range_end` that selects all keys with `prefix`: the prefix plus one, or unbounded if all its bytes are 0xff. */
+/**
+ * Returns the `range_end` that selects all keys with `prefix`: the prefix plus one, or "no upper bound" if every byte of the prefix is
+ * 0xff.
+ */
 export function prefixEnd(prefix: Uint8Array): Uint8Array {
   const last = prefix.findLastIndex((byte) => byte !== 0xff);
   const end = Uint8Array.from(prefix.subarray(0, last + 1));

@@ -1,7 +1,7 @@
 /**
  * Runtime validation of option names for callers without type checking. JavaScript silently ignores a misspelled option, so a key might
- * never expire or a wait never time out. A name close to a known option is an error. Any other unknown name only logs one warning, because
- * applications often pass whole configuration objects.
+ * never expire or a wait might never time out. A name that resembles a valid option is an error. Any other unknown name only causes one
+ * warning, because applications often pass whole configuration objects.
  */
 import { refuseRangeOption } from "./key-range.js";
 import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./write-options.js";
@@ -34,7 +34,7 @@ const foreignNames: Readonly<Record<string, readonly string[]>> = {
 /** Maximum number of unknown names to remember, since applications can generate any number of them. */
 const namesMax = 1_000;
 
-/** The names already reported to each log, so that an option passed to many calls causes only one warning. */
+/** The names already reported to each log callback, so that an option passed to many calls causes only one warning. */
 const warnedNames = new WeakMap<WarningLog, Set<string>>();
 
 /** The valid option names of one function. */
@@ -53,19 +53,24 @@ export class OptionNames<T extends object> {
     this.writeAdvice = write;
   }
 
-  /** Returns a copy for a write, which also rejects other clients' expiry and condition options. */
+  /**
+   * Returns a copy of this validator for a write method. The copy also rejects the expiry and condition options of other client libraries.
+   */
   forWrite(advice: WriteAdvice): OptionNames<T> {
     return new OptionNames<T>(this.call, [...this.names], this.advice, advice);
   }
 
-  /** For a write, throws a TypeError if `options` is a bare value or if an extra argument would be ignored. */
+  /**
+   * For a write method, throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`, or if an extra argument
+   * would be ignored.
+   */
   checkArguments(options: unknown, extra: readonly unknown[] = []): void {
     if (this.writeAdvice !== undefined) refuseStrayArguments(this.call, this.writeAdvice, [options, ...extra]);
   }
 
   /**
-   * Throws a TypeError for a name that is close to a valid one. Logs other unknown names to the log of `client`, if any. `called` overrides
-   * the function name in messages when several functions share these options.
+   * Throws a TypeError for a name that resembles a valid option. Other unknown names are reported to the log callback of `client`, if
+   * given. `called` overrides the function name in messages when several functions share these options.
    */
   check(options: T | undefined, client?: object, called?: string): void {
     if (options === undefined) return;
@@ -96,7 +101,7 @@ export class OptionNames<T extends object> {
     const advice = Object.hasOwn(this.advice, name) ? this.advice[name] : undefined;
     if (advice !== undefined && options[name] !== false) throw new TypeError(`${shown}: ${advice}`);
     const meant = this.intendedOption(name);
-    // If the correct option is also set, the unknown one is meant for other code.
+    // If the correct option is also set, assume that the unknown option is meant for other code.
     if (meant !== undefined && options[meant] === undefined) throw new TypeError(`${shown}: did you mean ${meant}?`);
     const instead = this.writeAdvice && adviceForOption(this.writeAdvice, name, { options, known: this.names });
     if (instead !== undefined) throw new TypeError(`${shown}: ${instead}`);
@@ -113,8 +118,8 @@ export class OptionNames<T extends object> {
 }
 
 /**
- * Declares the option names of a function whose options type is `T`. A missing or extra name is a compile error. `advice` maps unsupported
- * names that would be dangerous to ignore to a hint on what to use instead.
+ * Declares the option names of a function whose options type is `T`. A missing or extra name is a compile error. `advice` lists unsupported
+ * names that would be dangerous to ignore, each with a hint on what to use instead.
  */
 export function optionNames<T extends object>() {
   return <const Names extends readonly (keyof T & string)[]>(

@@ -1,6 +1,7 @@
 /**
  * Recovers the exact bytes of command-line arguments and environment variables. Node decodes both as UTF-8 and replaces invalid bytes with
- * U+FFFD, which would change a binary key. Linux exposes the original bytes in /proc.
+ * U+FFFD, which would change a binary key. Linux exposes the original bytes in /proc. The results are byte text: strings that can hold
+ * arbitrary bytes (see go-formats.ts).
  */
 import { readFileSync } from "node:fs";
 import { byteText } from "./go-formats.js";

@@ -1,13 +1,14 @@
 /**
- * Keeps the library running under a test runner's fake timers. The bundler replaces every use of these globals in the library with this
- * file's exports. They forward to the globals until a test server starts, and to the real functions from then on.
+ * Keeps the library running under a test runner's fake timers. The bundler replaces the library's uses of `setTimeout` and similar globals
+ * with this file's exports. Until a test server starts, the exports call the current globals, which may be fake. From then on, they call
+ * the real functions.
  */
 import { performance } from "node:perf_hooks";
 import { globalSingleton } from "./global-singleton.js";
 
 /**
- * Returns the real function. Jest and Vitest can install @sinonjs/fake-timers before the library loads, and its clock stores each original
- * as `_name`.
+ * Returns the real function, even if it has already been replaced by a fake. Jest and Vitest can install @sinonjs/fake-timers before this
+ * library loads. The fake clock keeps each original under a name such as `_setTimeout`.
  */
 function original<Owner extends object, Name extends keyof Owner & string>(owner: Owner, name: Name): Owner[Name] {
   const { clock } = Object(owner[name]) as { readonly clock?: Readonly<Record<string, Owner[Name]>> };

@@ -1,8 +1,11 @@
-/** Looks up the revision at a given time, with warnings if the result is uncertain. Used by the SDK, litectl and the console. */
+/**
+ * Finds the revision that the store had at a given time, with warnings if the result is uncertain. Used by the SDK, litectl and the
+ * console.
+ */
 
 export interface PastTime {
   readonly time: Date;
-  /** Whether the time has no fractional part, and so covers the whole second. */
+  /** True if the time was given without a fraction of a second. The result then includes every write made during that second. */
   readonly isWholeSecond: boolean;
 }
 
@@ -19,15 +22,15 @@ type RevisionAtCall = (request: { seconds: bigint; milliseconds?: number | undef
 export interface FoundRevision {
   /** 0n if the server has no revision for the time. */
   readonly revision: bigint;
-  /** The earliest revision timestamp that the server has. */
+  /** The earliest time for which the server can find a revision, or undefined if there is no such time. */
   readonly earliest: Date | undefined;
-  /** A warning that changes made before the time may be missing. */
+  /** A warning message if `revision` may be too old, so that it lacks changes made before the requested time. Otherwise undefined. */
   readonly missing: string | undefined;
-  /** A warning that changes made after the time may be included. */
+  /** A warning message if `revision` may be too new, so that it includes changes made after the requested time. Otherwise undefined. */
   readonly unordered: string | undefined;
 }
 
-/** Looks up the revision at `time`. Rejects if `call` fails. */
+/** Asks the server for the revision at `time`. `format` formats the times in the warnings. Rejects if `call` fails. */
 export async function findRevision(
   call: RevisionAtCall,
   { time, isWholeSecond }: PastTime,
@@ -43,7 +46,8 @@ export async function findRevision(
       ? "a clock in the cluster was wrong after that time"
       : `the cluster was restored from a backup whose history ends at ${format(new Date(Number(backupEndMs)))}`;
   const missing = `revision ${revision} is the last one known at ${format(time)}, but later changes may be missing: ${cause}`;
-  // An older litecd records whole seconds.
+  // Find the last revision that was certainly written before the requested time. Older servers record only whole seconds and omit
+  // `orderedRevision`, so use the revision of the previous second.
   const ordered = response.orderedRevision ?? (await call({ seconds: seconds - 1n })).revision;
   const included =
     ordered + 1n === revision

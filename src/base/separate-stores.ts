@@ -1,6 +1,7 @@
 /**
- * Detects that two endpoints with the same cluster id are separate stores. Ids depend only on peer URLs and the token, so members that were
- * bootstrapped separately can share them. Only behaviour that is impossible for a single store counts as proof.
+ * Detects that two endpoints with the same cluster id are separate stores, each with its own data. Cluster and member ids depend only on
+ * the peer URLs and the cluster token, so separately bootstrapped members can have the same ids. Only behaviour that is impossible for a
+ * single store, such as a decreasing revision, counts as proof.
  */
 
 /** The state of one member, as an endpoint reported it. */
@@ -10,7 +11,7 @@ interface StoreSample {
   readonly isCurrent: boolean;
   readonly revision: bigint;
   readonly raftIndex: bigint;
-  /** The member list in a comparable form; undefined if a proxy listed itself instead. */
+  /** The member list in a comparable form. Undefined if the list is missing or came from a proxy or from another member. */
   readonly members: string | undefined;
 }
 
@@ -40,12 +41,16 @@ export interface StoreCalls {
   readonly advanceLog?: (() => Promise<unknown>) | undefined;
 }
 
-/** One contradiction may be a restart or a restore between two samples. It must appear again to count. */
+/**
+ * Number of consecutive rounds that must each show a contradiction. A single contradiction may be caused by a restart or a restore between
+ * two samples.
+ */
 const rounds = 2;
 
 /**
- * Returns evidence that the two endpoints are separate stores, or undefined if there is none. The endpoints are sampled alternately, so
- * each sample is later than the previous one. Different members can only be compared with `linearizable`, which needs a quorum.
+ * Returns evidence that the two endpoints are separate stores, or undefined if there is none. The endpoints are sampled alternately, so a
+ * single store would never appear to go backwards. To compare endpoints with different member ids, set `linearizable`, which needs a
+ * quorum.
  */
 export async function proveSeparate(
   pair: readonly [StoreCalls, StoreCalls],
@@ -54,7 +59,7 @@ export async function proveSeparate(
   const proof = await sampleRounds(pair, linearizable);
   const { advanceLog } = pair[0];
   if (proof !== undefined || linearizable || advanceLog === undefined) return proof;
-  // Separate stores can be at the same revision and index. A new entry then appears in only one of them.
+  // Separate stores can happen to be at the same revision and Raft index. Append a log entry, which then appears in only one store.
   await advanceLog();
   return sampleRounds(pair, linearizable);
 }
@@ -100,17 +105,17 @@ async function takeSample(calls: StoreCalls, linearizable: boolean): Promise<Sto
 
 function contradiction(before: StoreSample, between: StoreSample, after: StoreSample): string | undefined {
   const isOneMember = before.memberId === between.memberId && between.memberId === after.memberId;
-  // Another member may simply lag.
+  // Different members of one store can differ because of replication lag, unless the samples are linearizable.
   if (!isOneMember && !(before.isCurrent && between.isCurrent && after.isCurrent)) return undefined;
   const areListed = before.members !== undefined && between.members !== undefined;
   if (areListed && before.members === after.members && before.members !== between.members) {
     return "they list different members";
   }
   if (between.revision < before.revision || after.revision < between.revision) {
-    return `one is at revision ${after.revision} while the other is at ${between.revision}`;
+    return `one endpoint is at revision ${after.revision} and the other is at revision ${between.revision}`;
   }
   if (isOneMember && (between.raftIndex < before.raftIndex || after.raftIndex < between.raftIndex)) {
-    return `one is at Raft index ${after.raftIndex} while the other, with the same member id, is at ${between.raftIndex}`;
+    return `both report the same member id, but different Raft indexes (${after.raftIndex} and ${between.raftIndex})`;
   }
   return undefined;
 }

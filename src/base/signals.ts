@@ -31,7 +31,7 @@ export function aborted(signal: AbortSignal): Promise<"interrupted"> {
   });
 }
 
-/** Re-raises the signal that {@link abortOnInterrupt} caught. Call it after cleanup. */
+/** Re-raises the signal that {@link abortOnInterrupt} caught. Call this function after cleanup. */
 export function reraiseSignal(signal: AbortSignal): void {
   exitWithSignal(signal.reason as NodeJS.Signals);
 }
@@ -59,7 +59,9 @@ export function onFatalSignal(act: () => void): () => void {
   return removeHandler;
 }
 
-/** Ignores signals while `work` runs a child process, because Ctrl-C on a terminal is also delivered to the child. */
+/**
+ * Ignores SIGINT and SIGTERM while `work` runs a child process. A terminal sends Ctrl-C to both processes, and only the child should react.
+ */
 export async function withSignalsIgnored<T>(work: () => Promise<T>): Promise<T> {
   const signals = signalSource();
   for (const name of terminationSignals) signals.on(name, ignore);

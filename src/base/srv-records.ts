@@ -3,7 +3,10 @@ import { promises as dns, type SrvRecord } from "node:dns";
 import { readFile } from "node:fs/promises";
 import { hostname } from "node:os";
 
-/** Returns the records of the first candidate name that has any. If none does, rejects with Node's error for the unmodified name. */
+/**
+ * Tries the name with and without each search domain, and returns the first records found. If every lookup fails, rejects with Node's error
+ * for the unmodified name.
+ */
 export async function srvRecords(name: string): Promise<readonly SrvRecord[]> {
   const failures = new Map<string, unknown>();
   for (const candidate of candidateNames(name, await resolverConfig())) {

@@ -1,6 +1,6 @@
 /**
- * Makes the stack traces of SDK errors include the application's call site. V8 follows `await` from where an error is created back to the
- * caller, provided that every function in between awaits and the stack trace limit is high enough.
+ * Makes the stack traces of SDK errors include the application's call site. V8 follows the chain of `await`s from where an error is created
+ * back to the caller. This works only if every function in between awaits and the stack trace limit is high enough.
  */
 
 /** Maximum number of SDK frames between the application's call and the creation of the error. */
@@ -18,8 +18,8 @@ export function raiseStackTraceLimit(): () => void {
 export const errorBrand: unique symbol = Symbol.for("litecd.EtcdError");
 
 /**
- * Returns `error` for rethrowing. An SDK error gets the current stack, because one created in a timer or event handler has no frames from
- * the caller.
+ * Returns `error` for rethrowing. If it is an SDK error, its stack is replaced by the current stack. An error created in a timer or event
+ * handler would otherwise have no frames from the caller.
  */
 export function withCurrentStack(error: unknown): unknown {
   if (!(error instanceof Error) || !(errorBrand in error)) return error;
@@ -29,7 +29,7 @@ export function withCurrentStack(error: unknown): unknown {
   return error;
 }
 
-/** Like `AbortSignal.throwIfAborted`, for the SDK's own signals, but the stack of the error includes the caller. */
+/** Like `AbortSignal.throwIfAborted`, but the error's stack includes the caller. Intended for signals that the SDK creates. */
 export function throwIfAborted(signal: AbortSignal): void {
   if (signal.aborted) throw withCurrentStack(signal.reason);
 }

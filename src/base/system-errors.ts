@@ -1,4 +1,4 @@
-/** Go's messages for system errors. */
+/** Converts Node's system errors, such as ENOENT, to the messages that Go prints for them. */
 
 /** Node's error for a failed system call. */
 interface SystemError extends NodeJS.ErrnoException {

@@ -50,7 +50,8 @@ const marks: readonly ByteOrderMark[] = [
 ];
 
 /**
- * Replaces an unpaired surrogate or truncated UTF-16, which UTF-8 cannot encode. This byte is never valid UTF-8, so the reader detects it.
+ * The output for an unpaired surrogate or for truncated UTF-16, neither of which UTF-8 can encode. 0xff never occurs in valid UTF-8, so the
+ * consumer can detect the error.
  */
 const invalidByte = Buffer.of(0xff);
 const loneSurrogate = /\p{Surrogate}/u;

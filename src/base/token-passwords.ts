@@ -1,6 +1,6 @@
 /**
- * Maps token callbacks to their credentials, so that a client configured with a callback, such as litectl's, can still log in at a specific
- * endpoint.
+ * Records the username and password behind a token callback. litectl, for example, configures its client with a token callback. The client
+ * needs the password when it must log in at one specific endpoint.
  */
 
 interface Login {

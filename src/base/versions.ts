@@ -5,7 +5,7 @@ export const serverVersion = "3.7.0";
 
 /**
  * Version of the storage format and peer protocol, as x.y.0. Members negotiate with this version, and clients never see it. The first
- * releases use 3.7. CONTRIBUTING.md explains when to increase it.
+ * litecd releases use 3.7. CONTRIBUTING.md explains when to increase the version.
  */
 export const memberVersion = "3.8.0";
 
@@ -13,8 +13,8 @@ export const memberVersion = "3.8.0";
 export const litecdVersion = "1.0.0";
 
 /**
- * Converts a version that the members negotiated to the version reported to clients, as x.y.0. `memberVersion` maps to `serverVersion`, and
- * the previous member version to the previous minor version. Returns undefined if there is no version.
+ * Converts a member version (see `memberVersion`) to the version reported to clients, as x.y.0. `memberVersion` maps to `serverVersion`,
+ * and an older member version maps to a correspondingly older minor version. Returns undefined if there is no version.
  */
 export function versionForClients(agreed: string | undefined): string | undefined {
   return shiftMinor(agreed, -1);
@@ -33,8 +33,8 @@ function shiftMinor(version: string | undefined, direction: 1 | -1): string | un
 }
 
 /**
- * Returns the storage version reported to clients (`Status.storageVersion`, `SnapshotResponse.version`): the oldest version that can open
- * this member's files and snapshots. It equals the cluster version while some members are older than this one.
+ * Returns the storage version reported to clients (`Status.storageVersion`, `SnapshotResponse.version`). This is the oldest version that
+ * can open this member's files and snapshots. While the cluster contains older members, it equals the cluster version.
  */
 export function storageVersionFor(clusterVersion: string | undefined): string {
   const version = versionForClients(clusterVersion);
@@ -64,8 +64,8 @@ export function fullVersion({ major, minor }: MinorVersion): string {
 }
 
 /**
- * Checks whether a server of version `ours` can run in a cluster of version `clusterVersion`, both x.y.z. The server must not be older than
- * the cluster, and it supports only the protocols of its own minor version and the previous one.
+ * Checks whether a server of version `ours` can run in a cluster of version `clusterVersion`, both x.y.z. The cluster must have the same
+ * minor version as the server, or the previous minor version.
  */
 export function versionCompatibility(ours: string, clusterVersion: string): "fits" | "tooOld" | "tooNew" {
   const [own, cluster] = [parseMinor(ours), parseMinor(clusterVersion)];

@@ -1,4 +1,7 @@
-/** Internals of a namespace or codec view that recipes such as locks need. */
+/**
+ * Gives recipes, such as locks and elections, access to the internals of a view. A view is a client, or the result of its `namespace()` or
+ * `as()` method.
+ */
 
 /** Property that holds a view's `ViewInternals`. It is a registered symbol, so all copies of the package share it. */
 export const viewInternals: unique symbol = Symbol.for("litecd.viewInternals") as never;
@@ -6,7 +9,7 @@ export const viewInternals: unique symbol = Symbol.for("litecd.viewInternals") a
 export interface ViewInternals<Leases> {
   /** The leases of the view's client. */
   readonly leases: Leases;
-  /** The view's namespace, including outer ones; empty if it has none. */
+  /** The view's full key prefix, including the prefixes of enclosing namespaces. Empty if the view has no namespace. */
   readonly prefix: Uint8Array;
 }
 

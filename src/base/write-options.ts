@@ -1,10 +1,10 @@
 /**
- * Recognizes the arguments with which other key-value clients set an expiry or a condition. Ignoring one would leave a key in the store
- * forever or overwrite it, so writes reject them.
+ * Recognizes the arguments that other key-value client libraries use to set an expiry or a condition on a write. The SDK rejects these
+ * arguments. Ignoring them would leave a key in the store forever, or overwrite a key by mistake.
  */
 
 /**
- * Hints on what to use instead of an unknown expiry or condition option. If `expiry` is absent, expiry options are harmless for the write.
+ * Hints on what to use instead of an unknown expiry or condition option. If `expiry` is absent, the write can safely ignore expiry options.
  */
 export interface WriteAdvice {
   readonly expiry?: string;
@@ -13,20 +13,20 @@ export interface WriteAdvice {
 
 type Options = Readonly<Record<string, unknown>>;
 
-// Names are lowercased, stripped of separators and matched from the start: `cacheTtl` in an application's configuration is not about this
-// key.
+// Option names are lowercased and stripped of separators before matching. The patterns are anchored at the start, so that an unrelated
+// setting such as `cacheTtl` does not match.
 const expiryName =
   /^(?:ttl|expir|timetolive|lifetime|lifespan|maxage|keepttl|ephemeral$|seconds$|valid(?:for|until)$|delete(?:after|at)|[ep]x(?:at)?$|(?:with)?lease(?:id|ttl.*)?$)/;
 const conditionName =
   /^(?:[nx]x|setnx|cas|if(?:eq|ne|absent|(?:not)?exists?)?|when|unless|onlyif.*|guards?|compares?|(?:pre)?conditions?|conditionexpression|createonly|exclusive|must(?:not)?exist|(?:fail|error)if.*|nooverwrite|etag|versionstamp|(?:expect(?:ed)?|prev(?:ious)?|old)(?:value|version|index|rev|(?:mod)?revision))$/;
-/** `ifVersion`, `IfNoneMatch` and `if_match`, but not `iface`. */
+/** Matches `ifVersion`, `IfNoneMatch` and `if_match`, but not `iface`. */
 const ifPrefix = /^(?:[iI]f|[uU]nless)[A-Z_-]/;
-/** These set a condition when they are false. */
+/** Options that make a write conditional when they are false, as in `{ overwrite: false }`. */
 const permissionName = /^(?:overwrite|upsert|replace|clobber|createifmissing)$/;
 
 /**
- * Returns a hint on what to use instead of an unknown option, or undefined if the write can ignore it. `known` holds the write's own option
- * names.
+ * Returns a hint on what to use instead of an unknown option, or undefined if the option can safely be ignored. `known` holds the valid
+ * option names of the write.
  */
 export function adviceForOption(
   advice: WriteAdvice,
@@ -43,9 +43,12 @@ export function adviceForOption(
   return undefined;
 }
 
-/** Throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`, or if an argument after it would be lost. */
+/**
+ * Throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`, or if a later argument holds an expiry or
+ * condition that would be ignored.
+ */
 export function refuseStrayArguments(call: string, advice: WriteAdvice, [options, ...extra]: readonly unknown[]): void {
-  // `keys.map(op.delete)` passes an index and the array.
+  // Allow `keys.map(op.delete)`, which passes an index and the array as extra arguments.
   if (typeof options === "number" && Array.isArray(extra[0])) return;
   const isStray = (given: unknown): boolean =>
     isBareValue(given) ||
@@ -58,8 +61,8 @@ export function refuseStrayArguments(call: string, advice: WriteAdvice, [options
 }
 
 /**
- * Whether the value is a duration, a flag such as "EX", a date, a list of flags or a lease. Falsy values are ignored, as in `isTemporary &&
- * { ttl }`.
+ * Whether an argument is a plain value instead of an options object: a duration, a flag such as "EX", a date, a list of flags or a lease.
+ * Falsy values do not count, since they result from expressions like `isTemporary && { ttl }`.
  */
 function isBareValue(given: unknown): boolean {
   if (typeof given !== "object" || given === null) return typeof given !== "function" && Boolean(given);
@@ -74,9 +77,9 @@ function isExpiry(name: string, value: unknown): boolean {
 function isCondition(name: string, value: unknown): boolean {
   const normal = normalize(name);
   if (permissionName.test(normal)) return value === false;
-  // etcd v2's option is a condition with either value.
+  // The `prevExist` option of etcd v2 is a condition whether it is true or false.
   if (normal === "prevexist") return typeof value === "boolean";
-  // A configuration's `revision` can be a commit hash.
+  // Only a numeric `revision` is a condition. In an application's configuration, `revision` can be a Git commit hash.
   if (/^(?:mod|create)?revision$/.test(normal))
     return typeof value === "string" ? /^\d+$/.test(value) : typeof value === "number" || typeof value === "bigint";
   return value !== undefined && value !== false && (ifPrefix.test(name) || conditionName.test(normal));
