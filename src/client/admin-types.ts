@@ -32,8 +32,7 @@ export interface Cluster {
     },
   ): Promise<MemberInfo[]>;
   /**
-   * Adds a voting member. The member counts towards the quorum immediately, even if it is not running, so it is safer to add it as a
-   * learner first.
+   * Adds a voting member. The member counts towards the quorum immediately, even if it is not running. Starting with `addLearner` is safer.
    */
   add(peerUrls: readonly string[], options?: CallOptions): Promise<MemberInfo>;
   /** Adds a learner, which replicates the log but does not vote. Use `promote` to make it a voter. */
@@ -76,7 +75,8 @@ export interface MemberStatus {
   readonly downgradeTo: string | undefined;
 }
 /**
- * The CRC-32C of a member's whole database file. It can differ between members that hold the same data, so use `hashKv` to compare members.
+ * The CRC-32C of a member's whole database. etcd hashes its database file, and litecd hashes the logical contents. The result can differ
+ * between members that hold the same keys, so use `hashKv` to compare members.
  */
 export interface Hash {
   /** The response header, which identifies the responding member. */
@@ -84,7 +84,7 @@ export interface Hash {
   /** The 32-bit checksum. */
   readonly hash: number;
 }
-/** A checksum of the key history. For the same requested revision, it is equal on all members that have the same `compactRevision`. */
+/** A checksum of the key history. Members that have the same `compactRevision` return the same checksum for the same requested revision. */
 export interface HashKv {
   /** The response header, which identifies the responding member. */
   readonly header: Header;
@@ -104,7 +104,8 @@ export interface Alarm {
 }
 /**
  * Downgrades the cluster by one minor version. Versions are written as `major.minor`, and each call resolves with the current cluster
- * version. Some etcd 3.5 servers apply `enable` and `cancel` but then let the request time out. That error has the outcome "unknown".
+ * version. Some etcd 3.5 servers apply `enable` and `cancel` but then let the request time out. The call then rejects with the outcome
+ * "unknown".
  */
 export interface Downgrade {
   /** Checks that the cluster can be downgraded to `version`. Rejects with code "InvalidDowngradeTargetVersion" if not. */
@@ -117,13 +118,16 @@ export interface Downgrade {
    */
   cancel(options?: CallOptions): Promise<string>;
 }
-/** Maintenance operations on a single member. Select the member with `target`, or any member may handle the call. */
+/**
+ * Maintenance operations. Alarms, leadership transfer and downgrades concern the whole cluster. The other operations concern the member
+ * that handles the call. Select that member with the `target` option.
+ */
 export interface Maintenance {
   /** Operations for downgrading the cluster to the previous minor version. */
   readonly downgrade: Downgrade;
   /** Returns a member's version, database size, leader and Raft progress. */
   status(options?: CallOptions): Promise<MemberStatus>;
-  /** Returns a checksum of a member's database file. */
+  /** Returns a checksum of a member's whole database. */
   hash(options?: CallOptions): Promise<Hash>;
   /** Returns a checksum of the keys and their history, for comparing members. */
   hashKv(

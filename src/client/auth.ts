@@ -138,7 +138,7 @@ class RoleCalls implements RoleAdmin {
   }
 }
 
-/** `flat()` cannot be used here, because TypeScript treats a byte key as an array. */
+/** Wraps a single range in an array. `flat()` cannot be used here, because TypeScript treats a byte key as an array. */
 function toRangeList(ranges: KeyRange | readonly KeyRange[]): readonly KeyRange[] {
   return isList(ranges) ? ranges : [ranges];
 }

@@ -36,7 +36,10 @@ export function isBytes(given: unknown): boolean {
   return given instanceof Uint8Array || ArrayBuffer.isView(given) || types.isAnyArrayBuffer(given);
 }
 
-/** Converts other binary types, and Uint8Arrays from another realm. Returns undefined for non-binary input. */
+/**
+ * Converts other binary types, and Uint8Arrays from another JavaScript realm such as a `vm` context. Returns undefined for non-binary
+ * input.
+ */
 function foreignBytes(given: unknown): Bytes | undefined {
   if (ArrayBuffer.isView(given)) return new Uint8Array(given.buffer, given.byteOffset, given.byteLength);
   return types.isAnyArrayBuffer(given) ? new Uint8Array(given) : undefined;

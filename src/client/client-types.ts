@@ -43,7 +43,7 @@ export interface EtcdClient extends Kv, AsyncDisposable {
   readonly auth: AuthAdmin;
   /** Lists, adds, promotes and removes cluster members. */
   readonly cluster: Cluster;
-  /** Operations on a single member, such as status, hash, snapshot and defragmentation. */
+  /** Status, hashes, snapshots and defragmentation of a member, and cluster-wide alarms, leadership transfer and downgrades. */
   readonly maintenance: Maintenance;
   /** The raw etcd RPCs, with this client's routing, authentication and deadlines. */
   readonly raw: RawClient;
@@ -52,8 +52,8 @@ export interface EtcdClient extends Kv, AsyncDisposable {
   /** The client's connection state. */
   readonly state: ClientState;
   /**
-   * Replaces the endpoints. New calls use them immediately, and in-flight calls finish on the old ones. Watches and lease renewals move
-   * when they are next idle, or after 5 s.
+   * Replaces the endpoints. New calls use the new endpoints immediately, and in-flight calls finish on the old ones. Watches and lease
+   * renewals move to the new endpoints when they are next idle, or after 5 s.
    */
   setEndpoints(endpoints: string | readonly string[]): void;
   /**
@@ -65,15 +65,15 @@ export interface EtcdClient extends Kv, AsyncDisposable {
   ready(options?: CallOptions): Promise<ClusterInfo>;
   /**
    * Yields the client's status events from this point on, until the client closes or the signal aborts. Up to 256 events are buffered for a
-   * slow consumer, after which the oldest are dropped. Listening does not open a connection.
+   * slow consumer, after which the oldest are dropped. Calling this method does not open a connection.
    */
   status(options?: {
     /** Ends the iteration when aborted. */
     readonly signal?: AbortSignal | undefined;
   }): AsyncIterableIterator<StatusEvent>;
   /**
-   * Discards the history before `revision`. Reads and watches that need it then fail with a CompactedError. This call also fails with a
-   * CompactedError if the store is already compacted at or beyond `revision`.
+   * Discards the history before `revision`. Reads and watches that need that history then fail with a CompactedError. This call also fails
+   * with a CompactedError if the store is already compacted at or beyond `revision`.
    */
   compact(
     revision: RevisionInput,
@@ -125,8 +125,7 @@ export interface Kv<V = string> {
   ): Promise<TxnResult<T, E, V>>;
   /**
    * Atomically reads, modifies and writes a key, and resolves with the written entry. `change` receives the current value (undefined if the
-   * key does not exist) and returns the new one. If it returns undefined, the key is left unchanged. `change` runs again whenever another
-   * client wrote in between.
+   * key does not exist) and returns the new value. If another client writes the key between the read and the write, `change` runs again.
    *
    * An update is never applied twice: if a response is lost, the call rejects with the outcome "unknown". A client runs its updates of the
    * same key one at a time, in call order.
@@ -143,13 +142,14 @@ export interface Kv<V = string> {
   /** Watches a range for changes, starting from the current revision or a past one. The watch starts immediately and must be closed. */
   watch(range: KeyRange, options?: WatchOptions): Watch<V>;
   /**
-   * Returns the store's latest revision at the given time. Writes too close to `time` to be ordered against it are included, and the client
-   * logs a warning. It also logs a warning if history is missing at that time. Rejects with the same errors as a read with `at`.
+   * Returns the revision that the store had at the given time. Writes made very close to `time` may have happened just after it. They are
+   * included, and the client logs a warning. The client also logs a warning if changes before `time` may be missing. Rejects with the same
+   * errors as a read with the `at` option.
    */
   revisionAt(time: Date, options?: CallOptions): Promise<bigint>;
   /**
-   * Returns the timestamp and author of each given revision that changed a key in the range. Revisions that did not, or that have been
-   * compacted, are omitted. Rejects with an UnsupportedError if the server does not record revision timestamps, as with etcd.
+   * Returns the timestamp and author of each given revision. The result omits revisions that changed no key in the range or have been
+   * compacted. Rejects with an UnsupportedError if the server does not record revision timestamps, as with etcd.
    */
   moments(
     range: KeyRange,
@@ -157,13 +157,13 @@ export interface Kv<V = string> {
     options?: CallOptions,
   ): Promise<ReadonlyMap<bigint, Moment>>;
   /**
-   * Yields every change to a key that has not been compacted, oldest first, and ends at the current revision whether or not the key exists.
+   * Yields the changes to a key, from the oldest that has not been compacted up to the current revision. The key does not have to exist.
    * Each change includes its timestamp and author if the server recorded them.
    */
   history(key: Key, options?: HistoryOptions): AsyncIterable<Change<V>>;
   /**
-   * Yields a snapshot of the range and then a delta for each later change, with no gap in between. Each loop over the result is
-   * independent, and runs until an error occurs, the client closes or the loop is exited.
+   * Yields a snapshot of the range and then a delta for each later change. No change between the snapshot and the first delta is missed.
+   * Each loop over the result is independent, and runs until an error occurs, the client closes or the loop is exited.
    */
   follow(range: KeyRange, options?: FollowOptions): AsyncIterable<Snapshot<V> | Delta<V>>;
   /**

@@ -3,9 +3,12 @@ import { types } from "node:util";
 import { type Bytes, valueBytes } from "./bytes.js";
 import { codecError } from "./errors.js";
 
-/** Converts values to and from bytes. Both methods must be synchronous. Their errors are passed on to the caller (see `KeyValue.value`). */
+/**
+ * Converts values to and from bytes. Both methods must be synchronous. Errors that they throw are passed on to the caller (see
+ * `KeyValue.value`).
+ */
 export interface Codec<T> {
-  /** Encodes a value for storage. If it throws, the write rejects before anything is sent. */
+  /** Encodes a value for storage. If this method throws, the write rejects before anything is sent. */
   encode(value: T): Bytes;
   /** Decodes a stored value. The codec may retain `bytes` unless `borrows` is set. */
   decode(bytes: Bytes): T;
@@ -71,8 +74,8 @@ interface StandardIssue {
 
 /**
  * Returns a codec for JSON text. If `schema` is given, decoded values are validated and replaced by the schema's output. The schema must be
- * synchronous. Encoding throws a TypeError for a value that JSON cannot represent, and decoding throws one for invalid JSON or a value that
- * fails validation.
+ * synchronous. Encoding throws a TypeError for a value that JSON cannot represent. Decoding throws a TypeError for invalid JSON or a value
+ * that fails validation.
  */
 export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T> {
   return {
@@ -91,7 +94,7 @@ export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T> {
   };
 }
 
-/** Replaces the error of `JSON.parse`, which quotes the input and could leak a secret. */
+/** Parses JSON. The error of `JSON.parse` is not passed on, because it quotes the input and could leak a secret. */
 function parse(value: Bytes): unknown {
   try {
     return JSON.parse(strictDecoder.decode(value));
@@ -112,7 +115,7 @@ function validated<T>(schema: StandardSchema<T>, parsed: unknown): T {
   throw codecError(`the value does not match the schema: ${issues.join("; ")}`);
 }
 
-/** Formats an issue and redacts the rejected string, which some validators quote and which may be a secret. */
+/** Formats an issue. Some validators quote the invalid string, which may be a secret, so that string is redacted. */
 function formatIssue({ message, path = [] }: StandardIssue, parsed: unknown): string {
   const steps = path.map((step) => (typeof step === "object" ? step.key : step));
   const refused = steps.reduce(

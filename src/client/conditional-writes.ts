@@ -28,7 +28,7 @@ import type { DeleteOptions, DeleteResult, PutResult, UpdateOptions } from "./re
 import { cmp, wireCompares } from "./txn.js";
 import type { UpdateQueues } from "./update-queue.js";
 
-/** The calls and codec of a key-value view. */
+/** The RPC sender and value codec of a client or namespace. */
 export interface View<V> {
   readonly calls: Calls;
   readonly codec: Codec<V>;
@@ -73,9 +73,11 @@ interface Update<V> {
 }
 
 /**
- * Waits for the client's earlier updates of the key, reads it, and writes the result of `change` if the key is still unchanged. On
- * conflict, backs off and starts again. A write whose response is lost is not retried and fails with an unknown outcome, because an equal
- * value in the store could have come from another client.
+ * Implements `Kv.update`. Waits for the client's earlier updates of the key, reads the key, and writes the result of `change` if the key is
+ * still unchanged. On conflict, backs off and starts again.
+ *
+ * If the write's response is lost, the update fails with the outcome "unknown". Reading the key could not settle the outcome, because
+ * another client may have written the same value.
  */
 export async function update<V>(
   { calls, codec }: View<V>,
@@ -94,7 +96,7 @@ export async function update<V>(
   const stop = linkSignals(closing, given.signal);
   try {
     for (let attempts = 1; ; attempts++) {
-      // Read again even after a conflict: on a busy key, the value returned by the failed transaction is stale after the backoff.
+      // The failed transaction returned the current value, but on a busy key that value is stale after the backoff. So read the key again.
       const [current] = (await readRange(calls, rangeRequest(key, {}), bounds(), "update")).kvs;
       const old = current === undefined ? undefined : toKeyValue(current, codec);
       const next = await slot.run(() => change(old?.value));

@@ -153,8 +153,8 @@ export function toKeyValue<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
 }
 
 /**
- * The constructor of the entries that `toKeyValue` returns. Its prototype is `Object.prototype`, so entries are plain objects. A
- * constructor preallocates a slot for the property that `withJson` adds, which cuts the time of a long list by a third.
+ * The constructor of the entries that `toKeyValue` returns. Its prototype is `Object.prototype`, so entries are plain objects. Unlike an
+ * object literal, a constructor makes V8 reserve space for the properties that `withJson` adds. This makes a long `list` a third faster.
  */
 function Entry<V>(this: Writable<KeyValue<V>>, kv: wire.KeyValue, bytesOfKey: Bytes, value: V): void {
   this.key = utf8.decode(bytesOfKey);
@@ -189,7 +189,7 @@ export function formatId(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }
 
-/** Copies the bytes. A message's bytes are a view of its whole frame, so retaining them would pin the frame in memory. */
+/** Copies the bytes. A decoded bytes field is a view of the whole received frame, and would keep that frame in memory. */
 export function copyBytes(bytes: Bytes): Bytes {
   return new Uint8Array(bytes);
 }

@@ -110,7 +110,7 @@ export class CompactedError extends EtcdError {
   override readonly name = "CompactedError";
   /** The oldest revision that can still be read, or 0n if the server did not report it. */
   readonly compactRevision: bigint;
-  /** The requested revision: that of a read, or the next one that a watch would have delivered. 0n for a compaction or a transaction. */
+  /** The revision that a read requested, or the next revision that a watch would have delivered. 0n for a compaction or a transaction. */
   readonly resumeRevision: bigint;
 
   constructor(
@@ -138,8 +138,8 @@ export class CompactedError extends EtcdError {
 }
 
 /**
- * The store's history differs from the one that a watch has seen, because an older backup was restored or the store lost its data. Earlier
- * revisions are no longer valid. Rebuild any state derived from the watch from a fresh read.
+ * The store's history differs from the history that a watch has seen, because an older backup was restored or the store lost its data.
+ * Earlier revisions are no longer valid. Read the keys again and rebuild any state that was derived from the watch.
  */
 export class HistoryReplacedError extends EtcdError {
   override readonly name = "HistoryReplacedError";
@@ -242,7 +242,7 @@ export function codecError(why: string): TypeError {
 
 /**
  * A codec could not decode a value. The message identifies the key but never includes the value. `cause` is the codec's own error, which
- * may quote the value. Only errors from the `json` codec are repeated in the message.
+ * may quote the value. The message includes the text of `cause` only for the built-in `json` codec.
  */
 export class DecodeError extends EtcdError {
   override readonly name = "DecodeError";
@@ -299,9 +299,9 @@ export class TimeUnknownError extends EtcdError {
 }
 
 /**
- * A snapshot download failed, either because the digest did not match (code "SnapshotCorrupt") or because the stream broke (the code of
- * that failure). The cluster's data is unaffected. If `retryable` is true, a new download may succeed. It must start from the beginning,
- * because servers cannot resume a snapshot.
+ * A snapshot download failed. If the digest did not match, the code is "SnapshotCorrupt". If the stream broke, the code is that of the
+ * stream's error. The cluster's data is unaffected. If `retryable` is true, a new download may succeed. Servers cannot resume a download,
+ * so it must start from the beginning.
  */
 export class SnapshotError extends EtcdError {
   override readonly name = "SnapshotError";
@@ -351,10 +351,7 @@ export function isEtcdError(error: unknown, code?: EtcdErrorCode): boolean {
   return code === undefined || ("code" in error && error.code === code);
 }
 
-/**
- * Whether a watch failed because the history that it needs was compacted or replaced. Any state maintained from the watch must then be read
- * again.
- */
+/** Whether a watch failed because the history that it needs was compacted or replaced. The application must then read the keys again. */
 export function isHistoryGone(error: unknown): error is CompactedError | HistoryReplacedError {
   return isEtcdError(error, "Compacted") || isEtcdError(error, "HistoryReplaced");
 }

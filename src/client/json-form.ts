@@ -1,18 +1,18 @@
 /**
- * JSON serialization and console formatting of results. JSON has no bigints or bytes, so results that contain them get a `toJSON` method,
- * and entries with a key get a one-line inspect format. Both properties are non-enumerable, so results can be compared, spread and cloned
- * like plain objects.
+ * JSON serialization and console formatting of results. JSON has no bigints or bytes, so results that contain them get a `toJSON` method.
+ * Objects that have a key also get an inspect method that prints them on one line. Both methods are non-enumerable, so results can be
+ * compared, spread and cloned like plain objects.
  */
 import { type InspectOptions, inspect } from "node:util";
 
-// Shared by all objects, since a list may hold thousands.
+// These descriptors are shared by all results, since a list may hold thousands of entries.
 const asJson: PropertyDescriptor = { value: toJSON, writable: true, configurable: true };
 const asLine: PropertyDescriptor = { value: inspectOneLine, writable: true, configurable: true };
 
 /**
- * Adds a `toJSON` method to an object or array, so that `JSON.stringify` writes bigints as decimal strings and bytes as base64, as it does
- * for the client's results. An object with a key is also printed on one line by `console.log`. Returns the same object. A spread copy needs
- * its own call.
+ * Adds a `toJSON` method to an object or array, and returns the same object. `JSON.stringify` then writes bigints as decimal strings and
+ * bytes as base64, as it does for the client's results. If the object has `keyBytes`, `console.log` prints it on one line. A copy made with
+ * spread syntax does not inherit these methods.
  */
 export function withJson<T extends object>(result: T): T {
   if ("keyBytes" in result) Object.defineProperty(result, inspect.custom, asLine);
@@ -20,8 +20,8 @@ export function withJson<T extends object>(result: T): T {
 }
 
 /**
- * A `JSON.stringify` replacer that writes bigints as decimal strings and bytes as base64, like protobuf JSON. The client's results need it
- * only to include every field, such as `keyBytes`.
+ * A `JSON.stringify` replacer that writes bigints as decimal strings and bytes as base64, like protobuf JSON. The client's results can be
+ * serialized without this replacer. Use it to include fields that they normally omit, such as `keyBytes`.
  */
 export const jsonReplacer: (this: unknown, key: string, value: unknown) => unknown = replace;
 
@@ -61,7 +61,7 @@ function inspectOneLine(
   return inspect(shown, { ...options, depth, compact: true, breakLength: Number.POSITIVE_INFINITY });
 }
 
-/** Omits `keyBytes` if `key` represents the same bytes exactly. */
+/** Returns the names of the fields to output. Omits `keyBytes` if `key` represents the same bytes exactly. */
 function shownFields(object: object): string[] {
   const names = Object.keys(object);
   return hasExactText(object) ? names.filter((name) => name !== "keyBytes") : names;
@@ -88,7 +88,7 @@ function toJsonValue(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return value;
   if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
-  // `JSON.stringify` will call it.
+  // `JSON.stringify` will call the value's own `toJSON`.
   if ("toJSON" in value) return value;
   if (value instanceof Error) return { name: value.name, message: value.message };
   if (Array.isArray(value)) return value.map((item: unknown) => toJsonValue(item));

@@ -25,11 +25,11 @@ export interface KeyValue<V> {
   /** The raw bytes of the key. */
   readonly keyBytes: Bytes;
   /**
-   * The decoded value. If the codec cannot decode it, accessing this property throws a DecodeError. One bad value therefore does not fail a
-   * whole list or hide the success of a write.
+   * The decoded value. If the codec could not decode the value, accessing this property throws a DecodeError. One bad value therefore does
+   * not fail a whole list or hide the success of a write.
    */
   readonly value: V;
-  /** The revision that created the key. Deleting and recreating the key resets it. */
+  /** The revision that created the key. If the key was deleted and created again, this is the revision of the latest creation. */
   readonly createRevision: bigint;
   /** The revision that last modified the key. `ifRevision` compares against this value. */
   readonly modRevision: bigint;

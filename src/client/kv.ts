@@ -66,7 +66,7 @@ import type {
   WatchOptions,
 } from "./watch/types.js";
 
-/** State shared by all views of one client. */
+/** State shared by all views of one client. A view is the client itself, or the result of `namespace()` or `as()`. */
 export interface SharedByViews {
   readonly leases: Leases;
   readonly spareLeases: SpareLeases;
@@ -198,7 +198,8 @@ export class KvView<V> implements Kv<V> {
     const { response, ambiguousError } = await writeWithLeases(leasesInTxn(spec), options, (bound) =>
       this.calls.timed(kvMethods.txn, request, bound),
     );
-    // A nested compare may have failed because an earlier attempt was applied. `calls` resolves this only for the outer compare.
+    // After a lost response, a nested compare may have failed only because the earlier attempt was applied. `Calls` can determine that only
+    // for a top-level compare, so report the outcome as unknown.
     if (ambiguousError !== undefined && response.succeeded && anyCompareFailed(response)) throw ambiguousError;
     rememberTxn(this.calls, request, response);
     return toTxnResult<T, E, V>(response, this.codec);

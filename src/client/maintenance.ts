@@ -183,7 +183,7 @@ export async function* verifiedSnapshot(
   onProgress?: SnapshotOptions["onProgress"],
 ): AsyncGenerator<Bytes> {
   const hash = createHash("sha256");
-  /** The last bytes received. They may be the digest, so they are hashed only once more data arrives. */
+  /** The last 32 bytes received. They may be the digest, so they are not hashed until more data arrives. */
   let tail = Buffer.alloc(0);
   try {
     for await (const { blob, remainingBytes, version } of responses) {

@@ -24,7 +24,7 @@ export interface PrefixMapping<Req, Res> {
 export class NamespacedCalls extends Calls {
   readonly prefix: Bytes;
 
-  /** Creates a namespace nested in `outer`, and shares everything except the prefix with it. */
+  /** Creates a namespace nested in `outer`. Both share the same connections and client state. */
   constructor(outer: Calls, prefix: Key) {
     super(outer.context);
     const own = keyBytes(prefix);
@@ -93,7 +93,10 @@ export function prefixMappingFor<Req, Res>({ path }: Pick<Method<Req, Res>, "pat
   return (prefixMappings.get(path) ?? {}) as unknown as PrefixMapping<Req, Res>;
 }
 
-/** An empty key would map to the prefix itself, which a response could not represent. */
+/**
+ * Rejects an empty key, as a server would. With the prefix added, the server would accept the key, but responses would contain an empty
+ * key.
+ */
 function rejectEmptyKey(key: Bytes): void {
   if (key.length > 0) return;
   const { code, message } = status.EmptyKey;
@@ -137,7 +140,7 @@ function prefixBranch(request: rpc.RequestOp["request"], prefix: Bytes): rpc.Req
   }
 }
 
-/** Servers treat an empty watch key as the smallest possible key. */
+/** Adds the prefix to a watch request. An empty key is first replaced by the smallest possible key, which is how servers interpret it. */
 export function prefixWatch(create: rpc.WatchCreateRequest, prefix: Bytes): rpc.WatchCreateRequest {
   return prefixRange({ ...create, key: create.key.length > 0 ? create.key : Uint8Array.of(0) }, prefix);
 }

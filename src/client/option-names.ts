@@ -35,7 +35,10 @@ const watch = [...call, "previous", "only", "progress", "highWaterMark", "overfl
 /** Ignoring `ttl` on these methods would store a key that never expires. */
 const noTtl = { ttl: "grant a lease with keepAlive: false and pass it as { lease }" };
 
-/** Fields of etcd's request. Ignoring one would remove the key's lease or overwrite its value. */
+/**
+ * Hints for fields of etcd's PutRequest that are not options here. Ignoring such a field would remove the key's lease or overwrite its
+ * value.
+ */
 const etcdPut = { ignoreLease: 'pass { lease: "keep" }', ignoreValue: "use bind()" };
 
 const withTtl = "to set an expiry, pass { ttl } in seconds";
@@ -82,7 +85,10 @@ export const known = {
   rawWatch: optionNames<RawWatchOptions>()("raw.watch()", [...call, "maxDisconnectedMs"]),
   follow: optionNames<FollowOptions>()("follow()", [...watch, "onCompacted", "pageSize"]),
   history: optionNames<HistoryOptions>()("history()", bounds),
-  /** An expiry in a transaction's options is harmless if its puts already have one or it has no puts. */
+  /**
+   * The validators for a transaction that has no puts, or that already sets an expiry on a put. A stray expiry option is harmless there.
+   * `txnWithoutExpiry` rejects it in all other transactions.
+   */
   txn: { spec: txnSpec.forWrite({ condition: withCompare }), options: txnOptions.forWrite({ condition: withCompare }) },
   txnWithoutExpiry: {
     spec: txnSpec.forWrite({ expiry: withTtlOnPut, condition: withCompare }),
@@ -172,7 +178,7 @@ export const knownPlainCallOptions = optionNames<PlainOptions>()("the call", [
   "onProgress",
 ]);
 
-/** Drops a `lease` option that only repeats the lease argument of `bind`, as when an application reuses its put options. */
+/** Drops a `lease` option that only repeats the lease argument of `bind`. This happens when an application reuses its put options. */
 export function withoutLease<T extends object>(options: T, lease: unknown): T {
   return Reflect.get(Object(options), "lease") === lease ? { ...options, lease: undefined } : options;
 }

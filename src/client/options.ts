@@ -39,8 +39,8 @@ export interface RetryPolicy {
   /** The maximum number of attempts per call. Defaults to 1000, so the deadline is normally the effective limit. */
   readonly maxAttempts: number;
   /**
-   * The initial backoff limit, in milliseconds. Defaults to 25. The limit doubles after each backoff, and the actual delay is a random
-   * fraction of it.
+   * The initial upper limit of the backoff delay, in milliseconds. Defaults to 25. The limit doubles after each backoff. The actual delay
+   * is a random value below the limit.
    */
   readonly baseMs: number;
   /** The maximum backoff, in milliseconds. Defaults to 1000. */
@@ -51,8 +51,8 @@ export interface RetryPolicy {
 export interface ClientOptions {
   /**
    * The addresses of the members: `host:port`, `http://…`, `https://…`, `unix:…`, `unixs:…`, or `etcd+srv://domain?service=name` for DNS
-   * SRV discovery. One string can hold several, separated by commas. Credentials, query and fragment in an endpoint URL are ignored. Pass
-   * credentials in `auth`.
+   * SRV discovery. One string can hold several addresses, separated by commas. Credentials, query and fragment in an endpoint URL are
+   * ignored. Pass credentials in `auth`.
    */
   readonly endpoints: string | readonly string[];
   /** The client certificate and trusted CAs. An `https://` endpoint uses TLS even without this option. */
@@ -60,15 +60,15 @@ export interface ClientOptions {
   /** The client's credentials. Not needed if authentication is disabled. */
   readonly auth?: PasswordAuth | TokenAuth | undefined;
   /**
-   * The routing policy. Defaults to "leader-writes". Routing to the leader requires one endpoint per member. Endpoints shared by several
-   * members, as behind a proxy, are used round-robin.
+   * The routing policy. Defaults to "leader-writes". Routing to the leader requires one endpoint per member. Endpoints that serve several
+   * members, such as proxies, are used round-robin.
    */
   readonly routing?: Routing | undefined;
   /** Whether a member without a leader should immediately reject calls that need one. Defaults to true. */
   readonly requireLeader?: boolean | undefined;
   /**
-   * The default timeout of a call, in milliseconds. If unset, calls have 8 s, which is long enough to receive the server's own "request
-   * timed out" error. That built-in timeout also restarts while a large request or response is making progress on a slow connection.
+   * The default timeout of a call, in milliseconds. If unset, the timeout is 8 s, which is long enough to receive the server's own "request
+   * timed out" error. Unlike an explicit timeout, the 8 s default is extended while a large request or response is still being transferred.
    */
   readonly timeoutMs?: number | undefined;
   /** The timeout of a connection attempt, in milliseconds. Defaults to 3000. */
@@ -93,13 +93,16 @@ export interface ClientOptions {
   readonly requestBytesMax?: number | undefined;
   /** The maximum size of a response or stream message, in bytes. Unlimited by default. */
   readonly responseBytesMax?: number | undefined;
-  /** A prefix that is added to every key sent and stripped from every key returned. The client sees no keys outside it. */
+  /** A prefix that is added to every key sent and stripped from every key returned. The client sees only the keys with this prefix. */
   readonly namespace?: string | Bytes | undefined;
   /** The clock used to measure time, for tests. Defaults to `performance`. */
   readonly clock?: MonotonicClock | undefined;
   /** The transport: the built-in gRPC implementation (the default), "grpc-js" for `@grpc/grpc-js`, or a custom one. */
   readonly transport?: Transport | "grpc-js" | undefined;
-  /** Interceptors for `@grpc/grpc-js`, outermost first. If any are given, calls use that library. A custom `transport` ignores them. */
+  /**
+   * Interceptors for `@grpc/grpc-js`, outermost first. If any are given, calls use that library instead of the built-in transport. A custom
+   * `transport` ignores the interceptors.
+   */
   readonly interceptors?: readonly GrpcInterceptor[] | undefined;
   /** Receives the client's log entries. By default, nothing is logged. */
   readonly log?: ((entry: LogEntry) => void) | undefined;
@@ -129,7 +132,7 @@ export interface Settings {
 
 /** The default endpoint of etcdctl. */
 export const endpointDefault = "127.0.0.1:2379";
-/** etcd's request timeout is 5 s plus two election timeouts, 7 s in total. One more second lets its error arrive. */
+/** etcd's request timeout is 5 s plus two election timeouts, 7 s in total. The extra second allows etcd's timeout error to arrive first. */
 const timeoutMsDefault = 8_000;
 const connectTimeoutMsDefault = 3_000;
 /** Servers close connections that ping more often than every 5 s. */

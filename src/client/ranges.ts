@@ -48,8 +48,8 @@ export function wireRange(range: KeyRange): WireRange {
 
 /**
  * Returns a wire range that matches no keys. The original bounds cannot be sent, because an empty end means a single key and a zero byte
- * means no upper bound. The result lies inside the prefix, or else just after the start, so that etcd's permission check accepts it for a
- * user with access to those keys.
+ * means no upper bound. The result lies inside the prefix or, without a prefix, just after `start`. etcd's permission check then accepts it
+ * from a user with access to those keys.
  */
 function emptyRange(prefix: Bytes, start: KeyText): WireRange {
   const point = keyAfter(prefix.length > 0 ? prefix : keyTextToBytes(start));
@@ -65,7 +65,7 @@ export function isSingleKey(range: KeyRange): range is Key {
   return typeof range === "string" || isBytes(range);
 }
 
-/** Throws a TypeError unless `key` is a single key. `rangeMessage` is the message used if it is a valid range. */
+/** Throws a TypeError unless `key` is a single key. If `key` is a valid range, the error's message is `rangeMessage`. */
 export function checkKey(key: KeyRange, rangeMessage: string): asserts key is Key {
   if (isSingleKey(key)) return;
   checkedInterval(key);

@@ -47,14 +47,14 @@ export interface RawWatchOptions extends CallOptions {
 }
 
 /**
- * The responses of one watch, for a single consumer. The watch resumes automatically after a broken stream, without losing or repeating
- * events and without a second `created` response. Fragments are reassembled. Iteration ends after a `canceled` response. It rejects on an
- * unrecoverable error, including a HistoryReplacedError.
+ * The responses of one watch, for a single consumer. After a broken stream, the watch resumes automatically. No event is lost or repeated,
+ * and there is no second `created` response. Fragmented responses are reassembled. Iteration ends after a `canceled` response, and rejects
+ * on an unrecoverable error such as a HistoryReplacedError.
  */
 export interface RawWatch extends AsyncIterable<rpc.WatchResponse>, AsyncDisposable {
   /**
-   * Requests a progress notification: a response without events that reports the watch's revision. It is delivered in order with the other
-   * responses.
+   * Requests a progress notification, which is a response without events that reports the watch's revision. The notification is delivered
+   * in order with the other responses.
    */
   requestProgress(): void;
   /** Cancels the watch and ends its iteration. */
@@ -84,7 +84,7 @@ export interface RawKv extends RawUnaries<typeof rpc.KVDefinition> {
 }
 /** The RPCs of etcd's `Lease` service. */
 export interface RawLease extends RawUnaries<typeof rpc.LeaseDefinition> {
-  /** Grants a lease. It is not renewed automatically: use `keepAlive`. */
+  /** Grants a lease. The lease is not renewed automatically, so call `keepAlive` to keep it alive. */
   leaseGrant(request: rpc.DeepPartial<rpc.LeaseGrantRequest>, options?: CallOptions): Promise<rpc.LeaseGrantResponse>;
   /** Revokes a lease and deletes its keys. */
   leaseRevoke(
@@ -99,8 +99,8 @@ export interface RawLease extends RawUnaries<typeof rpc.LeaseDefinition> {
   /** Lists all leases. */
   leaseLeases(request: rpc.LeaseLeasesRequest, options?: CallOptions): Promise<rpc.LeaseLeasesResponse>;
   /**
-   * Renews `id` immediately and then after every third of its TTL, and yields each response. Ends after a response with TTL 0, which means
-   * that the lease does not exist. Rejects if the lease could not be renewed in time.
+   * Renews the lease immediately and then after every third of its TTL, and yields each response. Ends after a response with TTL 0, which
+   * means that the lease does not exist. Rejects if the lease could not be renewed in time.
    */
   keepAlive(id: bigint, options?: CallOptions): AsyncIterable<rpc.LeaseKeepAliveResponse>;
   /** Renews a lease once. */
@@ -114,7 +114,7 @@ export interface RawMaintenance extends RawUnaries<typeof rpc.MaintenanceDefinit
   status(request: rpc.StatusRequest, options?: CallOptions): Promise<rpc.StatusResponse>;
   /** Returns unused database space to the file system. The member serves no requests until it has finished. */
   defragment(request: rpc.DefragmentRequest, options?: CallOptions): Promise<rpc.DefragmentResponse>;
-  /** Returns a checksum of a member's database file. */
+  /** Returns a checksum of a member's whole database. litecd hashes the logical contents, so its result cannot be compared with etcd's. */
   hash(request: rpc.HashRequest, options?: CallOptions): Promise<rpc.HashResponse>;
   /** Returns a checksum of the keys and their history, for comparing members. */
   hashKV(request: rpc.DeepPartial<rpc.HashKVRequest>, options?: CallOptions): Promise<rpc.HashKVResponse>;
@@ -127,21 +127,21 @@ export interface RawMaintenance extends RawUnaries<typeof rpc.MaintenanceDefinit
 }
 /** The RPCs of etcd's `Election` service. */
 export interface RawElection extends RawUnaries<typeof election.ElectionDefinition> {
-  /** Waits to become the leader, using a lease that the caller provides. */
+  /** Waits until the caller wins the election. The request names the lease that holds the leadership. */
   campaign(
     request: rpc.DeepPartial<election.CampaignRequest>,
     options?: CallOptions,
   ): Promise<election.CampaignResponse>;
-  /** Changes the leader's value. */
+  /** Changes the value that the election's leader publishes, without a new election. */
   proclaim(
     request: rpc.DeepPartial<election.ProclaimRequest>,
     options?: CallOptions,
   ): Promise<election.ProclaimResponse>;
-  /** Returns the current leader. */
+  /** Returns the election's current leader. */
   leader(request: rpc.DeepPartial<election.LeaderRequest>, options?: CallOptions): Promise<election.LeaderResponse>;
   /** Gives up leadership. */
   resign(request: rpc.DeepPartial<election.ResignRequest>, options?: CallOptions): Promise<election.ResignResponse>;
-  /** Streams the current leader and each later one. */
+  /** Streams the election's current leader and each later change. */
   observe(
     request: rpc.DeepPartial<election.LeaderRequest>,
     options?: CallOptions,
@@ -242,12 +242,12 @@ export interface RawAuth extends RawUnaries<typeof rpc.AuthDefinition> {
 }
 /** The RPCs of etcd's `Lock` service. */
 export interface RawLock extends RawUnaries<typeof lock.LockDefinition> {
-  /** Waits to acquire the lock, using a lease that the caller provides. */
+  /** Waits until the lock is acquired. The request names the lease that holds the lock. */
   lock(request: rpc.DeepPartial<lock.LockRequest>, options?: CallOptions): Promise<lock.LockResponse>;
   /** Releases the lock. */
   unlock(request: rpc.DeepPartial<lock.UnlockRequest>, options?: CallOptions): Promise<lock.UnlockResponse>;
 }
-/** The RPCs of litecd's `Times` service. On other servers they reject with an UnsupportedError. */
+/** The RPCs of litecd's `Times` service, which maps between revisions and times. On etcd, these RPCs reject with an UnsupportedError. */
 export interface RawTimes extends RawUnaries<typeof times.TimesDefinition> {
   /** Returns the latest revision at a given time. */
   revisionAt(
@@ -266,7 +266,7 @@ export interface RawClient {
   readonly lease: RawLease;
   /** The `Cluster` service: membership. */
   readonly cluster: RawCluster;
-  /** The `Maintenance` service: operations on a single member. */
+  /** The `Maintenance` service: member status, hashes, snapshots, defragmentation, alarms, leadership transfer and downgrades. */
   readonly maintenance: RawMaintenance;
   /** The `Auth` service: users, roles and authentication. */
   readonly auth: RawAuth;

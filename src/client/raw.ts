@@ -92,7 +92,7 @@ function rejectIgnoredFields(
   // Requests are often built by spreading a KeyValue that was read earlier, so allow its revision fields.
   const { modRevision: _mod, createRevision: _create, ...own } = request as Record<string, unknown>;
   const fields: Record<string, unknown> = { ...options, ...own };
-  // A range request, whose `revision` defaults to 0n, may be reused for a delete.
+  // Allow `revision: 0n`, because an application may reuse a range request, with its default fields, for a delete.
   if (fields["revision"] === 0n) delete fields["revision"];
   const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
   for (const name of Object.keys(fields)) {

@@ -82,7 +82,8 @@ export interface ListOptions extends ReadOptions {
 }
 
 /**
- * Options of `scan`. `timeoutMs` applies to each wait for the server, not to the whole scan, so a slow consumer does not cause a timeout.
+ * Options of `scan`. `timeoutMs` applies to each wait for the server, not to the whole scan. A slow consumer therefore does not cause a
+ * timeout.
  */
 export interface ScanOptions extends ReadOptions {
   /** The maximum number of keys per page. Defaults to 512. Pages are smaller if values are large. */
@@ -99,7 +100,10 @@ export interface ScanPage<V> {
   readonly kvs: KeyValue<V>[];
 }
 
-/** A lazy scan of a range, which fetches pages as it is iterated. Each iteration is a separate scan at the revision at which it starts. */
+/**
+ * A lazy scan of a range, which fetches pages as it is iterated. Each loop over this object starts a separate scan, which reads all its
+ * pages at one revision.
+ */
 export interface Scan<V> extends AsyncIterable<KeyValue<V>> {
   /** Iterates over pages instead of keys. Yields at least one page, so the revision is available even for an empty range. */
   pages(): AsyncIterable<ScanPage<V>>;
@@ -127,8 +131,9 @@ export interface PutOptions extends CallOptions {
    * Writes only if the key's `modRevision` equals this value (0n means that the key must not exist). Otherwise rejects with a
    * ConflictError.
    *
-   * With `retry: "idempotent"`, a lost response is resolved from the key's history. If the next write after this revision has the same
-   * value and lease, it counts as this put. Competing writers should therefore use different values or leases.
+   * With `retry: "idempotent"`, the client handles a lost response by checking the key's history. If the first write after this revision
+   * has the same value and lease, the client assumes that this put succeeded. Competing writers should therefore use different values or
+   * leases.
    */
   readonly ifRevision?: bigint | undefined;
   /** Writes only if the key does not exist, like `ifRevision: 0n`. Defaults to false. */

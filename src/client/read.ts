@@ -64,7 +64,10 @@ async function readOnce(
 
 const compactRevisionMsMax = 5_000;
 
-/** Returns the store's compaction revision, or 0n on failure. Uses a watch, because the error of a read does not include it. */
+/**
+ * Returns the store's compaction revision, or 0n on failure. The error of a read does not include that revision, so this function opens a
+ * watch, whose cancel response does.
+ */
 async function compactRevisionAt(
   calls: Calls,
   request: Pick<rpc.RangeRequest, "key" | "rangeEnd" | "revision">,
@@ -105,12 +108,15 @@ interface WirePage {
 
 /** Target size of a page. */
 const pageBytes = 1024 * 1024;
-/** The first page is small because value sizes are not yet known. At etcd's limit of 1.5 MiB per value, it is 24 MiB. */
+/**
+ * Number of keys in the first page. It is small because value sizes are not yet known: 16 values at etcd's limit of 1.5 MiB are already 24
+ * MiB.
+ */
 const firstPageKeys = 16;
 /** A higher limit would be faster, but would use more memory when large values follow small ones. */
 const pageKeysMaxDefault = 512;
 
-/** For each client, the IDs of clusters that do not implement RangeStream, so that it is not tried again. */
+/** For each client, the IDs of clusters that do not implement RangeStream. Later scans of those clusters use pagination directly. */
 const withoutStream = new WeakMap<ClientContext, Set<bigint>>();
 
 /** Creates a lazy scan. Nothing is read until it is iterated, and each iteration is a separate scan. */
@@ -139,9 +145,11 @@ export function startScan<V>(
 }
 
 /**
- * Yields the pages of a scan. There is at least one, so that the revision is always reported. The first page is a unary Range, which pins
- * the revision and identifies the cluster. The rest is read with RangeStream if the server supports it, and with pagination otherwise. If a
- * stream breaks, the scan continues after the last key with a unary Range, which has a deadline and failover and whose failure is final.
+ * Yields the pages of a scan. There is at least one page, so that the revision is always reported.
+ *
+ * The first page is read with a unary Range, which fixes the revision and identifies the cluster. The rest is read with RangeStream if the
+ * server supports it, and with pagination otherwise. If a stream breaks, the scan continues after the last key with a unary Range, which
+ * has a deadline and failover. If that Range fails too, the scan fails.
  */
 async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): AsyncGenerator<WirePage> {
   const { rangeEnd } = wireRange(range);
@@ -152,7 +160,8 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
   let isSlow = false;
   for (;;) {
     const response = await readPage(calls, { ...request, rangeEnd: pageEnd, limit: BigInt(limit) }, options);
-    // The header holds the store's current revision, which is the data's revision only if none was requested.
+    // If the request names a revision, the data is from that revision. Otherwise the data is from the current revision, which is in the
+    // header.
     const revision = request.revision > 0n ? request.revision : (response.header?.revision ?? 0n);
     if (response.kvs.length > 0 || pageEnd === rangeEnd) yield { revision, kvs: response.kvs, count: response.count };
     if (!response.more && pageEnd === rangeEnd) return;
@@ -175,7 +184,10 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
   }
 }
 
-/** Reads one page. If a lagging member does not have the revision yet, retries as a linearizable read, which waits for it. */
+/**
+ * Reads one page. If a lagging member does not have the revision yet, retries with a linearizable read, which waits for the member to catch
+ * up.
+ */
 async function readPage(calls: Calls, request: rpc.RangeRequest, options: ScanOptions): Promise<rpc.RangeResponse> {
   try {
     return await readRange(calls, request, options, "scan");
@@ -255,9 +267,9 @@ function nextLimit(limit: number, keysMax: number, kvs: readonly wire.KeyValue[]
 const countedKeysMax = 50_000;
 
 /**
- * Narrows the range end for the next page, after a page that stopped before `end`. For every page, etcd counts all keys in the range and
- * blocks writers while it does. With a million keys, that is 100 ms for each of 2,000 pages. For a large range, the next page therefore
- * covers only the keys that share the previous page's common prefix.
+ * Returns a closer range end for the next page, to make large scans cheaper. For every page, etcd counts all keys in the requested range,
+ * and blocks writers while it counts. With a million keys, that takes 100 ms for each of 2,000 pages. For a large range, the next request
+ * therefore covers only the keys that share the previous page's common prefix.
  */
 function narrowRangeEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">, end: Bytes): Bytes {
   const [first, last] = [kvs[0]?.key, kvs.at(-1)?.key];
@@ -267,7 +279,10 @@ function narrowRangeEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">
   return isBelowEnd(near, end) ? near : end;
 }
 
-/** Widens the range end once a narrowed range is exhausted at `from`, by shortening the common prefix by one byte. */
+/**
+ * Returns a farther range end after the scan has reached `from`, the end of a narrowed range. The new end comes from a prefix that is one
+ * byte shorter.
+ */
 function widenRangeEnd(from: Bytes, end: Bytes): Bytes {
   const near = prefixEnd(from.subarray(0, -1));
   return isBelowEnd(near, end) ? near : end;

@@ -75,7 +75,7 @@ function toMoment({ seconds, milliseconds = 0, uncertain, user, lease }: times.M
   });
 }
 
-/** Awaits the response, and replaces an "Unsupported" error with one that explains it. */
+/** Awaits the response. If the server does not support the RPC, throws an UnsupportedError that explains why. */
 async function explainUnsupported<Response>(response: Promise<Response>): Promise<Response> {
   try {
     return await response;

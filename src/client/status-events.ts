@@ -4,8 +4,8 @@ import type { Endpoint, EndpointsListener } from "./transport/endpoints.js";
 import { type ConnectionEvent, type LogEntry, TransportError } from "./transport/transport.js";
 
 /**
- * The client's connection state. It is "idle" until the first connection attempt, and "disconnected" while no connection is open after
- * that.
+ * The client's connection state. The state is "idle" until the first connection attempt. After that, it is "connected" while any connection
+ * is open and "disconnected" otherwise.
  */
 export type ClientState = "idle" | "connected" | "disconnected" | "closed";
 
@@ -176,8 +176,8 @@ export class ConnectionTracker implements EndpointsListener {
   }
 
   /**
-   * Logs a permanent connection error, such as an expired certificate, once per distinct message. It needs an operator's attention, but
-   * would otherwise go unnoticed because calls and watches keep retrying.
+   * Logs a permanent connection error, such as an expired certificate, once per distinct message. Such an error needs an operator's
+   * attention, but could go unnoticed because calls and watches keep retrying.
    */
   private logPermanentError(endpoint: Endpoint, cause: TransportError): void {
     if (this.loggedErrors.get(endpoint) === cause.message) return;

@@ -111,7 +111,10 @@ export const cmp = {
   absent: withoutOptions("absent", (key: Key): Compare => numberComparison("createRevision", key).equal(0n)),
 };
 
-/** Compares take no options. Wraps a builder to throw a TypeError for a second argument that selects keys, such as `{ prefix: true }`. */
+/**
+ * Wraps a compare builder so that it throws a TypeError for a second argument such as `{ prefix: true }`. Compares take no options, so the
+ * argument would otherwise be ignored.
+ */
 function withoutOptions<Make extends (range: never) => unknown>(name: string, make: Make): Make {
   return ((range: never, stray?: object) => {
     refuseRangeOptions(`cmp.${name}()`, range, stray);

@@ -1,6 +1,7 @@
 /**
- * Serializes a client's updates of the same key, so that they do not conflict with each other. The queue is only an optimization. Each
- * write's compare is what makes an update correct, so an update can safely skip the queue where waiting could deadlock.
+ * Runs a client's updates of the same key one at a time, so that they do not conflict with each other. The running update holds the key's
+ * slot, and the others wait in a queue. The queue is only an optimization, because each write's compare already makes the update correct.
+ * An update can therefore skip the queue where waiting could deadlock.
  */
 import { Code } from "../../proto/status.js";
 import { after } from "../base/timers.js";
@@ -11,12 +12,15 @@ import { EtcdError, type EtcdErrorFacts } from "./errors.js";
 
 /** Maximum number of queued updates per key. */
 const waitersMaxDefault = 10_000;
-/** A callback that is pending for this long may be waiting for an update that is queued behind it. */
+/**
+ * Maximum time for which a callback keeps the slot. A slower callback may be waiting for an update that is queued behind it, which would be
+ * a deadlock.
+ */
 const callbackMsMax = 250;
 
 /** An update's slot in its key's queue. */
 export interface UpdateSlot {
-  /** Runs the update's callback. A slow callback loses the slot. */
+  /** Runs the update's callback. If the callback takes longer than `callbackMsMax`, the slot is released. */
   run<T>(callback: () => T | Promise<T>): Promise<T>;
   /** Lets the next update start. Idempotent. */
   release(): void;
@@ -76,7 +80,7 @@ export class UpdateQueues {
     await scope.within(new Promise<void>((resolve) => void (wake = resolve)));
     scope.dispose();
     queue.delete(waiter);
-    // Return a slot that was granted at the same time as the deadline, so that the caller releases it.
+    // The slot may have been granted just as the deadline passed. Return it anyway, so that the caller releases it.
     if (slot !== undefined) return slot;
     throw waitFailure(closing, { signal, timeoutMs });
   }
@@ -93,7 +97,8 @@ export class UpdateQueues {
     const run = async <T>(callback: () => T | Promise<T>): Promise<T> => {
       const arrivedBefore = this.arrivals;
       const timer = after(callbackMsMax, () => {
-        // The callback itself may have started any of the later updates, directly or through an update of another key.
+        // Let every update that arrived after the callback started skip the queue. The callback may have started such an update, directly
+        // or through an update of another key, and may be waiting for it.
         for (const waiter of queue) if (waiter.number > arrivedBefore) start(queue, waiter, noSlot);
         release();
       });

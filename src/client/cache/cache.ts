@@ -64,7 +64,7 @@ class RangeCache<V> implements Cache<V> {
   private readonly closer = new AbortController();
   private readonly subscriptions = new Set<Subscription<V>>();
   private running: Promise<void> = Promise.resolve();
-  /** The in-flight read of the store's revision, and the read queued behind it. */
+  /** The in-flight read of the store's revision. `next` is the read that will be sent after it finishes. */
   private inFlightRead: Promise<bigint> | undefined;
   private next: Promise<bigint> | undefined;
   private unlisten: () => void = () => {};
@@ -183,7 +183,7 @@ class RangeCache<V> implements Cache<V> {
     for (const subscription of this.subscriptions) subscription.end(failure === undefined ? "end" : { error: failure });
   }
 
-  /** Subscribes immediately, so no change is missed if the caller starts iterating later. */
+  /** Returns an iterator over the changes. Subscribes immediately, so no change is missed if the caller starts iterating later. */
   private changes(range: KeyRange, options: CacheWatchOptions): AsyncIterator<CacheBatch<V>> {
     this.checkOpen();
     const subscription = new Subscription<V>(range, options);
@@ -196,7 +196,7 @@ class RangeCache<V> implements Cache<V> {
     const unsubscribe = (): void => {
       unlisten?.();
       this.subscriptions.delete(subscription);
-      // A pending `next()` would otherwise block `return()`.
+      // End the subscription first, because a pending `next()` would otherwise block `return()`.
       subscription.end("end");
     };
     const batches = subscription.batches(unsubscribe);
@@ -222,7 +222,8 @@ class RangeCache<V> implements Cache<V> {
   private async ensureFresh(options: CacheReadOptions): Promise<void> {
     this.checkOpen();
     const { consistency = "linearizable", minRevision = 0n } = options;
-    // Do not use `staleMs`: a connection that has just gone silent still counts as live, and `maxStaleMs` is a guarantee.
+    // `maxStaleMs` is a guarantee, so measure from the last confirming read. `staleMs` is unsuitable, because it stays 0 until a dead
+    // connection is detected.
     const tooOld = performance.now() - this.feed.completeAtMs > (this.options.maxStaleMs ?? Number.POSITIVE_INFINITY);
     if (consistency === "linearizable" || tooOld) await this.catchUp(options);
     if (minRevision <= this.revision) return;
@@ -260,7 +261,8 @@ class RangeCache<V> implements Cache<V> {
     const { content } = this.feed;
     const before = { reads: content.loadCount, revision: content.revision };
     const { header } = await this.kv.list(firstKey(this.range), read);
-    // A linearizable read can only be behind the cache if the store's history has been replaced.
+    // A linearizable read can only be behind the cache if the store's history was replaced, as by a restore from backup. Reload in that
+    // case.
     if (header.revision < before.revision && content.loadCount === before.reads) this.feed.forceReload();
     await this.feed.waitForRevision(header.revision, "read");
     this.feed.completeAtMs = Math.max(this.feed.completeAtMs, startedMs);

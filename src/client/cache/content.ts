@@ -1,4 +1,7 @@
-/** The cache's synchronous in-memory storage: the sorted keys of its range at one revision, with size limits. */
+/**
+ * The in-memory storage of a cache. Holds the key-value pairs of the cached range at one revision, sorted by key, and enforces the size
+ * limits.
+ */
 import { isDeepStrictEqual } from "node:util";
 import { rangeObjectInterval } from "../../base/key-range.js";
 import { type Interval, isEmpty, type KeyText, keyAfter, keyText, lowerBound } from "../../base/keys.js";
@@ -22,10 +25,13 @@ const everything: Interval = { start: "", end: undefined };
 
 export class Content<V> {
   revision = 0n;
-  /** The number of times that the whole content has been replaced. */
+  /** The number of times that `replace` has loaded the whole range. */
   loadCount = 0;
   private map = new SortedMap<KeyValue<V>>();
-  /** Maps each key whose current value cannot be decoded to its last decodable entry, if any. */
+  /**
+   * The keys whose current value the codec cannot decode. Each maps to the last key-value pair that could be decoded, or to undefined if
+   * there was none.
+   */
   private undecodable = new Map<string, KeyValue<V> | undefined>();
   private sizeBytes = 0;
   private readonly options: CacheOptions<V>;
@@ -42,7 +48,7 @@ export class Content<V> {
     return this.map.get(key);
   }
 
-  /** Returns the key's most recent entry whose value could be decoded. */
+  /** Returns the most recent key-value pair for `key` whose value could be decoded. */
   lastGood(key: string): KeyValue<V> | undefined {
     return this.undecodable.has(key) ? this.undecodable.get(key) : this.map.get(key);
   }
@@ -51,13 +57,18 @@ export class Content<V> {
     return Array.from(this.map.entries(interval), ([, kv]) => kv);
   }
 
-  /** Adds keys during a load, before this instance is in use. Throws an EtcdError with code "CacheFull" at the limit. */
+  /**
+   * Adds a page of key-value pairs during a load, before readers can see this instance. Throws an EtcdError with code "CacheFull" if a size
+   * limit is exceeded.
+   */
   fill(kvs: readonly KeyValue<V>[]): void {
     for (const kv of kvs) this.put(kv);
     this.checkLimits();
   }
 
-  /** Applies the events and returns them with `previous` set. Throws an EtcdError with code "CacheFull" at the limit. */
+  /**
+   * Applies the watch events and returns them with `previous` set. Throws an EtcdError with code "CacheFull" if a size limit is exceeded.
+   */
   apply({ revision, events }: WatchBatch<V>): CacheBatch<V> {
     const changes = events.map((event) => this.change(event));
     if (revision > this.revision) this.revision = revision;
@@ -65,7 +76,7 @@ export class Content<V> {
     return { revision: this.revision, events: changes, resync: false };
   }
 
-  /** Replaces the content with that of `fresh` and returns the difference as events. */
+  /** Replaces all keys with those of `fresh`, a newly loaded copy of the range. Returns the differences as put and delete events. */
   replace(fresh: Content<V>): CacheBatch<V> {
     const events = [...this.missingIn(fresh), ...this.newIn(fresh)];
     for (const key of fresh.undecodable.keys()) fresh.undecodable.set(key, this.lastGood(key));
@@ -143,13 +154,15 @@ function previousField<V>(previous: KeyValue<V> | undefined): { readonly previou
   return previous === undefined ? {} : { previous };
 }
 
-/** Also compares values, because a store with a different history can hold a different value at the same revision. */
+/**
+ * Whether a key is unchanged. Equal revisions are not enough: after a restore from backup, the same revision can hold a different value.
+ */
 function isSame<V>(one: KeyValue<V>, other: KeyValue<V>): boolean {
   if (one.modRevision !== other.modRevision || one.version !== other.version) return false;
   return isDeepStrictEqual(tryReadValue(one), tryReadValue(other));
 }
 
-/** An undecodable value is represented by a getter that throws. */
+/** Whether the codec could decode the value. If decoding failed, `value` is a getter that throws. */
 function isReadable(kv: KeyValue<unknown>): boolean {
   return Object.getOwnPropertyDescriptor(kv, "value")?.get === undefined;
 }
@@ -170,13 +183,14 @@ function cacheFullError(what: string): EtcdError {
 }
 
 /**
- * Converts a key to a latin1 string, so that string comparison matches the server's byte order. UTF-16 order differs for some characters.
+ * Converts a key to a string with one character per byte (latin1). Such strings sort in the server's byte order, whereas ordinary
+ * JavaScript strings sort by UTF-16 code unit.
  */
 export function byteKey(key: Key): KeyText {
   return typeof key === "string" ? Buffer.from(key).toString("latin1") : keyText(keyBytes(key));
 }
 
-/** Validates a range, converting a binary key of another type to a Uint8Array. Throws a TypeError if it is invalid. */
+/** Returns a range object or string key unchanged, and converts a binary key to a Uint8Array. Throws a TypeError for anything else. */
 export function validateRange(range: KeyRange): KeyRange {
   const named: object = typeof range === "object" && range !== null ? range : {};
   // Without this check, `{ all: false }` would select every key.
@@ -199,7 +213,10 @@ export function covers(outer: Interval, inner: Interval): boolean {
   return outer.end === undefined || (inner.end !== undefined && inner.end <= outer.end);
 }
 
-/** Returns the lowest possible key in the range. Any user with read permission on the range can read this key. */
+/**
+ * Returns the lowest possible key in the range. The cache reads this key to get the store's revision, since permission to read the range
+ * includes this key.
+ */
 export function firstKey(range: KeyRange): Key {
   if (typeof range === "string" || range instanceof Uint8Array) return range;
   const { start } = rangeInterval(range);
@@ -231,7 +248,7 @@ export class SortedMap<T> {
     return chunk.keys[at] === key ? chunk.values[at] : undefined;
   }
 
-  /** Returns the previous value. */
+  /** Inserts or replaces an entry, and returns the previous value. */
   set(key: KeyText, value: T): T | undefined {
     const index = this.chunkAt(key);
     const chunk = this.chunks[index];
@@ -253,7 +270,7 @@ export class SortedMap<T> {
     return undefined;
   }
 
-  /** Returns the deleted value. */
+  /** Removes an entry and returns its value. */
   delete(key: KeyText): T | undefined {
     const index = this.chunkAt(key);
     const chunk = this.chunks[index];
@@ -294,7 +311,7 @@ export class SortedMap<T> {
   }
 
   private split(index: number, chunk: Chunk<T>): void {
-    // Keys often arrive in order, so leave the last chunk full when splitting it.
+    // Keys often arrive in ascending order. For the last chunk, move only its last key to the new chunk, so that the old chunk stays full.
     const last = index === this.chunks.length - 1;
     const at = last ? chunk.keys.length - 1 : chunk.keys.length >>> 1;
     this.chunks.splice(index + 1, 0, { keys: chunk.keys.splice(at), values: chunk.values.splice(at) });

@@ -1,7 +1,9 @@
 /**
- * Keeps the cache up to date: scans the range, watches from the next revision, and starts over if compaction removes events that the watch
- * has not received. It does not use `follow`, because `follow` indexes keys as strings (so non-UTF-8 keys could collide) and the cache must
- * send progress requests on its watch.
+ * Keeps a cache up to date. The updater scans the range and then watches from the next revision. It reloads the range if the events that it
+ * needs have been compacted, or if the store's history was replaced (as by a restore from backup).
+ *
+ * The SDK's `follow` method is not used, for two reasons. It indexes keys as strings, so keys that are not UTF-8 could collide. Also, the
+ * cache must send progress requests on its watch.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { onAbort } from "../../base/abort.js";
@@ -19,8 +21,11 @@ const silentMsMax = 2_000;
 const settleMs = 20;
 
 /**
- * The condition that a waiter needs. "revision": the content has reached the revision. "read": the content includes everything that a read
- * of the store returned. This also requires a connected watch, because the store's history may be replaced while the watch is disconnected.
+ * The condition that a waiter waits for.
+ *
+ * - "revision": the cache has reached the revision.
+ * - "read": the cache has reached the revision of a linearizable read, and its watch is connected. A disconnected watch would not detect
+ *   that the store's history was replaced.
  */
 type WaitCondition = "read" | "revision";
 
@@ -28,11 +33,11 @@ interface FeedParts<V> {
   readonly kv: Kv<V>;
   readonly range: KeyRange;
   readonly options: CacheOptions<V>;
-  /** Called for every change to the content. */
+  /** Called for every change to the cached keys. */
   readonly onBatch: (batch: CacheBatch<V>) => void;
 }
 
-/** A caller waiting for the content to reach a revision. */
+/** A caller waiting for the cache to reach a revision. */
 interface Waiter {
   readonly revision: bigint;
   readonly condition: WaitCondition;
@@ -42,7 +47,7 @@ interface Waiter {
 
 export class Feed<V> {
   readonly content: Content<V>;
-  /** Start time of the last read that proved the content to be up to date. */
+  /** Start time of the last read that proved the cache to be up to date. */
   completeAtMs = Number.NEGATIVE_INFINITY;
   /** When the watch last delivered events or a progress notification while it was live. */
   liveAtMs = Number.NEGATIVE_INFINITY;
@@ -52,10 +57,10 @@ export class Feed<V> {
   private readonly onBatch: (batch: CacheBatch<V>) => void;
   private readonly waiters = new Set<Waiter>();
   private watch: Watch<V> | undefined;
-  /** During a reload, the time of its start or of the last response. -Infinity after a failed attempt. */
+  /** When the current reload started or last received a response. -Infinity after a failed attempt. */
   private lastResponseAtMs = Number.NEGATIVE_INFINITY;
   private isPolling = false;
-  /** True while the content belongs to a history that the store has lost. */
+  /** True from the discovery that the store's history was replaced until the reload completes. */
   private isOutdated = false;
   private isEnded = false;
 
@@ -101,7 +106,7 @@ export class Feed<V> {
     }
   }
 
-  /** Resolves when the content is at `revision` or later, or when the signal aborts. */
+  /** Resolves when the cache is at `revision` or later, or when the signal aborts. */
   waitForRevision(revision: bigint, condition: WaitCondition, signal?: AbortSignal): Promise<void> {
     if (this.isSatisfied({ revision, condition })) return Promise.resolve();
     return new Promise((resolve, reject) => {
@@ -118,7 +123,7 @@ export class Feed<V> {
   /** Triggers a full reload, after a read has shown that the store lost revisions that the cache holds. */
   forceReload(): void {
     this.isOutdated = true;
-    // Closing the watch ends its loop. If there is no watch, a reload is already running.
+    // Closing the watch makes `run` reload. If there is no watch, a reload is already running.
     void this.watch?.close();
   }
 
@@ -149,7 +154,7 @@ export class Feed<V> {
     }
   }
 
-  /** Retries through outages, since readers can still use the old content. */
+  /** Reads the whole range, and keeps retrying during an outage. Meanwhile, readers can still use the old cached keys. */
   private async readWithRetry(signal: AbortSignal): Promise<Content<V>> {
     this.lastResponseAtMs = performance.now();
     for (;;) {
@@ -188,7 +193,7 @@ export class Feed<V> {
     return condition === "revision" || this.state !== "disconnected";
   }
 
-  /** Resolves satisfied waiters. "reloaded" means that the content is fresh, even if no watch is running yet. */
+  /** Resolves the waiters whose condition is met. Directly after a reload, the cache is up to date even though no watch is running yet. */
   private settle(content: "followed" | "reloaded" = "followed"): void {
     for (const waiter of this.waiters) {
       const condition = content === "reloaded" ? "revision" : waiter.condition;
@@ -213,7 +218,7 @@ export class Feed<V> {
   }
 }
 
-/** Resolves even without a response: the caller retries, and the watch reports its own failures. */
+/** Sends a progress request and ignores its failure. `pollProgress` sends another request, and the watch reports its own failures. */
 async function tryRequestProgress<V>(watch: Watch<V>): Promise<void> {
   try {
     await watch.requestProgress({ timeoutMs: progressTimeoutMs });

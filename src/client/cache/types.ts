@@ -2,24 +2,27 @@
 import type { Key, KeyRange, KeyValue, WatchEvent } from "../index.js";
 
 /**
- * Options of `createCache`. The cache never evicts keys, because it would then return wrong results. If a limit is exceeded, it fails with
- * code "CacheFull".
+ * Options of `createCache`. The cache never evicts keys, because an evicted key would appear not to exist. If a size limit is exceeded, the
+ * cache fails with code "CacheFull".
  */
 export interface CacheOptions<V = unknown> {
   /** The maximum number of keys. Defaults to 1,000,000. */
   readonly keysMax?: number | undefined;
   /** The maximum total size of keys and values, in bytes. Unlimited by default. */
   readonly bytesMax?: number | undefined;
-  /** Returns the size of a value, for `bytesMax`. Required unless values are strings (measured as UTF-8) or bytes. */
+  /** Returns the size of a value in bytes. Required if `bytesMax` is set, unless the values are strings (measured as UTF-8) or bytes. */
   readonly valueBytes?: ((value: V) => number) | undefined;
   /**
-   * The maximum staleness of a "serializable" read, in milliseconds. If the cache has not been confirmed up to date within this time, the
-   * read first waits for `catchUp`. Unlimited by default.
+   * The maximum staleness of a "serializable" read, in milliseconds. If no read from the server has confirmed within this time that the
+   * cache is up to date, the read first waits for `catchUp`. Unlimited by default.
    */
   readonly maxStaleMs?: number | undefined;
-  /** The timeout in milliseconds for the initial load (unlimited by default) and for each wait in a read (8000 by default). */
+  /**
+   * The timeout for the initial load and for each later wait for the server, in milliseconds. By default, the initial load has no timeout
+   * and each later wait has 8000 ms.
+   */
   readonly timeoutMs?: number | undefined;
-  /** Closes the cache when aborted. */
+  /** Aborting this signal closes the cache. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -27,9 +30,9 @@ export interface CacheOptions<V = unknown> {
  * The state of a cache.
  *
  * - "live": the cache is receiving changes from the server.
- * - "catching-up": the cache is recovering from a gap.
- * - "disconnected": no server is responding. The content is still available but grows stale.
- * - "closed": the cache has stopped. If an error stopped it, `failure` holds that error.
+ * - "catching-up": the cache is starting its watch, receiving changes that it missed, or reloading the range.
+ * - "disconnected": no server is responding. The cached keys are still available but may be stale.
+ * - "closed": the cache has stopped. If the cause was an error, `failure` holds that error.
  */
 export type CacheState = "live" | "catching-up" | "disconnected" | "closed";
 
@@ -37,7 +40,8 @@ export type CacheState = "live" | "catching-up" | "disconnected" | "closed";
 export interface CacheReadOptions {
   /**
    * With "linearizable" (the default), the result includes every write committed before the call, like a read from the server. With
-   * "serializable", the read returns the cached content immediately.
+   * "serializable", the result is whatever the cache holds, and may be stale. A serializable read waits only if `maxStaleMs` or
+   * `minRevision` requires newer data.
    */
   readonly consistency?: "linearizable" | "serializable" | undefined;
   /** Waits until the cache has reached this revision. Pass the `header.revision` of a put to read your own write. */
@@ -57,16 +61,18 @@ export interface CacheList<V> {
 }
 
 /**
- * The events of one or more complete revisions. If compaction caused a gap or the store's history was replaced, the cache reloads and
- * delivers the difference as one batch with `resync` set. Such a batch omits intermediate changes, and its deletes carry the revision of
- * the reload.
+ * The events of one or more complete revisions.
+ *
+ * The cache reloads its range if changes that it missed have been compacted, or if the store's history was replaced (as by a restore from
+ * backup). It then delivers the differences between the old and new keys as one batch with `resync` set. Such a batch omits intermediate
+ * changes. Its delete events have the revision of the reload.
  */
 export interface CacheBatch<V> {
   /** The last revision that the batch covers. */
   readonly revision: bigint;
   /** The events, in order. */
   readonly events: WatchEvent<V>[];
-  /** Whether the batch is the difference found by a reload. */
+  /** True if the events are the differences found by a reload, instead of changes received from the server. */
   readonly resync: boolean;
 }
 
@@ -74,22 +80,25 @@ export interface CacheBatch<V> {
 export interface CacheWatchOptions {
   /** With "state", the first batch contains all current keys as puts. With "none" (the default), the watch starts at the next change. */
   readonly initial?: "state" | "none" | undefined;
-  /** The maximum number of events buffered for a slow consumer before it gets a SlowConsumerError. Defaults to 65,536. */
+  /**
+   * The maximum number of events buffered for a slow consumer. Beyond this limit, the iteration rejects with a SlowConsumerError. Defaults
+   * to 65,536.
+   */
   readonly highWaterMark?: number | undefined;
   /** Aborts the iteration, which rejects with code "Aborted" and the signal's reason as `cause`. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * An in-memory copy of a key range. Disposing the cache or closing its client stops it. Reads then reject with code "ClientClosed", or with
- * `failure` if that is set.
+ * An in-memory copy of a key range. The cache stops when it is disposed, when its client is closed, or after an unrecoverable error. Reads
+ * then reject with that error (see `failure`), or otherwise with code "ClientClosed".
  */
 export interface Cache<V> extends AsyncDisposable {
-  /** The revision of the content. The cache includes every change up to this revision and none after it. */
+  /** The store revision that the cache has reached. The cache includes every change up to this revision and no later change. */
   readonly revision: bigint;
   /** Whether the cache is live, catching up, disconnected or closed. */
   readonly state: CacheState;
-  /** 0 while `state` is "live". Otherwise the milliseconds since a server last confirmed that the content was current. */
+  /** The time in milliseconds since a server last confirmed that the cache was up to date. Always 0 while `state` is "live". */
   readonly staleMs: number;
   /** The number of cached keys. */
   readonly size: number;
@@ -102,8 +111,9 @@ export interface Cache<V> extends AsyncDisposable {
   /** Returns the cached entry for a key synchronously, without checking that it is up to date. */
   peek(key: Key): KeyValue<V> | undefined;
   /**
-   * Like `peek`, but falls back to the key's last decodable value if the current one cannot be decoded. Use it to keep running on the
-   * previous configuration while a bad value is being fixed. Returns undefined if this cache has seen no decodable value.
+   * Like `peek`, but falls back to the key's last decodable value if the codec cannot decode the current value. An application can thus
+   * keep running on its previous configuration while a bad value is being fixed. Returns undefined if this cache has never held a decodable
+   * value for the key.
    */
   lastGood(key: Key): KeyValue<V> | undefined;
   /**

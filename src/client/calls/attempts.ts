@@ -1,27 +1,26 @@
 /**
- * Endpoint selection, retries and failover for a call. `Calls` creates one {@link Attempts} for each call that does not complete on the
- * fast path.
+ * Endpoint selection, retries and failover for a call that does not complete on the fast path (see `Calls`).
  *
- * **Endpoint selection.** With several endpoints, writes go to the leader, since a follower would only forward them, and reads are
- * distributed round-robin. `routing` and `target` override this. Serializable reads stick to one member so that they are monotonic.
- * Endpoints that failed recently or during this call, and learners, are tried last. The leader is learned from Status and from response
- * headers. It is only a hint: a wrong leader costs an extra hop but never fails the call. When the connection to the leader breaks, writes
- * wait up to 3 s for a new leader, because a follower would forward them to the dead leader and block until its own 7 s timeout.
+ * **Endpoint selection.** By default, writes go to the leader and reads are distributed round-robin. `routing` and `target` override this.
+ * Serializable reads stick to one member so that they are monotonic. Learners and endpoints that failed recently are tried last.
  *
- * **Retries, and why a write is never applied twice.** `retry.ts` classifies each failure by its outcome and its remedy. Reads are retried
- * on any endpoint. A write is retried only if it provably was not applied: either it never left this process, or a server rejected it
- * before acting on it. A lost response proves nothing, so the call fails with the outcome "unknown". The exception is `retry:
- * "idempotent"`, with which the caller accepts a duplicate. The write is then retried, every later error of the call has the outcome
- * "unknown", and `lost-response.ts` determines the result of a conditional transaction. Other endpoints are tried immediately. Once all have
- * failed, the call backs off with a growing, jittered delay, and it continues until its deadline. A permanent failure, such as a wrong
- * certificate, fails the call immediately if the client has never connected. After a successful connection it is treated as a normal
- * outage, since certificates expire and are renewed.
+ * The client learns the leader from Status responses and response headers. A wrong guess costs an extra hop but never fails the call. When
+ * the connection to the leader breaks, writes wait up to 3 s for a new leader. Otherwise a follower would forward them to the dead leader
+ * and block for 7 s.
  *
- * **Cluster identity.** A misconfigured endpoint may belong to another cluster and must receive no writes, even if it is listed first. The
- * client therefore requests Status from all endpoints before the first write, and adopts the cluster that most of them report. A write is
- * sent only on a connection whose cluster is known, which costs one Status request after each reconnect. Responses also carry the cluster
- * ID. A response from another cluster is discarded unless the caller targeted that endpoint explicitly. A client with one endpoint, or with
- * pinned routing, adopts the first cluster that responds. See `store-check.ts` for separate stores that share a cluster ID.
+ * **Retries.** `retry.ts` classifies each failure. Reads are retried on any endpoint. A write is retried only if it was never sent, or if a
+ * server rejected it before applying it. If a write's response is lost, the call fails with the outcome "unknown". With `retry:
+ * "idempotent"`, such a write is retried too, and every later error of the call has the outcome "unknown". `lost-response.ts` determines
+ * the result of a retried conditional transaction.
+ *
+ * A retry on another endpoint starts immediately. Once all endpoints have failed, the call backs off and continues until its deadline. If
+ * the client has never connected, a permanent failure such as a wrong certificate ends the call without backoff. After a successful
+ * connection, such a failure counts as an ordinary outage, since an expired certificate may be renewed.
+ *
+ * **Cluster identity.** A misconfigured endpoint may belong to another cluster and must receive no writes. Before the first write, the
+ * client requests Status from all endpoints and adopts the cluster that most of them report. With one endpoint or pinned routing, it adopts
+ * the first cluster that responds. A write is sent only on a connection whose cluster is known, which costs one Status request per
+ * reconnect. A response from another cluster is discarded unless the caller targeted that endpoint. See also `store-check.ts`.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -55,8 +54,8 @@ import { backoffMs, classifyFailure, type FailureClassification } from "./retry.
 import type { CallScope } from "./scope.js";
 
 /**
- * Maximum time for which a write is retried across members that report "no leader". Members report it immediately, so a call to a minority
- * partition fails fast, while an election that is nearly over can still finish.
+ * Maximum time to retry a write while members report "no leader". This is enough for an election that is nearly over, but still lets a call
+ * to a minority partition fail quickly.
  */
 const leaderlessMsMax = 600;
 /** An endpoint that sends no response at all for this long after a request is considered unreachable. */
@@ -84,7 +83,7 @@ export class Attempts {
   /** When the last attempt was handed to the transport, on the client's clock. */
   sentAtMs = 0;
   private request: RequestDescription;
-  /** Holds the client's credentials, so it is a private field that printing a watch cannot reveal. */
+  /** A `#` field, so that printing a watch cannot reveal the credentials in the context. */
   readonly #context: ClientContext;
   private readonly method: MethodFacts;
   private readonly options: AttemptOptions;
@@ -93,7 +92,7 @@ export class Attempts {
   private count = 0;
   /** Endpoints that have failed during this call. */
   private readonly avoid = new Set<Endpoint>();
-  /** An endpoint that won the connection race and gets the next attempt. */
+  /** An endpoint that connected before the chosen endpoint did. The next attempt uses it. */
   private next: Endpoint | undefined;
   private inFlight = false;
   private everSent = false;
@@ -141,7 +140,7 @@ export class Attempts {
     void this.#context.credentials.renew(this.#token);
   }
 
-  /** Sends an attempt. A range read without a deadline is cancelled, at most once, if its token appears to be blocking the response. */
+  /** Sends an attempt. etcd can block on a stale token, so a range read with no deadline is resent once with a new token if it stalls. */
   send<Req, Res>(connection: Connection, method: Method<Req, Res>, message: Req, wire: WireCall): Promise<Res> {
     const { credentials } = this.#context;
     const isEndlessRead = wire.deadlineMs === undefined && method.path === kvMethods.range.path;
@@ -160,8 +159,8 @@ export class Attempts {
   }
 
   /**
-   * Returns the endpoint to try next. After a leader is lost, waits for a new leader unless `leaders` is "known-only", which is for calls
-   * that prefer an available follower to waiting.
+   * Returns the endpoint to try next. If the leader was lost, a call that is routed to the leader first waits for a new leader. With
+   * "known-only", the call uses a follower instead of waiting.
    */
   async choose(leaders: "awaited" | "known-only" = "awaited"): Promise<Endpoint> {
     this.checkBounds();
@@ -213,7 +212,7 @@ export class Attempts {
     };
   }
 
-  /** Records a response. Throws an error for `recover` if the response must not reach the caller. */
+  /** Records a response. If the response must not reach the caller, throws an error that should be passed to `recover`. */
   succeeded(endpoint: Endpoint, response: unknown): void {
     const header = getResponseHeader(response);
     // A read that targets a specific endpoint accepts a response from any cluster.
@@ -226,7 +225,7 @@ export class Attempts {
     if (this.method === serializableRange) this.#context.checkReadOrder(endpoint, header);
   }
 
-  /** Waits for any running store check, and throws if the endpoints are separate stores. */
+  /** Waits for any running comparison of endpoints, and throws if they are separate stores that share a cluster ID. */
   async refuseSeparateStores(): Promise<void> {
     if (!this.isStoreChecked) return;
     const { stores } = this.#context;
@@ -235,7 +234,7 @@ export class Attempts {
     if (refusal !== undefined) throw refusal;
   }
 
-  /** Calls that target a specific endpoint are exempt, as is Authenticate, which such calls may need. */
+  /** Whether to check for separate stores. Calls to a specific endpoint are exempt, and so is the login that they may need. */
   private get isStoreChecked(): boolean {
     const isNamed = typeof this.target === "object" && "endpoint" in this.target;
     return !isNamed && this.method.path !== authMethods.authenticate.path;
@@ -329,7 +328,7 @@ export class Attempts {
     return this.leaderlessMsLeft() <= 0;
   }
 
-  /** Returns Infinity for an endless call, and until a member has reported "no leader" to a write. */
+  /** Returns the time left to retry without a leader. Infinity for an endless call, or until a member reports "no leader". */
   private leaderlessMsLeft(): number {
     if (this.leaderlessSinceMs === undefined || this.scope.endless) return Number.POSITIVE_INFINITY;
     return this.leaderlessSinceMs + leaderlessMsMax - this.#context.settings.clock.now();
@@ -344,7 +343,7 @@ export class Attempts {
     return !this.avoid.has(endpoint) && !this.#context.endpoints.isForeign(endpoint);
   }
 
-  /** Excludes the endpoint from this round. Once all have failed, backs off for at most `pauseMsMax` and starts a new round. */
+  /** Excludes the endpoint from the next attempts. Once all are excluded, backs off for at most `pauseMsMax` and starts over. */
   private async failOver(endpoint: Endpoint, pauseMsMax = Number.POSITIVE_INFINITY): Promise<void> {
     this.avoid.add(endpoint);
     if (this.hasOtherEndpoints(endpoint)) return;
@@ -427,7 +426,7 @@ export class Attempts {
     return { outcome, endpoint: endpoint?.name, attempts: this.count };
   }
 
-  /** Throws if the client is closed, the caller aborted, or the deadline has passed (or `error` reports it slightly early). */
+  /** Throws if the client is closed, the caller aborted, or the deadline has passed. Servers may report the deadline slightly early. */
   private checkBounds(endpoint?: Endpoint, error?: TransportError): void {
     const { request, scope } = this;
     const context = this.#context;
@@ -453,7 +452,7 @@ export class Attempts {
     throw timedOut(request, bounds, this.facts(endpoint), causes);
   }
 
-  /** Renews the token for later calls. This call may have timed out unsent, waiting for a Status request that carried the token. */
+  /** Renews the token after a timeout. The token may have caused the timeout, by stalling this call or the Status request before it. */
   private renewAfterTimeout(): void {
     const { credentials, state } = this.#context;
     if (state === "connected" && !queues(this.method.path)) void credentials.renew(this.#token ?? credentials.current);

@@ -35,7 +35,7 @@ export function toCallError(
     cause,
   };
   if (facts.code === "Unsupported") return new UnsupportedError(request.path, facts);
-  // The range reader catches this error and rethrows it with the real revisions.
+  // The server's error contains no revisions. `readRange` catches this error and rethrows it with the real revisions.
   if (facts.code === "Compacted") return new CompactedError({ compactRevision: 0n, resumeRevision: 0n }, facts);
   return new EtcdError(errorMessage(request, judgement, cause) ?? `${known.endpoint}: ${cause.message}`, facts);
 }

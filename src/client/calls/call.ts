@@ -1,6 +1,7 @@
 /**
- * Sends RPCs: picks an endpoint, adds the auth token and deadline, and retries when that is safe. Almost every call takes the fast path,
- * which waits for nothing but the response. See `attempts.ts` for failure handling.
+ * Sends RPCs: picks an endpoint, adds the auth token and deadline, and retries when that is safe. Almost every call takes the fast path:
+ * one attempt on a ready connection, with no retry state. All other calls go through the retry loop in `run`. See `attempts.ts` for failure
+ * handling.
  */
 import type {
   DeepPartial,
@@ -36,7 +37,7 @@ interface Request<Req, Res> {
   readonly options: AttemptOptions;
 }
 
-/** The route of a call, as far as it can be determined synchronously. */
+/** The endpoint, connection and token for a call, as far as they are available without waiting. */
 interface Route {
   readonly endpoint: Endpoint;
   /** Undefined if the call must first connect, request Status or log in. */
@@ -57,7 +58,8 @@ export class Calls {
   declare readonly context: ClientContext;
 
   constructor(context: ClientContext) {
-    // The context holds the password. Object inspectors do not call getters, so a getter hides it at any depth.
+    // The context holds the password. `console.log` and other inspectors do not call getters, so a getter keeps the password out of their
+    // output.
     Object.defineProperty(this, "context", { get: () => context });
   }
 
@@ -76,7 +78,7 @@ export class Calls {
     }
   }
 
-  /** Like `unary`, but also returns the send time and any earlier ambiguous failure. */
+  /** Like `unary`, but also returns the send time and the error of any earlier attempt that may have been applied. */
   async timed<Req, Res>(
     method: Method<Req, Res>,
     request: DeepPartial<Req>,
@@ -153,12 +155,12 @@ export class Calls {
     }
   }
 
-  /** Maps a watch request to its wire form. Namespaces share one watch stream, so each adds its prefix here. */
+  /** Adds the namespace prefix, if any, to a watch request. This is a separate step because all namespaces share one watch stream. */
   mapWatchRequest(create: WatchCreateRequest): WatchCreateRequest {
     return create;
   }
 
-  /** Maps a watch response, in place, to this view's key space. */
+  /** Strips the namespace prefix, if any, from a watch response. Modifies the response in place. */
   mapWatchResponse(_response: WatchResponse): void {}
 
   private async observed<Req, Res>(
@@ -209,7 +211,10 @@ export class Calls {
     }
   }
 
-  /** Delays a read response until the store check has finished. Throws an EtcdError if the endpoints are separate stores. */
+  /**
+   * Delays a read response until any check for separate stores (see `store-check.ts`) has finished. Throws an EtcdError if the endpoints
+   * are separate stores.
+   */
   private async confirmStore<Req, Res>({ facts, options }: Request<Req, Res>, sentAtMs: number): Promise<void> {
     const scope = this.scope(options, "default", sentAtMs);
     try {
@@ -219,7 +224,7 @@ export class Calls {
     }
   }
 
-  /** Returns undefined if no endpoint can be picked synchronously, or if the call's signals, timeout or target need the slow path. */
+  /** Returns undefined if no endpoint can be picked without waiting, or if the call's signals, timeout or target need the retry loop. */
   private fastPathRoute<Req, Res>({ facts, options }: Request<Req, Res>): Route | undefined {
     const { context } = this;
     const { target = "any", signal, sendWhile, timeoutMs = 1 } = options;
@@ -235,7 +240,7 @@ export class Calls {
     const open = connection.isReady() && (facts.kind !== "write" || context.statusProbe.isVerified(endpoint));
     const token = open ? context.token(facts.path) : undefined;
     if (open && typeof token !== "object") return { endpoint, connection, token };
-    // `run` awaits the same login and reports its failure.
+    // Ignore a failed login here. `run` awaits the same login and reports its failure.
     if (typeof token === "object") token.catch(() => {});
     return { endpoint, connection: undefined, token: undefined };
   }
@@ -298,7 +303,10 @@ export class Calls {
     }
   }
 
-  /** Resolves the result of a retried transaction. If its compare failed, the first attempt may have been applied. */
+  /**
+   * Determines the result of a transaction that was retried after a lost response. If the retry's compare failed, the reason may be that
+   * the first attempt was applied.
+   */
   private async settle<Req, Res>(
     { facts, message, options }: Request<Req, Res>,
     response: Res,

@@ -1,6 +1,6 @@
 /**
- * Connects to an endpoint for a call. If the endpoint is slow or hangs, staggered connections to other endpoints are started, and the call
- * uses the first that is ready. Only connections are raced, never requests.
+ * Connects to an endpoint for a call. If the endpoint is slow or hangs, the client also connects to the other endpoints, one after another
+ * with a short delay. The call uses the first connection that is ready. The request itself is sent to only one endpoint.
  */
 import { Code } from "../../../proto/status.js";
 import { linkSignals, sleep } from "../../base/abort.js";
@@ -33,8 +33,8 @@ interface ConnectOptions {
 }
 
 /**
- * Resolves once the endpoint is connected, or once a call on it would report the connection error. Throws a TransportError if the endpoint
- * cannot be connected, or {@link LostConnectRace} if another endpoint connected first.
+ * Resolves once the endpoint is connected. May also resolve after a failed connection attempt, in which case sending the call reports the
+ * error. Throws a TransportError if the endpoint cannot be connected, or {@link LostConnectRace} if another endpoint connected first.
  */
 export async function connectEndpoint(endpoint: Endpoint, connecting: ConnectOptions): Promise<void> {
   const { channel, alternatives, timeoutMs, signals } = connecting;
@@ -52,7 +52,7 @@ export async function connectEndpoint(endpoint: Endpoint, connecting: ConnectOpt
     given.dispose();
   }
   if (endpoint.connection(channel).isReady() || !connecting.isOver()) return;
-  // Sending the call would reveal the connection error, but no time is left. Report an earlier failure if there is one.
+  // The deadline has passed, so the call cannot be sent to obtain the connection error. Report the endpoint's previous failure, if any.
   const earlier = endpoint.failure?.cause;
   throw earlier instanceof TransportError ? earlier : new TransportError("no connection", neverSent);
 }

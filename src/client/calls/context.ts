@@ -1,4 +1,8 @@
-/** State shared by all calls of a client: settings, endpoints, credentials, and the known cluster topology. */
+/**
+ * State shared by all calls of a client: settings, endpoints, credentials, and the known cluster topology. A probe is a Status request that
+ * the client sends to learn an endpoint's cluster, member and leader. An endpoint is foreign if it belongs to a different cluster than the
+ * client.
+ */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { sleep } from "../../base/abort.js";
@@ -42,7 +46,7 @@ export class ClientContext {
   private probedMs = Number.NEGATIVE_INFINITY;
   /** Background Status requests. Only `close` waits for them. */
   private background: Promise<unknown> = Promise.resolve();
-  /** Cached metadata for calls that add none of their own, with and without the require-leader header. */
+  /** Cached gRPC metadata for calls that have no `metadata` option. `leader` includes the require-leader header, and `plain` does not. */
   private readonly metadataCache: {
     token: string | undefined;
     plain: Record<string, string>;
@@ -89,14 +93,16 @@ export class ClientContext {
     this.board.close();
   }
 
-  /** Returns the auth token for a call. Authenticate, which issues tokens, needs none. */
+  /** Returns the auth token for a call. The Authenticate RPC issues tokens, so it is sent without a token. */
   token(path: string): string | undefined | Promise<string | undefined> {
     return path === authMethods.authenticate.path ? undefined : this.credentials.token();
   }
 
   /**
-   * Returns the gRPC metadata for a call. Default metadata objects are reused, so a transport can cache their encoding. Calls that need a
-   * leader set require-leader by default, because a member without a leader would block a linearizable read for seven seconds.
+   * Returns the gRPC metadata for a call. The default metadata objects are reused, so that a transport can cache their encoding.
+   *
+   * Calls that need a leader set the require-leader header by default. Without that header, a member that has no leader would block a
+   * linearizable read for seven seconds.
    */
   metadata(facts: MethodFacts, token: string | undefined, options: CallOptions): Readonly<Record<string, string>> {
     const { metadataCache } = this;
@@ -115,7 +121,7 @@ export class ClientContext {
     if (unlisted !== undefined) return unlisted;
     if (typeof target === "object" && "endpoint" in target) return undefined;
     const { routing } = this.settings;
-    // Status may need a token, so it cannot precede the login.
+    // The Status request may need a token, so the login must not wait for a probe.
     if (path === authMethods.authenticate.path) return undefined;
     if (target !== "any") return this.statusProbe.settled();
     if (routing === "pinned") return undefined;
@@ -127,7 +133,10 @@ export class ClientContext {
     return this.wantsLeader(target, facts) ? this.leader.leader : undefined;
   }
 
-  /** Returns a promise for leader discovery if the call should wait for it, and undefined otherwise. */
+  /**
+   * Returns a promise for leader discovery if the call must wait for the result. Otherwise returns undefined, and may start discovery in
+   * the background.
+   */
   leaderSearch(target: Target, facts: MethodFacts): Promise<void> | undefined {
     if (!this.wantsLeader(target, facts)) return undefined;
     if (this.leader.awaitsSuccessor) return this.leader.refresh(() => this.awaitSuccessor());
@@ -147,7 +156,10 @@ export class ClientContext {
     return facts === serializableRange && this.settings.routing !== "spread" ? "same" : "round-robin";
   }
 
-  /** Records a response. Throws a `ForeignClusterError` if it comes from another cluster. */
+  /**
+   * Updates the endpoint's health and the known leader from a response. Throws a `ForeignClusterError` if the response comes from another
+   * cluster.
+   */
   accept(endpoint: Endpoint, header: ResponseHeader | undefined, { kind }: MethodFacts): void {
     endpoint.responseCount++;
     if (endpoint.failure !== undefined) endpoint.failure = undefined;
@@ -162,7 +174,7 @@ export class ClientContext {
     this.leader.observe(endpoint, header);
   }
 
-  /** Records a response without checking its cluster, for a call that targeted the endpoint explicitly. */
+  /** Like `accept`, but allows a response from any cluster. Used for a call that targeted the endpoint explicitly. */
   acceptUnchecked(endpoint: Endpoint, header: ResponseHeader | undefined): void {
     endpoint.responseCount++;
     endpoint.failure = undefined;
@@ -175,7 +187,10 @@ export class ClientContext {
     this.board.publish({ type: "unhealthy", endpoint: endpoint.name, cause, attempt });
   }
 
-  /** Keeps serializable reads monotonic: throws if the response is older than an earlier one and another endpoint is available to try. */
+  /**
+   * Keeps serializable reads monotonic. Throws if the response has a lower revision than an earlier read, so that the read is retried on
+   * another endpoint.
+   */
   checkReadOrder(endpoint: Endpoint, header: ResponseHeader | undefined): void {
     if (header === undefined || this.settings.routing === "spread") return;
     if (header.revision >= this.revisionRead) {
@@ -184,7 +199,7 @@ export class ClientContext {
     }
     const others = this.endpoints.all().some((other) => other !== endpoint && other.failure === undefined);
     if (!others) {
-      // No other endpoint is available, so continue from this revision, as after a restore from an older backup.
+      // No other endpoint is available, so accept the lower revision. The store may have been restored from an older backup.
       this.revisionRead = header.revision;
       return;
     }
@@ -213,7 +228,10 @@ export class ClientContext {
     return target === "leader" || (target === "any" && leader === "serves" && leads);
   }
 
-  /** True if probing again cannot find the leader: all endpoints are shared, or all their members are known and none is the leader. */
+  /**
+   * Whether more probes would be useless because no endpoint leads directly to the leader. That is the case if each endpoint either belongs
+   * to a known member other than the leader, or is `shared`. A shared endpoint serves several members, as a proxy or load balancer does.
+   */
   private leaderIsElsewhere(): boolean {
     const all = this.endpoints.all();
     if (all.every(({ shared }) => shared)) return true;
@@ -234,7 +252,7 @@ export class ClientContext {
     this.background = this.leader.refresh(() => this.probeAll());
   }
 
-  /** Waits until a new leader is known. On timeout, forgets the lost leader so that calls can use any member. */
+  /** Waits until a new leader is known. On timeout, stops waiting for the failed leader's replacement, so that calls can use any member. */
   private async awaitSuccessor(): Promise<void> {
     const { clock } = this.settings;
     const untilMs = clock.now() + successorWaitMsMax;
@@ -246,8 +264,10 @@ export class ClientContext {
   }
 
   /**
-   * Records the cluster ID of a response. The first response determines the client's cluster, unless it is for a read with "spread"
-   * routing, which may have gone to any endpoint.
+   * Records the cluster ID from a response. The first ID received becomes the client's cluster ID, and that choice is normally final.
+   *
+   * The exception is a read with "spread" routing, which goes to an arbitrary endpoint. The ID from such a read is provisional until the
+   * client has probed all endpoints.
    */
   private learnCluster(endpoint: Endpoint, clusterId: bigint, kind: MethodFacts["kind"]): void {
     endpoint.clusterId = clusterId;
@@ -257,7 +277,7 @@ export class ClientContext {
     this.checkCluster(endpoint);
   }
 
-  /** Reports an endpoint, once, if it belongs to another cluster. */
+  /** Logs a warning and publishes an "unhealthy" event the first time that an endpoint is found to be foreign. */
   private checkCluster(endpoint: Endpoint): void {
     const cause = this.endpoints.wrongClusterError(endpoint);
     if (cause === undefined) {

@@ -1,8 +1,9 @@
 /**
- * Determines the result of a conditional transaction whose response was lost. Such a transaction can be retried without being applied
- * twice, because it modifies the key whose revision it compares. If the compare fails on the retry, either the first attempt was applied or
- * another client wrote first, and the key's history shows which. A put is identified by its value and lease. History does not record who
- * deleted a key, so for a delete it can at best prove that the attempt was not applied.
+ * Determines the result of a conditional transaction whose response was lost.
+ *
+ * If a transaction modifies the key whose revision it compares, a retry cannot apply it twice. When the retry's compare fails, either the
+ * first attempt was applied or another client wrote first. The key's history shows which of the two happened. A put is recognized by its
+ * value and lease. The history does not record who deleted a key, so for a delete it can only prove that the first attempt was not applied.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
@@ -47,7 +48,8 @@ export async function resolveLostResponse(lost: LostResponse): Promise<rpc.TxnRe
   const change = await firstChange(compared, lost);
   if (change === undefined) throw lost.ambiguousError;
   if (isOwn(change, compared.write)) return ownResponse(lost, compared, change);
-  // If the key had to be absent, the first attempt may have created it and another client may have deleted and recreated it.
+  // If the compare required an absent key, the history is inconclusive. The first attempt may have created the key, and another client may
+  // then have deleted and recreated it.
   if (compared.revision === 0n) throw lost.ambiguousError;
   return lost.response;
 }
@@ -77,7 +79,10 @@ function writeTo(key: Uint8Array, { request }: rpc.RequestOp): ComparedWrite["wr
   }
 }
 
-/** Returns undefined if the history is too long or the key was deleted. Throws the first attempt's error if a read fails. */
+/**
+ * Finds the first change to the key after the compared revision. Returns undefined if the history is too long or the key was deleted.
+ * Throws the first attempt's error if a read fails.
+ */
 async function firstChange(
   { key, revision }: ComparedWrite,
   { read, ambiguousError }: LostResponse,
@@ -101,7 +106,7 @@ async function firstChange(
   }
 }
 
-/** Returns the change that created the key. If the key had to be absent, no later change can come from this transaction. */
+/** Returns the change that created the key. A transaction that required an absent key can only have made this change. */
 async function creation(key: Uint8Array, now: KeyValue, read: LostResponse["read"]): Promise<Change | undefined> {
   const first = now.version === 1n ? now : (await read({ key, revision: now.createRevision })).kvs[0];
   return first === undefined ? undefined : { revision: first.modRevision, before: undefined, after: first };
@@ -130,7 +135,7 @@ function ownResponse(
   });
 }
 
-/** Reconstructs one operation's response. Returns undefined if only the lost response contained the result. */
+/** Reconstructs one operation's response. Returns undefined if the key's history is not enough to do so. */
 function responseTo({ request }: rpc.RequestOp, { key }: ComparedWrite, change: Change): rpc.ResponseOp | undefined {
   switch (request?.$case) {
     case undefined:

@@ -38,7 +38,7 @@ function method<Req, Res>(
   leader: MethodFacts["leader"] = kind === "write" ? "serves" : kind === "read" ? "known" : "irrelevant",
 ): Method<Req, Res> {
   const { path, requestType, responseType } = definition;
-  // The type of the generated `fromPartial` accepts only object literals.
+  // Cast, because the generated type of `fromPartial` accepts only object literals.
   const partial = requestType as unknown as FromPartial<Req>;
   return {
     path,
@@ -222,14 +222,17 @@ export function waitsWithoutLimit(path: string): boolean {
   return unboundedPaths.has(path);
 }
 
-/** Whether the server puts a key for the caller and then waits until that key is the oldest. */
+/**
+ * Whether the RPC is Lock or Campaign. For these RPCs, the server puts a key for the caller and then waits until that key is the oldest in
+ * the queue.
+ */
 export function queues(path: string): boolean {
   return path === lockMethods.lock.path || path === electionMethods.campaign.path;
 }
 
 /**
- * Classifies a call by its method and request. A transaction without writes is a read, as is listing alarms, and a serializable read needs
- * no leader.
+ * Classifies a call by its method and request. A transaction without writes counts as a read, and so does listing alarms. A serializable
+ * read needs no leader.
  */
 export function classifyCall<Req, Res>(called: Method<Req, Res>, message: Req): MethodFacts {
   switch (called.path) {

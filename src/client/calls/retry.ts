@@ -1,6 +1,6 @@
 /**
  * Pure functions that classify a failed attempt and decide whether to retry. A write is retried only if it provably was not applied. If the
- * error message and code prove nothing, its outcome is unknown.
+ * error's message and code do not prove that, the outcome of the write is "unknown".
  */
 import { Code, type StatusName } from "../../../proto/status.js";
 import { type EtcdErrorCode, type Outcome, statusName } from "../errors.js";
@@ -21,7 +21,7 @@ export interface FailureClassification {
   readonly code: EtcdErrorCode;
   readonly outcome: Outcome;
   readonly remedy: Remedy;
-  /** Whether the same request may succeed later. This does not imply that retrying it is safe. */
+  /** Whether the same request may succeed later. This does not imply that a retry is safe. */
   readonly passing: boolean;
   /** Empty if the error came from the transport rather than from a server. */
   readonly serverMessage: string;
@@ -47,7 +47,7 @@ const ambiguous: ReadonlySet<StatusName> = new Set<StatusName>([
   "NoSpace",
 ]);
 
-/** Ambiguous errors that would recur on another member or on an immediate retry. */
+/** The errors in `ambiguous` that would recur on another member or on an immediate retry. */
 const lasting: ReadonlySet<StatusName> = new Set<StatusName>(["Corrupt", "NoSpace"]);
 
 /** Errors that can end a wait for a lock or an election after the caller's key was put. See `RetryContext.queues`. */
@@ -80,7 +80,10 @@ interface RetryContext {
   readonly canRefresh: boolean;
   /** Whether calls carry a token at all. */
   readonly usesTokens: boolean;
-  /** Whether the server puts a key for the caller before waiting, so that even a rejection can follow a write. */
+  /**
+   * Whether the RPC is Lock or Campaign. The server puts a key for the caller and then waits, so the key may exist even if the call is
+   * rejected.
+   */
   readonly queues: boolean;
   /**
    * Whether the client has connected before. If so, the configuration once worked, and a handshake failure is expected to be temporary (for
@@ -141,8 +144,8 @@ function classifyServerError(
 }
 
 function afterRefusal(name: StatusName, { mode, canRefresh, usesTokens, queues }: RetryContext): Remedy {
-  // With certificate auth, permissions are read when a write arrives. If the auth revision changes before the write is applied, the whole
-  // write is rejected.
+  // With certificate auth, the server reads the auth revision when a write arrives. It rejects the write if that revision changes before
+  // the write is applied. There is no token to refresh, so simply retry.
   const isStaleCertificateAuth = name === "AuthOldRevision" && !usesTokens && !queues;
   const remedy = isStaleCertificateAuth ? "again" : (remedies[name] ?? "stop");
   if (remedy === "refresh") return canRefresh ? remedy : "stop";
@@ -155,8 +158,8 @@ function repeat(remedy: Remedy, { kind, mode }: RetryContext): Remedy {
 }
 
 /**
- * Whether the failure may be temporary. CANCELLED without an abort, or DEADLINE_EXCEEDED before the deadline, means that a server or an
- * intermediary abandoned the call.
+ * Whether the failure may be temporary. CANCELLED and DEADLINE_EXCEEDED count as temporary, because the caller's own abort and deadline are
+ * handled earlier. Here they mean that a server or a proxy abandoned the call.
  */
 function transient(grpcStatus: number): boolean {
   switch (grpcStatus) {

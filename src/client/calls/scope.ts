@@ -3,7 +3,7 @@ import { type LinkedSignal, linkSignals, onAbort, sleep } from "../../base/abort
 import { timerMsMax } from "../../base/timers.js";
 import type { MonotonicClock } from "../options.js";
 
-/** The time limit of a call. `endless` removes the limits on the number of attempts and on the time without a leader. */
+/** The time limit of a call. If `endless` is true, the call may make any number of attempts and may wait indefinitely for a leader. */
 export interface CallTime {
   readonly timeoutMs: number;
   readonly endless: boolean;

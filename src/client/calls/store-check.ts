@@ -1,7 +1,7 @@
 /**
- * Detects endpoints that are separate stores with the same cluster ID. Extra requests are sent only after ordinary responses look
- * inconsistent, and calls are rejected only once the separation is proven (see base/separate-stores.ts). The client cannot tell which store
- * is the intended one, so it then rejects every call that does not target a specific endpoint.
+ * Detects endpoints that are separate stores with the same cluster ID. When ordinary responses look inconsistent, the client sends extra
+ * requests to compare two endpoints (see base/separate-stores.ts). If the comparison proves that the stores are separate, the client cannot
+ * tell which store is the intended one. It then rejects every call that does not target a specific endpoint.
  */
 import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -11,7 +11,7 @@ import type { Endpoint, Endpoints } from "../transport/endpoints.js";
 import type { MethodFacts } from "../transport/transport.js";
 import { type SamplerParts, StoreSampler } from "./store-sampler.js";
 
-/** A proof is rechecked after this time, so that the client recovers once the cluster is repaired. */
+/** Endpoints that were proven separate are compared again after this time, so that the client recovers once the cluster is repaired. */
 const proofMsMax = 1_000;
 
 type Pair = readonly [Endpoint, Endpoint];
@@ -27,7 +27,7 @@ interface StoreCheckParts extends SamplerParts {
 }
 
 export class StoreCheck {
-  /** The highest revision seen in a response. The same store cannot return a lower one to a later linearizable call. */
+  /** The highest revision seen in a response. A single store cannot return a lower revision to a later linearizable call. */
   revision = 0n;
   private revisionFrom: Endpoint | undefined;
   private readonly parts: StoreCheckParts;
@@ -69,7 +69,10 @@ export class StoreCheck {
     });
   }
 
-  /** Checks an endpoint's first Status against the others'. An equal member ID or a different leader triggers a comparison. */
+  /**
+   * Checks an endpoint's first Status response against those of the other endpoints. Starts a comparison if two endpoints report the same
+   * member ID or different leaders.
+   */
   observeStatus(endpoint: Endpoint, status: StatusResponse): void {
     const listed = this.parts.endpoints.all();
     if (status.header === undefined || this.firstStatuses.has(endpoint) || !listed.includes(endpoint)) return;
@@ -82,7 +85,9 @@ export class StoreCheck {
     this.firstStatuses.set(endpoint, status);
   }
 
-  /** `floor` is the value of {@link revision} when the call was sent. */
+  /**
+   * Starts a comparison if a response's revision has gone backwards. `floor` is the value that {@link revision} had when the call was sent.
+   */
   observeResponse(endpoint: Endpoint, header: ResponseHeader | undefined, facts: MethodFacts, floor: bigint): void {
     if (header === undefined) return;
     const { revision } = header;
@@ -97,9 +102,9 @@ export class StoreCheck {
   }
 
   /**
-   * Compares the number of members with the number of endpoints, for cases where {@link observeStatus} has nothing to compare: the first
-   * read is sent without a Status request, or the client has a token that only one store accepts. The other endpoints are contacted only if
-   * there are more endpoints than members.
+   * Requests the member list once, and compares the endpoints if there are more endpoints than members. This covers the cases in which
+   * {@link observeStatus} gets no Status responses to check: the first read is sent without a Status request, or only one store accepts the
+   * client's token.
    */
   countMembersOnce(endpoint: Endpoint): void {
     const listed = this.parts.endpoints.all();

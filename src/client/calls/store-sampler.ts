@@ -11,14 +11,17 @@ import type { Endpoint } from "../transport/endpoints.js";
 import { type Method, TransportError } from "../transport/transport.js";
 import { authMethods, clusterMethods, kvMethods, maintenanceMethods } from "./methods.js";
 
-/** Timeout of a comparison that needs no login, and therefore the longest that calls wait for it. */
+/** Timeout of a comparison of two endpoints, unless it needs a login. The client's calls wait for the comparison to finish. */
 const compareMsMax = 1_000;
-/** Each login resets the comparison's deadline to this value. A comparison logs in at most three times. */
+/** After starting a login, a comparison has this much time left. A comparison logs in at most three times. */
 const loginMsMax = 2_000;
 /** Connect timeout. It is short because the endpoint may be down. */
 const connectMsMax = 250;
 
-/** gRPC codes for an invalid, missing or outdated token. If the token's index is beyond its log, etcd blocks instead of rejecting it. */
+/**
+ * gRPC codes that can mean an invalid, missing or outdated token. DEADLINE_EXCEEDED is included because etcd blocks on a token whose Raft
+ * index is beyond its own log.
+ */
 const tokenFailures: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,
   Code.INVALID_ARGUMENT,
@@ -60,11 +63,15 @@ export class StoreSampler {
     };
   }
 
-  /** Appends a log entry by logging in. This is only worth the cost if an endpoint rejects, or has rejected, the client's token. */
+  /**
+   * Appends an entry to the Raft log by logging in. Logins are expensive, so this happens only if an endpoint rejects, or has rejected, the
+   * client's token.
+   */
   async advanceLog(pair: readonly [Endpoint, Endpoint], comparison: Comparison): Promise<void> {
     if (this.hasLoggedIn) return void (await this.logIn(pair[0], comparison));
     if (this.parts.credentials.current === undefined) return;
-    // Older etcd versions do not check tokens for Status and MemberList, so send a Range. `call` logs in if it is rejected.
+    // Test the token with a Range, because older etcd versions do not check tokens for Status and MemberList. `call` logs in if the token
+    // is rejected.
     const request = kvMethods.range.fromPartial(tokenCheck);
     for (const endpoint of pair) if (!this.hasLoggedIn) await this.call(endpoint, kvMethods.range, request, comparison);
   }

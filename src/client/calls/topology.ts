@@ -14,7 +14,9 @@ import { maintenanceMethods } from "./methods.js";
 
 /** Timeout of a Status request, and of connecting for it. */
 const statusTimeoutMs = 1_000;
-/** Maximum wait for the other endpoints after the first response, before the cluster is chosen without them. */
+/**
+ * Maximum wait for the remaining endpoints after the first Status response. The client's cluster is then chosen from the responses so far.
+ */
 const slowEndpointWaitMs = 500;
 /** Weight of the latest sample in the moving average of the round-trip time. */
 const rttSampleWeight = 0.3;
@@ -40,7 +42,7 @@ export interface StatusProbeParts {
 
 /** Requests Status from the endpoints and uses the responses to determine the client's cluster. */
 export class StatusProbe {
-  /** Whether the client's cluster is final. Until then, the cluster ID from the first response is provisional. */
+  /** Whether the choice of the client's cluster is final. Until then, the cluster ID from the first response is provisional. */
   isSettled = false;
   private readonly parts: StatusProbeParts;
   private settling: Promise<void> | undefined;
@@ -55,9 +57,13 @@ export class StatusProbe {
   }
 
   /**
-   * Probes all endpoints and adopts the cluster that most of them report. Resolves when a majority agrees and its leader has responded,
-   * when all endpoints have responded or failed, or after `slowEndpointWaitMs`. Returns undefined if the cluster is already settled or there is
-   * only one endpoint.
+   * Probes all endpoints and adopts the cluster that most of them report. Resolves as soon as one of these happens:
+   *
+   * - A majority agrees on the cluster, and the leader has responded.
+   * - All endpoints have responded or failed.
+   * - `slowEndpointWaitMs` has passed since the first response.
+   *
+   * Returns undefined if the choice is already final or there is only one endpoint.
    */
   settled(): Promise<void> | undefined {
     const { endpoints } = this.parts;
@@ -68,7 +74,7 @@ export class StatusProbe {
     return this.settling;
   }
 
-  /** Marks the client's cluster as settled after a call received a response. */
+  /** Makes the choice of the client's cluster final. Called after a call has received a response. */
   settle(): void {
     this.isSettled = true;
     this.learnLeader();
@@ -86,7 +92,10 @@ export class StatusProbe {
     else this.learners.delete(endpoint);
   }
 
-  /** Whether the cluster of the endpoint's connection is known, or there is no other cluster ID to compare it with. */
+  /**
+   * Whether the endpoint needs no probe before a write. True if its connection has been verified, or if it is the only endpoint and the
+   * client has no cluster ID yet.
+   */
   isVerified(endpoint: Endpoint): boolean {
     const { endpoints } = this.parts;
     return endpoint.verified || (endpoints.clusterId === undefined && endpoints.size < 2);
@@ -150,7 +159,7 @@ export class StatusProbe {
   private takePrevailing(): void {
     const { endpoints, onCluster } = this.parts;
     if (this.isSettled) return;
-    // A rejection also counts, because a server that withholds its cluster ID would do so again.
+    // The choice is final if any endpoint responded. An error response counts too, because another probe would get the same error.
     this.isSettled = endpoints.all().some(({ verified }) => verified);
     endpoints.clusterId = endpoints.majorityCluster()?.clusterId ?? endpoints.clusterId;
     for (const endpoint of endpoints.all()) {
@@ -188,7 +197,7 @@ export class StatusProbe {
     return reply;
   }
 
-  /** Updates the leader from the responses of the client's cluster. Called once the cluster is settled. */
+  /** Updates the leader from the Status responses, ignoring those from other clusters. Called once the choice of cluster is final. */
   private learnLeader(): void {
     const { endpoints, leader } = this.parts;
     for (const [endpoint, { header, leader: memberId, raftTerm }] of this.responses) {
@@ -204,7 +213,7 @@ export class StatusProbe {
     if (clusterId !== 0n) this.parts.onCluster(endpoint, clusterId);
   }
 
-  /** A rejection by a server counts as a response without a cluster ID. */
+  /** Records a failed Status request. An error returned by a server counts as a response without a cluster ID. */
   private learnFailure(endpoint: Endpoint, failure: unknown): void {
     if (this.parts.closing.aborted || !(failure instanceof TransportError)) return;
     if (statusName(failure.message) !== undefined) endpoint.verified = true;
@@ -230,7 +239,9 @@ type LeaderListener = (change: { readonly memberId: bigint | undefined; readonly
 /** Tracks the leader from Status responses and response headers. A header with a higher term invalidates the known leader. */
 export class LeaderTracker {
   private known: LeaderHint | undefined;
-  /** A leader whose connection broke. Other members may keep reporting it for one more election timeout. */
+  /**
+   * The previous leader, if the connection to it broke. Other members may keep reporting it as the leader for one more election timeout.
+   */
   private lost: LeaderHint | undefined;
   private termMax = 0n;
   private refreshing: Promise<void> | undefined;
@@ -264,8 +275,8 @@ export class LeaderTracker {
   }
 
   /**
-   * Records the leader reported by member `reportedBy` (0n means no leader). In its own term, a lost leader is accepted again only on its own
-   * report.
+   * Records the leader that member `reportedBy` reports (0n means no leader). Other members may still report a leader to which the
+   * connection broke. Within the same term, such a report is ignored unless it comes from that leader itself.
    */
   learn(hint: LeaderHint, reportedBy: bigint): void {
     this.seeTerm(hint.term);

@@ -8,7 +8,7 @@ export interface RegisterOptions {
   readonly ttl?: number | undefined;
   /** Any JSON-serializable value, passed to clients that look up the service. */
   readonly metadata?: unknown;
-  /** Ends the registration when aborted, like disposing it. */
+  /** Aborting this signal ends the registration, as disposing the registration does. */
   readonly signal?: AbortSignal | undefined;
   /** The timeout in milliseconds for the initial registration and for each later call. Defaults to the client's timeout. */
   readonly timeoutMs?: number | undefined;
@@ -18,10 +18,10 @@ export interface RegisterOptions {
 export interface ServiceRegistration extends AsyncDisposable {
   /** The key of the registration. */
   readonly key: string;
-  /** The key's current lease. Undefined from the loss of a lease until the service has been registered again. */
+  /** The key's current lease. Undefined if the lease was lost and the service has not been registered again yet. */
   readonly lease: Lease | undefined;
   /**
-   * Aborts when the registration ends because it was closed, its client was closed, or the server rejected it. The abort reason holds the
+   * Aborts when the registration ends: it was closed, its client was closed, or the server rejected the write. The abort reason holds the
    * cause.
    */
   readonly signal: AbortSignal;
@@ -37,8 +37,8 @@ const known = optionNames<RegisterOptions>()("register()", ["ttl", "metadata", "
 });
 
 /**
- * Registers a service address under a lease that is kept alive, and registers it again if the lease is lost. Resolves once the service can
- * be discovered, and rejects if the initial registration fails.
+ * Registers a service address under a lease that is kept alive. If the lease is lost, the address is registered again. Resolves once the
+ * service can be discovered, and rejects if the initial registration fails.
  */
 export async function register(
   client: Kv<unknown>,
@@ -102,7 +102,7 @@ function endpointKey(service: string, addr: string): string {
   return servicePrefix(service) + addr;
 }
 
-/** `Op` 0 means "add", the only operation that is ever stored. */
+/** Returns the JSON value to store for an endpoint. `Op` 0 means "add", the only operation that is ever stored. */
 function endpointValue(addr: string, metadata: unknown): string {
   return JSON.stringify({ Op: 0, Addr: addr, Metadata: metadata ?? null });
 }
@@ -135,9 +135,9 @@ export interface ServiceEndpoint {
 }
 
 /**
- * Yields the full list of a service's endpoints, sorted by key: first the current list, and then again whenever an endpoint is added,
- * removed or changed. Survives outages and compactions, and ends when the client closes. Rejects with code "Aborted" if the signal aborts,
- * or with the server's error if the server rejects the request.
+ * Yields the full list of a service's endpoints, sorted by key. The current list comes first, followed by a new list whenever an endpoint
+ * is added, removed or changed. The iteration survives outages and compactions, and ends when the client closes. Rejects with code
+ * "Aborted" if the signal aborts, or with the server's error if the server rejects the request.
  */
 export async function* endpoints(
   client: Pick<Kv, "follow">,

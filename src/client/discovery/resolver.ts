@@ -1,7 +1,6 @@
 /**
- * A grpc-js name resolver for `etcd:///service`, which keeps a channel's addresses in sync with the registered endpoints. The resolver
- * registry of grpc-js is experimental, and each copy of grpc-js has its own. This resolver is registered with the copy that this package
- * loads.
+ * A grpc-js name resolver for `etcd:///service`, which keeps a channel's addresses in sync with the registered endpoints. Each loaded copy
+ * of grpc-js has its own (experimental) resolver registry. This resolver is registered only with the copy that this package loads.
  */
 import { experimental, Metadata, status } from "@grpc/grpc-js";
 import { optionNames } from "../../base/option-names.js";
@@ -16,8 +15,8 @@ const known = optionNames<NonNullable<Parameters<typeof registerEtcdResolver>[1]
 ]);
 
 /**
- * Registers a name resolver, so that every grpc-js client in this process can dial `etcd:///service`. Calling it again replaces the client
- * for channels created afterwards. Addresses must be `host:port` or `unix:path`.
+ * Registers a name resolver, so that every grpc-js client in this process can dial `etcd:///service`. If this function is called again,
+ * channels created afterwards use the new `client`. Addresses must be `host:port` or `unix:path`.
  *
  * By default, a channel sends all calls to the first endpoint that responds. To balance the load, set the channel option
  * `"grpc.service_config": '{"loadBalancingConfig":[{"round_robin":{}}]}'`.
@@ -86,7 +85,7 @@ class Resolution {
         if (signal.aborted) return;
         const addresses = found.map(({ addr }) => ({ addresses: [subchannel(addr)] }));
         const accepted = this.listener(experimental.statusOrFromValue(addresses), {}, null, "");
-        // Given no addresses and no error, some load-balancing policies make calls wait forever.
+        // Report an empty list as an error. Otherwise some load-balancing policies would make calls wait forever.
         if (!accepted && addresses.length === 0) this.fail(`${this.service} has no endpoints`);
       }
     } catch (error) {

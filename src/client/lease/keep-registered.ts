@@ -17,23 +17,23 @@ import type { Lease, Leases } from "./types.js";
 export interface RegistrationOptions {
   /** The lease TTL in seconds, after which the key of a crashed process is deleted. Defaults to 10. */
   readonly ttl?: number | undefined;
-  /** Ends the registration when aborted, like disposing it. */
+  /** Aborting this signal ends the registration, as disposing the registration does. */
   readonly signal?: AbortSignal | undefined;
   /** The timeout in milliseconds for the initial registration and for each later call. Defaults to the client's timeout. */
   readonly timeoutMs?: number | undefined;
 }
 
 /**
- * A key maintained by `keepRegistered`. Disposing it deletes the key. If that fails, disposing rejects and the key is deleted when its
- * lease expires.
+ * A key maintained by `keepRegistered`. Disposing the registration deletes the key. If the deletion fails, disposing rejects and the key is
+ * deleted when its lease expires.
  */
 export interface Registration extends AsyncDisposable {
   /** The key, as passed to `keepRegistered`. */
   readonly key: Key;
-  /** The key's current lease. Undefined from the loss of a lease until the key has been registered again. */
+  /** The key's current lease. Undefined if the lease was lost and the key has not been registered again yet. */
   readonly lease: Lease | undefined;
   /**
-   * Aborts when the registration ends because it was disposed, its client was closed, or the server rejected it. The abort reason holds the
+   * Aborts when the registration ends: it was disposed, its client was closed, or the server rejected the write. The abort reason holds the
    * cause.
    */
   readonly signal: AbortSignal;
@@ -52,8 +52,8 @@ const known = optionNames<RegistrationOptions>()("keepRegistered()", ["ttl", "si
 const pauseMs = 1_000;
 
 /**
- * Keeps a key in the store for as long as this process runs, under a dedicated lease that is replaced if it is lost. Resolves once the key
- * is first stored, and rejects if that fails.
+ * Keeps a key in the store for as long as this process runs. The key gets its own lease. If that lease is lost, the key is put again under
+ * a new lease. Resolves once the key is first stored, and rejects if that first write fails.
  */
 export async function keepRegistered(
   client: Kv<unknown>,

@@ -12,8 +12,10 @@ import type { Op, TxnSpec } from "../txn-types.js";
 import type { Lease } from "./types.js";
 
 /**
- * Runs a write that uses `leases`. Rejects with a LeaseLostError if any of them is already lost. With a single lease, also rejects if the
- * lease is lost before the write is sent. With several, LeaseNotFound does not identify the missing lease, so none is marked as lost.
+ * Runs a write that uses `leases`. Rejects with a LeaseLostError if any of the leases is already lost.
+ *
+ * A write with a single lease is also cancelled if the lease is lost before the write is sent, and LeaseNotFound marks that lease as lost.
+ * With several leases, LeaseNotFound does not identify the missing lease, so no lease is marked.
  */
 export async function writeWithLeases<T, O extends CallOptions>(
   leases: readonly Lease[],

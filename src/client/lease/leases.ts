@@ -2,12 +2,13 @@
  * Implements `client.leases` and tracks the leases that this client holds.
  *
  * The client never considers a lease held after the server may have expired it:
- * - The TTL counts from when the last acknowledged grant or renewal was sent. The server starts counting later, on arrival.
+ * - The client counts the TTL from when it sent the last acknowledged grant or renewal. The server starts counting later, when the request
+ *   arrives.
  * - Time is measured on a monotonic clock, and the lease ends up to one millisecond early.
- * - `signal` and `state` check the clock instead of relying on a timer, so they are correct immediately after the process resumes from a
- *   suspension. A response that arrives after the deadline does not revive the lease.
- * - After a suspension longer than a third of the TTL, or a revocation whose response was lost, the lease is "suspect" and reports no
- *   remaining time until a later renewal is acknowledged.
+ * - `signal` and `state` check the clock instead of relying on a timer, so they are correct immediately after a suspended process resumes.
+ * - A response that arrives after the deadline does not revive the lease.
+ * - A lease becomes "suspect" if the process was suspended for more than a third of the TTL, or if the response to a revocation was lost. A
+ *   suspect lease reports no remaining time until a later renewal is acknowledged.
  */
 import { status } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
@@ -77,7 +78,7 @@ export class ClientLeases implements Leases {
     await this.renewals.close();
   }
 
-  /** The client chooses the ID, so that a grant whose response was lost can be retried without creating a second lease. */
+  /** Grants a lease. The client chooses the ID, so that a grant whose response was lost can be retried without creating a second lease. */
   private async grantOnce(
     ttlSeconds: number,
     options: CallOptions & { readonly id?: bigint | undefined },
@@ -90,7 +91,8 @@ export class ClientLeases implements Leases {
       const { response, sentAtMs } = await this.calls.timed(leaseMethods.leaseGrant, request, { ...options, retry });
       return { id: response.ID, ttl: toSafeNumber(response.TTL), sentAtMs };
     } catch (error) {
-      // LeaseExist refers to this call's own lease only if the client chose the ID and the grant was retried.
+      // LeaseExist can mean that an earlier attempt of this call created the lease. That is certain only if the ID was random and the grant
+      // was retried.
       if (!own || !isEtcdError(error, "LeaseExist") || error.attempts < 2) throw error;
       const { response, sentAtMs } = await keepAliveOnce(this.calls, this.renewals, id, options);
       if (response.TTL <= 0n) throw error;
@@ -141,7 +143,9 @@ class HeldLease implements Lease {
   private settleLost: (error: LeaseLostError) => void = () => {};
   private renewal: RenewalHandle | undefined;
   private deadlineMs: number;
-  /** When the lease became suspect, if it is. Only a renewal sent after this time can prove that it is alive. */
+  /**
+   * When the lease became suspect, or undefined if it is not suspect. Only a renewal sent after this time proves that the lease is alive.
+   */
   private suspectSinceMs: number | undefined;
   private timer: NodeJS.Timeout | undefined;
   private lastFailure: unknown;
@@ -263,7 +267,7 @@ class HeldLease implements Lease {
     this.arm();
   }
 
-  /** Timers have millisecond resolution, so round down to expire early rather than late. */
+  /** Sets the expiry timer. Timers have millisecond resolution, so the delay is rounded down to expire early rather than late. */
   private arm(): void {
     clearTimeout(this.timer);
     this.timer = setTimeout(() => this.onTimer(), Math.min(Math.floor(this.leftMs()), timerMsMax));

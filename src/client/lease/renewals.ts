@@ -1,7 +1,10 @@
 /**
  * Renews all of a client's leases on one keep-alive stream. Each lease is renewed after a third of its TTL and has at most one renewal in
- * flight. An unresponsive stream fails over to another endpoint. The stream goes to the leader if it is known, because followers forward
- * renewals one at a time, but it never waits for an election. The lease itself decides how to handle a missing response.
+ * flight. If the stream stops responding, a new stream is opened on another endpoint. Deciding that a lease is lost is left to the lease's
+ * listener.
+ *
+ * The stream connects to the leader if the leader is known, because followers forward renewals one at a time. Renewal never waits for an
+ * election.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -26,7 +29,7 @@ const responseTimeoutMs = { max: 3_000, min: 500 };
 const pauseAfterRefusalMs = 1_000;
 
 export interface RenewalListener {
-  /** `sentAtMs` is the request's send time, which is the earliest that the server can have restarted the TTL. */
+  /** `sentAtMs` is the request's send time. The server cannot have restarted the TTL before that time. */
   onResponse(response: LeaseKeepAliveResponse, sentAtMs: number): void;
   /** Called with an EtcdError, including the endpoint, when the stream fails. Renewal continues on a new stream. */
   onFailure(error: unknown): void;
@@ -154,7 +157,7 @@ export class Renewals {
         });
         if (outcome === "broken") throw unavailable("the server ended the keepalive stream");
       } catch (error) {
-        // A retry may still succeed. If none does in time, this error becomes the cause of the lease's loss.
+        // Report the error to the leases but keep retrying. If a lease expires first, this error becomes the cause of its LeaseLostError.
         if (error instanceof TransportError && !scope.signal.aborted)
           this.notifyFailure(transientError(endpoint, error));
         await attempts.recover(endpoint, error);
@@ -178,7 +181,7 @@ export class Renewals {
   ): Promise<"broken" | "leader elsewhere"> {
     const stream: RenewalStream = { duplex, pending: new Map(), abandonedFor: undefined };
     try {
-      // While the stream was opening, the last lease may have been removed and another run started.
+      // While the stream was opening, the last lease may have been removed and a new `run` loop started. Do not replace that loop's stream.
       if (!signal.aborted) this.attached(stream);
       for await (const response of duplex) {
         onResponse(response);
@@ -237,8 +240,8 @@ export class Renewals {
   }
 
   /**
-   * Returns the renewal timeout. It doubles after each round in which every endpoint timed out, because the client's link is then the
-   * likely bottleneck and responses are queued behind other data such as watch events.
+   * Returns the renewal timeout. The timeout doubles each time that all endpoints have timed out in a row. In that case the client's own
+   * connection is probably congested, with responses queued behind other data such as watch events.
    */
   private renewalTimeoutMs({ ttlMs }: Renewal): number {
     const rounds = Math.floor(this.lateStreams / Math.max(1, this.calls.context.endpoints.size));
@@ -347,7 +350,7 @@ async function* renewing(
     },
     onFailure: (error) => {
       lastFailure = error;
-      // A non-retryable error ends this iteration. A held lease keeps retrying instead, because its keys still exist.
+      // A non-retryable error ends this iteration. In contrast, a `Lease` object keeps retrying, because its keys still exist.
       if (isEtcdError(error) && !error.retryable) inbox.fail(error);
     },
   };
@@ -366,7 +369,7 @@ async function* renewing(
   }
 }
 
-/** A timer for an absolute time on a clock, not limited by `timerMsMax`. */
+/** A timer that fires at an absolute time on a clock. Unlike `setTimeout`, it supports delays above `timerMsMax`. */
 class Deadline {
   private readonly clock: MonotonicClock;
   private readonly callback: () => void;

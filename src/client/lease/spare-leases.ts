@@ -1,10 +1,14 @@
 /**
  * Reuses the leases of puts with a `ttl`, so that refreshing a key does not leave an empty lease behind each time.
  *
- * A key's previous lease cannot be revoked safely: any client can read its ID and attach another key to it, and etcd has no "revoke if
- * empty". Renewing the key's current lease would extend the life of the old value if the put then failed. A key therefore alternates
- * between two leases: a put renews the empty one and moves the key to it. If another client attaches a key to that lease between the check
- * and the renewal, that key expires one `ttl` later, but is never deleted early.
+ * A key alternates between two leases. Each put checks that the spare lease has no keys, renews it, and moves the key to it. The two
+ * simpler approaches are unsafe:
+ *
+ * - Revoking the key's previous lease could delete a key that another client has attached to it. etcd has no "revoke if empty".
+ * - Renewing the key's current lease would extend the life of the old value if the put then failed.
+ *
+ * Another client may attach a key to the spare lease between the check and the renewal. That key then expires up to one `ttl` late, but
+ * never early.
  */
 import { createHash } from "node:crypto";
 import type { Bytes } from "../bytes.js";
@@ -20,7 +24,10 @@ const leasesMax = 20_000;
 /** Timeout for checking and renewing a lease, after which the put grants a new one. */
 const reuseMsMax = 1_000;
 
-/** Identifies the writes that may reuse each other's leases: those of the same full keys with the same `ttl`. */
+/**
+ * Returns the ID of a lease group. Writes that put the same keys with the same `ttl` form a group and may reuse each other's leases. `keys`
+ * must include the namespace prefix.
+ */
 export function leaseGroup(ttl: number, keys: readonly Bytes[]): string {
   const hash = createHash("sha256").update(`${ttl}`);
   for (const key of keys.toSorted((one, other) => Buffer.compare(one, other))) {
@@ -30,10 +37,10 @@ export function leaseGroup(ttl: number, keys: readonly Bytes[]): string {
 }
 
 export class SpareLeases {
-  /** Has no namespace, because a namespace would hide the lease's keys outside it. */
+  /** Sends calls without a namespace, because the check for an empty lease must see keys in all namespaces. */
   private readonly calls: Calls;
   private readonly renewals: Renewals;
-  /** Lease IDs by group. Groups and leases are both ordered by last write, and a group's last lease holds its keys. */
+  /** Lease IDs by group. The least recently written group comes first. Within a group, the keys are attached to the last lease. */
   private readonly groups = new Map<string, bigint[]>();
   private count = 0;
 
@@ -57,7 +64,7 @@ export class SpareLeases {
       return response.TTL > 0n ? ID : undefined;
     } catch (cause) {
       if (!isEtcdError(cause)) throw cause;
-      // The grant that follows reports an outage, an abort or a closed client.
+      // Do not throw. After an outage, an abort or a close, the caller's grant fails too and reports the error.
       this.calls.context.settings.log({
         level: "debug",
         message: "could not reuse a lease; granting a new one",
@@ -67,7 +74,7 @@ export class SpareLeases {
     }
   }
 
-  /** Records a lease after a write with a known outcome. "used" means that the group's keys are attached to it. */
+  /** Records a lease after a write with a known outcome. "used" means that the write attached the group's keys to the lease. */
   add(group: string, id: bigint, state: "used" | "empty"): void {
     const leases = this.groups.get(group) ?? [];
     if (state === "used") leases.push(id);

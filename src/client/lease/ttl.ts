@@ -1,6 +1,7 @@
 /**
- * Puts with a `ttl`. Each uses a spare or newly granted lease that is not kept alive. A new lease that never had a key attached is revoked,
- * so that failed conditional puts do not leak leases. No other lease is ever revoked.
+ * Puts with a `ttl`. Each such put uses a lease that is not kept alive: either a spare lease from an earlier put (see spare-leases.ts) or a
+ * new lease. If the put does not use a new lease, that lease is revoked, so that failed conditional puts do not leak leases. A lease that
+ * has ever had a key is never revoked.
  */
 import { type Bytes, keyBytes } from "../bytes.js";
 import type { AttemptOptions } from "../calls/attempts.js";
@@ -41,8 +42,9 @@ interface TtlWrite {
 }
 
 /**
- * Runs a write with one lease per TTL. `write` returns the TTLs whose leases it attached keys to. `timeoutMs` covers all calls together. If
- * the write's outcome is unknown, its leases are neither revoked nor reused, since the write may still be applied.
+ * Runs a write with one lease per TTL. `write` returns its result as `done`, and the TTLs of the puts that it executed as `used`.
+ * `timeoutMs` covers all calls together. If the write's outcome is unknown, its leases are neither revoked nor reused, since the write may
+ * still be applied.
  */
 export async function writeWithTtls<T>(
   calls: Calls,
@@ -85,7 +87,7 @@ export async function writeWithTtls<T>(
   }
 }
 
-/** The client chooses the ID, so that a grant whose response was lost can be retried. */
+/** Grants a lease. The client chooses the ID, so that a grant whose response was lost can be retried. */
 async function grant(calls: Calls, called: Called, ttl: number, options: CallOptions): Promise<bigint> {
   const ID = randomLeaseId();
   const retry = options.retry ?? "idempotent";
@@ -115,7 +117,7 @@ async function revoke(calls: Calls, ID: bigint, options: CallOptions): Promise<v
   }
 }
 
-/** A positive 63-bit id. */
+/** Returns a random positive 63-bit lease ID. */
 export function randomLeaseId(): bigint {
   const [random = 0n] = crypto.getRandomValues(new BigUint64Array(1));
   return BigInt.asUintN(63, random) || 1n;

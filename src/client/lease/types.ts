@@ -33,13 +33,13 @@ export interface Lease extends AsyncDisposable {
   /** The TTL granted by the server, in seconds. */
   readonly ttl: number;
   /**
-   * Aborts with a LeaseLostError no later than the server can expire the lease. After a process suspension, reading this property returns
-   * an up-to-date signal immediately. Existing listeners fire as soon as timers run again.
+   * Aborts with a LeaseLostError no later than the earliest time at which the server could expire the lease. If the process was suspended
+   * past that time, reading this property aborts the signal immediately. Otherwise the signal aborts as soon as timers run again.
    */
   readonly signal: AbortSignal;
   /**
-   * The time for which the lease is guaranteed to stay alive, counted from when the last acknowledged renewal was sent. 0 unless `state` is
-   * "held".
+   * The remaining time for which the lease is guaranteed to stay alive, in milliseconds. The TTL is counted from when the last acknowledged
+   * renewal was sent. 0 unless `state` is "held".
    */
   readonly remainingMs: number;
   /** Resolves when the lease is lost. Never rejects. */
@@ -49,8 +49,8 @@ export interface Lease extends AsyncDisposable {
   /** Stops renewing the lease, so that it expires at the end of its TTL. */
   release(): void;
   /**
-   * Revokes the lease and deletes its keys. If the call fails, the lease normally stays held and renewed. It becomes "lost" if it does not
-   * exist on the server, and "suspect" until the next renewal if the outcome is unknown.
+   * Revokes the lease and deletes its keys. If the call fails, the lease normally stays "held" and is still renewed. If the server reports
+   * that the lease does not exist, the state becomes "lost". If the outcome is unknown, the state is "suspect" until the next renewal.
    */
   revoke(options?: CallOptions): Promise<void>;
 }

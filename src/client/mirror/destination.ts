@@ -1,5 +1,7 @@
 /**
- * The destination side of a mirror: compares its keys with the source, applies writes in order and exactly once, and stores the checkpoint.
+ * The destination side of a mirror. Compares the destination's keys with the source, applies writes in order, and stores the checkpoint.
+ * The checkpoint is an optional key at the destination that records how far the mirror has got. With a checkpoint, each write is applied
+ * exactly once.
  */
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -21,7 +23,7 @@ import type { MirrorOptions } from "./types.js";
 
 /** Delay between attempts while the destination is failing. */
 const retryMs = 500;
-/** Errors that are not retried. If the last attempt was applied, the next run sees that in the checkpoint. */
+/** Errors that are not retried. If the failed write was applied after all, the next run finds that out from the checkpoint. */
 const finalErrors: ReadonlySet<string> = new Set(["ClientClosed", "Corrupt", "NoSpace"]);
 
 interface DestinationParts {
@@ -73,7 +75,10 @@ export class Destination {
     await this.write([], position);
   }
 
-  /** The compare ensures that only one attempt is applied, and the checkpoint's `step` identifies which write that was. */
+  /**
+   * Applies the operations and the checkpoint, but only if the checkpoint key is unchanged. A retry therefore cannot apply the write twice.
+   * If the compare fails, the stored `step` shows whether an earlier attempt of this write was applied.
+   */
   private async writeGuarded(key: Key, operations: readonly Op[], position: Position): Promise<void> {
     const checkpoint: Checkpoint = { ...position, of: this.of, step: `${this.run}/${++this.steps}` };
     const put = op.put(key, encodeCheckpoint(checkpoint));
@@ -99,7 +104,7 @@ export class Destination {
         return await attempt();
       } catch (error) {
         if (!isEtcdError(error) || signal?.aborted === true || finalErrors.has(error.code)) throw error;
-        // If this attempt may have been applied, the next attempt detects it.
+        // A write with an unknown outcome is safe to retry, because the retry's compare fails if the write was applied.
         if (!error.retryable && error.outcome === "not-applied") throw error;
         if (performance.now() - startMs >= maxDisconnectedMs) throw error;
         await pause(signal);
@@ -118,7 +123,10 @@ async function pause(signal: AbortSignal | undefined): Promise<void> {
   await delay(retryMs, undefined, signal === undefined ? {} : { signal }).catch(() => {});
 }
 
-/** Handles a failed compare. If the stored checkpoint is the one being written, an earlier attempt was applied. */
+/**
+ * Returns the revision of this mirror's write. After a failed compare, finding `expected` in the store means that an earlier attempt was
+ * applied. Any other checkpoint causes a ConflictError.
+ */
 function ownRevision(result: TxnResult<Op[], readonly [Op<"range">], Bytes>, expected: Checkpoint): bigint {
   if (result.succeeded) return result.header.revision;
   const current = result.results[0].kvs[0];
@@ -128,9 +136,9 @@ function ownRevision(result: TxnResult<Op[], readonly [Op<"range">], Bytes>, exp
 
 /** The position that a mirror has reached. */
 export interface Position {
-  /** All changes up to this revision are at the destination. During the initial copy, the revision being copied. */
+  /** The source revision up to which all changes have been copied. During the initial copy, this is the revision being copied. */
   readonly revision: bigint;
-  /** The last source key of the initial copy so far. Empty before the first key, and undefined once the copy is complete. */
+  /** The last source key that the initial copy has processed. Empty before the first key, and undefined once the copy is complete. */
   readonly after?: Bytes;
   /** The last put that was copied. A later run uses it to detect that the source's history was replaced. */
   readonly last?: CopiedPut | undefined;
@@ -215,8 +223,9 @@ interface BasePage {
 }
 
 /**
- * Scans the source and the destination in key order and yields their differences, one source page at a time and at least once. If `resume`
- * is given, continues after `resume.after` at `resume.revision`. Rejects with a CompactedError if the revision has been compacted.
+ * Scans the source and the destination in key order and yields their differences, one source page at a time. Always yields at least once.
+ * If `resume` is given, the scan starts after the key `resume.after` and reads the source at `resume.revision`. Rejects with a
+ * CompactedError if that revision has been compacted.
  */
 export async function* diffRange(
   sides: Sides,
@@ -267,7 +276,7 @@ class Cursor implements AsyncDisposable {
     }
   }
 
-  /** Consumes `key` if it is next. Returns true if it is an exact copy, with the same value and no lease. */
+  /** Consumes `key` if it is the next key. Returns true if that key has the given value and no lease. */
   async takeSame(key: Bytes, value: Bytes): Promise<boolean> {
     const next = await this.peek();
     if (next === undefined || Buffer.compare(next.keyBytes, key) !== 0) return false;

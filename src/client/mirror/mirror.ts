@@ -49,14 +49,14 @@ type KvSource = Pick<Kv<unknown>, "as">;
  * Replicates the keys under a prefix. First copies them at a single revision, writing only the keys that differ at the destination. Then
  * applies each later revision in its own transaction. The mirror starts when the result is iterated and stops when the loop is exited.
  *
- * A revision is split into several transactions only if it exceeds `txnOpsMax` or `txnBytesMax`. These are applied in order, and the
- * checkpoint advances with the last one. Leases are not copied: a key that expires at the source is then deleted at the destination. The
- * mirror assumes that it is the only writer under `toPrefix`. A write there by another client remains until the source changes the same
- * key.
+ * A revision is split into several transactions only if it exceeds `txnOpsMax` or `txnBytesMax`. Those transactions are applied in order,
+ * and the last one advances the checkpoint. Leases are not copied. When a key expires at the source, the mirror deletes it at the
+ * destination. The mirror assumes that it is the only writer under `toPrefix`. If another client writes a key there, that value remains
+ * until the source changes the same key.
  *
- * Rejects with a CompactedError if the required history was compacted, or a HistoryReplacedError if the source's history was replaced (see
- * `extraKeys` for both). Rejects with a ConflictError if another mirror uses the same checkpoint. Errors from reading the source and
- * writing the destination are passed on.
+ * Rejects with a CompactedError if the required history was compacted, or a HistoryReplacedError if the source's history was replaced. With
+ * `extraKeys: "delete"`, the mirror copies everything again instead. Rejects with a ConflictError if another mirror uses the same
+ * checkpoint. Errors from reading the source and writing the destination are passed on.
  */
 export async function* mirror(
   from: KvSource,
@@ -79,8 +79,8 @@ export async function* mirror(
 }
 
 /**
- * Returns the source's current revision, and an identifier of the source cluster and prefixes that distinguishes this mirror's checkpoint
- * from another's.
+ * Returns the source's current revision, and an identifier made from the source's cluster ID and the prefixes. The identifier is stored in
+ * the checkpoint, so that a different mirror does not resume from it.
  */
 async function identity(
   source: Kv<Bytes>,
@@ -138,13 +138,16 @@ class Mirror {
     }
   }
 
-  /** Throws a HistoryReplacedError if the source, currently at `revision`, has a different history than an earlier run copied. */
+  /**
+   * Throws a HistoryReplacedError if the source no longer has the history that an earlier run copied. `revision` is the source's current
+   * revision.
+   */
   private async checkHistory(position: Position, revision: bigint): Promise<void> {
     if (position.revision <= revision && (await this.hasLast())) return;
     throw new HistoryReplacedError({ revision, resumeRevision: position.revision + 1n });
   }
 
-  /** Whether the source's history contains the last copied put. Assumes so if that revision has been compacted. */
+  /** Whether the source's history contains the last copied put. Returns true if that revision has been compacted and cannot be checked. */
   private async hasLast(): Promise<boolean> {
     const { last } = this;
     if (last === undefined) return true;
@@ -161,7 +164,7 @@ class Mirror {
   private begin(): Position | undefined {
     const { since } = this.options;
     if (since === undefined) return undefined;
-    // A watch from revision 0 would start at the next change.
+    // Reject 0, because a watch from revision 0 would start at the next change and skip the history.
     if (BigInt(since) < 1n) throw new RangeError(`since must be at least 1, not ${since}`);
     return { revision: BigInt(since) - 1n };
   }

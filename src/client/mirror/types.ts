@@ -6,8 +6,8 @@ export interface MirrorOptions {
   /** The prefix of the keys to copy. Defaults to all keys. */
   readonly prefix?: Key | undefined;
   /**
-   * The prefix that replaces `prefix` at the destination. Defaults to `prefix`. An empty value strips the prefix. A key equal to `prefix`
-   * then becomes empty, and the destination rejects it.
+   * The prefix that replaces `prefix` at the destination. Defaults to `prefix`. An empty value strips the prefix. In that case, a source
+   * key equal to `prefix` becomes the empty key, which the destination rejects.
    */
   readonly toPrefix?: Key | undefined;
   /** "mirror" (the default) performs the initial copy and then replicates changes indefinitely. "copy" stops after the initial copy. */
@@ -15,16 +15,19 @@ export interface MirrorOptions {
   /** Skips the initial copy and replicates changes starting at this revision. An existing checkpoint takes precedence. */
   readonly since?: RevisionInput | undefined;
   /**
-   * Whether a full copy should "keep" (the default) or "delete" keys under `toPrefix` that do not exist at the source. With "delete", the
-   * mirror also recovers automatically, by copying again, if the source has lost the required history. With "keep", it cannot determine
-   * which keys to delete and rejects with a CompactedError or HistoryReplacedError.
+   * Whether the initial copy should "keep" (the default) or "delete" keys under `toPrefix` that do not exist at the source.
+   *
+   * This option also decides what happens if the source has lost the history that the mirror needs. With "delete", the mirror recovers by
+   * copying everything again. With "keep", a new copy would miss deletions, so the mirror rejects with a CompactedError or
+   * HistoryReplacedError.
    */
   readonly extraKeys?: "keep" | "delete" | undefined;
   /**
-   * A key at the destination that records the mirror's position, written in the same transactions as the data. With a checkpoint, the
-   * mirror resumes where an earlier run stopped, never applies a write twice, and retries through destination outages. It rejects with a
-   * ConflictError if another mirror uses the same key. Without a checkpoint, a write with an unknown outcome stops the mirror, because a
-   * retry could overwrite newer data.
+   * A key at the destination that records the mirror's position. This checkpoint is written in the same transactions as the data.
+   *
+   * With a checkpoint, the mirror resumes where an earlier run stopped, never applies a write twice, and keeps retrying while the
+   * destination is down. The mirror rejects with a ConflictError if another mirror uses the same checkpoint key. Without a checkpoint, a
+   * write with an unknown outcome stops the mirror, because a retry could overwrite newer data.
    */
   readonly checkpoint?: Key | undefined;
   /** The interval between checkpoint writes while there are no changes, in milliseconds. Defaults to 60,000. */
@@ -34,8 +37,8 @@ export interface MirrorOptions {
   /** The maximum size of keys and values per transaction, in bytes. Defaults to 1,500,000, just under the server's default limit. */
   readonly txnBytesMax?: number | undefined;
   /**
-   * Fails the mirror if the source cannot be watched, or (with a checkpoint) the destination cannot be written, for this many milliseconds.
-   * Unlimited by default. Reads of the initial copy and writes without a checkpoint use the client's timeout.
+   * The mirror fails if it cannot watch the source for this many milliseconds. With a checkpoint, the same limit applies to writing the
+   * destination. Unlimited by default. Reads during the initial copy, and writes without a checkpoint, use the client's timeout instead.
    */
   readonly maxDisconnectedMs?: number | undefined;
   /** Aborts the mirror, whose loop then rejects with code "Aborted". */

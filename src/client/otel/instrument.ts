@@ -152,7 +152,10 @@ class CallSpans {
   }
 }
 
-/** Injects the context with the global propagator. If there is none, sets the widely supported W3C `traceparent` header. */
+/**
+ * Adds the trace context to the call's metadata with the global propagator. If no propagator is registered, sets the widely supported W3C
+ * `traceparent` header.
+ */
 function propagate(active: Context, span: Span, metadata: Record<string, string>): void {
   propagation.inject(active, metadata);
   const { traceId, spanId, traceFlags } = span.spanContext();
