@@ -115,7 +115,7 @@ function Outcome({ outcome }: Pick<DryRun, "outcome">): JSX.Element {
       )}
       {leftOut > 0 && (
         <li>
-          <b>{number(leftOut)}</b> skipped, because they are outside this prefix or their lease has expired
+          <b>{number(leftOut)}</b> skipped, because the key is outside this prefix or its lease has expired
         </li>
       )}
       {remark !== "" && <li>{printable(remark)}</li>}
