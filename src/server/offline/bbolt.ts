@@ -1,7 +1,9 @@
 /**
- * Reader for bbolt, the file format of etcd's backend: a copy-on-write B+ tree of pages in which each bucket is its own tree. Input is
- * untrusted: each page is visited once, which rules out cycles, every offset is bounds-checked before use, and only one page with its
- * overflow pages is held in memory.
+ * Reader for bbolt, the file format of etcd's backend. A bbolt file is a copy-on-write B+ tree of pages, in which each bucket is its own
+ * tree.
+ *
+ * The input is untrusted. Each page may be visited only once, which rules out cycles. Every offset is bounds-checked before use. Pages are
+ * read one at a time, each together with its overflow pages.
  */
 import { fstatSync, readSync } from "node:fs";
 
@@ -9,11 +11,11 @@ import { fstatSync, readSync } from "node:fs";
 const bucketHeaderBytes = 16;
 /** Size of the header that precedes the elements of every page. */
 const pageHeaderBytes = 16;
-/** No valid tree is this high, since every branch has at least two children. */
+/** Maximum height of a tree. A valid tree never reaches it, because every branch has at least two children. */
 const heightMax = 64;
 /**
- * Maximum size of a page with its overflow pages. A page must fit its largest pair, which etcd's request size limit bounds (1.5 MiB by
- * default).
+ * Maximum size of a page with its overflow pages. A page must be able to hold its largest key-value pair. etcd's request size limit (1.5
+ * MiB by default) bounds the size of that pair.
  */
 const runBytesMax = 512 * 1024 * 1024;
 
@@ -34,7 +36,7 @@ export class BboltDatabase {
     this.#runBytesMax = limits.runBytesMax ?? runBytesMax;
   }
 
-  /** Size up to the last page ever used. The file may be longer. */
+  /** Size of the database up to the last page that was ever used. The file may be longer. */
   get sizeBytes(): number {
     return this.#meta.pages * this.#meta.pageBytes;
   }
@@ -159,7 +161,7 @@ function assertWithin(size: number, at: number, length: number): void {
   throw new BboltDamaged(`cannot read ${length} bytes at offset ${at}: the file has ${size} bytes`);
 }
 
-/** Reads a uint64. The result is inexact above 2^53, which is safe because it is only compared with smaller bounds. */
+/** Reads a uint64. The result is inexact above 2^53. The loss is harmless, because callers only compare the result with smaller bounds. */
 function unsigned64(bytes: Buffer, at: number): number {
   return bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 2 ** 32;
 }
@@ -169,8 +171,8 @@ const formatVersion = 2;
 const metaBytes = 64;
 const checksumAt = 56;
 /**
- * The offset of the second meta page is the page size, which is stored in the first. If the first is corrupt, all sizes in this range are
- * tried.
+ * Supported page sizes. The second meta page starts at an offset of one page, and the page size is stored in the first meta page. If the
+ * first meta page is corrupt, every power of two in this range is tried.
  */
 const pageBytesMin = 512;
 const pageBytesMax = 64 * 1024;
@@ -186,8 +188,8 @@ interface Meta {
 }
 
 /**
- * Returns the newest meta page with a valid checksum. The file starts with two meta pages, and transactions alternate between them for
- * their last write. Throws BboltDamaged if neither is valid or the file is truncated.
+ * Returns the newest meta page that has a valid checksum. A file starts with two meta pages, and successive transactions commit by
+ * overwriting them alternately. Throws BboltDamaged if neither meta page is valid or the file is truncated.
  */
 function readMeta(source: ByteSource): Meta {
   const found = candidates(source).toSorted((a, b) => (a.transaction < b.transaction ? 1 : -1));
@@ -251,7 +253,7 @@ interface PageHeader {
   readonly overflow: number;
 }
 
-/** `where` identifies the page in error messages. Throws BboltDamaged unless it is a branch or leaf page. */
+/** Throws BboltDamaged unless the page is a branch or a leaf. `where` identifies the page in error messages. */
 function parsePageHeader(bytes: Buffer, where: string): PageHeader {
   if (bytes.length < pageHeaderBytes) throw new BboltDamaged(`${where} is too short for a page header`);
   const flags = bytes.readUInt16LE(8);

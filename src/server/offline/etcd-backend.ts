@@ -20,8 +20,8 @@ import { OfflineRefused } from "./files.js";
 import type { SnapshotStatus } from "./read.js";
 
 /**
- * Opens a database file that no running etcd is using. Rejects with OfflineRefused for any problem with the file, with system errors, and
- * with errors from `work`.
+ * Opens an etcd database file and runs `work` on it. Rejects with OfflineRefused if the file is invalid or a running etcd is using it.
+ * System errors and errors from `work` are passed on.
  */
 export async function withBackend<T>(path: string, work: (backend: EtcdBackend) => T | Promise<T>): Promise<T> {
   const descriptor = openSync(path, "r");
@@ -48,7 +48,10 @@ function toRefusal(error: unknown, path: string): unknown {
   return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path}: ${error.message}`, cause);
 }
 
-/** Reads the history by converting it to a temporary state file. The key index has to be on disk because the keys may not fit in memory. */
+/**
+ * Converts the etcd database to a temporary state file, and runs `work` with a reader of that file. The conversion builds the key index on
+ * disk, because the keys may not fit in memory.
+ */
 export async function withBackendReader<T>(backend: EtcdBackend, work: (reader: StateReader) => T): Promise<T> {
   const dir = createScratchDirectory();
   try {
@@ -64,7 +67,10 @@ export async function withBackendReader<T>(backend: EtcdBackend, work: (reader: 
   }
 }
 
-/** A running etcd holds a lock on its database. Only Linux lists locks; on other systems we rely on the page checks. */
+/**
+ * Throws if a running etcd holds its lock on the database. Only Linux can list locks. On other systems, the page checks in bbolt.ts are the
+ * only protection.
+ */
 function assertNotInUse(descriptor: number, path: string): void {
   const { ino } = fstatSync(descriptor);
   if (!locks().some((line) => line.includes(" WRITE ") && line.includes(`:${ino} `))) return;
@@ -82,7 +88,7 @@ function locks(): readonly string[] {
   }
 }
 
-/** etcd uses ten buckets. */
+/** Maximum number of buckets in a file. etcd uses ten. */
 const bucketsMax = 1000;
 
 /** The file is a valid bbolt database, but was not written by etcd. */
@@ -96,7 +102,7 @@ export interface EtcdMeta {
   readonly compactRevision: number;
   /** Whether the last compaction is unfinished, so that compacted changes may still be present. */
   readonly isCompacting: boolean;
-  /** x.y.z, or empty before etcd 3.6, which introduced the field. */
+  /** The storage version as x.y.z. Empty for a database older than etcd 3.6, which introduced the field. */
   readonly storageVersion: string;
 }
 
@@ -118,7 +124,7 @@ export class EtcdBackend {
     return this.#database.sizeBytes;
   }
 
-  /** Returns all buckets, sorted bytewise by name. Each can be read only once; call this again for another pass. */
+  /** Returns all buckets, sorted bytewise by name. Each bucket can be read only once, so call this method again for another pass. */
   buckets(): ReadonlyMap<string, Bucket> {
     const buckets = new Map<string, Bucket>();
     for (const item of this.#database.walk().items()) {
@@ -130,7 +136,10 @@ export class EtcdBackend {
   }
 }
 
-/** Yields the pairs of a bucket, or nothing if it is undefined. Throws BboltDamaged, also for a nested bucket, which etcd never creates. */
+/**
+ * Yields the key-value pairs of a bucket, or nothing if the bucket is undefined. Throws BboltDamaged if the file is corrupt or the bucket
+ * contains another bucket, which etcd never creates.
+ */
 export function* readPairs(bucket: Bucket | undefined): Generator<Extract<Item, { kind: "pair" }>> {
   for (const item of bucket?.items() ?? []) {
     if (item.kind === "bucket") throw new BboltDamaged("unexpected nested bucket");
@@ -156,7 +165,7 @@ function parseMeta(pairs: Iterable<{ readonly key: Buffer; readonly value: Buffe
 
 /**
  * Computes the snapshot status as etcdutl does, in one pass that checksums all buckets. `keys` is undefined if a compaction is unfinished,
- * because counting would then need an index of all keys. Throws BboltDamaged.
+ * because counting the keys would then need an index of all keys. Throws BboltDamaged.
  */
 export function backendStatus(
   backend: EtcdBackend,
@@ -178,8 +187,8 @@ export function backendStatus(
 }
 
 /**
- * Counts live keys in constant memory. Every put that survived compaction is a live key; after that, each version 1 adds a key and each
- * tombstone removes one.
+ * Counts live keys in constant memory. Up to the compact revision, every remaining put counts as one key. After the compact revision, a put
+ * with version 1 adds a key and a tombstone removes a key.
  */
 class LiveKeyCounter {
   readonly #compactRevision: number;
@@ -202,7 +211,7 @@ class LiveKeyCounter {
 /** Revision of a store that was never written to. */
 const firstRevision = 1;
 
-/** Maximum changes and bytes per transaction. */
+/** Maximum number of changes and bytes that the conversion writes in one SQLite transaction. */
 const batchChangesMax = 5000;
 const batchBytesMax = 8 * 1024 * 1024;
 
@@ -214,8 +223,8 @@ export interface ConvertOptions {
 }
 
 /**
- * Converts an etcd database to a litecd state file. Members, alarms, the cluster version and the applied index are dropped, since they
- * belong to the old cluster and its log. The file is durable when the promise resolves. Rejects with BboltDamaged, OfflineRefused,
+ * Converts an etcd database to a litecd state file. Members, alarms, the cluster version and the applied index are dropped, because they
+ * belong to the old cluster and its log. The state file is durable when the promise resolves. Rejects with BboltDamaged, OfflineRefused,
  * StorageRefused or StorageFailure.
  */
 export async function convertBackend(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
@@ -315,7 +324,10 @@ export function parseRevisionKey(name: Buffer): RevisionKey {
   return { revision, position, deleted };
 }
 
-/** Returns undefined for the empty pair that etcdutl's `--bump-revision` writes to raise the revision. Throws BboltDamaged. */
+/**
+ * Parses an entry of the `key` bucket. Returns undefined for the entry with an empty value that etcdutl's `--bump-revision` writes to raise
+ * the revision. Throws BboltDamaged.
+ */
 export function parseChange({ key, value }: { readonly key: Buffer; readonly value: Buffer }): EtcdChange | undefined {
   const name = parseRevisionKey(key);
   if (value.length === 0) return undefined;
@@ -392,7 +404,7 @@ function toPermissions({ name, keyPermission }: Role): LoadedAuth["permissions"]
   });
 }
 
-/** etcd also stores passwords as bcrypt hashes, so they are copied unchanged. */
+/** Converts an etcd user. Both etcd and litecd store passwords as bcrypt hashes, so the hash is copied unchanged. */
 function toUser({ name, password, roles, options }: User): LoadedAuth["users"][number] {
   return {
     name: decodeUtf8(name),

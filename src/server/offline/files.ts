@@ -1,4 +1,6 @@
-/** File handling for offline commands: detects file types, locates a member's directory, and copies and verifies snapshots. */
+/**
+ * Snapshot and database files for offline commands: detects a file's type, locates a member's directory, and copies and verifies snapshots.
+ */
 import { createHash, timingSafeEqual } from "node:crypto";
 import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
@@ -32,7 +34,7 @@ export class OfflineRefused extends Error {
 }
 
 const digestBytes = 32;
-/** A database's size is a multiple of this, so any remainder must be the digest. */
+/** The smallest page size. A database's size is always a multiple of it, so any remaining bytes must be the snapshot's digest. */
 const pageBytesMin = 512;
 const chunkBytes = 1024 * 1024;
 
@@ -41,8 +43,8 @@ export interface CopyOptions {
   readonly hashCheck: "check" | "skip";
   readonly onProgress: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /**
-   * Called once the source is open and its size is checked. Returns the destination path, which must not exist and is created with mode
-   * 0600. If it returns undefined, nothing is written but the digest is still verified.
+   * Called after the source has been opened and its size checked. Returns the destination path, which must not exist yet. The copy is
+   * created with mode 0600. If `prepare` returns undefined, no copy is written, but the digest is still verified.
    */
   readonly prepare: () => string | undefined;
 }
@@ -122,7 +124,8 @@ const headerBytes = 100;
 
 /** Throws OfflineRefused unless the file is a litecd database, or a system error if it cannot be opened. */
 export function assertLitecdFile(path: string): void {
-  // Before the first checkpoint, the application ID is only in the WAL. Opening the database checks the ID anyway.
+  // Accept any file that has a WAL, because until the first checkpoint the application ID is stored only in the WAL. Opening the database
+  // checks the ID later.
   const isOurs = !statSync(path).isDirectory() && (isLitecdFile(path) || hasWal(path));
   if (!isOurs || isLog(path)) throw new OfflineRefused("damaged", "invalid database");
 }
@@ -132,7 +135,7 @@ function isLog(path: string): boolean {
   return basename(followLink(path)) === logFile && !hasDigest(statSync(path).size);
 }
 
-/** Throws like {@link isBboltFile}. */
+/** Whether the file has the header of a litecd database. Throws the same errors as {@link isBboltFile}. */
 export function isLitecdFile(path: string): boolean {
   const head = readHeader(path);
   return (
@@ -168,7 +171,7 @@ export function memberDirectory(dataDir: string): string {
   if (existsSync(bbolt)) {
     throw new OfflineRefused("bbolt", `${bbolt} is an etcd bbolt database; use etcd's own etcdutl for it`);
   }
-  // Use etcd's message and path, although litecd's file has another name, because scripts match on them.
+  // litecd's file has a different name, but scripts match on etcd's message and path, so report those.
   throw new OfflineRefused("path", `stat ${bbolt}: no such file or directory`);
 }
 

@@ -1,6 +1,6 @@
 /**
- * Checks that `--data-dir` and `--wal-dir` are usable. If they contain etcd's data or point to a file, the error explains how to migrate
- * the keys.
+ * Checks that `--data-dir` and `--wal-dir` are usable. If a directory contains etcd's data, or a flag points to a snapshot file, the error
+ * explains how to migrate the keys.
  */
 import { existsSync, readdirSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
@@ -14,7 +14,7 @@ export type DataLocation = Pick<
   "dataDir" | "walDir" | "name" | "initialCluster" | "initialAdvertisePeerUrls" | "initialClusterToken"
 >;
 
-/** Changes nothing. Throws OfflineRefused, or a system error if the paths cannot be inspected. */
+/** Throws OfflineRefused if a directory is unusable, or a system error if a path cannot be inspected. Changes nothing on disk. */
 export function assertDataLocationUsable(config: DataLocation): void {
   const { dataDir, walDir } = config;
   assertDirectory("--data-dir", dataDir, config);
@@ -51,7 +51,7 @@ function isDatabase(path: string): boolean {
   return isBboltFile(path) || (isLitecdFile(path) && basename(path) !== logFile);
 }
 
-/** Checks a directory that has no litecd member. Throws if it belongs to etcd or is a subdirectory of a data directory. */
+/** Checks a data directory that has no litecd member. Throws if the directory belongs to etcd or lies inside another data directory. */
 function assertNoForeignData(config: DataLocation): void {
   const { dataDir } = config;
   if (containsMember(dataDir) && readdirSync(dataDir).some((name) => stateFilePattern.test(name))) {
@@ -89,7 +89,7 @@ function migrationAdvice(database: string, dataDir: string, config: DataLocation
 
 /** Returns the flags that identify the member, omitting those that match the defaults of `litectl snapshot restore`. */
 function identityFlags({ name, initialCluster, initialAdvertisePeerUrls, initialClusterToken }: DataLocation) {
-  // With discovery, the initial members are not known yet.
+  // A member that uses discovery has no list of initial members yet, so list only the member itself.
   const isKnown = initialCluster.some((member) => member.name === name);
   const initialMembers = isKnown ? initialCluster : [{ name, peerUrls: initialAdvertisePeerUrls }];
   const flags = [

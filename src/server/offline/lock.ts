@@ -1,6 +1,6 @@
 /**
- * Data directory lock for read-only offline commands. A running member holds an exclusive SQLite lock on raft.db and a reader holds a
- * shared lock, so they exclude each other. This also works with members of earlier releases.
+ * Locks a data directory for read-only offline commands. A running member holds an exclusive SQLite lock on raft.db, and an offline command
+ * holds a shared lock, so the two exclude each other. Members of earlier releases hold the same exclusive lock.
  */
 import { closeSync, existsSync, openSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -16,7 +16,10 @@ import { containsMember } from "./files.js";
 /** Prevents a member from opening the directory until the lock is disposed or the process exits. Needs no write permission. */
 export class ReadLock implements Disposable {
   readonly #dir: string;
-  /** Stays open while the lock is held, because closing any descriptor of a file drops the process's locks on that file. */
+  /**
+   * A descriptor of raft.db. It stays open while the lock is held, because closing any descriptor of a file drops the process's locks on
+   * that file.
+   */
   readonly #descriptor: number;
   readonly #unlock: () => void;
 
@@ -60,7 +63,10 @@ export class ReadLock implements Disposable {
   }
 }
 
-/** Locks the data directory that contains a state file, following a symlink. Returns undefined for any other file, such as a snapshot. */
+/**
+ * Locks the data directory that contains `file`, which may be a symlink. Returns undefined unless `file` is a member's state file. For
+ * example, a snapshot needs no lock.
+ */
 export function lockContainingDirectory(file: string): ReadLock | undefined {
   // A missing or inaccessible file is reported later, when the caller opens it.
   if (!existsSync(file)) return undefined;

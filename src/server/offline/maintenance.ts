@@ -23,15 +23,20 @@ import { readState } from "./read.js";
 
 /**
  * Downgrades the files in a member directory to the format that `release` (x.y or x.y.z) reads. Does nothing if `release` is the current
- * version or later. A member does this on every clean shutdown; after a kill, start and stop it again or run `litectl utl migrate`. If the
- * downgrade is interrupted, the current version can still open the files. Throws StorageRefused or StorageFailure.
+ * version or later. If the downgrade is interrupted, the current version can still open the files. Throws StorageRefused or StorageFailure.
+ *
+ * A member calls this function on every clean shutdown. If the member was killed instead, the operator must start and stop it again, or run
+ * `litectl utl migrate`.
  */
 export function downgradeMemberFiles(release: string, dir: string): void {
   if (compareVersions(release, memberVersion) >= 0) return;
   downgradeUnderLock(release, dir, () => undefined);
 }
 
-/** Holds the directory lock from `check`, which receives the state file's path and may throw, until the last change. */
+/**
+ * Locks the directory, calls `check` with the state file's path, and then downgrades the files. `check` may throw to prevent the downgrade.
+ * The lock is held throughout.
+ */
 function downgradeUnderLock(release: string, dir: string, check: (stateFile: string) => void): void {
   const database = openLogDatabase({ dir });
   let log: LogStore | undefined;
@@ -47,13 +52,15 @@ function downgradeUnderLock(release: string, dir: string, check: (stateFile: str
   }
 }
 
-/** Member version of the first releases. Files can be downgraded to this version or any later one. */
+/** The `memberVersion` of the earliest litecd releases. Files can be downgraded to this version or any later version. */
 const firstRelease = "3.7.0";
 
 /**
- * Downgrades a data directory for `utl migrate`. `release` is x.y as reported to clients. Returns the resulting storage version, x.y.z.
- * Throws OfflineRefused if the directory has no litecd data, if no such litecd version exists, or if the cluster version is newer than
- * `release`, whose members could then not join.
+ * Downgrades a data directory for `litectl utl migrate`, and returns the resulting storage version as x.y.z. `release` is the target
+ * version in the x.y form that clients see.
+ *
+ * Throws OfflineRefused if the directory has no litecd data or no such litecd version exists. Also throws if the cluster version is newer
+ * than `release`, because a member of that release could not join the cluster.
  */
 export function migrateDirectory(dataDir: string, release: string): string {
   const dir = memberDirectory(dataDir);
@@ -79,9 +86,11 @@ function assertClusterNotNewer(stateFile: string, target: string, release: strin
 const retryMs = 100;
 
 /**
- * Defragments as a running member does: copies the state to a new file without free pages and points the log at it. Waits up to `waitMs` if
- * a member has the directory open. Rejects with OfflineRefused, StorageRefused (`inUse`), StorageFailure or ExportFailed; in that case
- * either nothing has changed, or the message says how to repair the directory.
+ * Defragments a stopped member's state in the same way as a running member does. The state is copied to a new file without free pages, and
+ * the Raft log is pointed at that file. Waits up to `waitMs` if a member has the directory open.
+ *
+ * Rejects with OfflineRefused, StorageRefused (`inUse`), StorageFailure or ExportFailed. After a rejection, either nothing has changed or
+ * the message says how to repair the directory.
  */
 export async function defragDirectory(dataDir: string, { waitMs }: { readonly waitMs: number }): Promise<void> {
   const dir = memberDirectory(dataDir);

@@ -1,4 +1,7 @@
-/** The data directory that a restore creates. It is locked from its first file on, and removed if the restore fails. */
+/**
+ * The data directory that a snapshot restore creates. The directory is locked as soon as its first file exists, and is removed if the
+ * restore fails.
+ */
 import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { logFile, openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
@@ -36,7 +39,10 @@ export class NewDirectory {
     this.#created = [...(walDir === undefined ? [] : [walDir]), this.dir, dataDir].filter((path) => !existsSync(path));
   }
 
-  /** Creates the directory with an empty Raft log, which serves as its lock. Throws if a member has started there in the meantime. */
+  /**
+   * Creates the directory with an empty Raft log, and locks the directory by keeping that log open. Throws if a member has started in the
+   * directory since the constructor ran.
+   */
   lock(): void {
     const { dataDir, walDir } = this.#paths;
     createDirectory(this.dir);
@@ -54,12 +60,12 @@ export class NewDirectory {
     openLogStore({ dir: this.dir, bootstrap }, this.#log).close();
   }
 
-  /** Deletes the files written under the lock, then the directories that this restore created if they are empty. */
+  /** Deletes the files that were written under the lock. Then deletes the directories that this restore created, if they are empty. */
   discard(): void {
     const { walDir } = this.#paths;
     if (this.#log !== undefined) {
       for (const name of readdirSync(this.dir)) if (!name.startsWith(logFile)) rmSync(join(this.dir, name));
-      // Windows cannot delete an open file. Elsewhere the lock is held until the log is gone.
+      // Windows cannot delete an open file, so close the log first. Other systems keep the lock until the log is deleted.
       if (process.platform === "win32") this.#log.abandon();
       if (walDir !== undefined) removeLog(walDir);
       removeLog(this.dir);
@@ -69,7 +75,7 @@ export class NewDirectory {
   }
 }
 
-/** Deletes the WAL first, because once raft.db is gone a member may recreate both files. */
+/** Deletes the Raft log. Its SQLite WAL is deleted first, because a member may recreate both files as soon as raft.db is gone. */
 function removeLog(dir: string): void {
   for (const name of [`${logFile}-wal`, logFile]) rmSync(join(dir, name), { force: true });
 }
@@ -82,7 +88,7 @@ function isEmptyDirectory(path: string): boolean {
   try {
     return readdirSync(path).length === 0;
   } catch (error) {
-    // Missing, a file, or not readable.
+    // The path is missing, is a file, or is not readable.
     if (isSystemError(error)) return false;
     throw error;
   }

@@ -33,8 +33,8 @@ export interface SnapshotStatus {
 }
 
 /**
- * Checks a snapshot, state file or etcd database and returns its status. For an etcd database the result matches etcdutl's. Changes
- * nothing. Rejects with OfflineRefused, StorageRefused, StorageFailure, or a system error if the file cannot be opened.
+ * Checks a snapshot, state file or etcd database and returns its status. For an etcd database, the result is the same as etcdutl's. The
+ * file is not modified. Rejects with OfflineRefused, StorageRefused, StorageFailure, or a system error if the file cannot be opened.
  */
 export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
   if (!statSync(path).isDirectory() && isBboltFile(path)) return withBackend(path, etcdSnapshotStatus);
@@ -69,8 +69,8 @@ async function etcdSnapshotStatus(backend: EtcdBackend): Promise<SnapshotStatus>
 }
 
 /**
- * Computes HashKV as the server does (revision 0 means the latest) for a snapshot, state file, etcd database, or the data directory of a
- * stopped member. Rejects like {@link snapshotStatus}, or with WireError FutureRev or Compacted.
+ * Computes HashKV as the server does. `path` is a snapshot, a state file, an etcd database, or the data directory of a stopped member.
+ * Revision 0 means the latest revision. Rejects like {@link snapshotStatus}, or with WireError FutureRev or Compacted.
  */
 export async function hashKvAt(path: string, revision: number): Promise<HashResult> {
   const isDirectory = statSync(path).isDirectory();
@@ -92,14 +92,14 @@ function hashStateFile(file: string, revision: number): HashResult {
 }
 
 /**
- * Reads a state file of any supported schema version. If the file is in a data directory, the caller must hold the lock. Throws
- * StorageRefused or StorageFailure.
+ * Reads a state file of any supported schema version. If the file is in a data directory, the caller must hold that directory's lock.
+ * Throws StorageRefused or StorageFailure.
  */
 export function readState<T>(file: string, work: (reader: StateReader) => T): T {
   return readOffline({ path: file, schema: stateSchema }, (current) => withStateReader(current, work));
 }
 
-/** `why` is a clause such as "it is inconsistent: …". */
+/** Returns the error for a file that failed its integrity check. `why` is a clause such as "it is inconsistent: …". */
 export function damagedError(path: string, why = "it is damaged or not a state file"): OfflineRefused {
   return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path} cannot be used: ${why}`);
 }

@@ -35,7 +35,7 @@ export interface RestoreOptions {
   readonly bumpRevision: bigint;
   /** Called with the number of bytes copied so far. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
-  /** Aborts the restore, which then removes what it has written. */
+  /** Aborts the restore. An aborted restore removes everything that it has written. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -80,19 +80,23 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
       convert(backend, { dir: target.dir, file: firstStateFile, onProgress }),
     );
   }
-  // The state file of a killed member has its newest commits in the WAL.
+  // A file without a digest may be the state file of a killed member, whose newest commits are still in the WAL.
   if (!hasDigest(statSync(snapshot).size)) copyWal(snapshot, path);
   assertLitecdFile(path);
 }
 
-/** Writes the identity last, so that an interrupted restore is never mistaken for a member. */
+/**
+ * Rewrites the copied state for a member of the new cluster. The member's identity is written last, so that an interrupted restore is never
+ * mistaken for a member.
+ */
 async function restoreInto(target: NewDirectory, options: RestoreOptions): Promise<Restored> {
   const { snapshot, bumpRevision, signal } = options;
   const { dir } = target;
   const { identity, members } = newCluster(options);
   const path = join(dir, firstStateFile);
   if (!migrateStateFile(path)) throw damagedError(snapshot);
-  // Check before the rewrite, since a bumped revision would hide changes that are newer than the stored revision.
+  // Check the file before rewriting it. Bumping the revision would hide one kind of damage: changes that are newer than the stored
+  // revision.
   const why = findDamage(path);
   if (why !== undefined) throw damagedError(snapshot, why);
   await throwIfInterrupted(signal);
@@ -104,14 +108,17 @@ async function restoreInto(target: NewDirectory, options: RestoreOptions): Promi
   return identity;
 }
 
-/** A signal that arrived during synchronous work is delivered when the event loop next polls, which takes up to two iterations. */
+/**
+ * Throws if the restore was aborted. Waits two event-loop iterations first, because an OS signal that arrived during synchronous work can
+ * take that long to be delivered.
+ */
 async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void> {
   await nextTick();
   await nextTick();
   signal?.throwIfAborted();
 }
 
-/** Rejects snapshots from a newer etcd, which may contain data that the conversion would silently drop. */
+/** Converts an etcd snapshot. A snapshot from a newer etcd is rejected, because the conversion could silently drop some of its data. */
 async function convert(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
   const { storageVersion: version } = backend.meta;
   if (version !== "" && compareVersions(majorMinor(version), majorMinor(serverVersion)) > 0) {
@@ -143,8 +150,8 @@ function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { i
 }
 
 /**
- * Bootstraps the log as for an initial member, but without recording the initial members. If they were recorded, a lost state file would be
- * recreated from them, without the snapshot's keys.
+ * Returns the settings that bootstrap the Raft log. They are those of an initial member, except that the list of initial members is empty.
+ * With that list, a lost state file would be recreated from the log, and would lack the snapshot's keys.
  */
 function restoredBootstrap(identity: Restored, members: readonly Member[]): Bootstrap {
   const membership = { voters: members.map(({ id }) => id), learners: [] };

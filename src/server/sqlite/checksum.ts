@@ -1,19 +1,23 @@
 /**
- * CRC-32 checksums of database rows. SQLite treats a flipped bit in its WAL as a torn tail and silently drops the rest, and it does not
- * detect a flipped bit in a page at all. So every row has a checksum that is verified when the row is read.
+ * CRC-32 checksums of database rows. SQLite does not detect a flipped bit in a page. It treats a flipped bit in the WAL as an incomplete
+ * write, and silently drops the rest of the WAL. Every row therefore has its own checksum, which is verified when the row is read.
  */
 import zlib from "node:zlib";
 import { invariant } from "../../base/invariant.js";
 import type { Database } from "./database.js";
 import { StorageFailure } from "./failure.js";
 
-/** Accessed as a property because Node 18 lacks `zlib.crc32`, and a named import would fail there before the version check runs. */
+/**
+ * Node 18 lacks `zlib.crc32`. A named import would fail there before litecd could report the unsupported Node version, so the function is
+ * read as a property.
+ */
 export const { crc32 } = zlib;
 
 /** Exclusive upper bound of Raft indexes and terms. */
 export const positionMax = 2 ** 48;
 
-// The fixed-size part of a row is checksummed last, because zlib discards the running value when given an empty buffer.
+// Scratch buffers for the fixed-size fields of a row. These fields are checksummed last, because zlib discards the running checksum when it
+// is given an empty buffer.
 const entryHead = Buffer.alloc(13);
 const revisionHead = new Uint8Array(17);
 const revisionHeadView = new DataView(revisionHead.buffer);
@@ -37,7 +41,10 @@ export interface EntryRow {
   readonly data: Buffer;
 }
 
-/** Whether a row is intact. Corruption can also change a value's type, or produce an out-of-range index or term. */
+/**
+ * Whether a row has a valid checksum. Types and ranges are checked first, because corruption can change a value's type or produce an
+ * out-of-range index or term.
+ */
 export function isIntactEntry({ idx, term, kind, crc, data }: EntryRow): boolean {
   const readable = isBelow(idx, positionMax) && isBelow(term, positionMax) && isBelow(kind, 256);
   return readable && data instanceof Uint8Array && crc === entryChecksum(idx, term, kind, data);
@@ -52,7 +59,10 @@ export function pairChecksum(kv: Uint8Array): number {
   return crc32(kv);
 }
 
-/** Checksum of a `rev` row over id, previous id (0 if none), tombstone flag and the checksum of the encoded KeyValue. */
+/**
+ * Checksum of a row of `rev`, the MVCC history table. It covers the change's id, the id of the key's previous change (0 if none), the
+ * tombstone flag and the checksum of the encoded KeyValue.
+ */
 export function revisionChecksum(id: bigint, previous: bigint, deleted: boolean, pair: number): number {
   revisionHeadView.setBigInt64(0, id, true);
   revisionHeadView.setBigInt64(8, previous, true);
@@ -69,7 +79,7 @@ export interface KeyRow {
   readonly dead: boolean;
 }
 
-/** Checksum of a row of `cur` or `young` (the staging table). */
+/** Checksum of a row of the key index, which consists of the tables `cur` and `young`. */
 export function keyChecksum(key: Uint8Array, row: KeyRow): number {
   keyHeadView.setBigInt64(0, row.id, true);
   keyHeadView.setBigInt64(8, row.createRevision, true);
@@ -115,7 +125,10 @@ export class RowCheck {
     if (!this.#database.quickCheckTable(this.#table)) this.#fail(`the pages of table ${this.#table} are inconsistent`);
   }
 
-  /** `crc` is null in rows written by an older litecd. Throws StorageFailure `corrupt`. */
+  /**
+   * Throws StorageFailure `corrupt` if `crc` does not match the fields. `crc` is null in rows that an older litecd wrote, and such rows are
+   * accepted.
+   */
   assert(crc: number | bigint | null, fields: readonly Field[]): void {
     if (crc !== null && Number(crc) !== rowChecksum(fields)) this.fail("has a wrong checksum");
   }

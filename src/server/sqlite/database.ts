@@ -16,7 +16,7 @@ export type Statement<Parameters extends unknown[] = unknown[], Row = unknown> =
   Row
 >;
 
-/** Older versions can lose commits when a checkpoint races with a writer. */
+/** Minimum SQLite version. Older versions can lose commits when a checkpoint races with a writer. */
 const sqliteVersionMin = "3.51.3";
 
 export type Synchronous = "OFF" | "NORMAL" | "FULL";
@@ -24,10 +24,13 @@ const synchronousCode: Readonly<Record<Synchronous, number>> = { OFF: 0, NORMAL:
 
 export interface DatabaseOptions {
   readonly path: string;
-  /** Defaults to `readWrite`. A read-only connection never creates the file or schema and never checkpoints, even if it closes last. */
+  /**
+   * Defaults to `readWrite`. A read-only connection never creates the file or the schema. It never runs a checkpoint either, even if it is
+   * the last connection to close.
+   */
   readonly access?: Access;
   readonly synchronous: Synchronous;
-  /** `exclusive` locks out every other connection, in particular a second server's. */
+  /** `exclusive` locks out every other connection, which keeps a second server from opening the file. */
   readonly lockingMode: "exclusive" | "normal";
   /** A commit runs a checkpoint once the WAL has this many pages. 0 disables automatic checkpoints. */
   readonly walAutocheckpointPages: number;
@@ -35,15 +38,18 @@ export interface DatabaseOptions {
   readonly journalSizeLimitBytes: number;
   readonly cacheSizeKib: number;
   readonly busyTimeoutMs: number;
-  /** Whether this connection is the last to close, and therefore runs the closing checkpoint. */
+  /** Whether this connection will be the last to close. SQLite runs a checkpoint when the last connection closes. */
   readonly closesLast?: boolean;
   /** A writer creates this schema in a new file and migrates an older file to it. */
   readonly schema: Schema;
-  /** How a reader handles an older schema. Defaults to `refused`. Use `read` only for tables that are the same in all versions. */
+  /**
+   * How a read-only connection handles a file with an older schema. Defaults to `refused`. Use `read` only for tables that are the same in
+   * all schema versions.
+   */
   readonly older?: "refused" | "read";
   /**
-   * Called with every {@link StorageFailure} before it is thrown. A failed read would otherwise reach only a client, which cannot act on
-   * it.
+   * Called with every {@link StorageFailure} before it is thrown. Without this callback, only the client would see a failed read, and a
+   * client cannot act on the failure.
    */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
@@ -74,9 +80,9 @@ export class Database {
   readonly #closesLast: boolean;
   readonly #onFailure: ((failure: StorageFailure) => void) | undefined;
   #failed = false;
-  /** Descriptor of the WAL file, opened for the first sync that is not part of a commit. */
+  /** Descriptor of the WAL file. It is opened by the first call to `syncWal` or `syncWalAsync`. */
   #walDescriptor: number | undefined;
-  /** Number of syncs in flight. If the database is closed in the meantime, the last sync closes the descriptor. */
+  /** Number of asynchronous WAL syncs in flight. If the database is closed during a sync, the last sync to finish closes the descriptor. */
   #walSyncs = 0;
 
   constructor(options: DatabaseOptions) {
@@ -112,7 +118,9 @@ export class Database {
     return statement;
   }
 
-  /** Every statement is valid for the current schema, so a failure to prepare one means that the schema is corrupt. */
+  /**
+   * Prepares a statement. Every statement is valid for the current schema, so an SQL error here means that the file's schema is corrupt.
+   */
   #prepare(sql: string): Statement {
     try {
       return this.#connection.prepare(sql);
@@ -133,7 +141,7 @@ export class Database {
     }
   }
 
-  /** Runs reads in one read transaction. `version` differs from its previous value if another connection has committed since. */
+  /** Runs `work` in one read transaction, and passes it SQLite's data version. The version changes whenever another connection commits. */
   readSnapshot<T>(work: (version: number) => T): T {
     return this.read(() => {
       const version = this.holdSnapshot();
@@ -145,7 +153,7 @@ export class Database {
     });
   }
 
-  /** Begins a read transaction that lasts until {@link Database.releaseSnapshot}. Returns the same version as `readSnapshot`. */
+  /** Begins a read transaction that lasts until {@link Database.releaseSnapshot}. Returns SQLite's data version; see `readSnapshot`. */
   holdSnapshot(): number {
     return this.read(() => {
       this.#beginRead.run();
@@ -154,7 +162,7 @@ export class Database {
   }
 
   releaseSnapshot(): void {
-    // An I/O error may already have ended the transaction. Do not mask it with a second error.
+    // An I/O error may already have ended the transaction. Committing again would hide that error behind a second error.
     if (this.#connection.open && this.#connection.inTransaction) this.read(() => this.#commit.run());
   }
 
@@ -188,8 +196,8 @@ export class Database {
   }
 
   /**
-   * Makes all earlier commits durable, like `writeDurably` but faster. SQLite's own sync also flushes the modification time, which makes
-   * ext4 first write out data appended to other files.
+   * Makes all earlier commits durable. This is faster than `writeDurably`, because SQLite's own sync also flushes the file's modification
+   * time. On ext4, that flush must first write out data that was appended to other files.
    */
   syncWal(): void {
     this.#assertUsable();
@@ -224,12 +232,15 @@ export class Database {
     return this.#failure(asFailure(error, `${this.path}-wal`));
   }
 
-  /** Writes a compact copy to an empty file, outside any transaction. Fails like {@link Database.writeCopy}. */
+  /**
+   * Writes a copy without free pages to an empty file. Must be called outside any transaction. Errors are handled as in
+   * {@link Database.writeCopy}.
+   */
   vacuumInto(path: string): void {
     this.writeCopy(() => this.#connection.prepare("VACUUM INTO ?").run(path));
   }
 
-  /** Like {@link Database.read}, for work that writes only to a copy: a full disk is thrown, but not reported to `onFailure`. */
+  /** Like {@link Database.read}, for work that writes only to a copy. A disk-full error is thrown, but is not reported to `onFailure`. */
   writeCopy(work: () => void): void {
     this.#assertUsable();
     try {
@@ -246,8 +257,9 @@ export class Database {
   }
 
   /**
-   * Memory-maps the first `bytes` of the file, so that a reader needs no system call per page. SQLite remaps everything after each commit
-   * by another connection, which costs more than mapping saves. An I/O error on a mapped page kills the process with a signal.
+   * Memory-maps the first `bytes` of the file, so that a reader needs no system call per page. Mapping does not pay off while another
+   * connection is writing, because SQLite remaps the whole file after each commit. An I/O error on a mapped page kills the process with a
+   * signal.
    */
   map(bytes: number): void {
     this.read(() => assertPragma(this.#connection, "mmap_size", bytes, bytes));
@@ -267,7 +279,10 @@ export class Database {
     return this.read(() => Number(this.#connection.pragma(name, { simple: true })));
   }
 
-  /** Returns the number of frames in the WAL and how many of them are checkpointed. Cheap, since it copies nothing. */
+  /**
+   * Returns the number of frames in the WAL (`all`) and the number that are already checkpointed (`moved`). The call is cheap, because it
+   * copies nothing.
+   */
   walFrames(): { readonly all: number; readonly moved: number } {
     const [, all, moved] = this.read(() => this.#runCheckpoint("NOOP"));
     return { all, moved };
@@ -280,9 +295,10 @@ export class Database {
   }
 
   /**
-   * Copies frames from the WAL to the database file. PASSIVE does not wait for readers; TRUNCATE also empties the WAL. On a full disk the
-   * frames stay in the WAL and no error is thrown, because a member must be able to start there so that data can be deleted. A reader can
-   * also keep a checkpoint from completing, so callers must not rely on its progress.
+   * Copies frames from the WAL to the database file. PASSIVE does not wait for readers. TRUNCATE also empties the WAL.
+   *
+   * Callers must not assume that a checkpoint makes progress. A reader can prevent it from completing. If the disk is full, the frames stay
+   * in the WAL and no error is thrown. A member can therefore start on a full disk, which lets the operator delete data.
    */
   checkpoint(mode: "PASSIVE" | "TRUNCATE"): void {
     this.#assertUsable();
@@ -293,7 +309,10 @@ export class Database {
     }
   }
 
-  /** A checkpoint that runs out of space would use up the remaining free space without shrinking the WAL. */
+  /**
+   * Whether the disk has enough free space for a checkpoint. A checkpoint that runs out of space uses up the rest of the disk and still
+   * does not shrink the WAL.
+   */
   #hasSpaceToGrow(): boolean {
     // The file is missing once a defragmentation has replaced it.
     const fileBytes = statSync(this.path, { throwIfNoEntry: false })?.size ?? Infinity;
@@ -302,7 +321,10 @@ export class Database {
     return freeBytesIn(statfsSync(dirname(this.path))) > growthBytes;
   }
 
-  /** Truncates the WAL, unless a reader uses it for longer than `waitMs`. Blocks writers while it waits. */
+  /**
+   * Truncates the WAL. Waits up to `waitMs` for readers to stop using the WAL, and gives up after that. Writers are blocked during the
+   * wait.
+   */
   truncateWal(waitMs: number): void {
     const previousMs = this.pragma("busy_timeout");
     this.read(() => assertPragma(this.#connection, "busy_timeout", waitMs, waitMs));
@@ -331,7 +353,8 @@ export class Database {
     if (this.#failed || !this.#connection.open) return;
     if (this.#walDescriptor !== undefined && this.#walSyncs === 0) closeSync(this.#walDescriptor);
     try {
-      // SQLite's checkpoint on close cannot be disabled. If it is going to fail, keep it from using the space needed for the next start.
+      // SQLite runs a checkpoint on close, and this cannot be disabled. If that checkpoint will run out of space, reserve the free space
+      // while closing, so that the space is still available at the next start.
       using _ = this.#closesLast && !this.#hasSpaceToGrow() ? reserveFreeSpace(this.path) : undefined;
       this.#connection.close();
     } catch (error) {
@@ -339,15 +362,18 @@ export class Database {
     }
   }
 
-  /** Closes the connection even after a failure. Only for a file that other connections still have open, or that is being discarded. */
+  /**
+   * Closes the connection even after a failure. Use it only if other connections still have the file open, or if the file is being
+   * discarded.
+   */
   abandon(): void {
     this.#failed = true;
     if (this.#connection.open) this.#connection.close();
   }
 
-  /** Does not call `onFailure`, which was already called for the original failure. */
+  /** Throws after an earlier failure. Does not call `onFailure`, which was already called for that failure. */
   #assertUsable(): void {
-    if (this.#failed) throw new StorageFailure("other", `${this.path}: used after a failure`);
+    if (this.#failed) throw new StorageFailure("other", `${this.path}: the database cannot be used after a failure`);
   }
 }
 
@@ -374,7 +400,7 @@ function setPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions
   const set = (name: string, value: string | number, expected: string | number = value): void =>
     assertPragma(connection, name, value, expected);
   set("busy_timeout", options.busyTimeoutMs);
-  // Must precede the first access. The exclusive lock is what keeps a second server out of the directory.
+  // The locking mode must be set before the first access to the file. The exclusive lock keeps a second server out of the directory.
   set("locking_mode", options.lockingMode);
   set("journal_mode", "wal");
   set("synchronous", options.synchronous, synchronousCode[options.synchronous]);
@@ -385,7 +411,7 @@ function setPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions
   set("wal_autocheckpoint", options.walAutocheckpointPages);
   set("journal_size_limit", options.journalSizeLimitBytes);
   set("cache_size", -options.cacheSizeKib);
-  // No mmap for writers, so that disk problems are reported as errors.
+  // Writers do not use mmap, so that a disk problem causes an error instead of killing the process.
   set("mmap_size", 0);
   set("foreign_keys", "OFF", 0);
   set("temp_store", "MEMORY", 2);

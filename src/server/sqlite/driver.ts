@@ -1,4 +1,7 @@
-/** Loads the native SQLite driver on first use, since the client does not need it. Load errors explain how to fix the installation. */
+/**
+ * Loads the native SQLite driver (better-sqlite3) on first use, because the client library does not need the driver. If loading fails, the
+ * error explains how to fix the installation.
+ */
 import { createRequire } from "node:module";
 import type BetterSqlite3 from "better-sqlite3";
 import { asFailure, StorageRefused } from "./failure.js";
@@ -12,22 +15,22 @@ const advice =
   "Install it with `npm install better-sqlite3` (on npm 12 or later: `npm install --allow-scripts=better-sqlite3`). " +
   "On Node 20, install version 12.";
 
-/** For an installed driver that predates a change of Node version, or was copied from another machine. */
+/** Advice for a driver that was installed with another Node version, or was copied from another machine. */
 const rebuildAdvice =
   "better-sqlite3 is installed, but was built for another version of Node or another system. " +
   "Rebuild it with `npm rebuild better-sqlite3`.";
 
-/** For a driver that was installed without its install script. */
+/** Advice for a driver that was installed without running its install script. */
 const buildAdvice =
   "better-sqlite3 is installed, but its native addon was not built. " +
   "Build it with `npm rebuild better-sqlite3` (on npm 12 or later, first allow its install script).";
 
 const notBuilt = "Could not locate the bindings";
 
-/** Error code for load failures in the standalone binary. Their messages already include advice. */
+/** The code of the error that the standalone binary throws if it cannot load the driver. The error's message already includes advice. */
 const embeddedFailure = "ERR_EMBEDDED_SQLITE";
 
-/** Minimum Node-API version for better-sqlite3 13. Loading it on an older version crashes the process with SIGSEGV. */
+/** Minimum Node-API version for better-sqlite3 13. With an older Node-API, loading the driver crashes the process with SIGSEGV. */
 const napiVersionMin = 10;
 
 const napiDriverMajor = 13;
@@ -58,12 +61,13 @@ export function lockShared(path: string): (() => void) | undefined {
   try {
     connection = openSqlite(path, "readOnly");
     connection.pragma("busy_timeout = 0");
-    // In this mode SQLite never releases a lock. On Windows it would take the exclusive lock, but there the open WAL keeps the shared lock
-    // held.
+    // In EXCLUSIVE mode, SQLite keeps its shared lock after the read. Skip this mode on Windows, where SQLite would take the exclusive
+    // lock. There, the open WAL keeps the shared lock held instead.
     if (process.platform !== "win32") connection.pragma("locking_mode = EXCLUSIVE");
     connection.pragma("user_version");
   } catch (error) {
-    // Expected in WAL mode: SQLite takes the shared lock, then fails to upgrade it on the read-only descriptor before opening the WAL.
+    // SQLITE_IOERR_LOCK is expected for a file in WAL mode, and leaves the shared lock held. Before opening the WAL, SQLite tries to
+    // upgrade the shared lock, which fails on a read-only descriptor.
     if (errorCode(error) !== "SQLITE_IOERR_LOCK") {
       connection?.close();
       if (String(errorCode(error)).startsWith("SQLITE_BUSY")) return undefined;
@@ -84,7 +88,7 @@ function loadDriver(): Driver {
   }
 }
 
-/** The JavaScript runtime. Only Node provides the addon interface that better-sqlite3 uses before version 13. */
+/** The JavaScript runtime. Before version 13, better-sqlite3 uses an addon interface that only Node provides. */
 type Runtime = "Node" | "Bun" | "Deno";
 
 function runtime(): Runtime {
@@ -111,7 +115,7 @@ function missingDriver(cause: unknown): StorageRefused {
   const text = cause instanceof Error ? cause.message : String(cause);
   if (errorCode(cause) === embeddedFailure) return new StorageRefused("missingDriver", text, { cause });
   if (errorCode(cause) === "ERR_DLOPEN_FAILED") {
-    // Strip Node's generic advice from the end of the message, since ours is specific to this package.
+    // Remove Node's generic advice from the end of the message. `rebuildAdvice` is more specific.
     const reason = text.replace(/ Please try[^]*$/, "").replaceAll("\n", " ");
     return new StorageRefused("missingDriver", `${rebuildAdvice} (${reason})`, { cause });
   }

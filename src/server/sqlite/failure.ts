@@ -4,9 +4,9 @@
 export type FailureReason = "io" | "full" | "corrupt" | "lostTail" | "other";
 
 /**
- * A read or write whose outcome cannot be trusted. The process must exit with {@link StorageFailure.exitCode} without retrying, rolling
- * back, closing or checkpointing: after a failed fsync the contents of the disk are unknown, and a later success proves nothing. The next
- * start rereads everything from disk.
+ * A read or write whose outcome cannot be trusted. The process must exit with {@link StorageFailure.exitCode}, without retrying, rolling
+ * back, closing or checkpointing. After a failed fsync, the contents of the disk are unknown, and a later successful fsync proves nothing.
+ * The next start rereads everything from disk.
  */
 export class StorageFailure extends Error {
   override readonly name = "StorageFailure";

@@ -28,7 +28,7 @@ const stateFileOrCompanion = /^state-\d+\.db(-wal|-shm|-journal)?$/;
 /** File name of the first state file of a member. */
 export const firstStateFile = "state-1.db";
 
-/** State file numbers only increase. Going back would undo a switch that happened in the meantime. */
+/** Asserts that the next state file has a higher number than the current one. A lower number would undo a more recent switch of files. */
 export function assertStateFileFollows(next: string, stateFile: string): void {
   invariant(
     stateFileNumber(next) > stateFileNumber(stateFile),
@@ -40,7 +40,7 @@ export function assertStateFileFollows(next: string, stateFile: string): void {
   );
 }
 
-/** Name for the state file that comes after `stateFile` (defrag, restore, snapshot install). */
+/** Returns the name of the state file that replaces `stateFile` in a defragmentation, restore or snapshot installation. */
 export function nextStateFile(stateFile: string): string {
   return `state-${stateFileNumber(stateFile) + 1}.db`;
 }
@@ -51,9 +51,12 @@ function stateFileNumber(stateFile: string): number {
   return Number(number);
 }
 
-/** Returns the path of a SQLite companion file such as `-wal`, which need not exist. For a symlink, SQLite puts it next to the target. */
+/**
+ * Returns the path of a SQLite companion file such as `-wal`. The companion file need not exist. If `path` is a symlink, SQLite puts
+ * companion files next to the link's target.
+ */
 export function companionPath(path: string, suffix: string): Buffer {
-  // Resolve only symlinks, because Bun's realpath fails where there is no /proc.
+  // Call realpath only for a symlink, because Bun's realpath fails on systems without /proc.
   const file = isLink(path) ? realpathSync.native(path, "buffer") : Buffer.from(path);
   return Buffer.concat([file, Buffer.from(suffix)]);
 }
@@ -68,8 +71,10 @@ export function isLink(path: string): boolean {
 }
 
 /**
- * Creates a private directory for a temporary copy of a database. The caller must delete it. Ctrl-C during synchronous work skips that
- * cleanup, so this also deletes directories left by this user's exited processes.
+ * Creates a private directory for a temporary copy of a database. The caller must delete the directory.
+ *
+ * Ctrl-C during synchronous work skips the caller's cleanup. This function therefore also deletes the directories that exited processes of
+ * the same user left behind.
  */
 export function createScratchDirectory(): string {
   const parent = tmpdir();
@@ -105,7 +110,10 @@ function hasExited(pid: number): boolean {
 
 const reservedBytesMax = 64 * 1024 * 1024;
 
-/** Reserves up to 64 MiB of free space on the disk of `path`, using an unlinked file so that nothing can be left behind. */
+/**
+ * Reserves up to 64 MiB of free space on the disk of `path` until the result is disposed. The space is held by an unlinked file, so a crash
+ * leaves nothing behind.
+ */
 export function reserveFreeSpace(path: string): Disposable {
   const name = `${path}-space`;
   let descriptor: number | undefined;
@@ -135,8 +143,8 @@ export function createDirectory(path: string): void {
 }
 
 /**
- * Returns etcd's warning about the permissions of an existing directory, or undefined if they are fine or the directory does not exist.
- * Like etcd, litecd does not change them, since they may be intentional.
+ * Returns etcd's warning about the permissions of an existing directory. Returns undefined if the mode is 0700 or the directory does not
+ * exist. Like etcd, litecd does not change the permissions, because they may be intentional.
  */
 export function permissionProblem(path: string): string | undefined {
   const found = statSync(path, { throwIfNoEntry: false });
@@ -154,8 +162,8 @@ function formatMode(mode: number): string {
 }
 
 /**
- * Creates an empty file with mode 0600 unless it exists. SQLite gives its companion files the same mode. An existing file is not opened,
- * because closing it would drop all of this process's locks on it.
+ * Creates an empty file with mode 0600 unless the file exists. SQLite gives its companion files the same mode. An existing file is not
+ * opened, because closing the descriptor would drop all of this process's locks on the file.
  */
 export function createFile(path: string): void {
   if (!existsSync(path)) closeSync(openSync(path, "a", fileMode));

@@ -2,7 +2,7 @@
 import { Database } from "./database.js";
 import { latestSchemaVersion, type Schema, schemaVersionFor } from "./migrations.js";
 
-/** Durable on return. Throws the same errors as opening a database. */
+/** Upgrades a file to the latest schema. The change is durable on return. Throws the same errors as the `Database` constructor. */
 export function upgradeFile(path: string, schema: Schema): void {
   open(path, schema).close();
 }

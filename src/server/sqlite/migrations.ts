@@ -10,12 +10,14 @@ export type MigrationConnection = Pick<BetterSqlite3.Database, "exec" | "prepare
 /** Migrates a file from one version to the next. The first entry of {@link Schema.steps} produces version 2, and so on. */
 export interface SchemaStep {
   readonly forward: (database: MigrationConnection) => void;
-  /** Undefined if no release depends on the previous schema version, so that no file ever has to be downgraded to it. */
+  /**
+   * Reverts this step. Undefined if no release uses the previous schema version, because then no file has to be downgraded to that version.
+   */
   readonly downMigration?: DownMigration | undefined;
 }
 
 export interface DownMigration {
-  /** The latest member version (`memberVersion`, x.y) that cannot read the schema that this step produces. */
+  /** The latest `memberVersion` (x.y) that predates this step, and therefore cannot read the resulting schema. */
   readonly lastWithout: string;
   readonly back: (database: MigrationConnection) => void;
 }
@@ -40,14 +42,17 @@ export interface SchemaTarget {
   readonly schema: Schema;
   /** Defaults to `readWrite`. */
   readonly access?: Access;
-  /** How a reader handles an older schema. Defaults to `refused`. */
+  /** How a read-only connection handles a file with an older schema. Defaults to `refused`. */
   readonly older?: "refused" | "read";
 }
 
 /**
- * Creates the latest schema in an empty file, or applies all pending migrations to an older file in one transaction. Throws StorageRefused:
- * `unsupportedVersion` for a newer file, `foreign` for another application's, and `olderVersion` if a read-only connection finds an older
- * file.
+ * Creates the latest schema in an empty file, or applies all pending migrations to an older file in one transaction. Throws StorageRefused
+ * with one of these reasons:
+ *
+ * - `unsupportedVersion`: the file has a newer schema.
+ * - `foreign`: the file belongs to another application.
+ * - `olderVersion`: the file has an older schema, and the connection is read-only.
  */
 export function migrateUp(connection: BetterSqlite3.Database, { path, schema, access, older }: SchemaTarget): void {
   const [found, known] = [storedVersion(connection), latestSchemaVersion(schema)];
@@ -72,7 +77,10 @@ export function migrateUp(connection: BetterSqlite3.Database, { path, schema, ac
   });
 }
 
-/** Returns the schema version that minor version `release` (x.y) reads, or the closest version that down migrations can reach. */
+/**
+ * Returns the schema version that minor version `release` (x.y) reads. If down migrations cannot go back that far, returns the oldest
+ * version that they can reach.
+ */
 export function schemaVersionFor(schema: Schema, release: string): number {
   const lastRetainedStep = schema.steps.findLastIndex(({ downMigration }) => {
     return downMigration === undefined || compareVersions(downMigration.lastWithout, release) < 0;
@@ -81,8 +89,8 @@ export function schemaVersionFor(schema: Schema, release: string): number {
 }
 
 /**
- * Downgrades an up-to-date file to the schema that a minor version reads, in one transaction. A running member supports only the latest
- * schema, so this is done at shutdown and on exported copies.
+ * Downgrades an up-to-date file to the schema that minor version `release` reads, in one transaction. A running member supports only the
+ * latest schema, so files are downgraded at shutdown, and copies are downgraded when they are exported.
  */
 export function migrateDown(connection: BetterSqlite3.Database, schema: Schema, release: string): void {
   const version = schemaVersionFor(schema, release);
@@ -108,7 +116,10 @@ function isEmpty(connection: BetterSqlite3.Database): boolean {
   return connection.prepare("SELECT count(*) FROM sqlite_schema").pluck().get() === 0;
 }
 
-/** Changes the tables and the version atomically. After a failure, the code that opened the connection closes it. */
+/**
+ * Changes the tables and the version in one transaction. There is no explicit rollback, because the connection's owner closes the
+ * connection after a failure.
+ */
 function migrate(connection: BetterSqlite3.Database, version: number, work: () => void): void {
   connection.exec("BEGIN IMMEDIATE");
   work();

@@ -1,4 +1,4 @@
-/** Reads databases that no process is writing, without modifying them or their directory, which may be read-only. */
+/** Reads a database that no process is writing. Neither the database nor its directory is modified, so both may be read-only. */
 import {
   accessSync,
   chmodSync,
@@ -22,14 +22,17 @@ import { isSystemError } from "./system-errors.js";
 export interface OfflineFile {
   readonly path: string;
   readonly schema: Schema;
-  /** An open descriptor, if this process has locked the file. Closing a second descriptor would drop the lock. */
+  /**
+   * An open descriptor of the file. Required if this process has locked the file, because opening and closing a second descriptor would
+   * drop the lock.
+   */
   readonly descriptor?: number;
 }
 
 /**
- * Calls `read` with the file's path, or with the path of a temporary copy if SQLite cannot read the file in place. That happens if its
- * schema is older, or if it is in WAL mode and its -wal and -shm files cannot be created. If the file is in a data directory, the caller
- * must hold the lock.
+ * Calls `read` with the file's path, or with the path of a temporary copy if SQLite cannot read the original. A copy is needed if the file
+ * has an older schema. A copy is also needed if the file is in WAL mode and its -wal and -shm files cannot be created. If the file is in a
+ * data directory, the caller must hold that directory's lock.
  */
 export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T {
   const { path, descriptor } = file;
@@ -59,9 +62,8 @@ export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T 
 }
 
 /**
- * Runs `read`, then deletes the empty -wal and -shm files that it created. SQLite creates them to read a database in WAL mode, and a
- * read-only connection cannot delete them. If the file is in a data directory, the caller must hold the lock or the file must be unused by
- * any member.
+ * Runs `read`, then deletes the empty -wal and -shm files that the read created. SQLite creates these files to read a database in WAL mode,
+ * and a read-only connection cannot delete them. If a member could be using the file, the caller must hold the data directory's lock.
  */
 export function withCompanionCleanup<T>(path: string, read: () => T): T {
   const [wal, shm] = [companionPath(path, "-wal"), companionPath(path, "-shm")];

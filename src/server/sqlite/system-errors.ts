@@ -9,7 +9,7 @@ export function nearestExisting(path: string): string {
   return nearestExisting(dirname(path));
 }
 
-/** Whether an error comes from the operating system. Only those have an `errno`. */
+/** Whether an error comes from the operating system. Only operating system errors have an `errno`. */
 export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && typeof (error as NodeJS.ErrnoException).errno === "number";
 }
@@ -37,7 +37,7 @@ function describeCause(code: string, path: string): string {
 
 function ownerProblem(path: string): string {
   const user = process.getuid?.();
-  // The deepest path that this process can stat is the one whose permissions block access.
+  // Access is blocked by the permissions of the deepest path that this process can stat.
   const [nearest, { uid, mode }] = nearestAccessible(path);
   if (user !== undefined && uid !== user)
     return `${nearest} is owned by user ${uid}, but this process runs as user ${user}`;

@@ -1,4 +1,4 @@
-/** Alarms (NOSPACE and CORRUPT): which member raised them, and which commands they block. */
+/** Alarms (NOSPACE and CORRUPT): stores the active alarms of each member, and decides which commands an alarm blocks. */
 import {
   AlarmRequest_AlarmAction as Action,
   type AlarmRequest,
@@ -12,7 +12,7 @@ import type { StoredAlarm } from "./small-tables.js";
 import type { StateStore } from "./store.js";
 import type { Alarm, CommandBody } from "./types.js";
 
-/** The alarms of all members, cached in memory because every command checks them. */
+/** The alarms of all members. They are cached in memory, because every command is checked against them. */
 export class Alarms {
   readonly #store: StateStore;
   #active: readonly StoredAlarm[] = [];
@@ -63,7 +63,7 @@ export class Alarms {
     return toAlarm(alarm);
   }
 
-  /** Removes only the alarm with exactly this member and type. 0 and NONE are not wildcards. */
+  /** Removes only the alarm with exactly this member and type. Member ID 0 and type NONE are not wildcards. */
   #deactivate(alarm: StoredAlarm, hash: StateHash): readonly Alarm[] {
     if (!this.#store.tables.alarms.remove(alarm)) return [];
     hash.note("disarmed", alarm.memberId, alarm.type);
@@ -72,7 +72,7 @@ export class Alarms {
   }
 }
 
-/** Converts stored alarms to named ones, omitting unknown types. */
+/** Converts the numeric type of each stored alarm to its name. Alarms of unknown types are omitted. */
 export function toAlarms(stored: readonly StoredAlarm[]): readonly Alarm[] {
   return stored.flatMap(toAlarm);
 }
@@ -83,7 +83,7 @@ function toAlarm({ memberId, type }: StoredAlarm): Alarm[] {
   return [];
 }
 
-/** Whether a CORRUPT alarm blocks the command, because it reads or changes keys or leases. */
+/** Whether the command reads or changes keys or leases. A CORRUPT alarm blocks such commands. */
 function touchesData(body: CommandBody): boolean {
   switch (body.$case) {
     case "put":
@@ -108,7 +108,10 @@ function touchesData(body: CommandBody): boolean {
   }
 }
 
-/** Whether the command can grow the file. Such commands are blocked by a NOSPACE alarm, and when a quorum is out of disk space. */
+/**
+ * Whether the command can grow the state file. Such commands are blocked while a NOSPACE alarm is active, or while a quorum of members is
+ * out of disk space.
+ */
 export function needsSpace(body: CommandBody): boolean {
   switch (body.$case) {
     case "put":

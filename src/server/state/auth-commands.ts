@@ -1,7 +1,7 @@
 /**
- * Applies auth commands: changes to users, roles and permissions, and enabling or disabling authentication. The Raft log holds only the
- * bcrypt hash of a password and the digest of a token's secret, so every member can verify credentials but nobody can recover them from the
- * log.
+ * Applies auth commands, which change users, roles and permissions, or enable or disable authentication. The Raft log holds only the bcrypt
+ * hash of a password and the digest of a token's secret. Every member can therefore verify credentials, but nobody can recover the
+ * credentials from the log.
  */
 import type {
   AuthRoleGrantPermissionRequest,
@@ -30,7 +30,7 @@ export interface AuthContext {
   readonly auth: Auth;
 }
 
-/** Applies an auth command and returns its effect, or undefined for a no-op. A WireError is always thrown before anything changes. */
+/** Applies an auth command and returns its effect, or undefined for a no-op. If a WireError is thrown, nothing has changed. */
 export function applyAuth(context: AuthContext, { op }: AuthCommand): AuthChange | undefined {
   // Skipping a command from a newer version would make the members diverge.
   invariant(op !== undefined, "a log entry contains an auth command that this version does not support");
@@ -62,7 +62,7 @@ export function applyAuth(context: AuthContext, { op }: AuthCommand): AuthChange
   }
 }
 
-/** The only change that does not increment the auth revision. */
+/** Enables authentication. This is the only change that does not increment the auth revision. */
 function enable({ store, hash, auth }: AuthContext): AuthChange | undefined {
   if (auth.enabled) return undefined;
   const root = required(auth.user(rootName), status.RootUserNotExist);
@@ -96,14 +96,14 @@ function userDelete(context: AuthContext, name: string): AuthChange {
   return { kind: "userTokensVoid", user: name };
 }
 
-/** A user created without a password does not get one. */
+/** If the user was created with the `noPassword` option, the new password is ignored. */
 function userChangePassword(context: AuthContext, { name, passwordHash }: UserChangePassword): AuthChange {
   const user = required(context.auth.user(name), status.UserNotFound);
   putUser(context, user.noPassword ? user : { ...user, passwordHash });
   return { kind: "userTokensVoid", user: name };
 }
 
-/** The root role can be granted without having been added. */
+/** The root role can be granted even if it was never added. */
 function userGrantRole(context: AuthContext, { user: name, role }: AuthUserGrantRoleRequest): AuthChange | undefined {
   const user = required(context.auth.user(name), status.UserNotFound);
   if (role !== rootName) required(context.auth.role(role), status.RoleNotFound);
@@ -127,7 +127,7 @@ function roleAdd(context: AuthContext, name: string): AuthChange {
   return { kind: "changed" };
 }
 
-/** Also revokes the role from all users. */
+/** Deletes a role and revokes it from all users. */
 function roleDelete(context: AuthContext, name: string): AuthChange {
   const { auth, store, hash } = context;
   ensure(!auth.enabled || name !== rootName, status.InvalidAuthMgmt);
@@ -167,7 +167,10 @@ function roleRevokePermission(
   return { kind: "changed" };
 }
 
-/** The password was verified at `authRevision`. After any later auth change it may be invalid, so the command fails. */
+/**
+ * Issues a token. The user's password was verified at `authRevision`. The command fails if the auth store has changed since then, because
+ * the password may be invalid by now.
+ */
 function tokenAssign({ auth }: AuthContext, { user, secretDigest, authRevision }: TokenAssign): AuthChange {
   ensure(auth.enabled, status.AuthNotEnabled);
   ensure(BigInt(auth.revision) === authRevision, status.AuthOldRevision);

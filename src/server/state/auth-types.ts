@@ -4,9 +4,9 @@ import type { KeyRange } from "./permissions.js";
 
 /** The identity on whose behalf a command or read runs. The auth store checks permissions when the command is applied. */
 export type Caller =
-  /** An unauthenticated client. All clients are of this kind while authentication is disabled. */
+  /** An unauthenticated client. While authentication is disabled, every client is anonymous. */
   | { readonly kind: "anonymous" }
-  /** An internal request from a member, which has all permissions. */
+  /** An internal request from a member. Such a request has all permissions. */
   | { readonly kind: "server" }
   /** `authRevision` is the auth store's revision when the credentials were verified or issued. */
   | { readonly kind: "user"; readonly name: string; readonly authRevision: number };
@@ -30,26 +30,26 @@ export interface Role {
 
 /** One caller's key permissions. */
 export interface Access {
-  /** Throws WireError PermissionDenied unless all keys of the range are covered. */
+  /** Throws WireError PermissionDenied unless the caller has the permission for every key in the range. */
   assert(accessType: AccessType, range: KeyRange): void;
-  /** The first key at or after `from` for which the caller lacks the permission; undefined if there is none. */
+  /** Returns the first key at or after `from` for which the caller lacks the permission, or undefined if there is no such key. */
   firstDenied(accessType: AccessType, from: Uint8Array): Uint8Array | undefined;
 }
 
-/** An entry's effect on the auth store, for components that cache auth state or tokens. Absent if the entry had no effect. */
+/** The effect of a log entry on the auth store. Components that cache auth state or tokens use it to update their caches. */
 export type AuthChange =
   | { readonly kind: "changed" }
-  /** The store changed, and all tokens of this user are invalid. */
+  /** The auth store changed, and all tokens of this user are invalid. */
   | { readonly kind: "userTokensVoid"; readonly user: string }
-  /** The store changed, and all tokens are invalid. */
+  /** The auth store changed, and all tokens are invalid. */
   | { readonly kind: "allTokensVoid" }
-  /** A token was issued. `secretDigest` is the SHA-256 of its secret, and the token's suffix is the entry's index. */
+  /** A token was issued. `secretDigest` is the SHA-256 of the token's secret. The token ends with the index of this log entry. */
   | { readonly kind: "tokenAssigned"; readonly user: string; readonly secretDigest: Uint8Array };
 
 /** Read-only view of the auth store. */
 export interface AuthView {
   readonly enabled: boolean;
-  /** 1 before the first change. */
+  /** The auth revision, which is 1 before the first change. */
   readonly revision: number;
   /** Sorted bytewise by name. */
   users(): readonly User[];

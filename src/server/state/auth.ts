@@ -40,7 +40,7 @@ export class Auth implements AuthView {
     return this.#revision;
   }
 
-  /** Incremented by every change to the auth tables. */
+  /** A counter that every change to the auth tables increments. Unlike `revision`, it also counts enabling authentication. */
   get version(): number {
     return this.#version;
   }
@@ -234,7 +234,10 @@ export class RoleTable {
   }
 }
 
-/** `type` is the protobuf enum value. `rangeEnd` is stored as granted: empty, a single 0 byte, or an exclusive end. */
+/**
+ * `type` is the protobuf enum value. `rangeEnd` is stored as it was granted: empty for one key, a single 0 byte for an open-ended range, or
+ * else an exclusive end.
+ */
 export interface StoredPermission {
   readonly role: string;
   readonly key: Uint8Array;
@@ -301,13 +304,13 @@ export const authSql = {
   removeRolePermissions: "DELETE FROM auth_permission WHERE role = ?",
 } as const;
 
-/** The auth store as seen by a thread that only reads it. Reloaded lazily, and only after it has changed. */
+/** The auth store for a thread that only reads. The cached copy is reloaded lazily, and only if the auth tables have changed. */
 export class CachedAuth implements AuthSource {
   readonly #source: StateSource;
   readonly #auth: Auth;
-  /** Whether `auth_version` has been checked for the most recently seen commit. */
+  /** Whether the cached copy was compared with `auth_version` in the latest SQLite commit that this thread has seen. */
   #versionChecked = false;
-  /** Whether this thread was notified of a change and has not checked for it yet. */
+  /** Whether this thread was notified of an auth change and has not checked `auth_version` since. */
   #changeNotified = true;
 
   constructor(source: StateSource) {
@@ -315,7 +318,7 @@ export class CachedAuth implements AuthSource {
     this.#auth = new Auth(source);
   }
 
-  /** Call when a read sees a different commit than the previous read. */
+  /** Call when a read sees a different SQLite commit than the previous read did. */
   commitChanged(): void {
     this.#versionChecked = false;
   }

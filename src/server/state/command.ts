@@ -1,4 +1,7 @@
-/** Encoding of Raft log entries. Each holds one replicated command and the ID of the request that is waiting for it. */
+/**
+ * Encodes and decodes the commands in Raft log entries. An entry holds one command and the ID of the request that is waiting for the
+ * result.
+ */
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../../proto/encoded.js";
 import { Command } from "../../../proto/gen/internal/command.js";
@@ -11,7 +14,7 @@ export interface DecodedCommand {
   readonly request: RequestId;
   readonly caller: Caller;
   readonly body: CommandBody;
-  /** For a time mark, its packed span (see milliseconds.ts), if any. */
+  /** Set only for a time mark (a command that records the leader's clock). Holds the mark's time in ms as a packed `TimeSpan`. */
   readonly span?: number;
 }
 
@@ -21,7 +24,10 @@ export function encodeCommand(request: RequestId, body: CommandBody, caller: Cal
   return encoded((writer) => Command.encode(command, writer));
 }
 
-/** The span is carried in a caller field that released versions ignore. A new field would make them halt. */
+/**
+ * Encodes a time mark, which records the leader's clock in the log. The time in ms (`span`) is stored in the caller's `authRevision`, which
+ * older releases ignore in a time mark. A new protobuf field would halt those releases.
+ */
 export function encodeTimeMark(
   request: RequestId,
   mark: { readonly seconds: number; readonly span: number },
@@ -48,7 +54,7 @@ function fromWireCaller(caller: Command["caller"]): Caller {
   return { kind: "user", name: caller.user, authRevision: toSafeInteger(caller.authRevision) };
 }
 
-/** A protobuf reader that rejects unknown fields. The generated code calls `skip` for each of them. */
+/** A protobuf reader that rejects unknown fields. The generated decoder calls `skip` for every unknown field. */
 class StrictReader extends BinaryReader {
   override skip(): never {
     invariant(false, unknownCommandMessage, { at: this.pos });
@@ -58,7 +64,10 @@ class StrictReader extends BinaryReader {
 const unknownCommandMessage =
   "a log entry contains an unknown command or field, written by a newer litecd; upgrade this member";
 
-/** An unknown command or an unknown field at any depth halts the member, because skipping it would make the members diverge. */
+/**
+ * Decodes a command. An unknown command, or an unknown field at any depth, halts the member. Ignoring either would make the members
+ * diverge.
+ */
 export function decodeCommand(data: Uint8Array): DecodedCommand {
   const { origin, boot, sequence, caller, body } = Command.decode(new StrictReader(data));
   invariant(body !== undefined, unknownCommandMessage, { boot, sequence });

@@ -1,4 +1,7 @@
-/** MVCC compaction. Old revisions become unreadable at once, and are physically deleted in small steps. */
+/**
+ * MVCC compaction in the state file. `compact` makes old revisions unreadable at once, and each `compactStep` physically deletes a few of
+ * them. The size and pace of the steps are set in replica/maintenance.ts.
+ */
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value.js";
 import type { ReadPoint } from "./range.js";
@@ -6,15 +9,15 @@ import { revisionId, revisionOf } from "./revisions.js";
 import type { StateStore } from "./store.js";
 
 /**
- * Makes all revisions before `target` unreadable, inside the batch's transaction, and returns the new compact revision. Throws WireError
- * FutureRev or Compacted.
+ * Makes all revisions before `target` unreadable, and returns the new compact revision. Must be called inside a SQLite write transaction.
+ * Throws WireError FutureRev or Compacted.
  */
 export function compact(store: StateStore, { revision, compactRevision }: ReadPoint, target: bigint): number {
   if (target > BigInt(revision)) throw new WireError(status.FutureRev);
   if (target <= BigInt(compactRevision)) throw new WireError(status.Compacted);
   const { meta, compactCursor } = store.tables;
   meta.putNumber("compact_revision", Number(target));
-  // Tombstones at the previous compact revision were retained and are garbage from here on, so deletion starts with them.
+  // Start deleting at the previous compact revision. The previous compaction retained that revision's tombstones, which can now be deleted.
   const first = revisionId(Math.max(compactRevision, 0), 0);
   const pending = compactCursor.get();
   if (pending === undefined || pending > first) compactCursor.put(first);
@@ -31,8 +34,8 @@ export interface CompactedStep {
 const nothingLeft: CompactedStep = { deleted: 0, more: false };
 
 /**
- * Deletes the garbage among the next `rowsMax` rows up to the compact revision. This is not replicated: members may be at different steps,
- * but no valid read can observe the difference.
+ * Examines the next `rowsMax` changes up to the compact revision, and deletes the changes that compaction has made obsolete. Steps are not
+ * replicated, so members may be at different steps. No valid read can observe the difference.
  */
 export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
   const { compactCursor, revisions, timestamps, spans } = store.tables;

@@ -1,10 +1,10 @@
 /**
- * Checks that a state file holds one consistent state. A torn snapshot mixes pages of different commits: every page and every row
- * checksum can be valid while the tables contradict each other.
+ * Checks that a state file holds one consistent state. A torn snapshot mixes pages of different SQLite commits. In such a file, every page
+ * and every row checksum can be valid while the tables contradict each other.
  *
- * The check reads `rev` and the key tables once each, in their stored order, and keeps no rows in memory. Every stored change is
- * referenced exactly once: by the next change of its key, or by the key's row. Instead of following each reference, the check
- * compares an order-independent hash of all changes with one of all references.
+ * The check reads the history table (`rev`) and the key tables once each, in their stored order, and keeps no rows in memory. Every stored
+ * change must be referenced exactly once: by the next change of the same key, or by the key's row. The check does not follow each
+ * reference. It computes one order-independent hash of all changes and another of all references, and compares the two.
  */
 import { crc32, type KeyRow } from "../sqlite/checksum.js";
 import type { Database } from "../sqlite/database.js";
@@ -42,17 +42,17 @@ export function checkConsistency(database: Database): void {
   });
 }
 
-/** The bounds of the history, according to `meta`. */
+/** The bounds of the MVCC history, as stored in the `meta` table. */
 export interface HistoryBounds {
   readonly revision: number;
   readonly compactRevision: number;
   /** Revisions up to this one were converted from etcd; 0 if there are none. */
   readonly convertedRevision: number;
-  /** The history has no gaps from this change on. */
+  /** Id of the change from which the history must have no gaps. */
   readonly contiguousFrom: bigint;
-  /** The first change after the compact revision. */
+  /** Id of the first change after the compact revision. */
   readonly uncompactedFrom: bigint;
-  /** Compaction has deleted the predecessors of all changes before this one. */
+  /** Progress of physical compaction. For every change before this id, the previous change of the same key has been deleted. */
   readonly sweptUntil: bigint;
 }
 
@@ -71,8 +71,8 @@ export function readBounds(tables: StateTables): HistoryBounds {
 }
 
 /**
- * Compares the counters in `meta` with the ends of the other tables, in a few lookups. Every commit changes `meta`, so in a torn
- * file it is nearly always older or newer than they are.
+ * Compares the counters in `meta` with the last rows of the other tables, which takes only a few lookups. Every SQLite commit changes
+ * `meta`, so in a torn file `meta` is nearly always older or newer than the other tables.
  */
 export function checkCounters({ meta, marks, timestamps, revisions }: StateTables, bounds: HistoryBounds): void {
   const { revision, compactRevision, contiguousFrom, uncompactedFrom, sweptUntil } = bounds;
@@ -93,7 +93,7 @@ function beyond(what: string, found: number, revision: number): string {
   return `${what} revision ${found}, but its stored revision is ${revision}`;
 }
 
-/** Reading a row verifies its checksum. */
+/** Checks the small tables. Some tables are only read here, because reading a row verifies its checksum. */
 function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBounds): void {
   const { meta, leases, members, removed, alarms, timestamps, spans, users, roles, permissions } = tables;
   leases.all();
@@ -107,7 +107,7 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
     permissions.all().every(({ role }) => known.has(role)),
     () => "a permission belongs to a missing role",
   );
-  // The root role can be granted without being added. Users converted from etcd are accepted as they are.
+  // The root role can be granted even if it was never added. Users that were converted from etcd are exempt from this check.
   const granted = users.all().every((user) => user.roles.every((role) => role === "root" || known.has(role)));
   assertConsistent(granted || convertedRevision > 0, () => "a user has a missing role");
   const canLogIn = meta.number("auth_enabled") !== 1 || users.all().some(({ name }) => name === "root");
@@ -142,7 +142,10 @@ interface Link {
   readonly version: bigint;
 }
 
-/** Whether the predecessor must still exist despite compaction. A first version's predecessor is a tombstone, which is deleted earlier. */
+/**
+ * Whether the key's previous change must still exist despite compaction. If the key was recreated (version 1), its previous change is a
+ * tombstone, which compaction may already have deleted.
+ */
 export function mustKeepPrevious(bounds: HistoryBounds, { id, previous, version }: Link): boolean {
   return previous >= bounds.uncompactedFrom || (id >= bounds.contiguousFrom && version !== 1n);
 }
@@ -157,19 +160,20 @@ function checkKeys(database: Database, tables: StateTables, bounds: HistoryBound
     former = row.key;
     balance.add(crc32(row.key), row.id, -1);
     checkLease(tables, bounds, row);
-    // A row's checksum ties its other columns to the change's id. Rows of schema versions 1 and 2 have none.
+    // A row's checksum ties the row's other columns to the change id. Rows from schema versions 1 and 2 have no checksum, so compare those
+    // rows with their change.
     if (stored.at(-1) === null) checkNewestChange(tables, row);
   }
 }
 
-/** etcd tolerates keys whose lease is gone, so keys converted from etcd are exempt. */
+/** Checks that a key's lease exists. Keys that were converted from etcd are exempt, because etcd tolerates a key whose lease is gone. */
 export function checkLease({ leases }: StateTables, { convertedRevision }: HistoryBounds, row: KeyRow): void {
   if (row.lease === 0n || row.createRevision <= convertedRevision) return;
   const lease = (): string => BigInt.asUintN(64, row.lease).toString(16);
   assertConsistent(leases.get(row.lease) !== undefined, () => `a key is attached to the missing lease ${lease()}`);
 }
 
-/** Returns the change that a key's row points to, after verifying that it belongs to that key and matches the row. */
+/** Returns the change that a key's row points to, after verifying that the change belongs to that key and matches the row. */
 export function checkNewestChange({ revisions }: StateTables, row: KeyRow & KeyRef): StoredRevision {
   const change = revisions.find(row.id);
   if (change === undefined) throw new Inconsistent(danglingKey(row.id));
@@ -188,7 +192,10 @@ function danglingKey(id: bigint): string {
   return `a key points to a missing change of revision ${revisionOf(id)}`;
 }
 
-/** Runs only for a file that has already failed the check, so it can afford to look up every key. */
+/**
+ * Explains why the changes and their references do not match. This runs only for a file that has already failed the check, so looking up
+ * every key is acceptable.
+ */
 function describeImbalance(database: Database): string {
   const dangling = unionOfKeyTables(
     (table) => `SELECT id FROM ${table} c WHERE NOT EXISTS (SELECT 1 FROM rev WHERE id = c.id)`,
@@ -199,7 +206,7 @@ function describeImbalance(database: Database): string {
 
 const idView = new DataView(new ArrayBuffer(8));
 
-/** A sum of 64-bit hashes of (key, change id) pairs. Zero if every pair was added and subtracted equally often. */
+/** A sum of the 64-bit hashes of (key, change id) tuples. The sum is zero if every tuple was added as often as it was subtracted. */
 class ReferenceBalance {
   #low = 0;
   #high = 0;

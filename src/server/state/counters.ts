@@ -1,5 +1,6 @@
 /**
- * The state's counters: revision, compact revision, applied index and applied term. Held in memory and saved in each batch's transaction.
+ * The state's counters: revision, compact revision, applied index and applied term. They are held in memory, and saved in the SQLite
+ * transaction that applies each batch of entries.
  */
 import { invariant } from "../../base/invariant.js";
 import type { ReadPoint } from "./range.js";
@@ -21,14 +22,14 @@ export class Counters implements CounterValues {
   appliedIndex = 0;
   appliedTerm = 0;
 
-  /** Loads the counters from the store's current file. The file may have been replaced, but never by an older state. */
+  /** Loads the counters from the store's current file. If the file has been replaced, the new file must not hold an older state. */
   load({ tables: { meta } }: StateSource): void {
     const before = { revision: this.revision, appliedIndex: this.appliedIndex };
     this.revision = meta.number("revision") ?? firstRevision;
     this.compactRevision = meta.number("compact_revision") ?? neverCompacted;
     this.appliedIndex = meta.number("applied_index") ?? 0;
     this.appliedTerm = meta.number("applied_term") ?? 0;
-    // The revision is never derived from the remaining rows, because compaction may delete the latest one.
+    // The revision is stored explicitly. It cannot be derived from the history, because compaction may delete the latest change.
     const { revision, compactRevision, appliedIndex } = this;
     invariant(revision >= compactRevision, "the revision is older than the compact revision", {
       revision,
@@ -46,7 +47,7 @@ export class Counters implements CounterValues {
     );
   }
 
-  /** Saves the counters that applying changed. Compaction saves the compact revision itself. */
+  /** Saves the counters after a batch has been applied. The compact revision is saved separately, by `compact`. */
   save({ tables: { meta } }: StateStore, before: { readonly revision: number; readonly appliedTerm: number }): void {
     meta.putNumber("applied_index", this.appliedIndex);
     if (this.appliedTerm !== before.appliedTerm) meta.putNumber("applied_term", this.appliedTerm);

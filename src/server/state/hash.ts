@@ -1,4 +1,7 @@
-/** State hashes for comparing members: etcd's HashKV, a hash of the entire state, and a rolling hash updated as entries are applied. */
+/**
+ * Hashes for comparing the states of members. There are three kinds: etcd's HashKV, a hash of the entire state, and a rolling hash that is
+ * updated as entries are applied.
+ */
 import { status, WireError } from "../../../proto/status.js";
 import { crc32 } from "../sqlite/checksum.js";
 import { keyFieldBytes } from "./key-value.js";
@@ -12,8 +15,9 @@ import type { Compaction, HashResult } from "./types.js";
 const positionMask = (1n << positionBits) - 1n;
 
 /**
- * Computes etcd's HashKV over everything that can still be read or watched up to `requested` (0 means the latest revision). The progress of
- * physical compaction does not affect the result. Throws WireError FutureRev or Compacted.
+ * Computes etcd's HashKV at revision `requested` (0 means the latest revision). The hash covers the changes up to that revision that can
+ * still be read or watched. The result is the same whether or not compaction has physically deleted the older rows yet. Throws WireError
+ * FutureRev or Compacted.
  */
 export function hashKv(store: StateSource, { revision, compactRevision }: ReadPoint, requested: number): HashResult {
   if (requested > revision) throw new WireError(status.FutureRev);
@@ -23,8 +27,9 @@ export function hashKv(store: StateSource, { revision, compactRevision }: ReadPo
   const uncompacted = revisionId(compactRevision + 1, 0);
   const end = revisionId(hashRevision + 1, 0);
   let hash = crc32c(Buffer.from("key"));
-  // From the compacted history, only pairs that are live at the hashed revision are hashed, and they come first. If no key is live at that
-  // revision, etcd skips nothing and so hashes everything that the compaction retained.
+  // The changes up to the compact revision are hashed first. Normally, such a change is included only if it is still its key's current
+  // value at `hashRevision`. etcd makes an exception if no key exists at `hashRevision`: it then includes every key's value at the compact
+  // revision.
   const bound = isEmpty(store, end) ? uncompacted : end;
   for (const row of scanner.pastChanges(bound, uncompacted)) hash = hashChange(revisions.checked(row), hash);
   for (const change of revisions.between(uncompacted, end)) hash = hashChange(change, hash);
@@ -32,11 +37,12 @@ export function hashKv(store: StateSource, { revision, compactRevision }: ReadPo
 }
 
 /**
- * Returns the HashKV at a compaction's revision as it was before that compaction. Returns undefined if some of the input has been deleted,
- * which can happen after a restart or in a state received from another member.
+ * Computes the HashKV at a compaction's revision, as if that compaction had not happened yet. Returns undefined if some of the required
+ * changes have already been deleted. This can happen after a restart, or in a state that was received from another member.
  *
- * If the store is empty at that revision, compaction changes etcd's hash but not this one. Do not change this: members running released
- * versions compare this hash with theirs and raise a CORRUPT alarm on a mismatch.
+ * The result differs from etcd in one case. If no key exists at the compaction's revision, etcd's hash changes with the compaction, but
+ * this function's result does not. The difference must stay: members that run earlier litecd releases compare this hash with their own, and
+ * raise a CORRUPT alarm on a mismatch.
  */
 export function hashCompaction(
   store: StateSource,
@@ -48,7 +54,7 @@ export function hashCompaction(
   return hashKv(store, { revision: newest, compactRevision: previous }, revision);
 }
 
-/** Whether no key was live just before the change `bound`. */
+/** Whether the store had no keys just before the change with id `bound`. */
 function isEmpty({ tables: { scanner } }: StateSource, bound: bigint): boolean {
   const interval: Interval = { kind: "from", from: new Uint8Array(0) };
   return scanner.past({ interval, order: "keyAscending", filter: undefined, rowsMax: 1 }, bound).length === 0;
@@ -65,7 +71,8 @@ function hashChange({ id, deleted, kv }: StoredRevision, hash: number): number {
 }
 
 /**
- * Hashes keys, leases, members, alarms, versions, users, roles, timestamps and the rolling hash. Comparable only between litecd members.
+ * Hashes the entire state: keys, leases, members, alarms, versions, users, roles, revision timestamps and the rolling hash. The result can
+ * be compared between litecd members, but not with etcd.
  */
 export function hashAll(store: StateSource, point: ReadPoint): number {
   const { leases, members, removed, alarms, marks, meta, users, roles, permissions } = store.tables;
@@ -83,7 +90,7 @@ export function hashAll(store: StateSource, point: ReadPoint): number {
   return crc32c(Buffer.from(text), hashTimestamps(store, point, hashKv(store, point, 0).hash));
 }
 
-/** Hashes the revision timestamps, excluding those that compaction deletes. */
+/** Adds the revision timestamps to a hash. Timestamps that compaction will delete are excluded. */
 function hashTimestamps(
   { tables: { timestamps } }: StateSource,
   { compactRevision }: ReadPoint,
@@ -100,12 +107,18 @@ function hashTimestamps(
   }
 }
 
-/** The CRC-32C (Castagnoli) polynomial, which etcd uses for HashKV. Node only provides the IEEE polynomial. */
+/**
+ * The CRC-32C (Castagnoli) polynomial, which etcd uses for HashKV. This file implements the CRC itself, because Node provides only the IEEE
+ * polynomial.
+ */
 const polynomial = 0x82f63b78;
 
-/** Bytes per step (slicing-by-8). A gigabyte takes half a second this way, and four seconds byte by byte. */
+/**
+ * Number of input bytes per loop iteration (the slicing-by-8 algorithm). Hashing a gigabyte takes half a second this way, compared with
+ * four seconds for a byte-by-byte loop.
+ */
 const stepBytes = 8;
-/** Slicing-by-8 lookup tables: the CRC of each of the 256 byte values, followed by 0 to 7 more bytes. */
+/** The eight lookup tables of slicing-by-8, concatenated. Entry `b` of table `n` is the CRC of the byte `b` followed by `n` zero bytes. */
 const tables = new Int32Array(stepBytes * 256);
 for (let at = 0; at < tables.length; at++) {
   let value = at < 256 ? at : (tables[at - 256] ?? 0);
@@ -117,7 +130,7 @@ function entry(followingBytes: number, byte: number | undefined): number {
   return tables[followingBytes * 256 + ((byte ?? 0) & 0xff)] ?? 0;
 }
 
-/** Returns the CRC-32C of `bytes`, continuing from `previous`. */
+/** Returns the CRC-32C of `bytes`. To hash data in parts, pass the CRC of the earlier parts as `previous`. */
 export function crc32c(bytes: Uint8Array, previous = 0): number {
   let crc = ~previous;
   let at = 0;
@@ -134,20 +147,28 @@ export function crc32c(bytes: Uint8Array, previous = 0): number {
 const changeBytes = Buffer.alloc(21);
 const indexBytes = Buffer.alloc(8);
 
-/** Number of applied entries between hash marks. */
+/**
+ * Default number of log entries between two marks. A mark stores the value of the rolling hash at one log index, so that members can
+ * compare their hashes at the same index.
+ */
 const markIntervalEntries = 1024;
 
 /**
- * A rolling hash of every change made by applying entries. Members that applied the same log must have the same hash, so a mismatch proves
- * that they have diverged. Only state that is identical on all members is hashed. That excludes the progress of physical compaction, and
- * the predecessor link of a change, which depends on that progress.
+ * A rolling hash of every change that applying entries has made. Members that applied the same log must have the same hash, so a mismatch
+ * proves that the members have diverged.
+ *
+ * Only data that is identical on all members may be hashed. The progress of physical compaction differs between members, so it is not
+ * hashed. Neither is the `prev` column, which links a change to the previous change of its key, because its value depends on that progress.
  */
 export class StateHash {
   readonly #interval: number;
   #value = 0;
   #index = 0;
 
-  /** All members of a cluster must use the same interval, or their marks cannot be compared. */
+  /**
+   * `interval` is the number of log entries between two marks. All members of a cluster must use the same interval, or their marks cannot
+   * be compared.
+   */
   constructor(interval = markIntervalEntries) {
     this.#interval = interval;
   }
@@ -156,17 +177,17 @@ export class StateHash {
     return this.#value;
   }
 
-  /** Reads the hash of the store's current file. */
+  /** Loads the rolling hash from the store's current file. */
   load({ tables: { meta } }: StateStore): void {
     this.#value = meta.number("state_hash") ?? 0;
   }
 
-  /** Attributes the following changes to the entry at `index`. */
+  /** Starts hashing the log entry at `index`. The index is hashed together with each of the entry's changes. */
   begin(index: number): void {
     this.#index = index;
   }
 
-  /** Hashes one change of a key. `checksum` is the checksum of its encoded pair. */
+  /** Hashes a put or deletion of one key. `checksum` is the checksum of the encoded KeyValue. */
   change(id: bigint, deleted: boolean, checksum: number): void {
     changeBytes.writeDoubleLE(this.#index, 0);
     changeBytes.writeBigInt64LE(id, 8);
@@ -175,20 +196,20 @@ export class StateHash {
     this.#value = crc32(changeBytes, this.#value);
   }
 
-  /** Hashes any other change. `fields` must distinguish it from every other change. */
+  /** Hashes a change to anything other than a key, such as a lease or a user. Different changes must have different `fields`. */
   note(...fields: readonly (string | number | bigint | boolean | readonly string[])[]): void {
     indexBytes.writeDoubleLE(this.#index, 0);
     const text = JSON.stringify(fields, (_key, value: unknown) => (typeof value === "bigint" ? `${value}n` : value));
     this.#value = crc32(text, crc32(indexBytes, this.#value));
   }
 
-  /** Finishes the entry, and stores a mark if its index is a multiple of the interval. */
+  /** Finishes hashing the current entry. Stores a mark if the entry's index is a multiple of the interval. */
   end({ tables: { marks } }: StateStore): void {
     if (this.#index % this.#interval !== 0) return;
     marks.insert({ index: this.#index, hash: this.#value } satisfies StoredMark);
   }
 
-  /** Saves the hash if it differs from `before`. */
+  /** Writes the hash to the state file, unless the hash still equals `before`. */
   save({ tables: { meta } }: StateStore, before: number): void {
     if (this.#value !== before) meta.putNumber("state_hash", this.#value);
   }

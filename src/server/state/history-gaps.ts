@@ -1,18 +1,18 @@
 /**
- * Periods that are missing from the history: from the last write in a backup until the start of the cluster restored from it. The original
- * cluster may have changed keys during that time.
+ * History gaps: periods for which a restored cluster has no history. A gap lasts from the last write in a backup until the start of the
+ * cluster that was restored from the backup. The original cluster may have changed keys during that time.
  */
 import { unpackSpan } from "./milliseconds.js";
 import type { MetaTable } from "./small-tables.js";
 
-/** In Unix ms. Both ends are exclusive. */
+/** A gap, in Unix ms. Both ends are exclusive. */
 export interface HistoryGap {
   readonly fromMs: number;
-  /** Undefined until the restored cluster has written a time mark. */
+  /** Undefined until the leader of the restored cluster has recorded its clock in the log. */
   readonly untilMs?: number;
 }
 
-/** Maximum number of gaps. Beyond it, the two oldest are merged. */
+/** Maximum number of stored gaps. If there are more, the two oldest gaps are merged. */
 const gapsMax = 16;
 
 export function historyGaps(meta: MetaTable): readonly HistoryGap[] {

@@ -1,4 +1,4 @@
-/** Reads MVCC history for watchers: the pair that a change replaced (prev_kv), and all changes since a revision. */
+/** Reads the MVCC history for watchers: all changes since a revision, and the key-value pair that a change replaced (prev_kv). */
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value.js";
 import type { ReadPoint } from "./range.js";
@@ -7,7 +7,7 @@ import type { StateSource } from "./store.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "./types.js";
 import { type PreviousReader, StoredChange } from "./write.js";
 
-/** Returns a function that reads the pair that a change replaced, as of one revision earlier. */
+/** Returns a function that looks up the prev_kv of a change: the key's value in the revision before the change. */
 export function previousReader(store: StateSource, compactRevision: () => number): PreviousReader {
   return (id) => {
     const revision = revisionOf(id);
@@ -24,7 +24,7 @@ export function previousReader(store: StateSource, compactRevision: () => number
 /** Revision of a store that was never written to. No change has this revision. */
 const revisionBeforeWrites = 1;
 
-/** Requests whole revisions starting at `from` until a limit is reached. At least one revision is read. */
+/** A request for whole revisions, starting at `from` and ending when a limit is reached. At least one revision is read. */
 export interface ChangesRequest {
   readonly from: number;
   readonly revisionsMax: number;
@@ -74,15 +74,15 @@ export function changesSince(
     bytes += row.kv.length;
     count += 1;
   }
-  // The latest revision must have a change too.
+  // The latest revision must also contain a change. Otherwise the end of the history is missing.
   const end = revisionId(revision, 0);
   if (!isTruncated && end >= contiguousFrom && end >= first && (former ?? 0n) < end) revisions.missing(end);
   return found;
 }
 
 /**
- * Returns the change id from which the history must have no gaps. Compacted history is only partly retained, and imported history may have
- * gaps.
+ * Returns the change id from which the history must have no gaps. Earlier history may have gaps, because it was compacted or was imported
+ * from another store.
  */
 export function contiguousHistoryStart(
   { tables: { meta } }: Pick<StateSource, "tables">,
@@ -91,7 +91,10 @@ export function contiguousHistoryStart(
   return revisionId(Math.max(compactRevision, meta.number("gaps_until") ?? revisionBeforeWrites) + 1, 0);
 }
 
-/** Whether `id` can directly follow `former`, as the next change in its revision or the first change of the next revision. */
+/**
+ * Whether change `id` can directly follow change `former`. It must be the next change of the same revision, or the first change of the next
+ * revision.
+ */
 export function follows(id: bigint, former: bigint): boolean {
   return id === former + 1n || id === revisionId(revisionOf(former) + 1, 0);
 }

@@ -26,8 +26,8 @@ export type StateFileCheck =
   | { readonly kind: "refused"; readonly why: string };
 
 /**
- * Checks an entire file without changing it: its pages, every row's checksum, and the consistency of its tables. Throws StorageRefused
- * (`olderVersion`, `unsupportedVersion`), or StorageFailure if the file cannot be read.
+ * Checks an entire file: its pages, every row's checksum, and the consistency of its tables. The file is not modified. Throws
+ * StorageRefused (`olderVersion`, `unsupportedVersion`), or StorageFailure if the file cannot be read.
  */
 export function checkStateFile(path: string): StateFileCheck {
   const why = findDamage(path);
@@ -36,7 +36,10 @@ export function checkStateFile(path: string): StateFileCheck {
   return facts === undefined ? damaged : { kind: "intact", facts };
 }
 
-/** Runs the same check as {@link checkStateFile}, but also accepts a state without a cluster ID. Returns the problem, if any. */
+/**
+ * Returns a description of the damage, or undefined if the file is intact. The check is the same as in {@link checkStateFile}, except that
+ * a file without a cluster ID is accepted.
+ */
 export function findDamage(path: string): string | undefined {
   if (!existsSync(path)) return unusable;
   try {
@@ -55,7 +58,7 @@ export function inspectStateFile(path: string): StateFileSummary | undefined {
   return checked.kind === "intact" ? checked.facts : undefined;
 }
 
-/** Checks a file that this process owns, after migrating it if an older litecd wrote it. */
+/** Checks a received state file. If an older litecd wrote the file, it is first upgraded in place, so this process must own the file. */
 export function receiveStateFile(path: string): StateFileCheck {
   try {
     return checkStateFile(path);
@@ -67,7 +70,10 @@ export function receiveStateFile(path: string): StateFileCheck {
   return migrateStateFile(path) ? checkStateFile(path) : damaged;
 }
 
-/** Upgrades a file to the current schema. Returns false if it is damaged or not a state file. Throws StorageRefused or StorageFailure. */
+/**
+ * Upgrades a file to the current schema. Returns false if the file is damaged or is not a state file. Throws StorageRefused or
+ * StorageFailure.
+ */
 export function migrateStateFile(path: string): boolean {
   try {
     upgradeFile(path, stateSchema);
@@ -81,7 +87,10 @@ export function migrateStateFile(path: string): boolean {
 const unusable = "it is damaged or not a state file";
 const damaged: StateFileCheck = { kind: "refused", why: unusable };
 
-/** Returns the summary without checking the file, for a fresh copy of a valid state. Undefined if the file holds no state. */
+/**
+ * Returns a file's summary, or undefined if the file holds no state. The file is not checked, so use this only for a fresh copy of a valid
+ * state.
+ */
 export function readStateSummary(path: string): StateFileSummary | undefined {
   return withFile(path, readSummary, "read");
 }
@@ -108,7 +117,7 @@ function openFile(path: string, older: "refused" | "read"): Database {
   });
 }
 
-/** Reads only two tables, which are the same in every schema version that a file can be downgraded to. */
+/** Reads only the `meta` and `member` tables. Both are the same in every schema version that a file can be downgraded to. */
 function readSummary(database: Database): StateFileSummary | undefined {
   const [meta, members] = [new MetaTable(database), new MemberTable(database)];
   return database.read(() => {
@@ -126,8 +135,8 @@ function readSummary(database: Database): StateFileSummary | undefined {
 }
 
 /**
- * Whether the error indicates damage or another application's file. Such a file can also violate invariants, such as the page size or the
- * length of an ID.
+ * Whether the error means that the file is damaged or belongs to another application. An InvariantError counts too, because such a file can
+ * have an unexpected page size or ID length.
  */
 function isUnusable(error: unknown): boolean {
   if (error instanceof StorageFailure) return error.reason === "corrupt";

@@ -1,12 +1,12 @@
 /**
- * Hand-written protobuf encoding and decoding of KeyValue. It runs for every change and every pair in a range, and the generated code is
- * several times slower.
+ * Hand-written protobuf encoding and decoding of KeyValue messages (key-value pairs). The generated code is several times slower, and this
+ * codec runs for every change and for every key that a range returns.
  */
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 
 export const noBytes = new Uint8Array(0);
 
-/** Space for six tags, two lengths and four numbers. */
+/** Upper bound on the encoded size of a pair, excluding its key and value: six tags, two lengths and four numbers. */
 const overheadBytesMax = 64;
 
 let scratch = Buffer.alloc(4096);
@@ -33,12 +33,15 @@ export function toKeyValue({ key, createRevision, modRevision, version, value, l
   };
 }
 
-/** Returns the pair for a deletion, which has only the key and the deleting revision. */
+/** Returns the pair that represents a deletion. It has only the key and the revision of the deletion. */
 export function tombstonePair(key: Uint8Array, modRevision: number): Pair {
   return { key, createRevision: 0, modRevision, version: 0, value: noBytes, lease: 0n };
 }
 
-/** Encodes a pair with its fields in order and zero values omitted. The result is valid only until the next call. */
+/**
+ * Encodes a pair with its fields in order and zero values omitted. The result is a view of a shared buffer, and is valid only until the
+ * next call.
+ */
 export function encodePair(pair: Pair): Uint8Array {
   const sizeMax = pair.key.length + pair.value.length + overheadBytesMax;
   if (scratch.length < sizeMax) scratch = Buffer.alloc(sizeMax * 2);
@@ -51,7 +54,7 @@ export function encodePair(pair: Pair): Uint8Array {
   return scratch.subarray(0, end);
 }
 
-/** Decodes a pair. Its key and value are views of `bytes`. Throws the same errors as the generated code. */
+/** Decodes a pair. The returned key and value are views of `bytes`. Throws the same errors as the generated decoder. */
 export function decodePair(bytes: Uint8Array): KeyValue {
   const pair: KeyValue = { key: noBytes, createRevision: 0n, modRevision: 0n, version: 0n, value: noBytes, lease: 0n };
   for (let at = 0; at < bytes.length; ) {
@@ -73,12 +76,12 @@ export function decodePair(bytes: Uint8Array): KeyValue {
   return pair;
 }
 
-/** End offset of the last varint read, or Infinity if it was unterminated. */
+/** End offset of the varint that `readVarint` last read, or Infinity if that varint was unterminated. */
 let varintEnd = 0;
 
 const varintBytesMax = 10;
 
-/** Inexact above the safe integer range; see {@link toInt64}. */
+/** Reads a varint and sets `varintEnd`. The result is inexact above the safe integer range; see {@link toInt64}. */
 function readVarint(bytes: Uint8Array, start: number): number {
   let at = start + 1;
   let byte = bytes[start] ?? 0;
@@ -91,7 +94,9 @@ function readVarint(bytes: Uint8Array, start: number): number {
   return value;
 }
 
-/** Returns the exact signed 64-bit value of the varint at `start`, which was just read as `value`. */
+/**
+ * Returns the exact signed 64-bit value of the varint at `start`. `value` is the result that `readVarint` just returned for this varint.
+ */
 function toInt64(bytes: Uint8Array, start: number, value: number): bigint {
   if (value <= Number.MAX_SAFE_INTEGER) return BigInt(value);
   let exact = 0n;

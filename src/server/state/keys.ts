@@ -1,9 +1,10 @@
 /**
- * The key index: the latest change of each key, without its value. It consists of two tables with disjoint keys: the main table `cur`, and
- * the staging table `staged` for recently created keys.
+ * The key index, which maps each key to its latest change and holds no values. It consists of two tables, and each key is in only one of
+ * them. `cur` is the main table, and `young` is a staging table for recently created keys.
  *
- * New keys are rarely adjacent. In a large table each insert dirties a different page, which costs more than the rest of the put. So new
- * keys go to the small staging table first, and are later moved in key order, several per page. Small stores do not use the staging table.
+ * New keys are rarely adjacent, so in a large table each insert dirties a different page. That page write costs more than the rest of the
+ * put. New keys therefore go to the small staging table first. They are later moved to the main table in key order, so that several keys
+ * share a page write. Small stores do not use the staging table.
  */
 import { keyText } from "../../base/keys.js";
 import { type KeyRow, keyChecksum, RowCheck } from "../sqlite/checksum.js";
@@ -19,17 +20,17 @@ export interface KeyRef {
 export type StoredKeyState = [id: bigint, crt: bigint, ver: bigint, lease: bigint, dead: bigint, crc: bigint | null];
 export const keyStateColumns = "c.id, c.crt, c.ver, c.lease, c.dead, c.crc";
 
-/** A full row of `cur` or `staged`. */
+/** A full row of `cur` or `young`. */
 export type StoredKeyRow = [key: Buffer, ...StoredKeyState];
 export const keyColumns = `c.key, ${keyStateColumns}`;
 
-/** A row of the lease index of either table. */
+/** A row of the lease index. Each of the two key tables has such an index. */
 type AttachedRow = [lease: bigint, key: Buffer];
 
-/** Returns the SQL of a SELECT over one of the two tables. */
+/** Returns the SQL of a SELECT over one of the two key tables. */
 export type KeyTableSelect = (table: "cur" | "young") => string;
 
-/** Combines the SELECT over both tables with UNION ALL. Its parameters must be bound twice. */
+/** Runs a SELECT over both key tables and combines the results with UNION ALL. The SELECT's parameters must be bound twice. */
 export function unionOfKeyTables(select: KeyTableSelect): string {
   return `${select("cur")} UNION ALL ${select("young")}`;
 }
@@ -39,7 +40,10 @@ const zero = { createRevision: 0n, version: 0n, lease: 0n };
 /** The gap cache is cleared when it reaches this many entries, about 2 MB. */
 const gapsMax = 10_000;
 
-/** Cache of key ranges known to be empty, each between two adjacent verified rows. Similar new keys often arrive consecutively. */
+/**
+ * A cache of gaps. A gap is the empty key range between two adjacent rows whose checksums were verified. Consecutive new keys are often
+ * similar and fall in the same gap, so they need no lookup.
+ */
 class GapCache {
   /** Exclusive bounds of the gaps, sorted. */
   private readonly starts: string[] = [];
@@ -59,7 +63,7 @@ class GapCache {
     this.ends.splice(at, isKnown ? 1 : 0, to ?? beyondAllKeys);
   }
 
-  /** Records an inserted key. If it falls in a gap, only the part after the key stays cached. */
+  /** Records an inserted key. If the key falls in a gap, only the part of the gap after the key stays cached. */
   fill(key: string): void {
     const at = this.gapBefore(key);
     if (at >= 0 && key < (this.ends[at] ?? "")) this.starts[at] = key;
@@ -82,7 +86,7 @@ class GapCache {
   }
 }
 
-/** Sorts after every key, since key strings have one character per byte. */
+/** A string that sorts after every key. Keys are represented with one character per byte, so their characters are at most U+00FF. */
 const beyondAllKeys = "\u0100";
 
 /** Limits of the staging table. */
@@ -96,12 +100,12 @@ export interface StagingLimits {
 }
 
 /**
- * Staging starts at 64 MiB; below that, most pages are cached. More staged keys would not fit in the cache together with their destination
- * pages. Moving one batch takes about a millisecond.
+ * Staging starts at a file size of 64 MiB, because most pages of a smaller file are cached. `keysMax` is chosen so that the staged keys fit
+ * in the cache together with their destination pages. Moving one batch takes about a millisecond.
  */
 const stagingLimits: StagingLimits = { fromPages: 16_384, keysMax: 30_000, movedKeys: 256 };
 
-/** Number of inserts between size checks of a small file. */
+/** While the file is too small for staging, its size is rechecked after this many inserts. */
 const insertsPerSizeCheck = 1000;
 
 const beforeAllKeys = new Uint8Array(0);
@@ -111,15 +115,18 @@ export class KeyTable {
   readonly #stagingLimits: StagingLimits;
   readonly #check: RowCheck;
   #isWriting = false;
-  /** Used only by the writing connection. It stays valid because no other connection writes. */
+  /** Only the writing connection uses this cache. The cache cannot become stale, because no other connection writes. */
   readonly #gaps = new GapCache();
-  /** Result of the last lookup, valid until the next change. A transaction typically compares a key and then writes it. */
+  /**
+   * Result of the last lookup, valid until the next change. It saves a lookup when a transaction compares a key and then writes the same
+   * key.
+   */
   #last: { readonly text: string; readonly row: KeyRow | undefined } | undefined;
   /** Whether the file is large enough for new keys to be staged. */
   #isLarge = false;
   /** Inserts remaining until the next size check. */
   #insertsUntilSizeCheck = 0;
-  /** Number of staged keys. Valid only if the file is large. */
+  /** Number of keys in the staging table. Valid only if `#isLarge` is true. */
   #staged = 0;
   /** The last key moved to the main table. */
   #moved: Uint8Array = beforeAllKeys;
@@ -176,8 +183,8 @@ export class KeyTable {
   }
 
   /**
-   * Call when a key is not found. If corruption altered the key, the search ended next to the altered row, so this verifies the checksums
-   * of the neighbouring rows in both tables. Throws StorageFailure `corrupt`.
+   * Verifies that a key that was not found is really absent. If corruption had altered the key's bytes, the search would have ended next to
+   * the altered row. This method therefore verifies the checksums of the neighbouring rows in both tables. Throws StorageFailure `corrupt`.
    */
   assertAbsent(key: Uint8Array): void {
     const neighbours = this.#neighbours.all(key, key, key, key).map((row) => keyText(this.checked(row).key));
@@ -246,7 +253,7 @@ export class KeyTable {
     this.#last = undefined;
     const isStaged = this.#curRows.removeDeleted.run(key, id).changes === 0;
     if (isStaged) this.#staged -= this.#stagingRows.removeDeleted.run(key, id).changes;
-    // Removing a key merges two gaps, and cached gaps must not be nested.
+    // Removing a key merges two gaps into a larger gap. Cached gaps must not overlap, so clear the cache.
     this.#gaps.clear();
   }
 
@@ -260,8 +267,8 @@ export class KeyTable {
   }
 
   /**
-   * Moves the next batch of staged keys to the main table. Verifies their checksums first, since a damaged key would be inserted at the
-   * wrong position.
+   * Moves the next batch of staged keys to the main table. Their checksums are verified first, because a damaged key would be inserted at
+   * the wrong position.
    */
   #moveStagedBatch(): void {
     const rows = this.#nextStaged.all(this.#moved, this.#stagingLimits.movedKeys).map((row) => this.checked(row));
@@ -273,16 +280,16 @@ export class KeyTable {
     this.#moved = last ?? beforeAllKeys;
   }
 
-  /** Keys attached to a lease, in byte order. */
+  /** Returns the keys that are attached to a lease, in byte order. */
   ofLease(lease: bigint): readonly KeyRef[] {
-    // A damaged index row of this lease would be adjacent to the lease's intact rows; see `assertAbsent`.
+    // Verify the index rows on both sides of this lease's rows, where a row with a damaged lease ID would be. See `assertAbsent`.
     for (const row of this.#leaseNeighbours.all(lease, lease, lease, lease)) this.#attached(row);
     return this.#ofLease.all(lease, lease).map((row) => this.#attached(row));
   }
 
   /**
-   * The first key of a lease at or after `from`. A damaged index row that misleads the seek is next to where the seek ends, so the
-   * rows on both sides are verified. Throws StorageFailure `corrupt`.
+   * Returns the first key of a lease at or after `from`. The index rows on both sides of the seek position are verified, because a damaged
+   * row that misleads the seek would be there. Throws StorageFailure `corrupt`.
    */
   firstOfLease(lease: bigint, from: Uint8Array): Uint8Array | undefined {
     let first: Uint8Array | undefined;
@@ -294,7 +301,7 @@ export class KeyTable {
     return first;
   }
 
-  /** Number and total size of a lease's keys, up to `keysMax` of them. */
+  /** Returns the number and total size of a lease's keys. Stops counting after `keysMax` keys. */
   measureLease(lease: bigint, keysMax: number): { readonly keys: number; readonly bytes: number } {
     const [keys, bytes] = this.#measureLease.get(lease, lease, keysMax) ?? [0n, 0n];
     return { keys: Number(keys), bytes: Number(bytes) };
@@ -334,7 +341,7 @@ class KeyRows {
 
 const columns = "key, id, crt, ver, lease, dead, crc";
 
-/** Tests pin the query plans of these statements. */
+/** Tests check the query plans of these statements. */
 export const keySql = {
   get: unionOfKeyTables((table) => `SELECT ${keyStateColumns} FROM ${table} c WHERE c.key = ?`),
   neighbours: unionOfKeyTables(
@@ -342,7 +349,7 @@ export const keySql = {
       UNION ALL SELECT * FROM (SELECT ${keyColumns} FROM ${table} c WHERE c.key > ? ORDER BY c.key LIMIT 1)`,
   ),
   after: `${unionOfKeyTables((table) => `SELECT ${keyColumns} FROM ${table} c WHERE c.key > ?`)} ORDER BY key LIMIT +?`,
-  // Without the second condition SQLite does not see that the partial index covers the query, and scans the table.
+  // `lease <> 0` looks redundant, but without it SQLite ignores the partial index and scans the table.
   ofLease: `${unionOfKeyTables((table) => `SELECT lease, key FROM ${table} WHERE lease = ? AND lease <> 0`)} ORDER BY key`,
   leaseNeighbours: unionOfKeyTables(
     (

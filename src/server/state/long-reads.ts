@@ -1,4 +1,4 @@
-/** Estimates whether a read would block the event loop. The estimate itself visits a bounded number of rows. */
+/** Estimates whether a read would block the event loop for too long. The estimate itself visits only a bounded number of rows. */
 import {
   type Compare,
   Compare_CompareTarget,
@@ -14,26 +14,29 @@ import type { WholeRead } from "./types.js";
 
 /** Number of keys that SQLite can count, filter or sort in a few milliseconds. */
 const scannedKeysMax = 10_000;
-/** Number and total size of pairs that can be decoded and re-encoded in about 10 ms. */
+/** Number and total size of the key-value pairs that can be decoded and re-encoded in about 10 ms. */
 const pairsMax = 1000;
 const bytesMax = 4 * 2 ** 20;
-/** Up to this many pairs are read without measuring their size, since the request size limit bounds each of them. */
+/** The size of a result with at most this many key-value pairs is not measured, because the request size limit bounds each pair. */
 const unmeasuredPairsMax = 4;
-/** Listing a lease can take several index seeks, to check the caller's permissions. */
+/** Maximum number of leases in a short read. Checking the caller's permissions can take several index seeks per lease. */
 const leasesMax = 200;
-/** Maximum changes to skip in a historical read, which follows each key's changes backwards at a few microseconds per change. */
+/**
+ * Maximum number of changes that a short historical read may skip. Such a read follows each key's changes backwards, which takes a few
+ * microseconds per change.
+ */
 export const changesBackMax = 5000;
-/** A key changes at most once per revision, so even the largest chunk can go back this many revisions cheaply. */
+/** A chunk that is read at most this many revisions back is always short, because a key changes at most once per revision. */
 const uncountedRevisionsMax = 2;
 
-/** One range or comparison of a request. */
+/** One range or compare of a request. */
 interface Lookup {
   readonly interval: Interval;
-  /** Maximum number of pairs that the lookup loads. */
+  /** Maximum number of key-value pairs that the lookup loads. */
   readonly loadsMax: number;
   /** For a historical read, the id of the first change after the requested revision. */
   readonly bound: bigint | undefined;
-  /** Maximum number of changes to skip per key. */
+  /** Number of revisions after the requested revision, which bounds the changes to skip per key. */
   readonly revisionsBack: number;
 }
 
@@ -54,7 +57,7 @@ export function isLongRead(store: StateSource, point: ReadPoint, read: WholeRead
   }
 }
 
-/** Whether so many changes follow the requested revision that reading even a few keys may be slow. */
+/** Whether a chunk is far enough in the past that reading even a few keys may be slow. */
 function isFarBack({ tables }: StateSource, point: ReadPoint, { revision, rangeEnd }: RangeRequest): boolean {
   const revisionsBack = revision > 0n ? point.revision - Number(revision) : 0;
   if (revisionsBack > changesBackMax) return true;
@@ -90,9 +93,10 @@ function isLong(
 
 function rangeLookup(request: RangeRequest, point: ReadPoint): Lookup {
   const { countOnly, limit, revision, sortTarget } = request;
-  // The read rejects a future revision, whose id may not fit in 64 bits.
+  // Compute no change id for a future revision, because the id may not fit in 64 bits. The read itself rejects such a revision.
   const isPast = revision > 0n && revision < BigInt(point.revision);
-  // Sorting by value, and sorting or filtering an older revision, loads all pairs before the limit applies.
+  // The limit does not reduce the work if the read sorts by value, or sorts or filters at a past revision. Such reads load all key-value
+  // pairs first.
   const isLimited = limit > 0n && !isPast && sortTarget !== RangeRequest_SortTarget.VALUE;
   const loadsMax = isLimited ? Number(limit) : Number.POSITIVE_INFINITY;
   const bound = isPast ? revisionId(Number(revision) + 1, 0) : undefined;
@@ -106,7 +110,7 @@ function compareLookup(compare: Compare): Lookup {
   return { interval, loadsMax: loadsPairs ? Number.POSITIVE_INFINITY : 0, bound: undefined, revisionsBack: 0 };
 }
 
-/** Returns the stored leases in the given order, followed by those missing from `order`. */
+/** Returns the IDs of the stored leases. The IDs listed in `order` come first, in that order, followed by the other IDs. */
 export function orderLeases(stored: readonly { readonly id: bigint }[], order: Iterable<bigint>): { ID: bigint }[] {
   const rest = new Set(stored.map(({ id }) => id));
   return [...[...order].filter((id) => rest.delete(id)), ...rest].map((ID) => ({ ID }));

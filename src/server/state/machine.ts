@@ -1,28 +1,30 @@
 /**
  * The replicated state machine: applies committed Raft entries to the state file.
  *
- * {@link CommandMachine.apply} takes committed entries in log order and applies each batch in one SQLite transaction. The index of the last
- * entry (`applied_index` in the `meta` table) is stored in the same transaction, so a state file always reflects exactly the entries up to
- * that index, and applying resumes at the next entry after a crash. The transaction is not synced. Commits lost to a power failure are
- * applied again, because the log retains every entry that is not yet durable in the state file.
+ * {@link CommandMachine.apply} takes committed entries in log order, and applies each batch in one SQLite transaction. The same transaction
+ * stores the index of the last entry (`applied_index` in the `meta` table). A state file therefore always reflects exactly the entries up
+ * to that index, and applying resumes at the next entry after a crash. The transaction is not synced. If a power failure loses it, its
+ * entries are applied again: the Raft log retains every entry until the entry is durable in the state file.
  *
- * Applying is a pure function of the state and the entries, which keeps members from diverging. Anything that could differ between members
- * is therefore decided before a command is proposed and carried in the command: times, random numbers, IDs, password hashes and the caller.
- * This code reads no clock, generates no random numbers and does no I/O of its own; a `StateProbe` observes the work and returns nothing.
- * Permissions are checked here, against the auth state at the entry being applied. A rejected command (a `WireError`) is a normal result
- * and changes nothing. An impossible condition violates an `invariant` and halts the member. So does a command that this version does not
- * support, because skipping it would make the members diverge.
+ * Applying is a pure function of the state and the entries, which keeps members from diverging. Times, random numbers, IDs, password hashes
+ * and the caller could differ between members. They are therefore decided before a command is proposed, and carried in the command. This
+ * code reads no clock, generates no random numbers and does no I/O except on the state file. Metrics are collected by a `StateProbe`, which
+ * cannot affect the result.
+ *
+ * Permissions are checked here, against the auth store as of the entry being applied. A rejected command (a `WireError`) is a normal result
+ * and changes nothing. An impossible condition violates an `invariant` and halts the member. A command that this version does not support
+ * also halts the member, because skipping the command would make the members diverge.
  *
  * Contents of a state file (the tables are defined in schema.ts):
- * - `rev`: one row per change of a key, in log order. The row id encodes the revision and the position within it. The row holds the encoded
- *   KeyValue and the id of the key's previous change. Rows are never updated, only deleted by compaction.
- * - `cur` and `young` (the staging table): one row per key, with the id of its latest change. A get needs one lookup there and one in
- *   `rev`, regardless of the number of versions. A historical read follows the chain of previous changes.
- * - `moment`: the timestamp and author of each revision. The time comes from time marks in the log; see timestamp-recorder.ts.
+ * - `rev`: one row per change of a key, in log order. The row id encodes the revision and the change's position within that revision. The
+ *   row holds the encoded KeyValue and the id of the key's previous change. Rows are never updated, and only compaction deletes them.
+ * - `cur` and `young` (the key index): one row per key, with the id of the key's latest change. A get needs one lookup in the key index and
+ *   one in `rev`, regardless of the number of versions. A historical read follows the chain of previous changes.
+ * - `moment`: the timestamp and author of each revision. The leader records its clock in the log; see timestamp-recorder.ts.
  * - Small tables: `meta` (revision and indexes), leases, members, alarms, users, roles and permissions.
  *
- * The file is named `state-<n>.db`. Defragmentation and installing a snapshot from the leader each write the next numbered file. A pointer
- * in the log's `raft.db` names the current file and is updated in one durable transaction.
+ * The file is named `state-<n>.db`. Defragmentation writes a new file with the next number, and so does installing a snapshot from the
+ * leader. The Raft log's database, `raft.db`, stores the name of the current file. That name is updated in one durable transaction.
  */
 import type {
   Auth as AuthCommand,
@@ -157,7 +159,10 @@ export class CommandMachine implements Machine {
     return reportApplied({ ...applied, ...more }, command.body, probe);
   }
 
-  /** Applies a membership change. Alarms and permissions cannot reject it, because the Raft core has used it since it was committed. */
+  /**
+   * Applies a membership change. Alarms and permissions cannot reject the change, because it took effect in the Raft core as soon as the
+   * entry was committed.
+   */
   #change({ index, term, data }: Entry): Applied {
     const { store, counters } = this.#parts;
     const { change, command } = decodeChange(data);
@@ -284,7 +289,7 @@ function failed(revision: number, { code, message }: WireError): Performed {
 /** Maximum lease TTL, as in etcd: about 285 years. */
 const ttlSecondsMax = 9_000_000_000n;
 
-/** Throws WireError LeaseTTLTooLarge, LeaseNotFound (id 0 means "no lease") or LeaseExist. */
+/** Creates a lease. Throws WireError LeaseTTLTooLarge, LeaseExist, or LeaseNotFound for ID 0, which is reserved for "no lease". */
 export function grantLease({ store, hash }: Operations, { id, ttlSeconds }: LeaseGrant): Lease {
   if (ttlSeconds > ttlSecondsMax) throw new WireError(status.LeaseTTLTooLarge);
   if (id === 0n) throw new WireError(status.LeaseNotFound);
@@ -296,8 +301,10 @@ export function grantLease({ store, hash }: Operations, { id, ttlSeconds }: Leas
 }
 
 /**
- * Deletes a lease and its keys, in byte order and in one revision. Returns false for an expiry proposed in another term, because a deposed
- * leader must not revoke a lease that its successor has renewed. Throws WireError LeaseNotFound.
+ * Deletes a lease and its keys. The keys are deleted in byte order and in one revision. Throws WireError LeaseNotFound.
+ *
+ * An expiry takes effect only in the term in which it was proposed. In any other term, this function does nothing and returns false. This
+ * rule keeps a deposed leader from revoking a lease that the new leader has renewed.
  */
 export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRevoke, term: number): boolean {
   const { store, writer, hash } = operations;
@@ -312,8 +319,8 @@ export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRev
 }
 
 /**
- * Stores the remaining TTLs of leases, so that the next leader does not reset them to the full TTL. Like an expiry, a checkpoint takes
- * effect only in the term in which it was proposed. Returns the changes, skipping leases that no longer exist.
+ * Stores the remaining TTLs of leases, so that the next leader does not reset the leases to their full TTLs. Like an expiry, a checkpoint
+ * takes effect only in the term in which it was proposed. Leases that do not exist are skipped. Returns the changes that were made.
  */
 export function checkpointLeases(
   { store, hash }: Operations,

@@ -22,8 +22,8 @@ export function publishMember(parts: ClusterParts, { id, name, clientUrls }: Mem
 }
 
 /**
- * Applies a membership change, which took effect in the Raft core when it was committed. The leader validated it against the same state, so
- * any mismatch here is an invariant violation.
+ * Applies a membership change to the state. The change already took effect in the Raft core when its entry was committed. The leader
+ * validated the change against this same state, so any mismatch here is an invariant violation.
  */
 export function changeMembers(parts: ClusterParts, change: MembershipChange, body: CommandBody): void {
   const { member: id } = change;

@@ -1,20 +1,23 @@
 /**
- * Millisecond precision for revision timestamps. Refines the `moment` table, which stores whole seconds.
+ * Adds millisecond precision to revision timestamps. The `moment` table stores whole seconds, and the `moment_ms` table stores the
+ * milliseconds. Both come from time marks, the log entries in which the leader records its clock.
  *
- * Some released members have the same member version but no millisecond support, and they share logs and state files with this version. So
- * the `moment_ms` table is not covered by the schema version, is created with its first row, and is not part of any hash. An older member
- * leaves the table untouched, and `time_ms_until` in `meta` records where that member took over. Revisions without milliseconds have
- * timestamps in whole seconds.
+ * Some litecd releases have the same `memberVersion` as this one but do not support milliseconds. They share logs and state files with this
+ * version. For that reason, `moment_ms` is not covered by the schema version and is not part of any hash. The table is created when its
+ * first row is inserted.
+ *
+ * An older release leaves `moment_ms` untouched. `time_ms_until` in `meta` records the revision up to which the table is complete.
+ * Revisions that the table does not cover have timestamps in whole seconds.
  */
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 import type { StateSource, StateStore } from "./store.js";
 
-/** The commands after a time mark were proposed in [startMs, startMs + spanMs), according to the leader's clock. */
+/** The period in which the commands after a time mark were proposed: [startMs, startMs + spanMs), according to the leader's clock. */
 export interface TimeSpan {
-  /** Unix time. */
+  /** Start of the period, in Unix ms. */
   readonly startMs: number;
-  /** From 1 to 99. */
+  /** Length of the period, from 1 to 99 ms. */
   readonly spanMs: number;
 }
 
@@ -28,7 +31,7 @@ export function unpackSpan(packed: number): TimeSpan | undefined {
   return packed === 0 ? undefined : { startMs: Math.floor(packed / 100), spanMs: packed % 100 };
 }
 
-/** The revisions from `first` up to the next row have this packed span. */
+/** A row of `moment_ms`. The packed span applies to the revisions from `first` up to the start of the next row. */
 export interface SpanRow {
   readonly first: number;
   readonly span: number;
@@ -59,7 +62,7 @@ export class SpanTable {
     return row && this.#checked(row);
   }
 
-  /** The rows that start after a revision. */
+  /** Returns the rows that start after a revision. */
   after(revision: number, rowsMax: number): readonly SpanRow[] {
     return (this.#existing()?.after.all(revision, rowsMax) ?? []).map((row) => this.#checked(row));
   }
@@ -69,7 +72,7 @@ export class SpanTable {
     this.#existing()?.put.run(first, span, rowChecksum([first, span]));
   }
 
-  /** Removes the oldest rows that end before a revision. */
+  /** Removes up to `rowsMax` of the oldest rows that end before a revision. */
   removeBefore(revision: number, rowsMax: number): void {
     this.#existing()?.removeBefore.run(revision, rowsMax);
   }
@@ -109,12 +112,12 @@ const spanSql = {
     WHERE first < (SELECT max(first) FROM moment_ms WHERE first <= ?) ORDER BY first LIMIT ?)`,
 } as const;
 
-/** Records the spans of time marks while entries are applied. All spans here are packed. */
+/** Records the span of each revision while entries are applied. All spans in this class are packed; see `packSpan`. */
 export class SpanRecorder {
   /** The span for new revisions. */
   #span = 0;
   #newestRowSpan = 0;
-  /** The table is complete up to this revision. */
+  /** The `moment_ms` table is complete up to this revision. */
   #until = 0;
   #saved = { span: 0, until: 0 };
 
@@ -125,7 +128,7 @@ export class SpanRecorder {
     this.#newestRowSpan = spans.of(Number.MAX_SAFE_INTEGER)?.span ?? 0;
   }
 
-  /** Sets the span of the revisions after this one. */
+  /** Sets the span of the revisions that follow `revision`. */
   mark(store: StateStore, revision: number, span: number): void {
     this.#skipTo(store, revision);
     this.#span = span;
@@ -143,7 +146,7 @@ export class SpanRecorder {
     this.#newestRowSpan = 0;
   }
 
-  /** Call at the end of each transaction. */
+  /** Call at the end of each SQLite transaction that applies entries. */
   save({ tables: { meta } }: StateStore): void {
     const [span, until] = [this.#span, this.#until];
     if (span === this.#saved.span && until === this.#saved.until) return;
@@ -152,7 +155,7 @@ export class SpanRecorder {
     this.#saved = { span, until };
   }
 
-  /** Revisions that an older member applied to this file have no span. */
+  /** Advances to `revision`. Any skipped revisions were applied by an older litecd, and are recorded as having no span. */
   #skipTo(store: StateStore, revision: number): void {
     if (this.#until < revision) this.#record(store, this.#until + 1, 0);
     this.#until = revision;
@@ -171,7 +174,7 @@ export interface RevisionRun {
   readonly span: TimeSpan | undefined;
 }
 
-/** Far more than the number of time marks in one second. */
+/** Maximum number of rows that one lookup reads. One second has far fewer time marks than this. */
 const runsMax = 1000;
 
 /** Splits the revisions from `first` to `last` by their spans. */

@@ -1,8 +1,10 @@
 /**
- * Permission checks for commands and reads. A command carries its caller and is authorized when it is applied, so every member reaches the
- * same result. A read is authorized against the same commit that it reads, so a member never serves data that is newer than its
- * permissions. Member-local operations (defragment, snapshot, hash, move-leader) are authorized by the member that receives the request. A
- * watch is authorized when it is created and, as in etcd, continues after the permission or the user is removed.
+ * Permission checks for commands and reads. The time of the check depends on the operation:
+ *
+ * - A command carries its caller and is authorized when it is applied, so every member reaches the same result.
+ * - A read is authorized against the same SQLite commit that it reads, so the data is never newer than the permissions.
+ * - A member-local operation (defragment, snapshot, hash, move-leader) is authorized by the member that receives the request.
+ * - A watch is authorized when it is created. As in etcd, the watch continues if the permission or the user is removed later.
  */
 import {
   AlarmRequest_AlarmAction as Action,
@@ -39,18 +41,18 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
     case "alarm":
       return body.value.action === Action.GET ? auth.assertUser(caller) : auth.assertAdmin(caller);
     case "auth":
-      // A token is proposed only after the password has been verified.
+      // Issuing a token needs no permission, because the command is proposed only after the password has been verified.
       if (body.value.op?.$case !== "tokenAssign") auth.assertAdmin(caller);
       return;
     case "compact":
     case "downgrade":
       return auth.assertAdmin(caller);
-    // Proposed only by members, never on behalf of a client.
+    // Only members propose these commands, and never on behalf of a client.
     case "memberPublish":
     case "clusterVersionSet":
     case "timeMark":
     case "leaseCheckpoint":
-    // Authorized by the member that received the request, because a membership change takes effect before it is applied.
+    // A membership change takes effect before it is applied, so the member that received the request has already authorized it.
     case "memberAdd":
     case "memberRemove":
     case "memberUpdate":
@@ -59,7 +61,7 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
   }
 }
 
-/** Like `authorize`, for a read-only transaction, which bypasses the log. */
+/** Like `authorize`, for a read-only transaction. Such a transaction does not go through the Raft log. */
 export function authorizeReads({ store, auth }: AuthorizeParts, caller: Caller, request: TxnRequest): void {
   if (auth.isEnforcedFor(caller)) new Checker(store, auth.access(caller)).txn(request);
 }
@@ -72,7 +74,7 @@ export interface AccessRequest {
 
 /**
  * Throws WireError unless the caller is a user with permission for every key attached to the leases. As in etcd, the caller's auth revision
- * is checked only if there are attached keys, and never for administrators.
+ * is checked only if some key is attached and the caller is not an administrator.
  */
 export function authorizeLeases(
   { store, auth }: AuthorizeParts,
@@ -86,7 +88,10 @@ export function authorizeLeases(
   for (const { id } of attached) assertLeaseKeys(store, access, accessType, id);
 }
 
-/** Skips over permitted ranges, so it needs at most one index seek per gap between them, regardless of the number of keys. */
+/**
+ * Throws WireError unless the caller has permission for every key of a lease. The search skips the caller's permitted ranges. It needs at
+ * most one index seek per gap between those ranges, regardless of the number of keys.
+ */
 function assertLeaseKeys(store: StateSource, access: Access, accessType: AccessType, id: bigint): void {
   for (let from = access.firstDenied(accessType, noBytes); from !== undefined; ) {
     const key = store.tables.keys.firstOfLease(id, from);
@@ -105,7 +110,10 @@ class Checker {
     this.#access = access;
   }
 
-  /** Revoking a lease deletes all of its keys, so attaching a key requires write permission on the other keys too. */
+  /**
+   * Attaching a key to a lease also requires write permission on the lease's other keys, because revoking the lease deletes all of its
+   * keys.
+   */
   put({ key, lease, prevKv }: PutRequest): void {
     const range: KeyRange = { key, rangeEnd: noBytes };
     this.#access.assert("write", range);
@@ -139,15 +147,17 @@ class Checker {
   }
 }
 
-/** The `key` and `rangeEnd` of a request or permission; see `intervalOf`. */
+/** The `key` and `rangeEnd` of a request or permission; see `toKeyInterval`. */
 export interface KeyRange {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
 }
 
 /**
- * Returns the range for which a read or watch needs permission. As in etcd, an empty range requires permission for its start key. Deletes
- * and transactions on an empty range are denied instead, because all versions must apply a log entry with the same result.
+ * Returns the range for which a read or watch needs permission. As in etcd, an empty range requires permission for its start key.
+ *
+ * Deletes and transactions do not use this rule, and are denied on an empty range. That behaviour cannot change, because all litecd
+ * versions must apply a log entry with the same result.
  */
 export function rangeToAuthorize(range: KeyRange): KeyRange {
   return isEmpty(toSpan(range)) ? { key: range.key, rangeEnd: noBytes } : range;
@@ -176,7 +186,7 @@ export class KeySet {
     return holder !== undefined && compareEnds(span.to, holder.to) <= 0;
   }
 
-  /** The first key at or after `from` that is not in the set; undefined if the set holds all of them. */
+  /** Returns the first key at or after `from` that is not in the set, or undefined if the set contains all keys from `from` on. */
   firstOutside(from: Uint8Array): Uint8Array | undefined {
     const holder = this.#lastFrom(from);
     return holder !== undefined && compareEnds(from, holder.to) < 0 ? holder.to : from;

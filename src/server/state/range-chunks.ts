@@ -1,11 +1,14 @@
-/** Reads large ranges in chunks: where each chunk starts, how many keys it has, and how its pairs are encoded. */
+/** Reads large ranges in chunks. Decides where each chunk starts and how many keys it has, and encodes the chunk's key-value pairs. */
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../base/keys.js";
 import { decodeKey, keyFieldBytes } from "./key-value.js";
 import type { RangeChunk, StateReader } from "./types.js";
 
-/** Applies even if the keys are small, because the objects that a client decodes them into are many times their wire size. */
+/**
+ * Maximum number of keys per chunk. The limit applies even to small keys, because a client's decoded objects take many times more memory
+ * than the encoded keys.
+ */
 const chunkKeysMax = 2048;
 
 /** The state of a chunked range read. */
@@ -33,7 +36,7 @@ export function isDone({ limit }: RangeRequest, { chunk, taken }: RangeProgress)
   return !chunk.more || (limit > 0n && BigInt(taken) >= limit);
 }
 
-/** Reads at least one more chunk, and continues while `shouldContinue` returns true. */
+/** Reads at least one more chunk, and continues until the range is complete or `shouldContinue` returns false. */
 export function readMoreChunks(
   request: RangeRequest,
   progress: RangeProgress,
@@ -59,7 +62,7 @@ export function followingChunkRequest(
   });
 }
 
-/** Records the result of a {@link followingChunkRequest}. */
+/** Records a chunk that was read with the request from {@link followingChunkRequest}. */
 export function addChunk(progress: RangeProgress, { limit }: RangeRequest, chunk: RangeChunk): void {
   progress.keys = Number(limit);
   progress.chunk = chunk;
@@ -67,7 +70,7 @@ export function addChunk(progress: RangeProgress, { limit }: RangeRequest, chunk
   progress.rest.push(encodePairs(chunk.pairs));
 }
 
-/** The request for the first `keys` keys of a range. */
+/** Returns the request for the first `keys` keys of a range. */
 export function firstChunkRequest(request: RangeRequest, keys: number): RangeRequest {
   return chunkRequest(request, keys, 0);
 }
@@ -78,7 +81,7 @@ interface Position extends Pick<RangeProgress, "taken" | "revision"> {
   readonly lastKey: Uint8Array | undefined;
 }
 
-/** The request for the next `keys` keys. */
+/** Returns the request for the next `keys` keys of a range. */
 export function nextChunkRequest(
   request: RangeRequest,
   keys: number,
@@ -96,7 +99,7 @@ function chunkRequest(request: RangeRequest, keys: number, taken: number): Range
   return { ...request, limit, sortOrder: RangeRequest_SortOrder.NONE, sortTarget: RangeRequest_SortTarget.KEY };
 }
 
-/** Returns the key limit of the next chunk: doubled after a small chunk, halved after a large one. */
+/** Returns the key limit of the next chunk. The limit is doubled after a small chunk and halved after a large chunk. */
 export function nextChunkKeys(bytes: number, keys: number, chunkBytes: number): number {
   if (bytes < chunkBytes / 2) return Math.min(keys * 2, chunkKeysMax);
   return bytes > chunkBytes * 2 ? Math.max(1, Math.floor(keys / 2)) : keys;
@@ -114,7 +117,10 @@ export function lastKeyInChunk({ pairs }: RangeChunk): Uint8Array | undefined {
 /** Protobuf tag of the `kvs` field of RangeResponse. */
 const kvsTag = 0x12;
 
-/** Encodes pairs as the `kvs` field of a response, after the already encoded fields in `before`. */
+/**
+ * Encodes key-value pairs as the `kvs` field of a response. The result starts with `before`, which holds other fields that are already
+ * encoded.
+ */
 export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = noBytes): Uint8Array {
   let size = before.length;
   for (const { length } of pairs) size += 1 + varintBytes(length) + length;
@@ -135,7 +141,8 @@ export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = n
 /** Yields the encoded pairs of an encoded `kvs` field. */
 export function* splitPairs(field: Uint8Array): Generator<Uint8Array> {
   for (let start = 0; start < field.length; ) {
-    // A pair in this field has the same layout as the key in a pair: a tag, a length and the bytes.
+    // An element of `kvs` has the same layout as the key field of a KeyValue (tag, length, bytes), so the key decoder can split the
+    // elements.
     const rest = field.subarray(start);
     yield decodeKey(rest);
     start += keyFieldBytes(rest);

@@ -10,13 +10,13 @@ import type { Filter, Interval, KeyOnly, Scan, ScanOrder } from "./scan.js";
 import type { StateSource } from "./store.js";
 import type { RangeChunk, RangeResult } from "./types.js";
 
-/** The revisions that a read can see: the latest, and the oldest that is not compacted (-1 if the store was never compacted). */
+/** The range of revisions that can be read: from `compactRevision` (-1 if the store was never compacted) to the latest `revision`. */
 export interface ReadPoint {
   readonly revision: number;
   readonly compactRevision: number;
 }
 
-/** Larger limits are treated as no limit, which keeps limit + 1 exact. */
+/** A limit of this size or more is treated as no limit, so that `limit + 1` is always an exact number. */
 const limitMax = 2 ** 31;
 const int64Max = 2n ** 63n - 1n;
 
@@ -27,14 +27,15 @@ export function range(store: StateSource, point: ReadPoint, request: RangeReques
   const source = selectSource(store, point, request);
   if (request.countOnly) return { kvs: [], count: source.count(), more: false, revision: point.revision };
   const { kvs, more, filtered } = take(source, request);
-  // The result has every key only if it was neither truncated nor filtered.
+  // Count separately if the result was truncated or filtered, because the count includes every key in the range.
   const count = more || filtered ? source.count() : kvs.length;
   return { kvs, count, more, revision: point.revision };
 }
 
 /**
- * Reads one chunk of a large range, so that the event loop can run between chunks. Reading a million keys at once would block it for
- * seconds and could trigger a leader election. Does not count the remaining keys, and returns the pairs still encoded.
+ * Reads one chunk of a large range, so that the event loop can run between chunks. Reading a million keys at once would block the event
+ * loop for seconds, which could trigger a leader election. The key-value pairs are returned still encoded, and the remaining keys are not
+ * counted.
  */
 export function rangeChunk(store: StateSource, point: ReadPoint, request: RangeRequest): RangeChunk {
   assertReadable(request.revision, point);
@@ -42,7 +43,10 @@ export function rangeChunk(store: StateSource, point: ReadPoint, request: RangeR
   return { ...selectSource(store, point, request).chunk(limit), revision: point.revision };
 }
 
-/** Byte limit of a chunk. Its key limit is derived from the previous chunk, which does not predict the size of the next values. */
+/**
+ * Maximum bytes per chunk. The key limit is not enough, because it is derived from the previous chunk and the next values may be much
+ * larger.
+ */
 const chunkBytesMax = 4 * 2 ** 20;
 
 function chunkScan(interval: Interval, limit: number): Scan {
@@ -52,7 +56,7 @@ function chunkScan(interval: Interval, limit: number): Scan {
 
 type Chunk = Omit<RangeChunk, "revision">;
 
-/** Trims the result of a {@link chunkScan}, which has one extra pair if more follow. */
+/** Trims the result of a {@link chunkScan} to the limits. The scan returns one extra key-value pair to show that more pairs follow. */
 function trimChunk(found: readonly Uint8Array[], limit: number): Chunk {
   const length = Math.min(found.length, limit);
   let taken = 0;
@@ -75,7 +79,7 @@ interface Taken {
   readonly filtered: boolean;
 }
 
-/** Returns the pairs up to the request's limit, and whether there are more. */
+/** Returns the key-value pairs up to the request's limit, and whether there are more. */
 function take(source: Source, request: RangeRequest): Taken {
   const limit = effectiveLimit(request);
   const { kvs, filtered } = select(source, request, limit);
@@ -102,8 +106,8 @@ function getOne(store: StateSource, { revision }: ReadPoint, { key }: RangeReque
 }
 
 /**
- * Verifies that pairs are sorted and inside the interval. This detects a key that points to another key's change, whose checksum is valid.
- * Throws StorageFailure `corrupt`.
+ * Verifies that the key-value pairs are sorted and inside the interval. Checksums cannot detect a key that points to an intact change of
+ * another key, but this check can. Throws StorageFailure `corrupt`.
  */
 function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): void {
   let former: Uint8Array | undefined;
@@ -119,9 +123,9 @@ function throwOutOfOrder(): never {
   throw new StorageFailure("corrupt", "a key in the state file points to a change of another key; replace this member");
 }
 
-/** The pairs of one interval at one revision. */
+/** The key-value pairs of one interval at one revision. */
 interface Source {
-  /** Pairs in `order`, at most `rowsMax` of them (-1: all). */
+  /** Returns up to `rowsMax` pairs in the given order. -1 means no limit. */
   fetch(order: ScanOrder, rowsMax: number): readonly KeyValue[];
   /** Whether `fetch` can sort by fields other than the key. */
   readonly sorts: boolean;
@@ -206,7 +210,8 @@ function planQuery(request: RangeRequest, source: Source, limit: number): Plan {
     const rowsMax = filter === undefined ? cut : -1;
     return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, compare: undefined };
   }
-  // With sort order NONE and a sort target, etcd applies the limit before sorting. Clients can observe this, so we do the same.
+  // If the request has a sort target but sort order NONE, etcd applies the limit before sorting. litecd does the same, because clients can
+  // observe the difference.
   const cutBeforeSort = sortOrder === RangeRequest_SortOrder.NONE && toFilter(request) === undefined;
   const column = sortColumn(sortTarget);
   if (source.sorts && column !== undefined && !cutBeforeSort) {
@@ -216,7 +221,10 @@ function planQuery(request: RangeRequest, source: Source, limit: number): Plan {
   return { order: "keyAscending", rowsMax: cutBeforeSort ? cut : -1, filter, compare };
 }
 
-/** Returns the key table column to sort by. The key tables hold no values. */
+/**
+ * Returns the column of the key index to sort by. Returns undefined for the key, which is the default order, and for the value, which the
+ * index does not hold.
+ */
 function sortColumn(target: RangeRequest_SortTarget): "create" | "mod" | "version" | undefined {
   switch (target) {
     case RangeRequest_SortTarget.CREATE:
@@ -247,7 +255,9 @@ function comparator(target: RangeRequest_SortTarget, sign: 1 | -1): (a: KeyValue
   }
 }
 
-/** Returns undefined if no filter is set. 0 disables a bound, and a negative maximum excludes everything. */
+/**
+ * Returns the request's revision filter, or undefined if it has none. A bound of 0 is ignored, and a negative maximum excludes every key.
+ */
 function toFilter(request: RangeRequest): Filter | undefined {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   if ((minModRevision | maxModRevision | minCreateRevision | maxCreateRevision) === 0n) return undefined;
@@ -286,7 +296,7 @@ function withoutValue(kv: KeyValue): KeyValue {
   return { ...kv, value: noBytes };
 }
 
-/** Includes the lease, as etcd does up to 3.6. etcd 3.7 omits it by mistake. */
+/** Builds a KeyValue for a keys-only read. The lease is included, as in etcd up to 3.6. etcd 3.7 omits the lease by mistake. */
 function fromKeyOnly({ key, createRevision, modRevision, version, lease }: KeyOnly): KeyValue {
   return { key, createRevision, modRevision, version, value: noBytes, lease };
 }

@@ -1,6 +1,6 @@
 /**
- * Reads the local state, either through the connection that applies entries, or through a separate read-only connection that sees the
- * latest commit. The latter is for threads that do not write.
+ * Reads the local state. The thread that applies entries reads through its writing connection. Every other thread opens a separate
+ * read-only connection, which sees the latest SQLite commit.
  */
 import { join } from "node:path";
 import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -59,7 +59,7 @@ export interface ReaderParts {
 export interface AuthSource {
   /** Returns the auth store as of the last change that this thread was notified of, or later. */
   known(): AuthView;
-  /** Returns the auth store as of the commit being read. Call only inside a read. */
+  /** Returns the auth store as of the SQLite commit that is being read. Call only inside a read transaction. */
   current(): AuthView;
 }
 
@@ -252,30 +252,30 @@ export interface StateReaderOptions {
   /** Called with every StorageFailure before it is thrown, because corruption found by a read must end the process. */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
   /**
-   * Schedules a callback for the end of the current event-loop iteration. Reads in one iteration then share a read transaction, which is
-   * most of the cost of a small read. If set, the caller must call {@link StateReaderHandle.invalidate} after each commit that a client may
-   * have observed.
+   * Schedules a callback for the end of the current event-loop iteration. If set, the reads of one iteration share a read transaction,
+   * which saves most of the cost of a small read. The caller must then call {@link StateReaderHandle.invalidate} after each SQLite commit
+   * that a client may have observed.
    */
   readonly afterIteration?: ((work: () => void) => void) | undefined;
   readonly rangeOnWorker?: RangeOnWorker | undefined;
   readonly readOnWorker?: ReadOnWorker | undefined;
 }
 
-/** A reader that owns a separate connection. Each call sees one consistent commit. */
+/** A reader that owns a separate connection. Each call sees the state as of one SQLite commit. */
 export interface StateReaderHandle {
   /**
    * The reader's counters (`revision`, `appliedIndex` and so on) come from the latest commit that any call has seen. They are never older
    * than the rows returned by an earlier call, and never decrease.
    */
   readonly reader: StateReader;
-  /** Reads the pair that a change replaced, even if another thread applied the change. */
+  /** Reads the key-value pair that a change replaced, even if another thread applied the change. */
   readonly previous: PreviousReader;
   /**
-   * Signals that there may be a new commit. The next read or counter access sees it, and so does the next access to the auth store if the
-   * argument is "auth".
+   * Signals that there may be a new SQLite commit. The next read or counter access sees that commit. If the argument is "auth", the next
+   * access to the auth store sees the commit too.
    */
   invalidate(auth: "auth" | "no auth"): void;
-  /** Switches to another file in the directory, which must not hold an older state. */
+  /** Switches to another file in the directory. The new file must not hold an older state. */
   switchFile(file: string): void;
   close(): void;
 }
@@ -298,7 +298,7 @@ export function openStateReader({
   };
   const store = new ReadStore({ dir, file, onChange, onFailure, afterIteration });
   const auth = new CachedAuth(store);
-  // Check the cache inside the read, because starting the read may invalidate it.
+  // Check the cache inside the read, because starting the read may clear the cache.
   const list = (): readonly Alarm[] => store.read(() => (cachedAlarms ??= toAlarms(store.tables.alarms.all())));
   const previous = previousReader(store, () => counters.compactRevision);
   const fresh = new LazyCounters(counters, () => store.read(() => undefined));
@@ -325,9 +325,7 @@ export function openStateReader({
   return { reader, previous, invalidate, switchFile, close: () => store.close() };
 }
 
-/**
- * Counters that are reloaded lazily. A member applies entries far more often than the counters are read, and each reload takes file locks.
- */
+/** Reloads the counters only when they are read. Entries are applied far more often than that, and each reload takes file locks. */
 class LazyCounters implements CounterValues {
   readonly #counters: CounterValues;
   readonly #reload: () => void;
@@ -370,7 +368,7 @@ export interface ReadStoreOptions {
   readonly dir: string;
   /** File name. Another connection in this process has the file open for writing. */
   readonly file: string;
-  /** Called inside the first read that sees a new commit. The callback may read. */
+  /** Called inside the first read that sees a new SQLite commit. The callback may itself read from `source`. */
   readonly onChange: (source: StateSource) => void;
   /**
    * Schedules a callback for the end of the current event-loop iteration. If set, all reads in an iteration share one read transaction.
@@ -381,16 +379,16 @@ export interface ReadStoreOptions {
 }
 
 /**
- * The file is memory-mapped after this many read transactions without a change. Adjacent keys are stored on distant pages, so mapping
- * halves the time of a range read. The OS reclaims the memory when it needs to.
+ * The file is memory-mapped after this many read transactions without a write. Mapping halves the time of a range read, because the values
+ * of adjacent keys are stored on distant pages. The OS reclaims the mapped memory when necessary.
  */
 const quietReadsMin = 200;
 const mappedBytesMax = 2 ** 30;
 
 /**
- * A read-only connection to a state file that another connection, possibly on another thread, is writing. Each read sees one commit. Its
- * transaction ends with the read, or at the latest with the event-loop iteration, because the WAL cannot be reset while an old snapshot is
- * in use.
+ * A read-only connection to a state file that another connection is writing, possibly on another thread. Each read sees one SQLite commit.
+ * A read transaction lasts at most until the end of the event-loop iteration, because an open read transaction prevents the WAL from being
+ * reset.
  */
 export class ReadStore implements StateSource {
   readonly #options: ReadStoreOptions;
@@ -480,8 +478,8 @@ export class ReadStore implements StateSource {
 }
 
 /**
- * Kept small because every commit by another connection empties the page cache, page by page. A large cache would add that cost after every
- * write and would rarely fill up. A get that finds only interior pages in the cache takes 3 us longer.
+ * The page cache is small, because SQLite empties it page by page after every commit by another connection. A large cache would make each
+ * write more expensive and would rarely fill up. A get takes only 3 us longer if just the interior B-tree pages are cached.
  */
 const cacheSizeKib = 8 * 1024;
 

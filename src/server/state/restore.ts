@@ -25,8 +25,8 @@ export interface RestoreStateOptions {
   readonly clusterId: bigint;
   readonly members: readonly Member[];
   /**
-   * Amount to add to the revision. All history up to the new revision is then marked as compacted, so that a watcher that has seen later
-   * revisions than the snapshot's cannot silently resume. 0 changes neither.
+   * Amount to add to the revision. All history up to the new revision is then marked as compacted. A watcher that has seen revisions newer
+   * than the snapshot therefore gets an error instead of silently resuming. With 0, the revision is unchanged and nothing is compacted.
    */
   readonly bumpRevision: bigint;
 }
@@ -38,8 +38,8 @@ export interface RestoredDigest {
 }
 
 /**
- * Durably rewrites a snapshot's state for a new cluster, with the same keys, leases and users but new members. Like an initial member's
- * state, the result corresponds to entry 1 of term 1. Alarms are dropped, since they refer to the old members. Throws RevisionLimit,
+ * Durably rewrites a snapshot's state for a new cluster. The result has the same keys, leases and users, but new members. Its applied index
+ * and term are both 1, like those of an initial member. Alarms are dropped, because they refer to the old members. Throws RevisionLimit,
  * StorageRefused or StorageFailure.
  */
 export function restoreState(options: RestoreStateOptions): RestoredDigest {
@@ -58,7 +58,10 @@ export function restoreState(options: RestoreStateOptions): RestoredDigest {
   }
 }
 
-/** Members may be restored by different versions of litectl, so the result for a given snapshot must never change. */
+/**
+ * Computes the digest of a restored state. The result for a given snapshot must never change, because the members of one cluster may be
+ * restored by different versions of litectl.
+ */
 function digest(store: StateStore): RestoredDigest {
   const { meta } = store.tables;
   const revision = meta.number("revision") ?? 1;
@@ -74,7 +77,7 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   // The new members negotiate their own cluster version.
   tables.meta.removeText("cluster_version");
   tables.meta.removeText("downgrade_target");
-  // Hash marks refer to indexes in the old log.
+  // Drop the stored values of the rolling hash, because they refer to indexes in the old log.
   tables.marks.clear();
   for (const { id } of tables.members.all()) tables.members.remove(id);
   tables.removed.clear();
@@ -103,7 +106,7 @@ export interface LoadedChange {
 export interface LoadedRest {
   /** The latest revision, which may be greater than that of the last change. */
   readonly revision: number;
-  /** -1 if the store was never compacted. The member that starts from the file finishes any pending physical compaction. */
+  /** -1 if the store was never compacted. If compacted changes remain in the file, the member deletes them after it starts. */
   readonly compactRevision: number;
   readonly leases: Iterable<StoredLease>;
   readonly auth: LoadedAuth;
@@ -123,8 +126,8 @@ export function fitsInRowId(revision: number, position: number): boolean {
 }
 
 /**
- * Imports another store's history into a new state file, preserving revisions, versions and leases. Owns the file, which is unusable until
- * {@link StateLoader.finish} returns.
+ * Imports another store's history into a new state file, preserving revisions, versions and leases. The loader owns the file, and the file
+ * is unusable until {@link StateLoader.finish} returns.
  */
 export class StateLoader {
   readonly #store: StateStore;

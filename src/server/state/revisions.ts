@@ -1,9 +1,12 @@
-/** The MVCC history. `rev`, the largest table of a state file, holds every change of every key in order. */
+/**
+ * The `rev` table, which holds the MVCC history: every change of every key, in order. It is the largest table of a state file. Each row
+ * stores one encoded key-value pair ("pair" below).
+ */
 import { pairChecksum, revisionChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 import { StorageFailure } from "../sqlite/failure.js";
 
-/** Number of low bits of a change id that hold the position within the revision. */
+/** A change id consists of the revision, followed by this many bits for the change's position within the revision. */
 export const positionBits = 20n;
 
 const idMax = 2n ** 63n - 1n;
@@ -18,7 +21,7 @@ const packedRunMax = 1024;
 export interface StoredRevision {
   readonly id: bigint;
   readonly deleted: boolean;
-  /** The encoded KeyValue, in memory that SQLite does not own. */
+  /** The encoded KeyValue. SQLite does not own this memory, so it stays valid after the query. */
   readonly kv: Uint8Array;
 }
 
@@ -49,7 +52,7 @@ export interface NewRevision {
   readonly kv: Uint8Array;
 }
 
-/** Placeholder for a large pair, which is read only when an iteration reaches it. */
+/** Placeholder for a large pair. The pair itself is read only when the iteration reaches it. */
 const unread = new Uint8Array(0);
 
 function placeholder(id: bigint): StoredRevision {
@@ -87,7 +90,7 @@ export class RevisionTable {
     this.#last = database.rawStatement("SELECT max(id) FROM rev");
   }
 
-  /** Returns the checksum of the pair alone. */
+  /** Inserts a change. Returns the checksum of the pair, which excludes the other columns. */
   insert({ id, previous, deleted, kv }: NewRevision): number {
     const pair = pairChecksum(kv);
     const crc = revisionChecksum(id, previous ?? 0n, deleted, pair);
@@ -126,8 +129,11 @@ export class RevisionTable {
   }
 
   /**
-   * Follows the key's history back from `id` and returns its latest change before `bound`, or undefined if none remains. If `id` is at or
-   * after `whole()`, its direct predecessor must exist; throws StorageFailure `corrupt` if it is missing.
+   * Follows a key's history back from change `id`, and returns the key's latest change before `bound`. Returns undefined if there is no
+   * such change or it was compacted.
+   *
+   * `whole` returns the id from which the history has no gaps. If `id` is in that part of the history, the change that directly precedes it
+   * must exist. Throws StorageFailure `corrupt` if that change is missing.
    */
   before(id: bigint, bound: bigint, whole: () => bigint): StoredRevision | undefined {
     const direct = this.#previousId(id);
@@ -145,7 +151,7 @@ export class RevisionTable {
     return row[1];
   }
 
-  /** Changes with from <= id < to, oldest first. */
+  /** Yields the changes with `from` <= id < `to`, oldest first. */
   *between(from: bigint, to: bigint): Generator<StoredRevision> {
     // Start with a small batch, since the caller may stop early and rows may be large.
     for (let rowsMax = 64, start = from; ; rowsMax = Math.min(rowsMax * 2, packedRunMax)) {
@@ -162,22 +168,22 @@ export class RevisionTable {
     return this.#run.all(id + 1n, idMax, rowsMax).map((row) => ({ ...this.checked(row), previous: row[1] }));
   }
 
-  /** The first `rowsMax` changes with from <= id < to. */
+  /** Returns the first `rowsMax` changes with `from` <= id < `to`. */
   run(from: bigint, to: bigint, rowsMax: number): readonly StoredRevision[] {
     return unpacked(this, this.#packed.get(from, to, rowsMax));
   }
 
-  /** Id of the last of the first `rowsMax` rows in [from, to); undefined if there are none. */
+  /** Returns the id at which a compaction step ends: the last of the first `rowsMax` ids in [from, to). Undefined if the range is empty. */
   stepEnd(from: bigint, to: bigint, rowsMax: number): bigint | undefined {
     return this.#stepEnd.get(from, to, rowsMax)?.[0] ?? undefined;
   }
 
-  /** Deletes the predecessors of the rows in [first, last] and returns how many were deleted. */
+  /** For each change in [first, last], deletes the previous change of the same key. Returns the number of deleted changes. */
   dropPrevious(first: bigint, last: bigint): number {
     return this.#dropPrevious.run(first, last).changes;
   }
 
-  /** Tombstones in [first, before). */
+  /** Returns the tombstones in [first, before). */
   tombstones(first: bigint, before: bigint): readonly StoredRevision[] {
     return this.#tombstones.all(first, before).map((row) => this.checked(row));
   }
@@ -197,7 +203,7 @@ export class RevisionTable {
     return { id, deleted, kv };
   }
 
-  /** Throws StorageFailure `corrupt` if `crc` does not match the change. `previous` is 0 if there is no predecessor. */
+  /** Throws StorageFailure `corrupt` if `crc` does not match the change. `previous` is 0 if the key has no previous change. */
   assertChecksum({ id, previous, deleted, kv }: StoredRevision & { readonly previous: bigint }, crc: number): void {
     if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv))) this.#throwWrongChecksum(id);
   }
@@ -207,7 +213,7 @@ export class RevisionTable {
   }
 }
 
-/** Tests pin the query plans of these statements. */
+/** Tests check the query plans of these statements. */
 export const revisionSql = {
   get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
   since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
@@ -217,34 +223,43 @@ export const revisionSql = {
   dropTombstones: "DELETE FROM rev WHERE id >= ? AND id < ? AND del = 1",
 } as const;
 
-/** Larger pairs are not packed, since a separate Buffer is cheap relative to their size. */
+/**
+ * Maximum size of a pair that {@link packed} includes. A larger pair is read separately, since allocating its own Buffer is cheap relative
+ * to its size.
+ */
 const packedBytesMax = 16 * 1024;
 /**
- * {@link revisionColumns} for a SELECT inside {@link packed}. SQLite loads every column of a subquery that has a LIMIT, so a large pair is
- * replaced by a zeroblob of the same length, which takes no memory.
+ * The equivalent of {@link revisionColumns} for a SELECT that is passed to {@link packed}. SQLite loads every column of a subquery that has
+ * a LIMIT. To avoid loading a large pair, it is replaced by a zeroblob of the same length, which takes no memory.
  */
 export const packedColumns: string = `r.id, r.prev, r.del, r.crc,
   CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;
-/** Maximum changes per packed row, because SQLite cannot create a value of a gigabyte. */
+/** Maximum number of changes per packed row. The limit keeps the row below SQLite's maximum value size of about a gigabyte. */
 export const packedRowsMax = 32 * 1024;
 
-/** The single row that {@link packed} returns: the concatenated pairs, and one record per change. Null if there are no changes. */
+/**
+ * The single row that {@link packed} returns: the concatenated pairs, and one fixed-size record per change. Both are null if there are no
+ * changes.
+ */
 export type PackedRow = [pairs: Buffer | null, records: Buffer | null];
 
 /**
- * Wraps a SELECT of `id`, `prev`, `del`, `crc` and `kv` so that it returns all changes in one row, in order. The driver allocates a Buffer
- * for every blob, which costs several times as much as SQLite's lookup.
+ * Wraps a SELECT of `id`, `prev`, `del`, `crc` and `kv` so that it returns all changes in one row, in order. One row is faster, because the
+ * driver allocates a Buffer for every blob, and an allocation costs several times as much as SQLite's lookup.
  */
 export function packed(select: string): string {
   return `SELECT CAST(group_concat(CASE WHEN octet_length(kv) <= ${packedBytesMax} THEN kv END, '') AS BLOB),
     unhex(group_concat(format('%08x%016llx%016llx%016llx%02x', octet_length(kv), id, prev, crc, del IS NOT 0), '')) FROM (${select})`;
 }
 
-/** Size of a record: length, id, previous id, checksum and tombstone flag. The id is 0 for a missing change. */
+/**
+ * Size of one record in a packed row. A record holds the pair's length, the id, the previous id, the checksum and the tombstone flag. The
+ * id is 0 for a missing change.
+ */
 const recordBytes = 29;
 
 export interface UnpackOptions {
-  /** Once the pairs have this many bytes, only one more change is returned. */
+  /** Size limit for the pairs. After the limit is reached, at most one more change is returned. */
   readonly bytesMax?: number | undefined;
   /** Loads a change whose pair is too large to be packed. By default it is read from the table. */
   readonly readLong?: (id: bigint) => StoredRevision;

@@ -8,13 +8,13 @@ import { decodeCommand, encodeCommand } from "./command.js";
 import type { CommandBody, Member, StateReader } from "./types.js";
 
 /**
- * Makes this member the only member of its cluster, for when the others are permanently lost. Membership changes that would normally need a
- * quorum are written directly to the log. All other entries are retained, including those after the known commit index, since any of them
- * may have been acknowledged.
+ * Makes this member the only member of its cluster, after the other members have been permanently lost. The necessary membership changes
+ * would normally need a quorum, so they are written directly to the log. Existing entries are retained even after the known commit index,
+ * because any of those entries may have been acknowledged to a client.
  *
- * Durably appends the changes and marks the whole log as committed. `log` and `state` must be freshly opened and unused. Reopen the log
- * afterwards, since `log.initial` is then stale. Idempotent. Returns the IDs of the removed members. Throws StorageRefused `notInitialized`
- * if this member has not received the cluster's state yet, or was removed.
+ * The changes are appended durably, and the whole log is marked as committed. `log` and `state` must be freshly opened and unused. Reopen
+ * the log afterwards, because `log.initial` is then stale. The function is idempotent. Returns the IDs of the removed members. Throws
+ * StorageRefused `notInitialized` if this member was removed or has not received the cluster's state yet.
  */
 export function forceNewCluster(
   log: LogStore,
@@ -28,7 +28,7 @@ export function forceNewCluster(
   const isLearner = membership.learners.includes(self);
   if (!isLearner && !membership.voters.includes(self)) throw refusal("has not received the state of its cluster yet");
   const others = [...membership.voters, ...membership.learners].filter((id) => id !== self);
-  // Promote first, because a configuration must have a voter.
+  // If this member is a learner, promote it before removing the others, because a configuration must always have a voter.
   const changes: MembershipChange[] = isLearner ? [{ op: "promote", member: self }] : [];
   changes.push(...others.map((member): MembershipChange => ({ op: "remove", member })));
   log.append(forcedBatch(initial, retained, changes));
@@ -39,7 +39,7 @@ function refusal(why: string): StorageRefused {
   return new StorageRefused("notInitialized", `cannot force a new cluster: this member ${why}`);
 }
 
-/** Returns all entries, but stops before an uncommitted entry that would remove this member. */
+/** Returns the entries to retain. If an uncommitted entry would remove this member, that entry and all later entries are dropped. */
 function entriesToKeep({ identity, entries, hardState }: InitialState, applied: number): readonly Entry[] {
   const settled = Math.max(hardState.commit, applied);
   const end = entries.findIndex((entry) => {
@@ -79,7 +79,7 @@ export function forciblyRemovedMembers(entries: readonly Entry[]): readonly Memb
   });
 }
 
-/** Returns the members that these entries add or give new peer URLs, oldest first. */
+/** Returns the ID and peer URLs of each member that these entries add or update, oldest first. */
 export function peerAddressesIn(entries: readonly Entry[]): readonly Pick<Member, "id" | "peerUrls">[] {
   return changeCommands(entries).flatMap(({ body }) => {
     return body.$case === "memberAdd" || body.$case === "memberUpdate" ? [body.value] : [];
@@ -91,8 +91,9 @@ function changeCommands(entries: readonly Entry[]): readonly ReturnType<typeof d
 }
 
 /**
- * The other members may have used the same term and indexes for different entries. Raft cannot distinguish the two logs, so this member
- * must never exchange messages with them again (member/force-new-cluster.ts).
+ * Builds the log batch with the forced membership changes. The other members may have used the same term and indexes for different entries.
+ * Raft could not distinguish the two logs, so this member must never again exchange messages with those members (see
+ * member/force-new-cluster.ts).
  */
 function forcedBatch(
   initial: InitialState,
@@ -122,9 +123,9 @@ function toCommand({ op, member: id }: MembershipChange): CommandBody {
 }
 
 /**
- * Removes entries that would halt an older litecd. Compacts the log up to the last cluster version change, since earlier entries may hold
- * commands that only another version supports. `applied` is the state's durable applied index; later entries are never removed. `log` must
- * be freshly opened and unused.
+ * Removes log entries that could halt an older litecd. The log is compacted up to the last change of the cluster version, because earlier
+ * entries may hold commands that only another version supports. `applied` is the state's durable applied index, and entries after that
+ * index are never removed. `log` must be freshly opened and unused.
  */
 export function dropNewerCommands(log: LogStore, applied: number): void {
   const { entries, membership } = log.initial;

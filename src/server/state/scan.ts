@@ -1,4 +1,7 @@
-/** Range queries over keys and their changes. The SQL for each query shape is built here, so that tests can pin the query plans. */
+/**
+ * SQL queries that scan a range of keys at the latest or a past revision. All of their SQL is built here, so that tests can check the query
+ * plans.
+ */
 import type { Database, Statement } from "../sqlite/database.js";
 import {
   type KeyRef,
@@ -31,7 +34,7 @@ export type Interval =
   | { readonly kind: "from"; readonly from: Uint8Array };
 
 export type ScanOrder = "keyAscending" | "keyDescending" | SortedOrder;
-/** Orders that need a sort. Ties are in key order. */
+/** The orders that need a sort. Ties are broken by key. */
 export type SortedOrder = `${"create" | "mod" | "version"}${"Ascending" | "Descending"}`;
 
 /** Inclusive bounds on the mod and create revisions. */
@@ -46,9 +49,12 @@ export interface Scan {
   readonly interval: Interval;
   readonly order: ScanOrder;
   readonly filter: Filter | undefined;
-  /** -1: no limit. */
+  /** Maximum number of rows, or -1 for no limit. */
   readonly rowsMax: number;
-  /** In key order, a scan with a small `rowsMax` may stop early, one row after its pairs reach this total size. */
+  /**
+   * Approximate limit on the total size of the key-value pairs. The scan may stop one row after reaching it. Applies only to scans in key
+   * order with a small `rowsMax`.
+   */
   readonly bytesMax?: number;
 }
 
@@ -96,7 +102,7 @@ export class Scanner {
     return this.#rows(scanSql.latest, scan, scanParameters(scan));
   }
 
-  /** Sorts the ids first and then fetches each change, because SQLite guarantees no order for a join over a sorted subquery. */
+  /** Sorts the ids first and then fetches each change separately. SQLite does not guarantee the order of a join over a sorted subquery. */
   #sorted(scan: Scan): readonly StoredRevision[] {
     const ids = this.#database.rawStatement<Parameters, [bigint]>(scanSql.latestIds(scan)).all(...scanParameters(scan));
     return ids.map(([id]) => this.#revisions.get(id));
@@ -126,14 +132,17 @@ export class Scanner {
     return this.#count(scanSql.countUpTo(interval), parameters);
   }
 
-  /** Total size of an interval's pairs, now or before the change `bound`. Does not load their values. */
+  /**
+   * Returns the total size of an interval's key-value pairs without loading their values. If `bound` is set, the pairs are measured as they
+   * were before that change.
+   */
   bytes(interval: Interval, bound: bigint | undefined): number {
     const parameters = twice(intervalParameters(interval));
     if (bound === undefined) return this.#count(scanSql.bytesLatest(interval), parameters);
     return this.#count(scanSql.bytesPast(interval), [...parameters, { bound }]);
   }
 
-  /** Returns the pairs as they were before the change `bound`, in key order. Ignores `filter`. */
+  /** Returns the key-value pairs as they were before the change `bound`, in key order. Ignores the scan's `filter`. */
   past(scan: Scan, bound: bigint): readonly StoredRevision[] {
     return this.#rows(scanSql.past, scan, [...twice(intervalParameters(scan.interval)), scan.rowsMax, { bound }]);
   }
@@ -142,7 +151,10 @@ export class Scanner {
     return this.#count(scanSql.countPast(interval), [...twice(intervalParameters(interval)), { bound }]);
   }
 
-  /** Returns each key's latest change before `bound`, if that change is also older than `olderThan`. Ordered by change id. */
+  /**
+   * Returns the latest change before `bound` of each key that existed at that point, ordered by change id. Changes at or after `olderThan`
+   * are omitted.
+   */
   pastChanges(bound: bigint, olderThan: bigint): IterableIterator<RevisionRow> {
     return this.#database.rawStatement<Parameters, RevisionRow>(scanSql.pastChanges).iterate({ bound, olderThan });
   }
@@ -181,7 +193,7 @@ function needsSort(order: ScanOrder): order is SortedOrder {
 
 const filterSql = " AND (c.id >> 20) BETWEEN ? AND ? AND c.crt BETWEEN ? AND ?";
 
-/** Follows `prev` from a key's latest change to its latest change before the bound. */
+/** SQL that follows the `prev` column from a key's latest change back to the key's last change before `@bound`. */
 const idBeforeSql = `CASE WHEN c.id < @bound THEN c.id ELSE (
     WITH RECURSIVE chain(id) AS (
       SELECT prev FROM rev WHERE id = c.id
@@ -194,11 +206,13 @@ const pairBytesSql = "coalesce(sum(octet_length(r.kv)), 0)";
 const changeColumns = "id, prev, del, crc, kv";
 
 /**
- * Tests pin the query plans of these statements. A key counts as deleted only if `dead` is exactly 1, so a row that lost this column to
- * corruption is returned and then fails its checksum.
+ * Tests check the query plans of these statements.
  *
- * SQLite plans queries using parameter values. A new value after LIMIT, or after `=` in a join, makes it prepare the statement again, which
- * takes longer than a get. Writing `+?` hides the value from the planner.
+ * A key counts as deleted only if `dead` is exactly 1. If corruption has changed that column to any other value, the row is returned and
+ * then fails its checksum.
+ *
+ * SQLite's planner looks at parameter values. If a parameter follows LIMIT, or follows `=` in a join, each new value makes SQLite prepare
+ * the statement again. That takes longer than a get, so these parameters are written as `+?`, which hides the value from the planner.
  */
 export const scanSql = {
   latestOne: unionOfKeyTables(
@@ -233,7 +247,10 @@ export const scanSql = {
   )}) ORDER BY id`,
 } as const;
 
-/** Selects the changes of both tables in key order. The ORDER BY is in the subquery, because outside it SQLite would sort all rows. */
+/**
+ * Selects the changes of both key tables in key order. The ORDER BY must be in the subquery. In the outer query, it would make SQLite sort
+ * all rows.
+ */
 function inKeyOrder(order: ScanOrder, select: KeyTableSelect): string {
   return `SELECT ${changeColumns} FROM (${unionOfKeyTables(select)} ORDER BY ${orderSql[order]} LIMIT +?)`;
 }
@@ -250,12 +267,12 @@ function liveCondition({ interval, filter }: Pick<Scan, "interval" | "filter">):
   return `${intervalSql(interval)} AND c.dead IS NOT 1${filter === undefined ? "" : filterSql}`;
 }
 
-/** SQL fragment for the keys that existed before the bound, joined with their latest change at that point. */
+/** Returns an SQL fragment that joins each key that existed before `@bound` with the key's latest change at that point. */
 function pastKeysSql(table: string): string {
   return `${table} c CROSS JOIN rev r ON r.id = ${idBeforeSql} WHERE r.del IS NOT 1`;
 }
 
-/** Repeats the parameters for a SELECT over both tables. */
+/** Repeats the parameters for a SELECT over both key tables. */
 function twice<Parameter>(parameters: readonly Parameter[]): Parameter[] {
   return [...parameters, ...parameters];
 }

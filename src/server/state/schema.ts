@@ -2,26 +2,28 @@
 import type { Schema, SchemaStep } from "../sqlite/migrations.js";
 
 /**
- * - `rev`: one row per change, never updated. id = revision * 2^20 + position within the revision; prev = id of the key's previous change
- *   (which may be compacted); del = 1 for a tombstone; kv = the encoded KeyValue (only key and mod_revision for a tombstone); crc covers
- *   all of these.
- * - `cur` (the main key table) and `young` (the staging table for new keys): each key that exists, or whose tombstone is not compacted yet,
- *   has a row in exactly one of them. id references `rev`; crt = create revision; ver = version; lease = lease ID or 0; dead = 1 for a
- *   tombstone.
- * - `meta`: applied_index, applied_term, revision, compact_revision, compact_cursor, cluster_id (8 bytes) and so on.
- * - `moment` (revision timestamps): the revisions from `first` up to the next row were written at `time` (Unix seconds, 0 if unknown) by
- *   `user` or by the expiry of `lease`. doubt = 1 if a clock was wrong or the time is unknown.
- * - `moment_ms` (created by milliseconds.ts): the milliseconds of the timestamps. span = 100 * start in Unix ms + length in ms.
- * - `lease`: ttl and remaining are in seconds. remaining = 0 means the full TTL.
- * - `member`, `removed` and `alarm`: IDs are 8 bytes and URLs are JSON arrays. Removed members stay in `removed` permanently.
- * - `mark`: the rolling state hash after applying entry idx. The last few are retained for comparing members; the current hash is in
- *   `meta`.
- * - `auth_user`: roles is a JSON array.
- * - `auth_permission`: range_end is empty for one key, a single 0 byte for an open-ended range, and otherwise an exclusive end. type is 0
- *   READ, 1 WRITE or 2 READWRITE.
+ * The tables of the latest schema:
  *
- * `meta` also has auth_enabled, auth_revision and auth_version; auth_version is incremented by every auth change. In tables other than
- * `rev`, `crc` is the row's checksum (checksum.ts), or null if an older litecd wrote the row.
+ * - `rev` (the MVCC history): one row per change, never updated. `id` is revision * 2^20 + the position within the revision. `prev` is the
+ *   id of the key's previous change, which may have been compacted. `del` is 1 for a tombstone. `kv` is the encoded KeyValue, which for a
+ *   tombstone has only key and mod_revision. `crc` covers all of these columns.
+ * - `cur` (the main key table) and `young` (the staging table for new keys): a key has a row in exactly one of the two tables, from its
+ *   creation until its tombstone is compacted. `id` is the key's latest change in `rev`, `crt` is the create revision, and `ver` is the
+ *   version. `lease` is the lease ID or 0. `dead` is 1 for a tombstone.
+ * - `meta`: named values such as applied_index, applied_term, revision, compact_revision, compact_cursor and cluster_id (8 bytes). It also
+ *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version.
+ * - `moment` (revision timestamps): a row covers the revisions from `first` up to the next row. They were written at `time` (Unix seconds,
+ *   0 if unknown), either by `user` or by the expiry of `lease`. `doubt` is 1 if a clock was wrong or the time is unknown.
+ * - `moment_ms` (created by milliseconds.ts): the milliseconds of the timestamps. `span` is 100 * the start in Unix ms + the length in ms.
+ * - `lease`: `ttl` and `remaining` are in seconds. If `remaining` is 0, the lease has its full TTL.
+ * - `member`, `removed` and `alarm`: IDs are 8 bytes, and URLs are JSON arrays. Removed members stay in `removed` permanently.
+ * - `mark`: the value of the rolling state hash after entry `idx` was applied. The last few values are retained for comparing members. The
+ *   current value is in `meta`.
+ * - `auth_user`: `roles` is a JSON array.
+ * - `auth_permission`: `range_end` is empty for one key, a single 0 byte for an open-ended range, and otherwise an exclusive end. `type` is
+ *   0 for READ, 1 for WRITE or 2 for READWRITE.
+ *
+ * In tables other than `rev`, `crc` is the row's checksum (see checksum.ts), or null if an older litecd wrote the row.
  */
 const tables = `
   CREATE TABLE rev(
@@ -60,7 +62,7 @@ const tables = `
     PRIMARY KEY (role, key, range_end)
   ) STRICT, WITHOUT ROWID`;
 
-/** The tables that do not grow with keys or changes. */
+/** The tables whose size does not depend on the number of keys or changes. */
 export const smallTables = [
   "meta",
   "lease",
@@ -89,7 +91,7 @@ const addAuth: SchemaStep = {
       ) STRICT, WITHOUT ROWID`),
 };
 
-/** The tables of version 2. This list is frozen, because a merged migration must never change. */
+/** The tables to which version 3 adds a checksum. Do not edit this list, because a merged migration must never change. */
 const checksummedTables = [
   "cur",
   "meta",
@@ -103,7 +105,7 @@ const checksummedTables = [
   "auth_permission",
 ];
 
-/** Version 3 adds a checksum to every row. Existing rows get one when they next change. */
+/** Version 3 adds a checksum to every row. An existing row gets its checksum when the row is next written. */
 const addChecksums: SchemaStep = {
   forward: (database) => {
     for (const table of checksummedTables) database.exec(`ALTER TABLE ${table} ADD COLUMN crc INTEGER`);

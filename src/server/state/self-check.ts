@@ -1,9 +1,14 @@
 /**
- * Incremental self-check of a state file. It verifies every row against its checksum, every key against its latest change, and every change
- * against its key and its neighbours. Each row is also looked up by key, as a reader would, to detect damage in interior B-tree pages that
- * a scan never visits. Normal reads verify only the rows that they return and their neighbours, so only this check covers rows that a count
- * or filter skips. Small tables are read in full after SQLite has checked their pages, since a damaged pointer could hide a row with a
- * valid checksum.
+ * Incremental self-check of a state file. Normal reads verify only the rows that they return and the neighbouring rows. Only this check
+ * covers the rows that a count or a filter skips. It verifies that:
+ *
+ * - every row matches its checksum;
+ * - every key matches its latest change;
+ * - every change is consistent with its key's row and with the adjacent changes;
+ * - every row can be found by a lookup, which detects damage in the interior B-tree pages that a scan never visits.
+ *
+ * Small tables are read in full. SQLite checks their pages first, because a damaged page pointer could hide a row that has a valid
+ * checksum.
  */
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { CheckStep } from "../sqlite/database.js";
@@ -24,13 +29,14 @@ import type { KeyRef } from "./keys.js";
 import { revisionOf, type StoredRevision } from "./revisions.js";
 import type { StateStore } from "./store.js";
 
-/** Limits of the startup check: about 40 ms for pages and 20 ms for rows. */
+/** Limits of the check at startup. At these limits, checking the pages takes about 40 ms and checking the rows about 20 ms. */
 const checkedAtOpenBytesMax = 64 * 1024 * 1024;
 const checkedAtOpenRowsMax = 2000;
 
 /**
- * Checks a state file when it is opened, so that damaged data is not served. The counters are always checked, and the rest only if the file
- * is small. For a larger file that would delay startup, so the scrubber checks it later. Throws StorageFailure `corrupt`.
+ * Checks a state file when it is opened, so that damaged data is not served. The counters are always checked. Pages and rows are checked
+ * only if the file is small, to avoid delaying startup. The background scrubber checks a larger file later. Throws StorageFailure
+ * `corrupt`.
  */
 export function checkSmallState(store: StateStore): void {
   reportInconsistency(store, () => store.read(() => checkCounters(store.tables, readBounds(store.tables))));
@@ -51,7 +57,7 @@ const keyRowBytes = 64;
 
 type Phase = "tables" | "timestamps" | "spans" | "keys" | "changes";
 
-/** Makes repeated passes over the store's current file. Writes between steps are safe. */
+/** Checks the store's current file in repeated passes, one step at a time. The file may be written between steps. */
 export class SelfCheck {
   readonly #source: StateStore;
   #phase: Phase = "tables";
@@ -91,7 +97,7 @@ export class SelfCheck {
     this.#change = 0n;
   }
 
-  /** Reading a table verifies the checksums of its rows. */
+  /** Checks the small tables. Reading a table verifies the checksums of its rows. */
   #tables(bounds: HistoryBounds): Omit<CheckStep, "done"> {
     const { meta, leases, members, removed, marks, alarms, users, roles, permissions } = this.#source.tables;
     // Only a page check can detect rows that a damaged page has lost.
@@ -152,7 +158,7 @@ export class SelfCheck {
     return { rows: rows.length, bytes, done };
   }
 
-  /** Checks a change against its key's row and its predecessor. Returns the predecessor's size in bytes. */
+  /** Checks a change against its key's row and against the key's previous change. Returns the size of the previous change in bytes. */
   #checkLinks(
     { id, previous, kv }: StoredRevision & { readonly previous: bigint | null },
     bounds: HistoryBounds,
@@ -167,12 +173,15 @@ export class SelfCheck {
       former === undefined
         ? !mustKeepPrevious(bounds, { id, previous, version })
         : Buffer.compare(decodeKey(former.kv), key) === 0;
-    assertConsistent(isLinked, () => `the predecessor of ${change()} is missing`);
+    assertConsistent(isLinked, () => `${change()} links to a missing earlier change of its key`);
     return former?.kv.length ?? 0;
   }
 }
 
-/** Rows that have valid checksums but contradict each other are not a disk fault, so they get different advice. */
+/**
+ * Runs `check`, and converts an `Inconsistent` error to a StorageFailure. Rows that have valid checksums but contradict each other do not
+ * indicate a disk fault, so the message gives different advice than for a wrong checksum.
+ */
 function reportInconsistency<T>(store: StateStore, check: () => T): T {
   try {
     return check();

@@ -24,9 +24,12 @@ export type MetaNumber =
   | "time"
   /** The latest reliable timestamp. */
   | "time_sure"
-  /** Revisions from this one on get the time of the next time mark; 0 if none are waiting. */
+  /**
+   * The first revision that is waiting for a timestamp. It gets one when the leader next records its clock in the log. 0 if no revision is
+   * waiting.
+   */
   | "time_waiting"
-  /** The packed span for new revisions (milliseconds.ts); 0 if there is none. */
+  /** The millisecond timestamp for new revisions, as a packed `TimeSpan`; 0 if there is none. */
   | "time_ms"
   /** The `moment_ms` table is complete up to this revision. */
   | "time_ms_until";
@@ -54,7 +57,7 @@ export class MetaTable {
     this.#remove = database.statement("DELETE FROM meta WHERE k = ?");
   }
 
-  /** Verifies all rows, since a lookup by key never finds a row whose key is damaged. Throws StorageFailure `corrupt`. */
+  /** Verifies all rows. A lookup cannot do this, because it never finds a row whose key is damaged. Throws StorageFailure `corrupt`. */
   verify(): void {
     this.#check.assertPages();
     for (const { k, v, crc } of this.#all.all()) this.#check.assert(crc, [k, v]);
@@ -112,7 +115,10 @@ export const metaSql = {
 
 const cursorName = "compact_cursor";
 
-/** The next change id for physical compaction to examine. Stored in `meta`; the row is absent if compaction has caught up. */
+/**
+ * The id of the next change that physical compaction will examine. The cursor is a row of `meta`, which is absent when compaction has
+ * nothing left to do.
+ */
 export class CompactCursor {
   readonly #check: RowCheck;
   readonly #get: Statement<[string], [k: string, v: bigint, crc: bigint | null]>;
@@ -143,13 +149,13 @@ export class CompactCursor {
   }
 }
 
-/** The rolling state hash after applying entry `index`. */
+/** A mark: the value of the rolling state hash after entry `index` was applied. */
 export interface StoredMark {
   readonly index: number;
   readonly hash: number;
 }
 
-/** Number of marks retained. */
+/** Number of marks to retain. */
 const marksMax = 8;
 
 export class MarkTable {
@@ -178,7 +184,7 @@ export class MarkTable {
     });
   }
 
-  /** Adds a mark and drops the oldest one if there are too many. */
+  /** Adds a mark, and drops the oldest mark if there are too many. */
   insert({ index, hash }: StoredMark): void {
     this.#insert.run(index, hash, rowChecksum([index, hash]));
     this.#dropOld.run();
@@ -222,7 +228,7 @@ export class LeaseTable {
   get(id: bigint): StoredLease | undefined {
     const row = this.#get.get(id);
     if (row !== undefined) return this.#checked(row);
-    // As with keys, a lease with a damaged ID is not found, but its row is next to where the search ended.
+    // If corruption had altered the lease's ID, the search would have ended next to the altered row. Verify both neighbouring rows.
     for (const neighbour of this.#beside.all(id, id)) this.#checked(neighbour);
     return undefined;
   }

@@ -1,4 +1,4 @@
-/** Opens a member's state file and ties together the state machine, the reader and file maintenance. */
+/** Opens a member's state file and builds the `State` object, which combines the state machine, the reader and file maintenance. */
 import { join } from "node:path";
 import type { Entry } from "../raft/types.js";
 import type { InitialState, LogStore } from "../raft-log/types.js";
@@ -34,13 +34,15 @@ export interface StateOptions {
   readonly file: string;
   readonly clusterId: bigint;
   /**
-   * Initial state of a new member. Set it only while the log still starts at its first entry (see {@link stateBootstrapFromLog}), so that a
-   * missing or empty file can be rebuilt from the log. Ignored if the file holds a state.
+   * The initial state, which is used if the file is missing or empty. Set it only while the log still starts at its first entry, because
+   * the rest of the state must be rebuilt from the log. See {@link stateBootstrapFromLog}.
    */
   readonly bootstrap?: StateBootstrap | undefined;
-  /** Number of applied entries between marks of the rolling hash. Defaults to 1024 and must be the same on all members. */
+  /**
+   * Number of applied entries between two stored values of the rolling state hash. Defaults to 1024, and must be the same on all members.
+   */
   readonly markIntervalEntries?: number | undefined;
-  /** Limits of the staging table, for tests. The default is tuned to the cache sizes. */
+  /** Limits of the staging table for new keys. Only tests set this, since the default is tuned to the cache sizes. */
   readonly stagingLimits?: StagingLimits | undefined;
   /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
@@ -48,7 +50,10 @@ export interface StateOptions {
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
-/** An initial member's state corresponds to entry 1 of term 1 and lists the initial members. A joining member's state is empty. */
+/**
+ * The state before any entry is applied. An initial member starts with applied index 1, term 1 and the list of initial members. A joining
+ * member starts with an empty state.
+ */
 export type StateBootstrap =
   | { readonly kind: "initial"; readonly members: readonly Member[] }
   | { readonly kind: "join" };
@@ -88,7 +93,7 @@ export type CopyOptions = Pick<
   "dir" | "file" | "markIntervalEntries" | "stagingLimits" | "unsafeNoFsync"
 >;
 
-/** Opens a copy written by {@link State.exportTo}. Its failures are only thrown, not reported to `onFailure`. */
+/** Opens a copy that {@link State.exportTo} wrote. Failures of the copy are thrown, but are not reported to `onFailure`. */
 export function openCopy({ markIntervalEntries, ...options }: CopyOptions): StateCopy {
   const store = new StateStore({ ...options, mode: "existing" });
   return new FollowingCopy(store, new SqliteState(store, markIntervalEntries));
@@ -120,7 +125,7 @@ function writeInitialState(
   for (const member of bootstrap.members) members.put(member);
 }
 
-/** Owns the store. */
+/** The `State` implementation. It owns the store and closes it. */
 class SqliteState implements State {
   readonly reader: LocalReader;
   readonly #store: StateStore;
@@ -159,7 +164,8 @@ class SqliteState implements State {
 
   makeDurable(): number {
     const { appliedIndex } = this.#counters;
-    // A sync covers all earlier commits, but SQLite syncs only on a commit that changes something.
+    // Write `durable_index` to force a sync, because SQLite syncs only a commit that changes something. The sync covers all earlier commits
+    // too.
     this.#store.writeDurably(() => this.#store.tables.meta.putNumber("durable_index", appliedIndex));
     return appliedIndex;
   }
@@ -214,21 +220,21 @@ class SqliteState implements State {
 }
 
 /**
- * Copies the state to a new file without free pages and switches to it. After a crash, the pointer in the log determines which file is
- * current. No entries may be applied in the meantime. The reader stays valid. Throws ExportFailed, with nothing changed, if there is no
- * space for the copy.
+ * Copies the state to a new file without free pages, and switches to that file. No entries may be applied during the call. The state's
+ * reader stays valid. The Raft log stores the name of the current state file, so after a crash the log determines which file is used. If
+ * there is no space for the copy, throws ExportFailed and changes nothing.
  */
 export function defragState(state: State, log: LogStore, dir: string): void {
   const next = nextStateFile(state.file);
-  // Remove leftovers of an earlier attempt. The pointer does not reference them.
+  // Remove the leftovers of an earlier attempt. This is safe, because the log does not point to that file.
   removeDatabase(join(dir, next));
   state.exportTo(join(dir, next));
   state.switchFile(next, () => log.switchStateFile(next));
 }
 
 /**
- * A copy of the state that catches up by applying the same entries, so that it can replace the original without a long pause. Owns the
- * store.
+ * A copy of the state that catches up by applying the same entries as the original. It can then replace the original without a long pause.
+ * The copy owns its store.
  */
 export class FollowingCopy implements StateCopy {
   readonly #store: StateStore;

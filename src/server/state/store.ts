@@ -1,4 +1,7 @@
-/** A connection to a state file: transactions, WAL checkpoints, read points and exports. */
+/**
+ * The SQLite connection to a state file: transactions, WAL checkpoints, exports and read points. A read point is an open read transaction
+ * that pins one SQLite commit, so that the commit's pages can be streamed as a snapshot.
+ */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
@@ -26,14 +29,17 @@ import type { CheckpointPart, HeldReadPoint, StateSize } from "./types.js";
 
 export interface StateStoreOptions {
   readonly dir: string;
-  /** File name, as stored in the pointer in raft.db. */
+  /** Name of the state file, as recorded in raft.db. */
   readonly file: string;
   /**
-   * `create` creates the file if it is missing; `existing` throws instead. `secondary` opens a secondary connection, for copies and
-   * checkpoints, to a file that another connection in this process writes.
+   * How to open the file:
+   *
+   * - `create` creates the file if it is missing.
+   * - `existing` throws if the file is missing.
+   * - `secondary` opens an additional connection, for copies and checkpoints. Another connection in this process writes the file.
    */
   readonly mode: "create" | "existing" | "secondary";
-  /** Limits of the staging table, for tests. The default is tuned to the cache sizes. */
+  /** Limits of the staging table for new keys. Only tests set this, since the default is tuned to the cache sizes. */
   readonly stagingLimits?: StagingLimits | undefined;
   /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
@@ -41,22 +47,22 @@ export interface StateStoreOptions {
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
-/** Minimum number of pending WAL frames for a checkpoint to be worthwhile (about 6 ms per thousand). */
+/** Minimum number of pending WAL frames for a checkpoint to be worthwhile. A checkpoint takes about 6 ms per thousand frames. */
 const checkpointFramesMin = 1000;
-/** WAL length at which the WAL should be reset soon. */
+/** Number of frames at which the WAL is long enough to be reset soon. */
 const longWalFrames = 20_000;
 /** A commit checkpoints automatically once the WAL has this many pages, so that the WAL cannot grow without bound. */
 const autoCheckpointPages = 32_000;
 
-/** Maximum wait for readers before the WAL is truncated. No entries are applied during the wait. */
+/** Maximum time that a WAL truncation waits for readers. No entries are applied during the wait. */
 const truncateWaitMs = 50;
 
-/** Sized for the pages that are written repeatedly. The OS caches the rest of the file. */
+/** Page cache of the writing connection. It is sized for the pages that are written repeatedly, and the OS caches the rest of the file. */
 const writerCacheKib = 32 * 1024;
-/** Small, because checkpoints, copies and hashes visit each page once. */
+/** Page cache of a secondary connection. It is small, because checkpoints, copies and hashes visit each page only once. */
 const secondaryCacheKib = 8 * 1024;
 
-/** The tables of the currently open file. Do not hold on to them across a file switch. */
+/** The tables of the currently open file. They become invalid when the store switches to another file. */
 export interface StateTables {
   readonly revisions: RevisionTable;
   readonly keys: KeyTable;
@@ -75,7 +81,7 @@ export interface StateTables {
   readonly permissions: PermissionTable;
 }
 
-/** Read access to a state file, through either the writing connection or another one. */
+/** Read access to a state file, through the writing connection or any other connection. */
 export interface StateSource {
   readonly tables: StateTables;
   /** Runs reads. Nested calls are part of the outer read. */
@@ -122,11 +128,11 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Switches to another file in the same directory. `commit` records the switch by updating the pointer in raft.db. The old file stays in
+   * Switches to another file in the same directory. The `commit` callback must record the new file name in raft.db. The old file stays in
    * use until `commit` returns, and is deleted only afterwards.
    */
   switchTo(file: string, commit: () => void): void {
-    // Do not checkpoint the new file's WAL here, to keep the pause short.
+    // Unlike the constructor, do not checkpoint the new file's WAL. No entries are applied during the switch, so it must be quick.
     const database = openDatabase(join(this.dir, file), this.#options);
     const tables = openTables(database, this.#options.stagingLimits);
     commit();
@@ -143,7 +149,7 @@ export class StateStore implements StateSource {
     return this.#database.read(work);
   }
 
-  /** Runs reads that all see the same commit, regardless of concurrent writes by another connection. */
+  /** Runs reads that all see the same SQLite commit, even if another connection writes concurrently. */
   readSnapshot<T>(work: () => T): T {
     return this.#database.readSnapshot(work);
   }
@@ -153,7 +159,7 @@ export class StateStore implements StateSource {
     return this.#database.write(() => this.tables.keys.write(work));
   }
 
-  /** Runs one transaction. It and all earlier transactions are durable on return. */
+  /** Runs one transaction. On return, this transaction and all earlier transactions are durable. */
   writeDurably<T>(work: () => T): T {
     return this.#database.writeDurably(work);
   }
@@ -174,8 +180,8 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Checkpoints the WAL if that is worthwhile. While another connection is writing, a checkpoint always leaves some frames (`most`) and the
-   * WAL keeps growing. The WAL is reset once the writing connection checkpoints the `rest`.
+   * Checkpoints the WAL if enough frames have accumulated. `most` runs while another connection is writing, so it leaves some frames behind
+   * and the WAL keeps growing. The WAL is reset only after the writing connection has checkpointed those frames with `rest` or `truncate`.
    */
   checkpoint(part: CheckpointPart): void {
     const database = this.#database;
@@ -193,8 +199,8 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * See `State.holdReadPoint`. Call only on the writing connection, so that no commit can occur between starting the read transaction and
-   * counting the WAL frames. A `truncate` checkpoint must follow the last release.
+   * Opens a read point; see `State.holdReadPoint`. Call this only on the writing connection, so that nothing can commit between starting
+   * the read transaction and counting the WAL frames. After the last read point is released, the caller must run a `truncate` checkpoint.
    */
   holdReadPoint(): HeldReadPoint | undefined {
     const { meta } = this.#tables;
@@ -206,12 +212,13 @@ export class StateStore implements StateSource {
     const reader = new Database({ path: database.path, ...readOnlyOptions, ...limits, schema: stateSchema });
     reader.holdSnapshot();
     readPoints.add(reader);
-    // Otherwise each commit would sort the whole WAL for a checkpoint that the reader blocks.
+    // Disable automatic checkpoints. The read point blocks them, but each commit would still sort the whole WAL to prepare one.
     database.setAutocheckpoint(0);
     const { all, moved } = database.walFrames();
     const [index = 0, term = 0] = this.read(() => [meta.number("applied_index"), meta.number("applied_term")]);
     return {
-      // If all frames are checkpointed, the reader may be ignoring the WAL, and the next commit may overwrite it.
+      // Report 0 frames if all frames are checkpointed. The read transaction may then be ignoring the WAL, so the next commit may overwrite
+      // the WAL.
       facts: { index, term, pageCount: reader.pragma("page_count"), walFrames: moved === all ? 0 : all },
       release: () => {
         readPoints.delete(reader);
@@ -221,9 +228,11 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Writes a compact copy to a path that must not exist. The copy is durable on return, and readable by every member that the cluster
-   * version allows. Throws {@link ExportFailed} and leaves nothing behind if the destination is at fault, or StorageFailure if the state
-   * cannot be read.
+   * Writes a copy without free pages to a path that must not exist. The copy is durable on return. Its schema is readable by every member
+   * that the cluster version allows.
+   *
+   * If the destination causes a failure, throws {@link ExportFailed} and leaves nothing behind. Throws StorageFailure if the state cannot
+   * be read.
    */
   exportTo(path: string): void {
     try {

@@ -9,7 +9,7 @@ import type { StateSource } from "./store.js";
 import type { RevisionTimestamp } from "./timestamp-table.js";
 import type { TimestampRequest, TimestampResult } from "./types.js";
 
-/** A specific millisecond, or a whole second if `milliseconds` is absent. */
+/** The time to look up: one millisecond, or a whole second if `milliseconds` is absent. */
 export interface QueryTime {
   /** Unix time. */
   readonly seconds: number;
@@ -18,16 +18,19 @@ export interface QueryTime {
 
 /** The latest revision at a given time. */
 export interface RevisionAtTime {
-  /** 0 if unknown or compacted. */
+  /** 0 if the revision is unknown or compacted. */
   readonly revision: number;
-  /** The latest revision that was certainly written before the time. Later ones, up to `revision`, may have been written after it. */
+  /**
+   * The latest revision that was certainly written before the queried time. The revisions after it, up to `revision`, may have been written
+   * after the queried time.
+   */
   readonly orderedRevision: number;
-  /** Whether there may have been later revisions, which have no reliable timestamp. */
+  /** Whether the true result may be later than `revision`, because the next revisions have no reliable timestamp. */
   readonly isDoubtful: boolean;
   /** The earliest time that has a readable revision; 0 if there is none. */
   readonly earliestSeconds: number;
   readonly earliestMilliseconds: number;
-  /** The history gap that contains the time, if any. */
+  /** Set if the time lies in a period whose history is missing because the cluster was restored from a backup. */
   readonly gap: HistoryGap | undefined;
 }
 
@@ -77,7 +80,10 @@ function search(
   return { revision, orderedRevision: Math.min(unordered - 1, revision), isDoubtful: isDoubtful && revision === last };
 }
 
-/** Returns the first and last millisecond of a second in which the revisions may have been written. A span in another second is ignored. */
+/**
+ * Returns the first and last millisecond, within the given second, at which revisions with this span may have been written. Returns the
+ * whole second if the span is undefined or starts in another second.
+ */
 function withinSecond(seconds: number, span: TimeSpan | undefined): { readonly fromMs: number; readonly toMs: number } {
   if (span === undefined || Math.floor(span.startMs / 1000) !== seconds) return { fromMs: 0, toMs: 999 };
   const fromMs = span.startMs % 1000;
@@ -88,10 +94,10 @@ function revisionSpan(store: StateSource, revision: number): TimeSpan | undefine
   return revisionRuns(store, { first: revision, last: revision })[0]?.span;
 }
 
-/** Maximum changes examined per call while searching a revision for one that the caller may read. */
+/** Maximum number of changes that one call examines while searching a revision for a key in the requested range. */
 const changesMax = 1000;
 
-/** Returns the timestamp and author of a revision, if it changed a key in the range. */
+/** Returns the timestamp and author of a revision, provided that the revision changed a key in the requested range. */
 export function lookUpTimestamp(store: StateSource, point: ReadPoint, request: TimestampRequest): TimestampResult {
   const { revision, position } = request;
   const { revisions, timestamps } = store.tables;
@@ -107,9 +113,9 @@ export function lookUpTimestamp(store: StateSource, point: ReadPoint, request: T
   if (!isChanged)
     return rows.length < changesMax ? { kind: "none" } : { kind: "more", position: position + changesMax };
   const { seconds, isDoubtful, user, lease } = timestamps.of(revision) ?? unknown;
-  // Ignore the spans of compacted revisions, because members delete them at different times.
+  // Ignore the milliseconds of a compacted revision, because members delete those rows at different times.
   const span = revision < point.compactRevision ? undefined : revisionSpan(store, revision);
-  // If the leader did not trust its clock, the reading is stored only in the span.
+  // If the leader did not trust its clock, `seconds` is 0 and only the span holds the clock reading.
   const shown = seconds === 0 && span !== undefined ? Math.floor(span.startMs / 1000) : seconds;
   const milliseconds = withinSecond(shown, span).fromMs;
   return { kind: "found", timestamp: { seconds: shown, milliseconds, isDoubtful, user, lease } };

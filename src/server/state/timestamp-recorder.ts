@@ -1,13 +1,14 @@
 /**
- * Records revision timestamps. The leader writes its clock to the log as a time mark, and the following revisions get that time. All
- * members therefore agree, and only the leader's clock matters. Released members apply the same marks, so the effect of a mark on the
- * `moment` table must not change; milliseconds.ts adds precision separately.
+ * Records revision timestamps. The leader writes its clock reading to the log in an entry called a time mark, and the following revisions
+ * get that time. All members therefore record the same timestamps, and only the leader's clock matters. Earlier litecd releases apply the
+ * same marks, so the effect of a mark on the `moment` table must never change. Milliseconds are stored separately; see milliseconds.ts.
  *
- * Clocks can be wrong, but timestamps flagged as reliable never decrease with the revision. If a mark is earlier than stored timestamps,
- * either the mark or those timestamps are wrong. The stored timestamps are considered wrong if the period that they cover is shorter than
- * the forward jump that preceded them. Otherwise the mark is.
+ * Clocks can be wrong, so each timestamp is flagged as reliable or unreliable. Reliable timestamps never decrease as the revision
+ * increases. If a mark is earlier than some stored timestamps, either the mark or those timestamps must be wrong. Two durations decide
+ * which: the period that those timestamps cover, and the forward jump in time that preceded them. If the period is shorter than the jump,
+ * the timestamps are considered wrong. Otherwise the mark is considered wrong.
  *
- * No timestamps are recorded while the cluster may include an older litecd that writes no marks, because members would then disagree.
+ * No timestamps are recorded while the cluster may include an older litecd that writes no marks, because the members would then disagree.
  */
 import { compareVersions } from "../../base/versions.js";
 import type { Caller } from "./auth-types.js";
@@ -28,16 +29,21 @@ export function supportsTimeMarks(clusterVersion: string | undefined): boolean {
 
 /** 1 December 2026. An earlier clock reading must be wrong, since no litecd recorded timestamps before then. */
 const secondsMin = 1_796_083_200;
-/** How far a new leader's clock may lag the previous leader's. Timestamps do not advance until it catches up. */
+/**
+ * Maximum time by which a new leader's clock may lag the previous leader's clock. Timestamps do not advance until the new clock catches up.
+ */
 export const driftSecondsMax = 2;
 
 export class Times {
   #isRecording = true;
   /** The timestamp for new revisions; 0 if unknown. */
   #seconds = 0;
-  /** The time of the latest reliable mark. A later revision has a different time only if that time is unreliable. */
+  /** The time of the latest reliable mark. If a later revision has a different time, that time is unreliable. */
   #reliableSeconds = 0;
-  /** Revisions from this one on belong to a term with no time mark yet, and get the time of its first mark; 0 if there are none. */
+  /**
+   * The first revision of a term that has no time mark yet, or 0 if there is no such term. This revision and later revisions will get the
+   * time of the term's first mark.
+   */
   #waitingFrom = 0;
   #newest: RevisionTimestamp | undefined;
   #hasOpenGap = false;
@@ -56,7 +62,7 @@ export class Times {
     this.#spans.load(store);
   }
 
-  /** Call at the end of each transaction that applies entries. */
+  /** Call at the end of each SQLite transaction that applies entries. */
   save(store: StateStore): void {
     this.#spans.save(store);
   }
@@ -68,7 +74,10 @@ export class Times {
     this.#spans.mark(store, revision, 0);
   }
 
-  /** Sets the time of the following revisions. `span` is packed, and 0 if the leader runs a release without millisecond support. */
+  /**
+   * Applies a time mark, which sets the time of the following revisions. `span` is the packed time in ms. It is 0 if the leader runs a
+   * release without millisecond support.
+   */
   mark(store: StateStore, { revision, compactRevision }: ReadPoint, clockSeconds: number, span: number): void {
     if (!this.#isRecording) return;
     const seconds = this.#validateClock(store, compactRevision, clockSeconds);
@@ -92,7 +101,7 @@ export class Times {
     }
   }
 
-  /** Called when the cluster version changes. Deletes all timestamps if the new version admits an older litecd. */
+  /** Called when the cluster version changes. Deletes all timestamps if the new version allows members that do not support time marks. */
   versionSet(store: StateStore, revision: number, version: string): void {
     const isRecording = supportsTimeMarks(version);
     if (isRecording === this.#isRecording) return;
@@ -110,7 +119,8 @@ export class Times {
     const seconds = this.#seconds;
     const isDoubtful = seconds === 0 || seconds !== this.#reliableSeconds;
     const known = this.#newest;
-    // Revisions with the same second and author share a row. But revisions waiting for a mark must not join a row that will never get one.
+    // Revisions with the same second and author share a row. The exception is the first revision that waits for a mark. It starts a new
+    // row, because the mark will not update earlier rows.
     const extendsRow =
       known?.seconds === seconds && known.isDoubtful === isDoubtful && known.user === user && known.lease === lease;
     if (extendsRow && revision !== this.#waitingFrom) return;
@@ -119,9 +129,9 @@ export class Times {
   }
 
   /**
-   * Checks a clock reading against the stored timestamps. Returns the time to use, or undefined if the reading must be wrong. Flags
-   * timestamps from a clock that was ahead as unreliable. Must not depend on rows that compaction deletes, since its progress differs
-   * between members.
+   * Checks a clock reading against the stored timestamps. Returns the time to use, or undefined if the reading must be wrong. If the stored
+   * timestamps came from a clock that was ahead, flags them as unreliable. The result must not depend on rows that compaction deletes,
+   * because members delete those rows at different times.
    */
   #validateClock({ tables: { timestamps } }: StateStore, compactRevision: number, seconds: number): number | undefined {
     const reliable = this.#reliableSeconds;
@@ -158,7 +168,7 @@ interface Present {
 
 /** Returns the author of a command's changes. */
 export function commandAuthor(caller: Caller, body: CommandBody): Author {
-  // Only a lease expiry is restricted to one term; a client's revocation is not.
+  // `onlyInTerm` distinguishes a lease expiry from a revocation by a client, which is not restricted to one term.
   if (body.$case === "leaseRevoke" && body.value.onlyInTerm !== 0n) return { user: "", lease: body.value.id };
   return { user: caller.kind === "user" ? caller.name : "", lease: 0n };
 }

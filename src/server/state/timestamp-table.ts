@@ -1,4 +1,7 @@
-/** The `moment` table: the timestamp and author of each revision. A row covers all revisions up to the next row. */
+/**
+ * The `moment` table, which stores the timestamp and author of each revision. A row covers the revisions from its `first` up to the start
+ * of the next row.
+ */
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 
@@ -86,12 +89,18 @@ export class TimestampTable {
     this.#put.run(...fields, rowChecksum(fields));
   }
 
-  /** Returns the first revision of each row that covers a change in [from, to] or the predecessor of such a change. */
+  /**
+   * Finds the rows that compacting the changes in [from, to] may leave empty. Such a row covers one of those changes, or the previous
+   * change of the same key. Returns the first revision of each row.
+   */
   touched(from: bigint, to: bigint): readonly bigint[] {
     return this.#touched.all({ from, to }).flatMap(([first]) => first ?? []);
   }
 
-  /** Removes a row if all of its revisions precede `before` and none of their changes remain. The previous row then covers its range. */
+  /**
+   * Removes a row if all of its revisions precede `before` and all of their changes have been deleted. The previous row then covers those
+   * revisions.
+   */
   removeEmpty(first: bigint, before: number): void {
     this.#removeEmpty.run({ first, before });
   }
@@ -113,7 +122,7 @@ export class TimestampTable {
 const columns = "first, time, doubt, user, lease, crc";
 const nextRow = "(SELECT min(first) FROM moment WHERE first > @first)";
 
-/** Tests pin the query plans of these statements. */
+/** Tests check the query plans of these statements. */
 export const timestampSql = {
   newest: `SELECT ${columns} FROM moment ORDER BY first DESC LIMIT 1`,
   of: `SELECT ${columns} FROM moment WHERE first <= ? ORDER BY first DESC LIMIT 1`,

@@ -1,4 +1,7 @@
-/** Executes transactions: evaluates the compares, validates the chosen branches, then runs them. A failed transaction changes nothing. */
+/**
+ * Executes transactions: evaluates the compares, validates the operations of the chosen branches, and then runs those operations. A
+ * transaction that returns an error changes nothing.
+ */
 import {
   type Compare,
   Compare_CompareResult,
@@ -29,7 +32,7 @@ import {
   reusesExisting,
 } from "./write.js";
 
-/** The branch taken by a transaction and by its nested transactions, decided before any operation runs. */
+/** The branches that a transaction and its nested transactions take. All branches are chosen before any operation runs. */
 interface Path {
   readonly succeeded: boolean;
   readonly steps: readonly Step[];
@@ -39,7 +42,7 @@ type Step =
   | { readonly kind: "operation"; readonly operation: RequestOp }
   | { readonly kind: "txn"; readonly path: Path };
 
-/** Runs a transaction. A WireError is always thrown before anything changes. */
+/** Runs a transaction. If a WireError is thrown, nothing has changed. */
 export function txn(operations: Operations, request: TxnRequest): TxnOutcome {
   const { store, writer, compactRevision } = operations;
   const path = choosePath(store, request);
@@ -86,7 +89,7 @@ function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void 
   for (const { request } of operations) {
     if (request?.$case === "requestPut") {
       assertPut(store, request.value, deleted);
-      // One change for the put, and one in case a later step deletes the key.
+      // Count one change for the put, and another in case a later step deletes the key.
       changesMax += 2;
     } else if (request?.$case === "requestDeleteRange") {
       deleted.push(toKeyInterval(request.value));
@@ -97,7 +100,10 @@ function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void 
   assertChangesFit(changesMax);
 }
 
-/** Unlike a standalone range, a range in a transaction can treat a negative revision as compacted. This matches etcd. */
+/**
+ * Checks that every range can be read. As in etcd, a negative revision below the compact revision fails as compacted. Outside a
+ * transaction, a negative revision always means the latest revision.
+ */
 function assertRanges(operations: readonly RequestOp[], point: ReadPoint): void {
   for (const { request } of operations) {
     if (request === undefined) throw new WireError(status.KeyNotFound);
@@ -108,7 +114,10 @@ function assertRanges(operations: readonly RequestOp[], point: ReadPoint): void 
   }
 }
 
-/** `deleted` lists the intervals that earlier steps delete. Their keys still exist during validation, but not when the put runs. */
+/**
+ * Checks that a put can run. `deleted` lists the intervals that earlier steps delete. Keys in those intervals still exist during
+ * validation, but will be gone when the put runs.
+ */
 function assertPut(store: StateSource, request: PutRequest, deleted: readonly Interval[]): void {
   if (reusesExisting(request)) {
     if (deleted.some((interval) => contains(interval, request.key))) throw new WireError(status.KeyNotFound);
@@ -163,7 +172,7 @@ function emptyHeader(): ResponseHeader {
 /** Whether a compare holds for every key in its range in the current state. */
 export function evaluateCompare(store: StateSource, compare: Compare): boolean {
   const pairs = loadCompared(store, compare);
-  // An empty range is compared like a key that does not exist.
+  // If the range contains no keys, evaluate the compare as for a key that does not exist.
   if (pairs.length === 0) return compare.target !== Compare_CompareTarget.VALUE && matches(compare, undefined);
   return pairs.every((pair) => matches(compare, pair));
 }
@@ -202,7 +211,10 @@ function matches(compare: Compare, pair: Compared | undefined): boolean {
   }
 }
 
-/** Returns the sign of the stored value minus the operand. An operand that does not match the target counts as zero or empty. */
+/**
+ * Returns the sign of the stored value minus the compare's operand. If the operand's type does not match the compare's target, the operand
+ * counts as zero or empty.
+ */
 function compareToOperand({ target, targetUnion }: Compare, pair: Compared | undefined): number {
   switch (target) {
     case Compare_CompareTarget.VERSION:

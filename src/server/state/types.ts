@@ -1,6 +1,6 @@
 /**
- * The interfaces of the replicated state: the results of applying entries, and the available reads. Revisions, indexes and terms are safe
- * integers here, which last 2,800 years at 100,000 writes per second. Protobuf messages use bigint.
+ * The interfaces of the replicated state: the results of applying entries, and the available reads. Revisions, indexes and terms have type
+ * `number` here and `bigint` in protobuf messages. Safe integers are enough for 2,800 years at 100,000 writes per second.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -32,7 +32,7 @@ export interface Applied {
   readonly result: CommandResult;
   /** The changes of the new revision, in order; undefined if the entry created no revision. */
   readonly changes: AppliedChanges | undefined;
-  /** Leases that this entry granted, revoked or checkpointed, used to update the expiry timers. */
+  /** The leases that this entry granted, revoked or checkpointed. They are used to update the expiry timers. */
   readonly leases: readonly LeaseChange[];
   /** The membership change of a `change` entry; absent for other entries. */
   readonly membership?: MembershipChange;
@@ -56,14 +56,14 @@ export type CommandResult =
 /** The response of each command, using protobuf types (bigint). Headers are undefined except inside transactions. */
 export type CommandResponse =
   | { readonly kind: "put"; readonly previous: KeyValue | undefined }
-  /** If `list` is set, it replaces `previous`. */
+  /** A large result has the encoded `list` instead of `previous`. */
   | {
       readonly kind: "deleteRange";
       readonly deleted: number;
       readonly previous: readonly KeyValue[];
       readonly list?: EncodedList;
     }
-  /** If `list` is set, it replaces the responses of the operations. */
+  /** A large result has the encoded `list` instead of the responses of the operations. */
   | { readonly kind: "txn"; readonly response: TxnOutcome; readonly list?: EncodedList }
   | { readonly kind: "compact" }
   | { readonly kind: "leaseGrant"; readonly id: bigint; readonly ttlSeconds: number }
@@ -71,13 +71,16 @@ export type CommandResponse =
   | { readonly kind: "alarm"; readonly alarms: readonly Alarm[] }
   /** The response to a `change` entry: all members after the change. */
   | { readonly kind: "members"; readonly members: readonly Member[] }
-  /** A token was issued. Its suffix is the index of its entry. */
+  /** A token was issued. The token ends with `index`, the index of its log entry. */
   | { readonly kind: "token"; readonly index: number }
   | { readonly kind: "none" };
 
 export type TxnOutcome = TxnResponse;
 
-/** A revision can hold a million changes, and iterating may unpack them: use `counts` where that is enough. */
+/**
+ * The changes of one revision. There can be a million changes, and iterating over them may require unpacking them, so prefer `counts` where
+ * possible.
+ */
 export interface AppliedChanges {
   readonly revision: number;
   readonly counts: ChangeCounts;
@@ -98,7 +101,7 @@ export interface ChangeCounts {
 export interface RevisionChanges {
   readonly revision: number;
   readonly changes: readonly Change[];
-  /** Set on the last element of a full {@link ChangePage}: where the next page starts, possibly inside this revision. */
+  /** The start of the next page, which may be inside this revision. Set only on the last element of a full {@link ChangePage}. */
   readonly next?: ChangePosition;
 }
 
@@ -120,7 +123,10 @@ export interface ChangePage {
 export interface Change {
   readonly kind: "put" | "delete";
   readonly kv: KeyValue;
-  /** Reads the replaced pair; undefined if there was none or it is compacted. Lazy, because only watchers with prev_kv need it. */
+  /**
+   * Reads the key-value pair that this change replaced. Returns undefined if there was none or it was compacted. The read is lazy, because
+   * only watchers with prev_kv need the result.
+   */
   previous(): KeyValue | undefined;
 }
 
@@ -141,7 +147,7 @@ export type Member = StoredMember;
 /** The rolling state hash after applying entry `index`. It must be the same on every member. */
 export type StateMark = StoredMark;
 
-/** A chunk of a range: its encoded pairs, and whether more follow. */
+/** A chunk of a range: its encoded key-value pairs, and whether more pairs follow. */
 export interface RangeChunk {
   readonly pairs: readonly Uint8Array[];
   readonly more: boolean;
@@ -149,12 +155,15 @@ export interface RangeChunk {
   readonly revision: number;
 }
 
-/** Asks the worker thread to continue a range read. */
+/** A request to the worker thread to continue a range read. */
 export interface WorkerRangeRequest {
   /** Key limit and target size of a chunk. */
   readonly keys: number;
   readonly bytes: number;
-  /** How far the range has been read, and at which revision. The worker restarts the range only if there is a newer revision. */
+  /**
+   * The last key read so far, and the revision at which it was read. If the store has a newer revision, the worker restarts from the
+   * beginning of the range.
+   */
   readonly lastKey: Uint8Array | undefined;
   readonly revision: number;
 }
@@ -165,7 +174,7 @@ export interface WorkerRangeResult {
   readonly restarted: boolean;
   /** See {@link RangeResult}. */
   readonly revision: number;
-  /** Encoded as the `kvs` field of a response. */
+  /** The key-value pairs, encoded as the `kvs` field of a response. */
   readonly pairs: Uint8Array<ArrayBuffer>;
   readonly taken: number;
   readonly more: boolean;
@@ -173,7 +182,7 @@ export interface WorkerRangeResult {
   readonly last: Uint8Array | undefined;
 }
 
-/** A read that cannot be split into chunks. */
+/** A read that runs as a whole, because it cannot be split any further. */
 export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
   /** One chunk of a range, as in {@link StateReader.rangeChunk}. */
@@ -190,7 +199,7 @@ export type EncodedList = Uint8Array<ArrayBuffer>;
 export interface EncodedRead {
   /** See {@link RangeResult}. */
   readonly revision: number;
-  /** The fields other than the list. */
+  /** The encoded fields other than the repeated field, which is in `list`. */
   readonly head: Uint8Array;
   readonly list: EncodedList;
   /** Number of items in the list. */
@@ -224,12 +233,12 @@ export interface HashResult {
   readonly revision: number;
 }
 
-/** Applies committed entries in order. Each batch is one transaction that also stores the applied index. */
+/** Applies committed entries in order. Each batch is one SQLite transaction, which also stores the applied index. */
 export interface Machine {
   apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[];
 }
 
-/** Observes the state machine's work, for metrics. It returns nothing, so it cannot affect the state. */
+/** Observes the state machine's work, for metrics. Its methods return nothing, so a probe cannot affect the state. */
 export interface StateProbe {
   /** Called after each entry of the batch. `operation` is undefined if the entry held no command. */
   applied(operation: string | undefined, result: CommandResult): void;
@@ -238,8 +247,9 @@ export interface StateProbe {
 }
 
 /**
- * Reads of the local state. They throw WireError for a compacted or future revision. If given a caller, they also throw WireError if the
- * caller lacks permission, checked against the same commit as the data. Without a caller, they run as the server itself.
+ * Reads the local state. Methods throw WireError for a compacted or future revision. Methods that are given a caller also throw WireError
+ * if the caller lacks permission. The permissions and the data come from the same SQLite commit. Without a caller, a method runs with the
+ * server's own permissions.
  */
 export interface StateReader {
   /** Current revision: 1 before the first write. */
@@ -250,8 +260,8 @@ export interface StateReader {
   appliedTerm(): number;
   range(request: RangeRequest, caller?: Caller): RangeResult;
   /**
-   * Reads one chunk of a range in key order. Omits the count, which would cost as much as scanning the whole range, and ignores the
-   * request's sort order and filters. A chunk of large pairs ends early, after a few megabytes.
+   * Reads one chunk of a range in key order. The request's sort order and filters are ignored. The result has no count, because counting
+   * would cost as much as scanning the whole range. A chunk with large values ends early, after a few megabytes.
    */
   rangeChunk(request: RangeRequest, caller?: Caller): RangeChunk;
   /**
@@ -259,20 +269,20 @@ export interface StateReader {
    * worker is busy. Absent if the reader has no worker. Does not check permissions.
    */
   readonly rangeOnWorker?: RangeOnWorker | undefined;
-  /** Whether a range has more than `than` keys, counting keys of any retained revision. */
+  /** Whether a range has more than `than` keys. Deleted keys count too, until they are compacted. */
   hasMoreKeys(request: RangeRequest, than: number): boolean;
   /** Whether a read would block the event loop for more than about 10 ms. */
   isLongRead(read: WholeRead): boolean;
   /**
-   * Runs a read to completion on a worker thread, and checks the caller's permissions against the same commit. Calls `done` with undefined
-   * if that thread is closed. Absent if the reader has no worker.
+   * Runs a read to completion on a worker thread. The caller's permissions are checked against the same SQLite commit as the data. Calls
+   * `done` with undefined if the worker thread is closed. Absent if the reader has no worker.
    */
   readonly readOnWorker?: ReadOnWorker | undefined;
   /** Runs a transaction that has only range operations. Throws if it is not read-only. */
   readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnOutcome; readonly revision: number };
   /**
    * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision at which the
-   * encoded pairs reach `bytesMax` (default: no limit). With `page`, returns only one page of that result.
+   * encoded key-value pairs reach `bytesMax` (default: no limit). With `page`, returns only one page of that result.
    */
   changesSince(from: number, revisionsMax: number, bytesMax?: number, page?: ChangePage): readonly RevisionChanges[];
   /** The caller needs read permission for every key of every lease. */
@@ -282,7 +292,7 @@ export interface StateReader {
   leaseKeys(id: bigint, accessRequest?: AccessRequest): readonly Uint8Array[];
   /** Throws WireError unless the caller has permission for every key of the lease. Does not read all of the keys. */
   assertLeaseAllowed(accessRequest: AccessRequest, id: bigint): void;
-  /** Returns a live view of the auth store, as of the last entry that this thread was notified of or later. */
+  /** Returns a live view of the auth store. The view includes at least every change that this thread has been notified of. */
   auth(): AuthView;
   /** Throws WireError unless the caller has permission for every key in the range. */
   assertAllowed(accessRequest: AccessRequest, range: KeyRange): void;
@@ -294,22 +304,25 @@ export interface StateReader {
   /** Returns the IDs of all removed members, sorted. */
   removedMembers(): readonly bigint[];
   alarms(): readonly Alarm[];
-  /** The `memberVersion` that all members support, as x.y.0; undefined until a new cluster has decided it. */
+  /** The `memberVersion` that all members support, as x.y.0; undefined until a new cluster has agreed on a version. */
   clusterVersion(): string | undefined;
   /** The member version that a downgrade targets, as x.y.0; undefined if no downgrade is in progress. */
   downgradeTarget(): string | undefined;
   /** The latest reliable timestamp, in Unix seconds; 0 if there is none. */
   reliableSeconds(): number;
-  /** Returns the latest revision at the end of a Unix second, or of one of its milliseconds. */
+  /** Returns the revision that was current at the end of a Unix second. With `milliseconds`, uses the end of that millisecond instead. */
   revisionAt(seconds: number, milliseconds?: number): RevisionAtTime;
-  /** Returns the timestamp and author of a revision, if it changed a key in the range. */
+  /** Returns the timestamp and author of a revision, provided that the revision changed a key in the requested range. */
   timestamp(request: TimestampRequest, caller?: Caller): TimestampResult;
   hashKv(revision: number): HashResult;
-  /** Returns the HashKV at a compaction's revision as it was before that compaction; undefined if some of the input has been deleted. */
+  /**
+   * Returns the HashKV at a compaction's revision, as if that compaction had not happened yet. Returns undefined if some of the required
+   * changes have already been deleted.
+   */
   hashCompaction(compaction: Compaction): HashResult | undefined;
-  /** Hash of the entire state, for tests. Comparable only between litecd members. */
+  /** Returns a hash of the entire state. The result can be compared between litecd members, but not with etcd. */
   hashAll(): number;
-  /** The last few marks of the rolling hash, oldest first. */
+  /** Returns the last few stored values of the rolling state hash, oldest first. */
   stateMarks(): readonly StateMark[];
   size(): StateSize;
 }
@@ -327,25 +340,30 @@ export type TimestampResult =
   | { readonly kind: "more"; readonly position: number };
 
 /**
- * `most` checkpoints the pending WAL frames while another connection writes. `rest` checkpoints the remainder on the writing connection.
- * `truncate` is like `rest`, and also truncates the WAL file.
+ * The part of the WAL to checkpoint:
+ *
+ * - `most`: the frames that are pending now, while another connection continues to write.
+ * - `rest`: the remaining frames, on the writing connection.
+ * - `truncate`: like `rest`, and the WAL file is also truncated.
  */
 export type CheckpointPart = "most" | "rest" | "truncate";
 
-/** Locates the pages of one commit. */
+/** The information needed to locate the pages of one SQLite commit. */
 export interface CommitPages {
   readonly pageCount: number;
   /** Number of WAL frames up to the commit; 0 if all of them were already checkpointed. */
   readonly walFrames: number;
 }
 
-/** A commit of the state file: its last applied entry, and the location of its pages. */
+/** Describes the SQLite commit that a read point pins: its last applied entry, and the location of its pages. */
 export interface ReadPointInfo extends CommitPages {
   readonly index: number;
   readonly term: number;
 }
 
-/** A read transaction that pins the pages of a commit. The WAL grows until it is released. */
+/**
+ * A read point: an open read transaction that pins the pages of one SQLite commit. The WAL keeps growing until the read point is released.
+ */
 export interface HeldReadPoint {
   readonly facts: ReadPointInfo;
   release(): void;
@@ -364,24 +382,27 @@ export interface State extends Machine {
   check(rowsMax: number): CheckStep;
   /** Checkpoints the WAL. Does a bounded amount of work; called when the member is idle. */
   checkpoint(part: CheckpointPart): void;
-  /** Writes a compact, consistent copy to `path`, which must not exist. The copy is durable on return. */
+  /** Writes a consistent copy without free pages to `path`, which must not exist. The copy is durable on return. */
   exportTo(path: string): void;
-  /** Pins the latest commit. Returns undefined if the cluster version needs an older schema, which only `exportTo` can write. */
+  /**
+   * Opens a read point on the latest SQLite commit. Returns undefined if the cluster version needs an older schema, because only `exportTo`
+   * can write an older schema.
+   */
   holdReadPoint(): HeldReadPoint | undefined;
-  /** Opens a copy in the same directory so that it can catch up. The caller must close it. */
+  /** Opens a copy of the state in the same directory, so that entries can be applied to the copy. The caller must close the copy. */
   openCopy(file: string): StateCopy;
   /**
-   * Switches to another state file in the same directory and deletes the old one. `commit` updates the pointer in the log store; until it
-   * returns, the old file is the current one. The reader stays valid.
+   * Switches to another state file in the same directory and deletes the old file. The `commit` callback must record the new file name in
+   * the log store. The old file remains current until `commit` returns. The reader stays valid.
    */
   switchFile(file: string, commit: () => void): void;
   close(): void;
 }
 
-/** Whether the state continues to apply entries while a copy catches up, or is paused. */
+/** Whether the original state is still applying entries while a copy catches up, or is paused. */
 export type CopyPace = "running" | "paused";
 
-/** A copy of the state in a separate file. It can replace the original once it has applied the same entries. */
+/** A copy of the state in a separate file. The copy can replace the original once both have applied the same entries. */
 export interface StateCopy {
   /** Name of the copy's file, without the directory. */
   readonly file: string;

@@ -12,7 +12,9 @@ import { revisionChangesMax, revisionId } from "./revisions.js";
 import type { StateSource, StateStore } from "./store.js";
 import type { AppliedChanges, Change, ChangeCounts, RangeResult } from "./types.js";
 
-/** Reads the pair that change `id` replaced; undefined if it is unknown or compacted. See {@link Change.previous}. */
+/**
+ * Reads the key-value pair that change `id` replaced. Returns undefined if there was none or it was compacted. See {@link Change.previous}.
+ */
 export type PreviousReader = (id: bigint) => KeyValue | undefined;
 
 /** Dependencies of a `RevisionWriter`. */
@@ -29,8 +31,8 @@ export interface NewValue {
 }
 
 /**
- * Writes the changes of one command, inside the batch's transaction. The first change creates revision `base + 1`; a command without
- * changes creates no revision.
+ * Writes the changes of one command, inside the SQLite transaction that applies a batch of entries. The first change creates revision `base
+ * + 1`. A command without changes creates no revision.
  */
 export class RevisionWriter {
   readonly #store: StateStore;
@@ -103,7 +105,7 @@ export function countChanges(changes: readonly Change[]): ChangeCounts {
   return counts;
 }
 
-/** A change that can look up the pair that it replaced, unless that pair is compacted. */
+/** A change that can look up the key-value pair that it replaced, unless that pair was compacted. */
 export class StoredChange implements Change {
   readonly kind: Change["kind"];
   readonly kv: KeyValue;
@@ -118,13 +120,13 @@ export class StoredChange implements Change {
   }
 
   previous(): KeyValue | undefined {
-    // A creation replaced nothing, even if the same revision deleted the key first.
+    // A put that creates a key has no previous value, even if the same revision deleted the key first.
     if (this.kind === "put" && this.kv.createRevision === this.kv.modRevision) return undefined;
     return this.#read(this.#id);
   }
 }
 
-/** Context for executing one command inside the batch's transaction. */
+/** Context for executing one command inside the SQLite transaction that applies a batch of entries. */
 export interface Operations {
   readonly store: StateStore;
   readonly writer: RevisionWriter;
@@ -148,7 +150,7 @@ export function assertExists(store: StateSource, key: Uint8Array): void {
   if (current === undefined || current.dead) throw new WireError(status.KeyNotFound);
 }
 
-/** Executes a validated put. Returns the previous pair if the request sets `prevKv`. */
+/** Executes a validated put. Returns the previous key-value pair if the request sets `prevKv`. */
 export function put({ store, writer }: Operations, request: PutRequest): KeyValue | undefined {
   const { key, ignoreValue, ignoreLease, prevKv } = request;
   const current = store.tables.keys.get(key);
@@ -198,7 +200,7 @@ export function assertChangesFit(changesMax: number): void {
   if (changesMax > revisionChangesMax) throw new WireError(status.RequestTooLarge);
 }
 
-/** Reads inside a transaction, whose changes so far form the latest revision. */
+/** Executes a range inside a Txn request. The changes that the Txn has made so far are visible as the latest revision. */
 export function rangeWithin({ store, writer, compactRevision }: Operations, request: RangeRequest): RangeResult {
   return range(store, { revision: writer.revision, compactRevision }, request);
 }

@@ -1,6 +1,7 @@
 /**
- * Catch-up for unsynced watchers: reads missed changes from the state in blocks of whole revisions, and selects each watcher's events.
- * Recent blocks are cached with their last selection, so that watchers that fell behind together share one read and one message.
+ * Catch-up for unsynced (slow) watchers. Missed changes are read from the state in blocks of whole revisions, and each watcher's events are
+ * then selected from a block. Recent blocks are cached together with the events last selected from them. Watchers that fell behind together
+ * therefore share one read and one message.
  */
 import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
@@ -8,7 +9,7 @@ import type { ChangePosition, RevisionChanges, StateReader } from "../state/type
 import { EventBatch, WatchedChange, type WatchLimits, type WatchOptions } from "./watcher.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
-/** The source of missed changes. `state` is accessed on each use, since a member may switch to another state file. */
+/** The source of missed changes. Do not cache `state`, because a member may switch to another state file. */
 export interface WatchSource {
   readonly state: Pick<StateReader, "revision" | "compactRevision" | "changesSince">;
 }
@@ -24,14 +25,14 @@ interface BlockChange {
 export interface Block {
   readonly from: number;
   readonly through: number;
-  /** Revision of the store when the block was read, at least `through`. */
+  /** The store's revision when the block was read. It is at least `through`. */
   readonly head: number;
   readonly changes: readonly BlockChange[];
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
-  /** The sorted keys. Computed when a second range is selected from a large block. */
+  /** The block's keys in sorted order. They are computed only for a large block, when a second range is selected from the block. */
   sortedKeys: readonly KeyText[] | undefined;
-  /** The last selection. Only one is cached, because each may be as large as the block. */
+  /** The events that were last selected from this block. Only one selection is cached, because each may be as large as the block. */
   last: { readonly need: Need; readonly portion: Portion } | undefined;
 }
 
@@ -63,7 +64,8 @@ export class CatchUpReader {
     const { state } = this.source;
     const known = this.blocks.find((block) => block.from <= from && from <= block.through);
     if (known !== undefined) return known;
-    // Read the head first, so that a block may contain more than it claims but never less.
+    // Read the store's revision before the changes. A concurrent write can then add changes to the block, but the block never lacks a
+    // change up to `head`.
     const head = state.revision();
     if (from > head) return undefined;
     const content = new BlockContent();
@@ -75,7 +77,7 @@ export class CatchUpReader {
       if (this.budget.spend(cost)) yield;
     }
     const { changes, byKey, bytes } = content;
-    // A block ends at its last change, since a limit may have truncated it. An empty block extends to the head.
+    // A block ends at its last change, because a limit may have cut the read short. An empty block extends to `head`.
     const through = changes.at(-1)?.revision ?? head;
     const block = {
       from,
@@ -91,7 +93,7 @@ export class CatchUpReader {
     return block;
   }
 
-  /** Reads as many of a block's next changes as fit in one slice. Returns undefined if they are compacted. */
+  /** Reads the next changes of a block, as many as fit in one time slice. Returns undefined if the changes were compacted. */
   private readPage(
     { revision, position }: ChangePosition,
     content: BlockContent,
@@ -103,7 +105,7 @@ export class CatchUpReader {
     return unlessCompacted(() => state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page));
   }
 
-  /** Caches a block, and evicts older ones so that the total size stays within the limit for one block. */
+  /** Caches a block, and evicts older blocks so that the whole cache stays within `blockBytesMax`. */
   private addToCache(block: Block): void {
     let bytes = block.bytes;
     const others = this.blocks
@@ -118,7 +120,10 @@ export class CatchUpReader {
   }
 }
 
-/** Another thread may have just compacted the revision, which only the read itself can detect. */
+/**
+ * Runs `read`, and returns undefined if its revision is compacted. Checking in advance is not enough, because another thread can compact at
+ * any time.
+ */
 function unlessCompacted<T>(read: () => T): T | undefined {
   try {
     return read();
@@ -135,12 +140,12 @@ class BlockContent {
   bytes = 0;
   private revisions = 0;
 
-  /** Returns the number of revisions read before the one in which the next page starts. */
+  /** Returns the number of revisions in the block that precede `revision`, which is where the next page starts. */
   revisionsBefore(revision: number): number {
     return this.changes.at(-1)?.revision === revision ? this.revisions - 1 : this.revisions;
   }
 
-  /** Returns the estimated cost of reading the page. */
+  /** Adds a page of changes, and returns the estimated cost of reading the page. */
   add(page: readonly RevisionChanges[]): number {
     const [countBefore, bytesBefore] = [this.changes.length, this.bytes];
     for (const { revision, changes } of page) {
@@ -169,7 +174,7 @@ export interface Need {
   readonly bytesMax: number;
 }
 
-/** Selects a watcher's events from a block. Watchers with the same need share the result. */
+/** Selects a watcher's events from a block. Consecutive watchers that need the same events share the result. */
 export function* selectPortion(block: Block, need: Need, budget: Budget): Work<Portion> {
   if (block.last === undefined || !isSame(block.last.need, need)) {
     block.last = { need, portion: yield* pick(block, need, budget) };
@@ -184,7 +189,7 @@ function isSame(a: Need, b: Need): boolean {
   return a.next === b.next && a.bytesMax === b.bytesMax && isSameRange && isSameKind;
 }
 
-/** Stops early, at a revision boundary, if the events exceed the size limit. */
+/** Collects a watcher's events. Stops early, at a revision boundary, if the events reach the size limit. */
 function* pick(block: Block, { options, next, bytesMax }: Need, budget: Budget): Work<Portion> {
   const { interval } = options;
   const batch = new EventBatch();
@@ -198,10 +203,13 @@ function* pick(block: Block, { options, next, bytesMax }: Need, budget: Budget):
   return { batch, through: block.through };
 }
 
-/** A range with up to this many changes is looked up by key. Otherwise thousands of narrow watchers would each scan the whole block. */
+/**
+ * If a range has at most this many changes in a block, the changes are looked up by key. Without the lookup, thousands of watchers on small
+ * ranges would each scan the whole block.
+ */
 const narrowChangesMax = 500;
 
-/** Returns a superset of the changes in the interval, in order. */
+/** Returns the changes that may be in the interval, in order. The result can include changes outside the interval. */
 function candidatesFor(block: Block, interval: Interval, budget: Budget): readonly BlockChange[] {
   const { changes, byKey } = block;
   if (isSingleKey(interval)) return byKey.get(interval.start) ?? [];

@@ -1,6 +1,6 @@
 /**
- * Delivers one applied revision to the synced watchers. Watchers with the same interval and options share one list of events, which
- * is therefore also encoded once.
+ * Delivers one applied revision to the synced watchers. Watchers with the same interval and options share one list of events, so the list
+ * is encoded only once.
  */
 import type { AppliedChanges } from "../state/types.js";
 import { EventBatch, WatchedChange, type Watcher, type WatchOptions } from "./watcher.js";
@@ -14,8 +14,8 @@ export interface WatcherGroups {
 }
 
 /**
- * Returns the number of events offered to watchers. Watchers may be added or removed between slices, but an added watcher must start after
- * this revision.
+ * Delivers a revision, and returns the number of events offered to watchers. A large revision takes several time slices. Watchers may be
+ * added or removed between slices, but an added watcher must start after this revision.
  */
 export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget: Budget): Work<number> {
   const { revision } = applied;
@@ -23,7 +23,7 @@ export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget:
   for (const [group, changes] of yield* match(applied, groups, budget)) {
     const batches: (EventBatch | undefined)[] = [];
     for (const watcher of group) {
-      // The watcher starts later, or has already read this revision from the state.
+      // Skip a watcher that starts at a later revision, or that has already read this revision while catching up.
       if (revision < watcher.next) continue;
       const batch = (batches[optionsKey(watcher.options)] ??= yield* buildEvents(changes, watcher.options, budget));
       if (batch.events.length === 0 || !group.has(watcher)) continue;

@@ -1,7 +1,7 @@
 /**
- * The watch hub dispatches applied changes to matching watchers. It has no timer: its owner calls {@link WatchHub.onApplied} after every
- * batch and {@link WatchHub.tick} when progress notifications are due. A batch is delivered before `onApplied` returns, unless it is large
- * enough to take several slices (work-queue.ts).
+ * The watch hub dispatches applied changes to the matching watchers. The hub has no timer. Its owner calls {@link WatchHub.onApplied} after
+ * every batch, and {@link WatchHub.tick} when progress notifications are due. A batch is normally delivered before `onApplied` returns. A
+ * large batch is delivered over several time slices (see work-queue.ts).
  */
 import { invariant } from "../../base/invariant.js";
 import { contains, type Interval, isSingleKey, type KeyText } from "../../base/keys.js";
@@ -21,7 +21,7 @@ export interface WatchHubOptions {
   readonly schedule: (work: () => void) => void;
   readonly progressNotifyIntervalMs: number;
   readonly limits?: Partial<WatchLimits>;
-  /** Called with the number of events that each revision added to streams. */
+  /** Called after each revision with the number of events that were offered to watchers. */
   readonly onEvents?: (count: number) => void;
 }
 
@@ -38,22 +38,25 @@ export function createWatchHub(options: WatchHubOptions): WatchHub {
 const changeOverheadBytes = 48;
 
 export class WatchHub {
-  /** Queue for long-running stream work: reading missed changes and encoding large messages. It never delays live events. */
+  /**
+   * Queue for long-running work of streams: reading missed changes and encoding large messages. Live events have their own queue, so they
+   * never wait for this work.
+   */
   readonly streamWork: WorkQueue;
   private readonly deliveries: WorkQueue;
   private readonly options: WatchHubOptions;
   private readonly host: StreamHost;
-  /** Maps each open stream to the time of its next progress tick, in monotonic ms. */
+  /** Maps each open stream to the time of its next periodic progress notification, in monotonic ms. */
   private readonly streams = new Map<WatchStream, number>();
-  /** The last fully delivered revision. Every synced watcher has received or queued all of its events up to here. */
+  /** The last fully delivered revision. The events up to this revision have been sent or queued for every synced watcher. */
   private seen: number;
   /** The revision being delivered, or `seen` if there is none. */
   private started: number;
   private lastApplied = 0;
-  /** Size of the revisions whose delivery has not started. */
+  /** Total size of the queued revisions whose delivery has not started. */
   private backlogBytes = 0;
   private readonly suspensionListeners = new Set<() => void>();
-  /** True while the member is not following the log. No events will arrive, so clients must switch to another member. */
+  /** True while the member is not following the Raft log. No events will arrive, so clients must switch to another member. */
   suspended = false;
 
   constructor(options: WatchHubOptions) {
@@ -79,7 +82,10 @@ export class WatchHub {
     };
   }
 
-  /** Opens a stream, which the caller must close. `onReady` is called whenever there may be a message to take or changes to catch up on. */
+  /**
+   * Opens a stream, which the caller must close. `onReady` is called whenever the stream may have a message to send or a watcher that must
+   * catch up.
+   */
   open(onReady: () => void): WatchStream {
     const stream = new WatchStream(this.host, onReady);
     this.streams.set(stream, this.nextProgressMs(this.options.clock.monotonicMs()));
@@ -92,9 +98,9 @@ export class WatchHub {
     for (const { changes } of batch) if (changes !== undefined) this.enqueue(changes);
   }
 
-  /** Sends the periodic progress notifications that are due. Returns the time of the next call. */
+  /** Sends the periodic progress notifications that are due. Returns the time at which `tick` must be called next. */
   tick(nowMs: number): number {
-    // A stream that opens later is not due before this time.
+    // Wait at most one interval. A stream that opens after this call cannot be due any earlier.
     let nextMs = nowMs + this.options.progressNotifyIntervalMs;
     for (const [stream, dueMs] of this.streams) {
       const nextDueMs = nowMs < dueMs ? dueMs : this.nextProgressMs(nowMs);
@@ -112,7 +118,7 @@ export class WatchHub {
     this.dropBacklog();
   }
 
-  /** Stops delivering. Call it before the state is closed. */
+  /** Stops delivering events. Call before the state is closed. */
   close(): void {
     this.deliveries.clear();
   }
@@ -176,8 +182,8 @@ export class WatchHub {
 }
 
 /**
- * Index of synced watchers by key: a map for single keys and an interval tree for ranges. Equal intervals share one entry. The cost of a
- * put is one lookup plus the matching watchers, regardless of the total number of watchers.
+ * Index of synced watchers by key: a map for single keys and an interval tree for ranges. Watchers of the same interval share one entry. A
+ * put costs one lookup plus the work for the matching watchers, regardless of the total number of watchers.
  */
 export class WatcherIndex implements WatcherGroups {
   private readonly keys = new Map<KeyText, Set<Watcher>>();
@@ -235,8 +241,8 @@ interface Node<T> {
 }
 
 /**
- * Maps distinct intervals to values and finds the intervals that contain a key. It is a treap ordered by interval start, in which each node
- * stores the largest end in its subtree. Insertion, removal and finding the first match take logarithmic time.
+ * Maps distinct intervals to values, and finds the intervals that contain a key. The tree is a treap ordered by interval start. Each node
+ * stores the largest interval end in its subtree. Insertion, removal and finding the first match take logarithmic time.
  */
 export class IntervalTree<T> {
   private root: Node<T> | undefined;
@@ -281,8 +287,8 @@ export class IntervalTree<T> {
     let node = this.root;
     while (node !== undefined) {
       if (contains(node.interval, key)) return true;
-      // If the left subtree extends past the key without containing it, one of its intervals starts after the key, and so does every
-      // interval in the right subtree.
+      // If the left subtree extends past the key, it is enough to search there. If no interval on the left contains the key, then some
+      // interval on the left starts after the key. In that case, every interval on the right starts after the key too.
       node = node.left !== undefined && reaches(node.left, key) ? node.left : node.right;
     }
     return false;

@@ -1,6 +1,6 @@
 /**
- * One watch stream: its watchers and its bounded, ordered message queue. If the queue is full, a watcher falls behind and later catches up
- * from the state, so that no event is lost, duplicated or reordered.
+ * One watch stream: its watchers and its bounded, ordered message queue. If the queue is full, a watcher falls behind (becomes unsynced)
+ * and later catches up by reading from the state. No event is lost, duplicated or reordered.
  */
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { invariant } from "../../base/invariant.js";
@@ -27,7 +27,7 @@ export type WatchMessage =
   | { readonly kind: "progress"; readonly watchId: bigint; readonly revision: number }
   | EventsMessage;
 
-/** Whole revisions, oldest first; one revision if the watcher is synced. */
+/** The events of whole revisions, oldest first. For a synced watcher, a message holds exactly one revision. */
 export interface EventsMessage {
   readonly kind: "events";
   readonly watchId: bigint;
@@ -48,11 +48,11 @@ export interface StreamHost {
   readonly tally: WatchTally;
   /** Highest revision whose changes were offered to every synced watcher. */
   seenRevision(): number;
-  /** Highest revision whose delivery has started. A watcher that wants it must read from the state. */
+  /** Highest revision whose delivery has started. A new watcher that needs this revision must read it from the state. */
   startedRevision(): number;
   /** Highest revision that the hub has received. */
   appliedRevision(): number;
-  /** Streams whose progress request is waiting for a delivery. */
+  /** Streams whose progress request must wait until a pending revision has been delivered. */
   readonly awaitingProgress: Set<WatchStream>;
   closed(stream: WatchStream): void;
 }
@@ -71,7 +71,10 @@ export class WatchStream implements EventSink {
   private readonly onReady: () => void;
   private readonly watchers = new Map<bigint, Watcher>();
   private readonly behindWatchers = new Set<Watcher>();
-  /** IDs of watchers cancelled by a compaction. As in etcd, they stay in use until the client also cancels them. */
+  /**
+   * IDs of the watchers that were cancelled because of a compaction. As in etcd, such an ID stays in use until the client also cancels the
+   * watcher.
+   */
   private readonly compactedIds = new Set<bigint>();
   private queue: WatchMessage[] = [];
   private queuedBytes = 0;
@@ -100,12 +103,12 @@ export class WatchStream implements EventSink {
     return this.behindWatchers.size > 0;
   }
 
-  /** Whether a step of {@link catchUp} is unfinished. `onReady` is called when it ends. */
+  /** Whether a step of {@link catchUp} is still running. `onReady` is called when the step ends. */
   get catchingUp(): boolean {
     return this.catchUpJob !== undefined;
   }
 
-  /** Creates a watcher or rejects the request. Either way, queues exactly one message, in call order. */
+  /** Creates a watcher or rejects the request. In both cases, exactly one message is queued, so the responses are in request order. */
   create(options: WatchOptions): void {
     const revision = this.headRevision();
     const refusal = this.refusal(options);
@@ -142,8 +145,8 @@ export class WatchStream implements EventSink {
   }
 
   /**
-   * Queues one progress message for all watchers, but only if every watcher is up to date with the current revision. The message follows
-   * the events of all writes that were acknowledged before the request.
+   * Queues one progress message for all watchers, but only if every watcher is up to date with the current revision. The message is queued
+   * after the events of every write that was acknowledged before this request.
    */
   requestProgress(): void {
     this.progressAfter = this.host.appliedRevision();
@@ -160,7 +163,7 @@ export class WatchStream implements EventSink {
     this.push({ kind: "progress", watchId: allWatchersId, revision });
   }
 
-  /** Queues a periodic progress message for each watcher that requested them and has had no events since the last tick. */
+  /** Queues a periodic progress message for each watcher that has `progressNotify` set and has had no events since the last call. */
   tickProgress(): void {
     const revision = this.host.seenRevision();
     for (const watcher of this.watchers.values()) {
@@ -200,8 +203,9 @@ export class WatchStream implements EventSink {
   }
 
   /**
-   * Runs one bounded catch-up step: serves the watchers that are furthest behind from one block of changes, until the queue is full. Call
-   * it whenever the queue is empty while {@link behind} is true. A long step continues after this call returns; see {@link catchingUp}.
+   * Runs one bounded catch-up step. The step reads one block of changes, and serves the watchers that are furthest behind until the queue
+   * is full. Call this method whenever the queue is empty and {@link behind} is true. A long step continues after the call returns; see
+   * {@link catchingUp}.
    */
   catchUp(onError: (error: unknown) => void): void {
     if (this.catchUpJob !== undefined) return;
@@ -209,7 +213,9 @@ export class WatchStream implements EventSink {
     this.host.work.add(this.catchUpJob);
   }
 
-  /** Called when the hub skips the revisions up to `head`. Each synced watcher catches up from its own next revision. */
+  /**
+   * Called when the hub discards its undelivered revisions up to `head`. Each synced watcher then catches up from its own next revision.
+   */
   resync(head: number): void {
     const seen = this.host.seenRevision();
     for (const watcher of this.watchers.values()) {
@@ -237,7 +243,7 @@ export class WatchStream implements EventSink {
     this.onReady();
   }
 
-  /** The client may cancel a watcher between two slices. */
+  /** Queues the missed events of the watchers that are behind. The client may cancel a watcher whenever this generator yields. */
   private *readMissed(): Work {
     const { limits, reader, work } = this.host;
     this.cancelCompacted();
@@ -278,7 +284,7 @@ export class WatchStream implements EventSink {
     return this.watchers.has(id) || this.compactedIds.has(id);
   }
 
-  /** Marks a watcher as synced if it needs no past revision, and as behind otherwise. */
+  /** Marks a watcher as behind if it needs a revision whose delivery has already started, and as synced otherwise. */
   private updateSyncState(watcher: Watcher): void {
     if (watcher.next <= this.host.startedRevision()) {
       this.fallBehind(watcher, watcher.next);

@@ -36,11 +36,14 @@ export interface Watcher {
   next: number;
   /** Whether the watcher receives live changes. Otherwise it reads from the state until it has caught up. */
   synced: boolean;
-  /** Whether the watcher has had no events since the last progress tick. */
+  /** Whether the watcher has had no events since the last check for periodic progress notifications. */
   quiet: boolean;
 }
 
-/** A change and its events with and without prev_kv. Each event is built at most once and shared by all watchers. */
+/**
+ * A change, together with its two possible events: one with prev_kv and one without. Each event is built at most once, and is shared by all
+ * watchers.
+ */
 export class WatchedChange {
   readonly key: KeyText;
   readonly change: Change;
@@ -52,7 +55,7 @@ export class WatchedChange {
     this.key = keyText(change.kv.key);
   }
 
-  /** Returns the event for a watcher of this key, or undefined if its filters exclude the event. */
+  /** Returns the event for a watcher of this key, or undefined if the watcher's filters exclude the event. */
   eventFor(options: WatchOptions): Event | undefined {
     if (this.change.kind === "put" ? !options.puts : !options.deletes) return undefined;
     if (!options.previousKv) {
@@ -103,7 +106,7 @@ const wireChunks = new WeakMap<readonly Event[], readonly Uint8Array[]>();
 /** Bytes of events to encode without yielding. */
 export const chunkBytesMax: number = 128 * 1024;
 
-/** Like {@link encodeEventsCached} for a long list of events, but works in chunks. */
+/** Like {@link encodeEventsCached}, but encodes a long list of events in chunks and can yield between chunks. */
 export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<readonly Uint8Array[]> {
   const known = wireChunks.get(events);
   if (known !== undefined) return known;
@@ -149,21 +152,27 @@ function pairBytes(kv: Event["kv"]): number {
 
 /** Limits on the memory of watch streams and on the work done in one synchronous step. */
 export interface WatchLimits {
-  /** Maximum queued messages per stream before its watchers fall behind. */
+  /** Maximum number of queued messages per stream. When the queue is full, the stream's watchers fall behind. */
   readonly queueMessagesMax: number;
-  /** Maximum queued event bytes per stream. One message may exceed it. */
+  /** Maximum bytes of queued events per stream. The last queued message may exceed the limit. */
   readonly queueBytesMax: number;
-  /** Maximum revisions in one catch-up block, and therefore in one message. */
+  /**
+   * Maximum number of revisions in a catch-up block, and therefore in one message. A block is one read of the changes that a watcher has
+   * missed.
+   */
   readonly blockRevisionsMax: number;
-  /** A block ends with the revision at which its pairs reach this size. */
+  /** Size limit of a catch-up block. The block ends after the revision at which its keys and values reach this size. */
   readonly blockBytesMax: number;
-  /** A catch-up message ends with the revision at which it reaches this size. */
+  /** Size limit of a catch-up message. The message ends after the revision at which it reaches this size. */
   readonly catchUpMessageBytesMax: number;
   /** Maximum watchers served by one catch-up step. */
   readonly stepWatchersMax: number;
   /** Maximum estimated work before yielding to the event loop; see `costs`. */
   readonly sliceCostMax: number;
-  /** Maximum bytes of revisions waiting while an earlier one is delivered. Beyond this, all watchers catch up from the state. */
+  /**
+   * Maximum bytes of the revisions that wait while an earlier revision is being delivered. Above this limit, the waiting revisions are
+   * discarded and all watchers catch up from the state.
+   */
   readonly backlogBytesMax: number;
 }
 

@@ -1,7 +1,9 @@
 /**
- * Runs long synchronous jobs in time slices, yielding to the event loop in between. One revision can hold a million changes, and handling
- * them at once would block heartbeats for longer than an election timeout. Jobs run sequentially, so only one holds partial results, and
- * later jobs can reuse the cached results of earlier ones.
+ * Runs long synchronous jobs in time slices, and yields to the event loop between slices. One revision can hold a million changes. Handling
+ * them all at once would block Raft heartbeats for longer than an election timeout.
+ *
+ * Jobs run one after another. Only one job at a time therefore holds partial results, and a job can reuse the cached results of earlier
+ * jobs.
  */
 
 /** A job yields whenever {@link Budget.spend} returns true. */
@@ -12,7 +14,10 @@ export interface Budget {
   spend(cost: number): boolean;
 }
 
-/** Estimated costs, about one unit per microsecond. Using estimates instead of a clock keeps the simulator deterministic. */
+/**
+ * Estimated costs of operations. One unit is about a microsecond. Estimates are used instead of a clock, so that the simulator stays
+ * deterministic.
+ */
 export const costs = {
   skipChange: 0.1,
   sortKey: 0.5,
@@ -51,12 +56,18 @@ export class WorkQueue implements Budget {
     return this.spent >= this.options.sliceCostMax;
   }
 
-  /** Starts a new slice. Without this call, jobs share the current slice's budget no matter how far apart they arrive. */
+  /**
+   * Resets the budget if the queue is idle. Without this call, jobs share the budget of the current slice, no matter how far apart they
+   * arrive.
+   */
   refill(): void {
     if (!this.isActive) this.spent = 0;
   }
 
-  /** Starts the job immediately if the queue is idle. An error in the job is thrown by the call that runs its slice. */
+  /**
+   * Adds a job, and starts it immediately if the queue is idle. If the job throws, the error propagates from this call or from the
+   * scheduled callback that is running the job.
+   */
   add(job: Work): void {
     this.jobs.add(job);
     if (!this.isActive) this.runSlice();

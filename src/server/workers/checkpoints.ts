@@ -1,6 +1,6 @@
 /**
- * Background WAL syncs and checkpoints of the state file. Both run in small steps, because a large flush stalls every fsync on the machine,
- * including the Raft log's.
+ * Syncs and checkpoints the state file's WAL in the background. Both are done in small steps, because a large flush stalls every fsync on
+ * the machine, including the Raft log's fsync.
  */
 import { close, openSync } from "node:fs";
 import { syncDataAsync } from "../../base/disk-sync.js";
@@ -15,35 +15,41 @@ export interface CheckpointOptions {
   /** Checkpoints the WAL while writes continue. */
   readonly checkpointMost: (done: () => void) => void;
   /**
-   * Checkpoints the remaining frames while writes are paused, which is the only way for the WAL to be reset. With `rest` this happens only
-   * if the WAL is long. With `truncate` it always happens, and the WAL file is truncated.
+   * Checkpoints the remaining frames while writes are paused. Only such a checkpoint lets the WAL be reset. With `rest`, the checkpoint
+   * runs only if the WAL is long. With `truncate`, it always runs, and the WAL file is truncated.
    */
   readonly checkpointRest: (part: "rest" | "truncate", done: () => void) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
-/** Minimum applied work for a checkpoint to be worthwhile. Even a small put dirties several 4 KiB pages. */
+/**
+ * A checkpoint is worthwhile once this many entries or this many bytes have been applied. Entries count too, because even a small put
+ * dirties several 4 KiB pages.
+ */
 const entriesMin = 1000;
 const bytesMin = 4 * 1024 * 1024;
-/** Under load, wait for this interval or this many bytes, so that a frequently changed page is copied only once. */
+/**
+ * Under load, the next checkpoint waits until this interval has passed or this many bytes have been applied. A frequently changed page is
+ * then copied only once.
+ */
 const intervalMs = 1000;
 const bytesMax = 64 * 1024 * 1024;
 
-/** The WAL is synced after this much has been applied since the last sync. */
+/** The WAL is synced once this many entries or this many bytes have been applied since the last sync. */
 const unsyncedEntries = 200;
 const unsyncedBytes = 1024 * 1024;
 
 /** Pause between syncs of the state file during a checkpoint. */
 const syncPauseMs = 2;
 
-/** The size of a transaction: entries and their bytes, or a number of scattered `pages`. */
+/** The size of a SQLite transaction. It is given as applied `entries` and their `bytes`, or as a number of modified `pages`. */
 interface Change {
   readonly entries?: number;
   readonly bytes?: number;
   readonly pages?: number;
 }
 
-/** Accumulates changes since the last sync or checkpoint. */
+/** Sums the sizes of the transactions since the last sync or checkpoint. */
 class Changes {
   private entries = 0;
   bytes = 0;
@@ -63,7 +69,10 @@ class Changes {
   }
 }
 
-/** Holds the state file and its WAL open until {@link Checkpoints.releaseFiles}. */
+/**
+ * Schedules the syncs and checkpoints of one state file. Keeps descriptors of the file and its WAL open until
+ * {@link Checkpoints.releaseFiles}.
+ */
 export class Checkpoints {
   private readonly options: CheckpointOptions;
   private readonly uncheckpointed = new Changes();
@@ -72,9 +81,9 @@ export class Checkpoints {
   private begunMs = Number.NEGATIVE_INFINITY;
   private inProgress = false;
   private stopped = false;
-  /** Callers of {@link Checkpoints.truncate} that are waiting. */
+  /** Callbacks of the pending {@link Checkpoints.truncate} calls. */
   private readonly truncations: (() => void)[] = [];
-  /** Reference count of the descriptors: the owner plus all borrowers. */
+  /** Reference count of the descriptors: one for the owner, plus one for each {@link Checkpoints.borrow}. */
   private users = 1;
   private readonly database: SyncedFile;
   private readonly wal: SyncedFile;
@@ -86,7 +95,9 @@ export class Checkpoints {
     this.wal = new SyncedFile(`${path}-wal`, onFailure);
   }
 
-  /** Returns the descriptors, which stay open until {@link Checkpoints.giveBack}. */
+  /**
+   * Returns the descriptors and increments their reference count. They stay open at least until the matching {@link Checkpoints.giveBack}.
+   */
   borrow(): DatabaseFiles {
     this.users += 1;
     return { database: this.database.descriptor, wal: this.wal.descriptor };
@@ -130,7 +141,7 @@ export class Checkpoints {
     this.inProgress = true;
     this.uncheckpointed.clear();
     this.checkpointMost(() =>
-      // A second pass leaves less for the final step, which blocks the store thread.
+      // Run a second pass, to leave fewer frames for the final checkpoint, which blocks the thread that applies entries.
       this.checkpointMost(() =>
         this.options.checkpointRest(truncations > 0 ? "truncate" : "rest", () => {
           this.inProgress = false;
@@ -162,9 +173,11 @@ export class Checkpoints {
   }
 
   /**
-   * Releases the files. They are closed on Node's thread pool, because the last close of a deleted file frees its space, which takes a
-   * second per gigabyte. No connection in this process may still have them open, since closing a file drops all of the process's locks on
-   * it.
+   * Releases the owner's reference to the descriptors. No connection in this process may still have the files open, because closing a file
+   * drops all of the process's locks on that file.
+   *
+   * The descriptors are closed on Node's thread pool. The last close of a deleted file frees its disk space, which takes a second per
+   * gigabyte.
    */
   releaseFiles(): void {
     this.stop();
@@ -186,7 +199,10 @@ class SyncedFile {
     this.descriptor = openSync(path, "r+");
   }
 
-  /** Returns false if a sync is already in flight. The caller must then retry to cover later writes. */
+  /**
+   * Starts a sync. Returns false if a sync is already in flight or the file is closed. A sync in flight may miss recent writes, so the
+   * caller must try again.
+   */
   sync(done: () => void = () => undefined): boolean {
     if (this.syncing || this.closed) return false;
     this.syncing = true;
@@ -199,7 +215,7 @@ class SyncedFile {
     return true;
   }
 
-  /** Syncs the file repeatedly while `work` writes it, and once more afterwards. */
+  /** Syncs the file repeatedly while `work` is writing to the file, and once more afterwards. */
   syncWhile(work: (done: () => void) => void, done: () => void): void {
     let working = true;
     const next = (): void => {

@@ -1,6 +1,6 @@
 /**
- * Encodes large responses on the thread that produced them. The bytes are transferred to the main thread, which cloning and encoding a
- * million pairs would block for seconds.
+ * Encodes large responses on the worker thread that produced them, so that only the bytes are transferred to the main thread. Cloning and
+ * encoding a million key-value pairs would block the main thread for seconds.
  */
 import { encoded } from "../../../proto/encoded.js";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -11,11 +11,14 @@ import { orderLeases } from "../state/long-reads.js";
 import { encodePairs } from "../state/range-chunks.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 
-/** Cloning or encoding a pair costs about as much as copying this many bytes. Its fields other than key and value are smaller than this. */
+/**
+ * Cloning or encoding a key-value pair costs about as much as copying this many bytes. This is also an upper bound on the size of a pair's
+ * fields other than key and value.
+ */
 const pairOverheadBytes = 128;
-/** Smaller results are cloned. */
+/** A result up to this size is not encoded here. It is sent to the main thread by structured cloning. */
 const clonedBytesMax = 128 * 1024;
-/** gRPC's limit for a message. */
+/** Maximum size of a gRPC message. */
 const messageBytesMax = 2 ** 31 - 1;
 
 const noFields = new Uint8Array(0);
@@ -55,7 +58,7 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
   }
 }
 
-/** Replaces the list in a large result with its encoding. */
+/** If a result is large, replaces its list of key-value pairs or responses with the encoded form of that list. */
 export function encodeLongResult(result: CommandResult): CommandResult {
   if (result.kind === "failed") return result;
   const { response } = result;
@@ -78,7 +81,10 @@ export function getEncodedList(result: CommandResult | undefined): EncodedList |
   return result?.kind === "ok" && "list" in result.response ? result.response.list : undefined;
 }
 
-/** A result that exceeds the message limit is not encoded here, where a failure would halt the member instead of failing the request. */
+/**
+ * Whether a result should be encoded on this thread. Returns false for a result above gRPC's message limit. An encoding failure here would
+ * halt the member, whereas on the main thread it fails only the request.
+ */
 function isLong(pairs: readonly KeyValue[], responses = 0): boolean {
   return (
     pairBytes(pairs, pairOverheadBytes) + responses * pairOverheadBytes > clonedBytesMax &&
@@ -122,7 +128,7 @@ function pairsIn(responses: readonly rpc.ResponseOp[]): readonly KeyValue[] {
 
 const noPairs: readonly KeyValue[] = [];
 
-/** Encodes only the given fields into a new buffer. They are not passed to `create`, which would copy every pair. */
+/** Encodes only the given fields into a new buffer. The fields are not passed to `create`, which would copy every key-value pair. */
 function encode<Message>(type: rpc.MessageFns<Message>, fields: Partial<Message>): EncodedList {
   return encoded((writer) => type.encode({ ...type.create(), ...fields }, writer));
 }

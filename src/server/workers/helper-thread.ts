@@ -1,6 +1,6 @@
 /**
- * The helper thread runs slow work on the state file that must not block applying or the event loop: WAL checkpoints, copies, hashes, and
- * checks of received files. It has its own connection.
+ * The helper thread runs slow work on the state file: WAL checkpoints, copies, hashes, and checks of received files. This work must not
+ * block the event loop or the thread that applies entries. The helper thread has its own SQLite connection.
  */
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/failure.js";
@@ -17,12 +17,12 @@ import { unpackEntries } from "./packing.js";
 import { opened, serve } from "./thread-link.js";
 import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./types.js";
 
-/** A plain value, because an error loses its class when sent between threads. */
+/** The result of an export. A failure is a plain value, because an error loses its class when it is sent between threads. */
 export type ExportOutcome =
   | { readonly kind: "exported"; readonly facts: StateSummary }
   | { readonly kind: "failed"; readonly message: string };
 
-/** `entries` are packed. */
+/** A `CopyStep` whose `entries` were packed by `packEntries`. */
 interface PackedCopyStep extends Omit<CopyStep, "entries"> {
   readonly copy: CopyOptions;
   readonly entries: ArrayBuffer;
@@ -58,7 +58,7 @@ function exportTo(path: string): ExportOutcome {
   return { kind: "exported", facts: summarizeCopy(path) };
 }
 
-/** Reads the state as of one commit, regardless of entries applied concurrently. */
+/** Runs `work` on the state as of one SQLite commit, even if entries are applied concurrently. */
 function atOneCommit<T>(work: (source: StateSource, point: ReadPoint) => T): T {
   const source = opened(store);
   return source.readSnapshot(() => {

@@ -1,6 +1,6 @@
 /**
- * Runs storage work on the calling thread, for tests and for the simulator, which delays it. Each runner does its work in order and calls
- * its callbacks in order. Without a scheduler, both happen synchronously.
+ * Implements `LogRunner` and `StateRunner` on the calling thread, for tests and for the simulator. Each runner runs its tasks in order and
+ * calls their callbacks in order. The simulator delays both with `defer`. Without `defer`, tasks and callbacks run synchronously.
  */
 import { statSync } from "node:fs";
 import { join } from "node:path";
@@ -30,7 +30,7 @@ export interface InlineOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly observer: WorkObserver | undefined;
   readonly onFatal: (error: unknown) => void;
-  /** Shared by a log and its state, so that their work runs in a single order, as on the store thread. */
+  /** The task queue. A log and its state share one queue, so that their tasks run in a single order, as they do on the store thread. */
   readonly order: SerialWork;
   /** Delays each task and, separately, each callback. If undefined, both run immediately. */
   readonly defer?: Defer | undefined;
@@ -87,7 +87,7 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     leaveCopy: (done) => worker.perform(() => copyUpdater.closeCopy(), done),
     open: (file, done) =>
       worker.perform(() => {
-        // The pointer has already been updated.
+        // The log already records the new file name, so the commit callback has nothing to do.
         state.switchFile(file, ignore);
         copyUpdater.closeCopy();
       }, done),
@@ -127,7 +127,7 @@ export function timedCheck(nowMs: () => number, check: () => CheckStep): TimedCh
   return { ...check(), durationMs: nowMs() - startedMs };
 }
 
-/** Runs one runner's tasks and their callbacks, each in order. A failure stops both. */
+/** Runs one runner's tasks in order, and their callbacks in order. After a failure, no further task or callback runs. */
 class SerialWorker {
   private readonly work: SerialWork;
   private readonly reports = new SerialWork();
@@ -189,7 +189,7 @@ function catchExportFailure(write: () => void): ExportFailed | undefined {
   return undefined;
 }
 
-/** Returns a rejection as a plain value, because an error loses its class when sent between threads. */
+/** Runs `hash`, and returns a WireError as a plain value, because an error loses its class when it is sent between threads. */
 export function hashOutcome(hash: () => HashResult): HashOutcome {
   try {
     return { kind: "hashed", result: hash() };
@@ -232,7 +232,7 @@ export class CopyUpdater {
     return catchExportFailure(() => copy.apply(entries, pace));
   }
 
-  /** A copy with no applied entries is already durable from its export. */
+  /** Makes the copy durable. If no entries were applied, there is nothing to do, because the export already synced the copy. */
   sync(): ExportFailed | undefined {
     return catchExportFailure(() => this.copy?.makeDurable());
   }
@@ -246,7 +246,7 @@ export class CopyUpdater {
 /** Calls `work` exactly once, immediately or later. */
 export type Defer = (work: () => void) => void;
 
-/** Runs tasks one at a time in submission order, regardless of the order in which the schedulers call back. */
+/** Runs tasks one at a time in submission order, no matter how long each task's `defer` function delays it. */
 export class SerialWork {
   private readonly waiting: { readonly work: () => void; readonly defer: Defer }[] = [];
   private busy = false;

@@ -1,6 +1,6 @@
 /**
- * Packs the changes of one revision for another thread. They are unpacked only on iteration, so deleting a million keys costs the main
- * thread nothing unless there are watchers.
+ * Packs the changes of one revision into a buffer for another thread. The changes are unpacked only when they are iterated. Deleting a
+ * million keys therefore costs the main thread nothing unless there are watchers.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { revisionId } from "../state/revisions.js";
@@ -8,7 +8,7 @@ import type { AppliedChanges, Change, ChangeCounts } from "../state/types.js";
 import { type PreviousReader, StoredChange } from "../state/write.js";
 import type { SlotReader, SlotSize, SlotWriter } from "./slots.js";
 
-/** One slot per field of {@link ChangeCounts}. */
+/** Number of 8-byte slots for the counts: one per field of {@link ChangeCounts}. */
 const countSlots = 5;
 /** Slots per change: deletion flag, key length, value length, create revision, version and lease. */
 const changeSlots = 6;
@@ -39,7 +39,9 @@ export function writeChanges(writer: SlotWriter, changes: AppliedChanges | undef
   }
 }
 
-/** Reads packed changes lazily, and advances the reader past them. `previous` must belong to this thread. */
+/**
+ * Returns the packed changes as a lazy iterable, and advances the reader past them. `previous` must read through this thread's connection.
+ */
 export function readChanges(
   reader: SlotReader,
   revision: number,

@@ -1,6 +1,6 @@
 /**
- * Packs log entries and apply results for sending between threads. Each batch is one buffer, which is transferred without copying. An array
- * of objects would cost the sender several times as much.
+ * Packs batches of log entries and apply results, to send them between threads. Each batch becomes one buffer, which is transferred without
+ * copying. Sending an array of objects would cost the sender several times as much.
  */
 import type { ResponseOp } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
@@ -16,7 +16,10 @@ const kinds: readonly EntryKind[] = ["noop", "command", "change"];
 const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
 
 const countBytes = 4;
-/** Entry header: index and term as 8-byte floats (they are safe integers), 1 byte of kind, 4 bytes of length. */
+/**
+ * Size of an entry's header. It holds the index and the term as 8-byte floats (both are safe integers), the kind in 1 byte, and the length
+ * in 4 bytes.
+ */
 const headBytes = 21;
 
 /** Copies the entries into one new buffer. */
@@ -37,7 +40,7 @@ export function packEntries(entries: readonly Entry[]): ArrayBuffer {
   return bytes.buffer;
 }
 
-/** Unpacks entries. Their data are views into `packed`. */
+/** Unpacks entries. Each entry's `data` is a view into `packed`. */
 export function unpackEntries(packed: ArrayBuffer): readonly Entry[] {
   const bytes = Buffer.from(packed);
   const count = bytes.readUInt32LE(0);
@@ -74,11 +77,11 @@ function decodeKind(code: number | undefined): EntryKind {
  * `postMessage(packed, transferList(packed))`.
  */
 export interface PackedApplied {
-  /** `slots` 8-byte numbers, followed by the keys and values of all changes. */
+  /** Holds `slots` numbers of 8 bytes each, followed by the keys and values of all changes. */
   readonly buffer: ArrayBuffer;
   readonly slots: number;
   readonly entries: number;
-  /** Data that does not fit in slots, sorted by `at`, the entry's position in the batch. */
+  /** The data that does not fit in `buffer`. Sorted by `at`, which is the entry's position in the batch. */
   readonly extras: readonly PackedExtra[];
 }
 
@@ -91,7 +94,7 @@ interface PackedExtra {
   readonly compaction: Applied["compaction"];
 }
 
-/** The member and boot whose requests are waiting on the receiving thread. */
+/** Identifies the requests that are waiting on the receiving thread, by member ID (`origin`) and the member's start counter (`boot`). */
 export type RequestOrigin = Pick<RequestId, "origin" | "boot">;
 
 /** Codes for simple results. All other results are in `extras`. */
@@ -106,10 +109,16 @@ const resultCodes = {
   txnOfPuts: 7,
 } as const;
 
-/** Slots per entry: index, term, origin, boot, sequence (-1 if no request), result code, its count, revision. The changes follow. */
+/**
+ * Number of slots per entry: index, term, origin, boot, sequence (-1 if there is no request), result code, result count and revision. The
+ * entry's changes follow these slots.
+ */
 const entrySlots = 8;
 
-/** If `own` is given, results for other origins omit their pairs, which only the requester needs. */
+/**
+ * Packs apply results. If `own` is given, the results of all other requests omit their key-value pairs, because only the requester needs
+ * those pairs.
+ */
 export function packApplied(applied: readonly Applied[], own?: RequestOrigin): PackedApplied {
   const sizes = applied.map(({ changes }) => packedSize(changes));
   const slots = sizes.reduce((sum, size) => sum + entrySlots + size.slots, 0);
@@ -136,7 +145,7 @@ export function transferList({ buffer, extras }: PackedApplied): ArrayBuffer[] {
   return [buffer, ...extras.flatMap(({ result }) => getEncodedList(result)?.buffer ?? [])];
 }
 
-/** Unpacks apply results. Previous values are read through `source`, which must belong to this thread. */
+/** Unpacks apply results. Previous values are read through `source`, which must use this thread's connection. */
 export function unpackApplied(
   packed: PackedApplied,
   source: { readonly previous: PreviousReader },
@@ -155,7 +164,7 @@ function isFromOrigin({ request }: Applied, { origin, boot }: RequestOrigin): bo
   return request !== undefined && request.origin === origin && request.boot === boot;
 }
 
-/** Strips the pairs from the result of a request that is not waiting here. */
+/** Removes the key-value pairs from the result of a request that is not waiting on this member. */
 function withoutPairs(result: CommandResult): CommandResult {
   if (result.kind === "failed") return result;
   const { response } = result;
@@ -207,7 +216,7 @@ function encodeResult(result: CommandResult): readonly [code: number, count: num
   }
 }
 
-/** Whether the response is a put that carries nothing but the given revision. */
+/** Whether the response is a put response that contains only the given revision. */
 function isBarePut({ response }: ResponseOp, revision: number): boolean {
   if (response?.$case !== "responsePut") return false;
   const { header, prevKv } = response.value;

@@ -1,16 +1,19 @@
 /**
- * Reads the bytes of a live database as of one commit, without writing a copy. It follows the "Reader Algorithm" of SQLite's file format
- * (https://sqlite.org/fileformat2.html#walread): a page comes from its last frame in the write-ahead log (WAL) up to that commit, or else
- * from the database file.
+ * Reads the bytes of a live database as of one SQLite commit, without writing a copy. The code follows the "Reader Algorithm" of SQLite's
+ * file format (https://sqlite.org/fileformat2.html#walread). A page is read from its last frame in the write-ahead log (WAL) up to that
+ * commit. If the page has no such frame, it is read from the database file.
  *
- * A connection must hold a read transaction on the same commit throughout. SQLite then guarantees (https://sqlite.org/wal.html#concurrency)
- * that no checkpoint overwrites a page that this reader takes from the file, and that the WAL is not reset while this reader uses it.
- * Nothing here depends on when checkpoints run or on how far they get.
+ * A connection must hold a read transaction on the same commit throughout. SQLite then gives two guarantees
+ * (https://sqlite.org/wal.html#concurrency). No checkpoint overwrites a page that this reader takes from the database file, and the WAL is
+ * not reset while this reader uses it. Nothing here depends on when checkpoints run or on how far they get.
  */
 import { read } from "node:fs";
 import type { CommitPages } from "../state/types.js";
 
-/** File descriptors. Close them only after the last connection, since closing a file drops all of the process's locks on it. */
+/**
+ * Descriptors of a database and its WAL. Close them only after the last connection has closed, because closing a file drops all of the
+ * process's locks on that file.
+ */
 export interface DatabaseFiles {
   readonly database: number;
   readonly wal: number;
@@ -20,17 +23,17 @@ export const pageBytes = 4096;
 const walHeaderBytes = 32;
 const frameHeaderBytes = 24;
 const frameBytes = frameHeaderBytes + pageBytes;
-/** The salt changes when the WAL is reset. It is in the WAL's header and in every frame. */
+/** Location of the salt, which is stored in the WAL's header and in every frame. The salt changes when the WAL is reset. */
 const salt = { inWalHeader: 16, inFrame: 8, bytes: 8 } as const;
 const framesPerRead = 256;
 /** SQLite uses the page at 1 GiB for locks and never writes it. */
 const lockBytePage = 2 ** 30 / pageBytes + 1;
-/** The write and read versions in the database header: 1 for a rollback journal, 2 for a WAL. */
+/** Offsets of the write version and the read version in the database header. The value is 1 for a rollback journal and 2 for a WAL. */
 const journalModeOffsets = [18, 19];
 
 interface WalIndex {
   readonly salt: Buffer;
-  /** The last frame of each page, counted from 0. */
+  /** Maps each page number to the page's last frame. Frames are counted from 0. */
   readonly frames: ReadonlyMap<number, number>;
 }
 
@@ -46,8 +49,9 @@ export class PageReader {
   }
 
   /**
-   * Fills `target` with the bytes at `position`, which must all lie inside the database. The resulting image is not in WAL mode, so that it
-   * can be opened on read-only media. Rejects with a system error, or if the files do not contain the commit.
+   * Fills `target` with the bytes at `position`. The whole range must lie inside the database. The header is changed to rollback journal
+   * mode, so that the resulting file can be opened on read-only media. Rejects on a system error, or if the files do not contain the
+   * commit.
    */
   read(target: Uint8Array, position: number): Promise<void> {
     const reading = this.#read(target, position).finally(() => this.#inFlight.delete(reading));
@@ -77,7 +81,10 @@ export class PageReader {
     for (const offset of journalModeOffsets) if (offset >= position && offset < end) target[offset - position] = 1;
   }
 
-  /** Fills `part` with the bytes at `offset` of a page that the database file does not supply. */
+  /**
+   * Fills `part` with the bytes at `offset` of a page that must come from the WAL. The lock-byte page may be in neither file, and is then
+   * filled with zeros.
+   */
   async #overlay(index: WalIndex, page: number, part: Uint8Array, offset: number): Promise<void> {
     const number = index.frames.get(page);
     if (number === undefined) {

@@ -1,34 +1,41 @@
 /**
- * Orders the work of the store thread. While new entries are being synced, entries that are already durable are applied. An entry is never
- * applied before it is durable, and all work on the state runs in submission order.
+ * Overlaps syncing the Raft log with applying entries, on the store thread. While new log entries are being synced, older entries that are
+ * already durable can be applied. Two rules always hold. An entry is never applied before it is durable in the log. Work on the state, such
+ * as applying entries, runs in submission order.
  */
 import type { LogBatch, PipelinedLogStore } from "../raft-log/types.js";
 
-/** Called once, with the error if the operation failed. */
+/** The completion callback of a log write. It is called once, and receives the error if the sync failed. */
 type Done = (failure?: unknown) => void;
 
 interface Waiting {
-  /** The last entry that this work needs. The work waits until that entry is durable. */
+  /** Index of the last log entry that this work needs. The work waits until that entry is durable. */
   readonly index: number;
   readonly work: () => void;
 }
 
 export class Pipeline {
   private readonly log: PipelinedLogStore;
-  /** Queued work on the state. */
+  /** Work on the state that has not run yet, in submission order. */
   private readonly waiting: Waiting[] = [];
   private scheduled = false;
   private syncing = false;
-  /** Callbacks waiting for the next sync, because their batches were written after the last sync began. */
+  /**
+   * The callbacks of batches that are written but not covered by a sync yet. These batches were written after the last sync began, so they
+   * need the next sync.
+   */
   private written: Done[] = [];
-  /** The outcome of a failed operation is unknown, so no later work may run. */
+  /** True after any failure. No further work may run, because the outcome of the failed operation is unknown. */
   private failed = false;
 
   constructor(log: PipelinedLogStore) {
     this.log = log;
   }
 
-  /** Writes a batch and calls `done`, possibly synchronously, once it is durable. Any exception must end the process. */
+  /**
+   * Writes a batch to the log, and calls `done` once the batch is durable. `done` may be called synchronously. If this method throws, the
+   * caller must end the process.
+   */
   append(batch: LogBatch, done: Done): void {
     try {
       this.write(batch, done);
@@ -39,15 +46,15 @@ export class Pipeline {
   }
 
   /**
-   * Queues work on the state. It runs in order, once the entries already appended are durable up to `index` and newly arrived batches have
-   * been written.
+   * Queues work on the state. Work runs in submission order. It waits until the log is durable up to `index`, or until no log write is left
+   * to sync. It runs in a later event-loop iteration, so that log batches that have just arrived are written first.
    */
   perform(index: number, work: () => void): void {
     this.waiting.push({ index, work });
     this.schedule();
   }
 
-  /** Call after a failure elsewhere. */
+  /** Prevents all queued work from running. Call after a failure outside this class. */
   stop(): void {
     this.failed = true;
   }
@@ -62,7 +69,7 @@ export class Pipeline {
         this.sync();
         return;
       }
-      // There is no other work to do, and a blocking sync is faster than handing off to another thread.
+      // No state work is ready to run during the sync, so sync on this thread. That is faster than handing the sync to Node's thread pool.
       this.log.sync();
     }
     done();

@@ -1,4 +1,7 @@
-/** The worker thread for long reads, which keeps the main thread free. It has its own connection and returns encoded responses. */
+/**
+ * The range thread: a worker thread that runs long reads, so that they do not block the main thread. It has its own SQLite connection and
+ * returns encoded responses.
+ */
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
@@ -28,13 +31,19 @@ export interface RangeWork {
   };
 }
 
-/** Limits of one time slice, since other reads are waiting and the response is held in memory. The main thread reads the rest in chunks. */
+/**
+ * Maximum duration and response size of one time slice. Both are limited because other reads are waiting and the response is held in
+ * memory. The main thread reads the rest of the range in chunks.
+ */
 const sliceMs = 20;
 const sliceBytes = 4 * 1024 * 1024;
 
 let handle: StateReaderHandle | undefined;
 
-/** Reads everything at the latest commit, which is at least as new as any that the main thread had seen when it sent the request. */
+/**
+ * Reads one time slice of a range from the latest SQLite commit. That commit is at least as new as any commit that the main thread had seen
+ * when it sent the request.
+ */
 function read(state: StateReaderHandle, { request, continuation }: RangeWork["read"]["request"]): WorkerRangeResult {
   const endMs = performance.now() + sliceMs;
   state.invalidate("no auth");
@@ -53,7 +62,7 @@ function read(state: StateReaderHandle, { request, continuation }: RangeWork["re
   const shouldContinue = (): boolean => performance.now() < endMs && bytes() < sliceBytes;
   if (!isDone(request, progress) && shouldContinue())
     readMoreChunks(request, progress, { reader, chunkBytes, shouldContinue });
-  // End the read transaction, because the WAL cannot be reset while it is open.
+  // End the read transaction, because an open read transaction prevents the WAL from being reset.
   state.invalidate("no auth");
   const { more, pairs: lastPairs } = progress.chunk;
   return {

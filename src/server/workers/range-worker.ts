@@ -1,4 +1,4 @@
-/** The main thread's client for the range thread. */
+/** The main thread's client for the range thread, the worker thread that runs long reads. */
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Caller } from "../state/auth-types.js";
@@ -6,7 +6,7 @@ import type { ReadOutcome, WholeRead, WorkerRangeRequest, WorkerRangeResult } fr
 import type { RangeWork } from "./range-thread.js";
 import type { ThreadLink } from "./thread-link.js";
 
-/** Maximum reads queued for the range thread. The main thread handles further reads itself. */
+/** Maximum number of reads queued for the range thread. Above this limit, the main thread runs reads itself. */
 const inFlightMax = 4;
 
 interface RangeWorkerOptions {
@@ -14,7 +14,7 @@ interface RangeWorkerOptions {
   readonly dir: string;
   /** The state file. */
   readonly file: string;
-  /** Called before each response, which may come from a commit that the main thread has not seen yet. */
+  /** Called before each response is delivered. The response may come from a SQLite commit that the main thread has not seen yet. */
   readonly onRead: () => void;
 }
 
@@ -25,7 +25,7 @@ export class RangeWorker {
   private file: string;
   private isOpen = false;
   private inFlight = 0;
-  /** Number of whole reads in flight. They may take a long time. */
+  /** Number of `readWhole` calls in flight. They may take a long time, so `read` does not queue behind them. */
   private wholeReads = 0;
   private closed = false;
 
@@ -34,7 +34,9 @@ export class RangeWorker {
     this.file = options.file;
   }
 
-  /** Returns false if the range thread did not take the read. */
+  /**
+   * Sends one time slice of a range read to the range thread. Returns false if the thread is busy or closed, or if there is only one CPU.
+   */
   read(request: RangeRequest, chunk: WorkerRangeRequest, done: (result: WorkerRangeResult) => void): boolean {
     if (this.closed || this.wholeReads > 0 || this.inFlight >= inFlightMax || availableParallelism() === 1)
       return false;
@@ -47,7 +49,9 @@ export class RangeWorker {
     return true;
   }
 
-  /** Each service sends at most one whole read at a time. */
+  /**
+   * Runs a read to completion on the range thread. There is no limit here, because each gRPC service sends only one such read at a time.
+   */
   readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
     if (this.closed) return done(undefined);
     this.wholeReads += 1;
@@ -58,7 +62,7 @@ export class RangeWorker {
     });
   }
 
-  /** The old file is already deleted, so the thread must close it. */
+  /** Switches to another state file. If the thread has the old file open, it switches immediately, so that the deleted file is closed. */
   switchFile(file: string): void {
     this.file = file;
     if (this.isOpen && !this.closed) this.open();

@@ -1,6 +1,9 @@
 /**
- * The main thread's side of read points, which pin a commit for a snapshot. The store thread holds each read transaction and begins it
- * between two of its own commits. The main thread reads the pages from the files, so a slow transfer blocks no thread.
+ * Manages read points on the main thread. A read point is an open SQLite read transaction that pins one commit of the state file, so that
+ * the commit can be streamed as a snapshot.
+ *
+ * The store thread, which writes the state file, holds the read transaction. It begins the transaction between two of its own commits. The
+ * main thread reads the pinned pages directly from the state file and its WAL, so a slow snapshot transfer blocks no thread.
  */
 
 import type { Checkpoints } from "./checkpoints.js";
@@ -12,7 +15,10 @@ import type { StateImage } from "./types.js";
 interface ReadPoint {
   readonly id: number;
   readonly pages: PageReader;
-  /** Owns the file's descriptors. Defragmentation may have replaced and deleted the file in the meantime. */
+  /**
+   * Owns the descriptors of the state file that this read point reads. They stay valid even if a defragmentation replaces and deletes that
+   * file.
+   */
   readonly checkpoints: Checkpoints;
 }
 
@@ -23,19 +29,22 @@ export class ReadPoints {
   private lastId = 0;
   private stopped = false;
 
-  /** `currentCheckpoints` returns the `Checkpoints` of the file that the store thread had open at its latest response. */
+  /**
+   * `currentCheckpoints` returns the `Checkpoints` object of the current state file. The current file is the one that the store thread had
+   * open when it sent its latest response.
+   */
   constructor(store: ThreadLink<StoreWork>, currentCheckpoints: () => Checkpoints) {
     this.store = store;
     this.currentCheckpoints = currentCheckpoints;
   }
 
-  /** See `StateRunner.holdReadPoint`. */
+  /** Opens a read point, and calls `done` with an image of the pinned commit. See `StateRunner.holdReadPoint`. */
   hold(done: (image: StateImage | undefined) => void): void {
     this.lastId += 1;
     const id = this.lastId;
     this.store.call("holdReadPoint", id, (facts) => {
       if (facts === undefined || this.stopped) return done(undefined);
-      // The store thread responds in order, so these belong to the file that contains the read point.
+      // The store thread responds in request order, so the current state file is still the file in which the read point was opened.
       const checkpoints = this.currentCheckpoints();
       const point = { id, checkpoints, pages: new PageReader(checkpoints.borrow(), facts) };
       this.held.add(point);
@@ -49,21 +58,27 @@ export class ReadPoints {
     });
   }
 
-  /** Resolves when no page is being read. The store thread releases the remaining read points when it closes. */
+  /**
+   * Stops opening and releasing read points, and resolves when the page reads in flight have finished. The store thread releases the
+   * remaining read points itself when it closes.
+   */
   async stop(): Promise<void> {
     this.stopped = true;
     await Promise.all([...this.held].map(({ pages }) => pages.idle()));
   }
 
-  /** Call after the store thread has closed. */
+  /** Releases the file descriptors of all remaining read points. Call after the store thread has closed. */
   closeFiles(): void {
     for (const point of this.held) this.forget(point);
   }
 
-  /** The last release also waits for the WAL to be truncated, so that a queued snapshot starts with a short WAL. */
+  /**
+   * Releases a read point. If it was the last read point in its file, also waits until the WAL is truncated, so that the next snapshot
+   * transfer starts with a short WAL.
+   */
   private async release(point: ReadPoint): Promise<void> {
     const { id, pages, checkpoints } = point;
-    // A cancelled transfer may still be reading.
+    // Wait for page reads in flight, because a cancelled snapshot transfer may still be reading.
     await pages.idle();
     if (this.stopped) return;
     await new Promise<void>((resolve) => this.store.call("releaseReadPoint", id, resolve));
@@ -75,7 +90,10 @@ export class ReadPoints {
     return [...this.held].some((point) => point.checkpoints === checkpoints);
   }
 
-  /** The descriptors are closed when their last user releases them. */
+  /**
+   * Stops tracking a read point, and drops its reference to the file descriptors. The descriptors are closed when the last reference is
+   * dropped.
+   */
   private forget(point: ReadPoint): void {
     if (this.held.delete(point)) point.checkpoints.giveBack();
   }

@@ -1,10 +1,16 @@
-/** A buffer for transfer between threads: numbers in 8-byte slots, followed by byte strings. */
+/**
+ * Writes and reads a buffer that is transferred between threads. The buffer has two parts: numbers in 8-byte slots, followed by byte
+ * strings.
+ */
 
 const slotBytes = 8;
-/** Byte strings are copied out of buffers larger than this. Otherwise one event queued for a slow watcher would pin the whole buffer. */
+/**
+ * In a buffer up to this size, byte strings are returned as views. In a larger buffer they are copied, because one event queued for a slow
+ * watcher would otherwise keep the whole buffer in memory.
+ */
 const sharedBytesMax = 64 * 1024;
 
-/** A length, or a position, in both parts of the buffer. */
+/** A length or a position in the buffer, with one value for each of the buffer's two parts. */
 export interface SlotSize {
   readonly slots: number;
   readonly bytes: number;

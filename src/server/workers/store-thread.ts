@@ -1,7 +1,9 @@
 /**
- * The store thread owns a member's files: it writes and syncs the Raft log and applies committed entries. The event loop never waits for an
- * fsync or a checkpoint, which keeps heartbeats on time. The log and the state share one thread because waking another takes as long as a
- * small put, and because applying may wait for the member's own fsync, as in etcd.
+ * The store thread owns a member's files. It writes and syncs the Raft log, and applies committed entries to the state. The main thread
+ * therefore never waits for an fsync or a checkpoint, which keeps heartbeats on time.
+ *
+ * The log and the state share one thread, because waking a second thread would take as long as a small put. Sharing a thread can make
+ * applying wait for the member's own fsync, which is acceptable because etcd also waits for it.
  */
 import type { HardState, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
@@ -21,7 +23,7 @@ import { Pipeline } from "./pipeline.js";
 import { type HandlerResult, opened, serve } from "./thread-link.js";
 import { type ApplyTimes, type CompactedStep, type CompactionStep, Stopwatch, type TimedCheck } from "./types.js";
 
-/** A log batch as sent between threads; `entries` are packed. */
+/** A log batch in the form that is sent between threads. `entries` were packed by `packEntries`. */
 interface PackedBatch {
   readonly hardState: HardState | undefined;
   readonly truncateFrom: number | undefined;
@@ -30,7 +32,7 @@ interface PackedBatch {
   readonly install: SnapshotMeta | undefined;
 }
 
-/** The contents of the log when it was opened; `entries` are packed. */
+/** The contents of the log when it was opened. `entries` were packed by `packEntries`. */
 interface PackedInitial extends Omit<InitialState, "entries"> {
   readonly entries: ArrayBuffer;
 }
@@ -40,7 +42,7 @@ export type StateThreadOptions = Omit<StateOptions, "onFailure">;
 
 interface OpenState {
   readonly options: StateThreadOptions;
-  /** The member and boot whose requests are waiting. Only their responses are needed in full. */
+  /** Identifies the requests that this process has proposed. Only the responses to those requests are needed in full. */
   readonly caller: RequestOrigin;
 }
 
@@ -73,7 +75,7 @@ let state: State | undefined;
 let caller: RequestOrigin | undefined;
 const readPoints = new Map<number, HeldReadPoint>();
 
-/** Queues work on the state, to run in order once the log is durable up to `index`. */
+/** Queues work on the state. Work runs in submission order, and waits until the log is durable up to `index`. */
 function enqueueStateWork<Result>(work: () => HandlerResult<Result>, index = 0): Promise<HandlerResult<Result>> {
   return new Promise((resolve, reject) => {
     opened(pipeline).perform(index, () => {
@@ -151,7 +153,7 @@ serve<StoreWork>(
       }),
     switchFile: (file) =>
       enqueueStateWork(() => {
-        // The pointer has already been updated.
+        // The log already records the new file name, so the commit callback has nothing to do.
         opened(state).switchFile(file, () => undefined);
         return { response: undefined };
       }),

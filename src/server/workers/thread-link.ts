@@ -1,4 +1,7 @@
-/** Both ends of the RPC channel to a worker thread. Responses arrive in request order, and only the first failure is reported. */
+/**
+ * Both ends of the RPC channel to a worker thread: `ThreadLink` on the main thread and `serve` on the worker. Responses arrive in request
+ * order, and only the first failure is reported.
+ */
 import { parentPort, type Transferable, Worker } from "node:worker_threads";
 import { InvariantError, invariant } from "../../base/invariant.js";
 import { ensureWorkingDirectory } from "../runtime/process.js";
@@ -15,7 +18,7 @@ interface Request<Kind extends string = string> {
   readonly request: unknown;
 }
 
-/** A message from a thread: one per request, in order. No message follows a failure. */
+/** A message from a thread. The thread sends one reply per request, in order, and sends nothing after a failure. */
 type Reply = { readonly kind: "response"; readonly response: unknown } | Failed;
 
 interface Failed {
@@ -23,7 +26,10 @@ interface Failed {
   readonly error: PackedError;
 }
 
-/** Threads that share a latch fail together. Only the first failure is reported, and no responses are delivered after it. */
+/**
+ * Records the first failure of a group of threads. The threads fail together: later failures are not reported, and no more responses are
+ * delivered.
+ */
 export class FailureLatch {
   private listener: ((error: unknown) => void) | undefined;
   private unreported: { readonly error: unknown } | undefined;
@@ -36,7 +42,7 @@ export class FailureLatch {
     else this.listener(error);
   }
 
-  /** Sets the failure listener. Calls it immediately if a failure occurred while there was no listener. */
+  /** Sets the failure listener. The listener is called immediately if a failure occurred before any listener was set. */
   onFailure(listener: (error: unknown) => void): void {
     this.listener = listener;
     const { unreported } = this;
@@ -55,7 +61,7 @@ interface LinkOptions {
 
 type ResponseCallback = (response: unknown) => void;
 
-/** Owns the thread, which keeps the process alive until {@link ThreadLink.close}. */
+/** Owns a worker thread. The thread keeps the process alive until {@link ThreadLink.close} is called. */
 export class ThreadLink<Work extends WorkTable<Work>> {
   private readonly name: string;
   private readonly latch: FailureLatch;
@@ -65,7 +71,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   private readonly whenEnded: (() => void)[] = [];
   private onDrained: () => void = () => undefined;
   private closing = false;
-  /** Whether the thread was asked to close its resources. Exiting before that is a failure. */
+  /** Whether the thread was asked to close its resources. If the thread exits without being asked, it has failed. */
   private released = false;
   private ended = false;
 
@@ -75,7 +81,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     this.entry = entry;
   }
 
-  /** Starts the thread. Otherwise the first request starts it. */
+  /** Starts the thread. Calling this is optional, because the first request also starts the thread. */
   start(): Worker {
     if (this.worker !== undefined) return this.worker;
     ensureWorkingDirectory();
@@ -102,8 +108,8 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   }
 
   /**
-   * Shuts the thread down once it has responded to all requests. Calls `onDrained` after the last response, unless there was a failure, and
-   * `done` when the thread has closed its resources and exited.
+   * Shuts the thread down once it has responded to all requests. Calls `onDrained` after the last response, unless there was a failure.
+   * Calls `done` when the thread has closed its resources and exited.
    */
   close(done: () => void, onDrained: () => void = () => undefined): void {
     if (this.ended || this.worker === undefined) {
@@ -119,7 +125,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   }
 
   private finish(): void {
-    // A failed thread ignores messages, and its resources must not be closed normally.
+    // After a failure, terminate the thread. It ignores messages, and its files must not be closed normally.
     if (this.latch.failed) void this.worker?.terminate();
     else if (this.waiting.length === 0 && !this.released) this.release();
   }
@@ -164,7 +170,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   }
 }
 
-/** An error serialized for sending between threads, where it would otherwise lose its class. */
+/** An error that is serialized for another thread. An `Error` object would lose its class when sent between threads. */
 interface PackedError {
   readonly kind: "failure" | "refused" | "invariant" | "other";
   readonly message: string;
@@ -221,8 +227,8 @@ type Handlers<Work extends WorkTable<Work>> = {
 };
 
 /**
- * Runs inside a worker thread and responds to its owner's requests, in order, until it is closed or fails. If a handler returns a promise,
- * later requests start without waiting for it. `close` releases the thread's resources, and is not called after a failure.
+ * Runs inside a worker thread, and responds to requests in order until the thread is closed or fails. If a handler returns a promise, later
+ * requests start without waiting for that promise. `close` releases the thread's resources. It is not called after a failure.
  */
 export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, close: () => void): void {
   const port = parentPort;
@@ -233,7 +239,7 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
     if (!failed) post({ kind: "failed", error: packError(error) });
     failed = true;
   };
-  /** Requests whose responses have not been sent yet, in order. A finished response waits here for the earlier ones. */
+  /** Requests whose responses have not been sent yet, in order. A finished response waits here until all earlier responses are sent. */
   const pending: { served?: HandlerResult<unknown> }[] = [];
   const respond = (one: (typeof pending)[number], served: HandlerResult<unknown>): void => {
     if (failed) return;

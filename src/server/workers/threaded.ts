@@ -38,7 +38,7 @@ import type {
 
 interface ThreadsOptions {
   readonly log: LogStoreOptions;
-  /** Returns the options for opening the state, given the opened log, which names the state file. */
+  /** Returns the options for opening the state. It receives the contents of the opened log, which include the state file's name. */
   readonly state: (initial: InitialState) => StateThreadOptions;
   /** Called once, with the first failure of any thread after opening. The process must then exit. */
   readonly onFatal: (error: unknown) => void;
@@ -47,15 +47,18 @@ interface ThreadsOptions {
 
 /** A member's open data directory. The owner must close the log first and then the state. */
 export interface Durable {
-  /** With threads, `initial.entries` is emptied at the first append, by which time the Raft core has taken the entries. */
+  /**
+   * The contents of the log when it was opened. With worker threads, `initial.entries` is emptied at the first append. The Raft core has
+   * taken the entries by then.
+   */
   readonly initial: InitialState;
   readonly log: LogRunner;
   readonly state: StateRunner;
 }
 
 /**
- * Opens a data directory on the worker threads: first the log, which names the state file, then the state. Rejects with the stores' own
- * StorageRefused or StorageFailure, after the threads have exited and the directory is unlocked.
+ * Opens a data directory on the worker threads. The log is opened first, because it stores the state file's name. If opening fails, waits
+ * until the threads have exited and the directory is unlocked, and then rejects with StorageRefused or StorageFailure.
  */
 export function openThreads(threads: SpawnedThreads, options: ThreadsOptions): Promise<Durable> {
   return new Promise((resolve, reject) => {
@@ -100,8 +103,8 @@ function openState(
 }
 
 /**
- * The worker threads before they have opened anything. The owner must pass them to {@link openThreads} or close them. The store thread
- * starts loading its code immediately, while the owner determines what to open.
+ * The worker threads before they have opened any file. The owner must pass this object to {@link openThreads} or close it. The store thread
+ * starts loading its code immediately, while the owner is still deciding what to open.
  */
 export class SpawnedThreads {
   readonly latch = new FailureLatch();
@@ -113,7 +116,7 @@ export class SpawnedThreads {
   constructor(entries: URL = new URL("./", import.meta.url)) {
     const { latch } = this;
     this.store = new ThreadLink({ name: "store", entry: new URL("./store-thread.js", entries), latch });
-    // These start on their first request, so that they do not slow down the store thread's startup.
+    // The helper and range threads start on their first request, so that they do not slow down the store thread's startup.
     this.helper = new ThreadLink({ name: "helper", entry: new URL("./helper-thread.js", entries), latch });
     this.ranges = new ThreadLink({ name: "ranges", entry: new URL("./range-thread.js", entries), latch });
     this.store.start();
@@ -142,7 +145,7 @@ function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undef
     },
     switchStateFile: (file, done) => link.call("switchStateFile", file, () => done()),
     check: (rowsMax, done) => link.call("checkLog", rowsMax, done),
-    // The thread closes the log and then the state when the state runner is closed.
+    // Nothing to do here. Closing the state runner makes the store thread close the log and then the state.
     close: (done) => done(),
   };
 }
@@ -152,7 +155,7 @@ interface ThreadedStateOptions {
   readonly helper: ThreadLink<HelperWork>;
   readonly rangeWorker: RangeWorker;
   readonly reader: StateReaderHandle;
-  /** The options with which the state was opened. Both threads and the reader have its file open. */
+  /** The options with which the state was opened. */
   readonly opened: StateThreadOptions;
   readonly observer: WorkObserver | undefined;
   /** Called with failures on this thread. The process must then exit. */
@@ -172,10 +175,12 @@ class ThreadedState implements StateRunner {
   private checkpoints: Checkpoints;
   private readonly readPoints: ReadPoints;
   private closing = false;
-  /** True while the store thread is opening another file and deleting this one. */
+  /** True while the store thread is opening a new state file and deleting the old file. */
   private switching = false;
   private readonly postponed: (() => void)[] = [];
-  /** Copies that the helper is writing, and finished copies whose result has not been reported yet. */
+  /**
+   * `writeBacks` sync the copies that the helper thread is writing. `reports` track finished copies whose result has not been reported yet.
+   */
   private readonly writeBacks = new Set<WriteBack>();
   private readonly reports = new Set<Promise<void>>();
 
@@ -282,7 +287,7 @@ class ThreadedState implements StateRunner {
     this.options.helper.call("receive", path, done);
   }
 
-  /** Reads continue throughout, using the old file until the new one is open. */
+  /** Switches to another state file. Reads are not interrupted: they use the old file until the new file is open. */
   open(file: string, done: () => void): void {
     const { store, reader, rangeWorker } = this.options;
     this.switching = true;
@@ -294,7 +299,8 @@ class ThreadedState implements StateRunner {
       this.checkpoints = this.checkpointsOfFile();
       reader.switchFile(file);
       rangeWorker.switchFile(file);
-      // The helper still has the deleted file open as a database, so closing our descriptors first would drop its locks.
+      // Release the old file's descriptors only after the helper thread has switched files. Closing them earlier would drop the helper's
+      // SQLite locks on the old file.
       if (this.helperFile !== undefined && !this.closing) this.openHelper(() => checkpoints.releaseFiles());
       else checkpoints.releaseFiles();
       done();
@@ -302,13 +308,16 @@ class ThreadedState implements StateRunner {
     });
   }
 
-  /** Closes the writing connection last, because only then is the entire WAL checkpointed. */
+  /**
+   * Closes all connections. The writing connection is closed last, because the entire WAL is checkpointed only if that connection is the
+   * last to close.
+   */
   close(done: () => void): void {
     const { helper, rangeWorker } = this.options;
     this.closing = true;
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
-    // The helper's responses would also stop these, but no response arrives after a failure.
+    // Stop the background syncs here. They normally stop when the helper thread responds, but no response arrives after a failure.
     for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.options.onFailure);
     rangeWorker.close(() => helper.close(() => void this.closeState(readsEnded, done)));
   }
@@ -346,7 +355,10 @@ class ThreadedState implements StateRunner {
     }
   }
 
-  /** Submits work to the helper. During a file switch the work is postponed, because the helper could fail to open the old file. */
+  /**
+   * Submits work to the helper thread. During a file switch the work is postponed, because the old file may be deleted before the helper
+   * opens it.
+   */
   private runOnHelper(work: () => void): void {
     if (this.switching) {
       this.postponed.push(work);
@@ -356,7 +368,7 @@ class ThreadedState implements StateRunner {
     work();
   }
 
-  /** The helper opens the state file on its first request, and reopens it after a switch. */
+  /** Makes the helper thread open the current state file, unless it already has that file open. */
   private openHelper(opened: () => void = () => undefined): void {
     if (this.helperFile === this.file) return opened();
     this.helperFile = this.file;
@@ -388,13 +400,13 @@ async function finishExport({ path, writeBack, outcome }: WrittenCopy): Promise<
   return outcome.kind === "exported" ? outcome.facts : new ExportFailed(outcome.message);
 }
 
-/** Pause between syncs. It is the shortest possible timer, so that each sync is small. */
+/** Pause between syncs. It is the shortest delay that a timer supports, so that each sync has little to write. */
 const syncPauseMs = 1;
 
 /**
- * Syncs a file repeatedly while another thread writes it, from its creation until {@link WriteBack.stop}. Syncing a gigabyte only at the
- * end would stall every other fsync on the machine, including the Raft log's, for 200 ms. Without any sync, the OS would cause the same
- * stall half a minute later.
+ * Syncs a file repeatedly while another thread writes it, from the file's creation until {@link WriteBack.stop}. Syncing a gigabyte at once
+ * would stall every other fsync on the machine for 200 ms, including the Raft log's fsync. Skipping the sync would not help, because the OS
+ * would cause the same stall when it flushes the file half a minute later.
  */
 export class WriteBack {
   private readonly running: Promise<void>;
@@ -407,8 +419,9 @@ export class WriteBack {
   }
 
   /**
-   * Resolves when the file is closed. Until then it must not be opened as a database, since closing a file drops all of the process's locks
-   * on it. Rejects with a system error if a sync failed, in which case the contents of the disk are unknown.
+   * Stops syncing, and resolves when the descriptor is closed. The file must not be opened as a database before then, because closing a
+   * descriptor drops all of the process's locks on the file. Rejects with a system error if a sync failed. The contents of the disk are
+   * then unknown.
    */
   stop(): Promise<void> {
     this.stopping = true;
@@ -428,7 +441,7 @@ export class WriteBack {
     }
   }
 
-  /** Returns undefined if stopped before the file existed. */
+  /** Waits until the file exists, and opens it. Returns undefined if `stop` is called first. */
   private async opened(path: string): Promise<FileHandle | undefined> {
     while (!this.stopping) {
       try {
@@ -442,7 +455,7 @@ export class WriteBack {
   }
 }
 
-/** Does not keep the process alive. */
+/** Waits between two syncs. The timer does not keep the process alive. */
 async function rest(): Promise<void> {
   await delay(syncPauseMs, undefined, { ref: false });
 }

@@ -1,7 +1,9 @@
 /**
- * Callback interfaces for storage work, so that the replica works the same whether it runs on this thread (inline.ts) or on worker threads
- * (threaded.ts). Work runs in submission order. The first failure is reported to the owner's `onFatal`, and after that no `done` is called
- * except that of `close`.
+ * The callback interfaces through which the replica runs storage work, and the types for timing that work. The replica behaves the same
+ * whether the work runs on the calling thread (inline.ts) or on worker threads (threaded.ts).
+ *
+ * Work runs in submission order. The first failure is reported to the owner's `onFatal`. After a failure, only `close` still calls its
+ * `done` callback.
  */
 import type { WireStatus } from "../../../proto/status.js";
 import type { Entry } from "../raft/types.js";
@@ -22,7 +24,7 @@ import type {
 export interface LogRunner {
   /** Calls `done` once the batch is durable. Batches are written in submission order. */
   append(batch: LogBatch, done: () => void): void;
-  /** Points the log at another state file, and calls `done` once that is durable. */
+  /** Records the name of another state file in the log, and calls `done` once the record is durable. */
   switchStateFile(file: string, done: () => void): void;
   /** Rereads some entries and verifies their checksums. */
   check(rowsMax: number, done: (step: TimedCheck) => void): void;
@@ -30,9 +32,15 @@ export interface LogRunner {
   close(done: () => void): void;
 }
 
-/** Runs work on the state in submission order. Copies, hashes and `receive` are exempt, and do not block other work. */
+/**
+ * Runs work on the state in submission order. Copies, hashes and `receive` are exceptions: they may run out of order, and do not block
+ * other work.
+ */
 export interface StateRunner {
-  /** Reads synchronously, and sees at least everything up to the last `done` of `apply`. Stays valid across `open`. */
+  /**
+   * Reads synchronously. A read sees at least every `apply` whose `done` has been called. The reader stays valid when `open` switches
+   * files.
+   */
   readonly reader: StateReader;
   /** Name of the file that is open. */
   readonly file: string;
@@ -48,20 +56,23 @@ export interface StateRunner {
   checkpoint(): void;
   /** Frees the WAL's disk space soon, unless a long read is using the WAL. */
   truncateWal(): void;
-  /** Returns the size of the WAL file. It grows while a long read prevents it from being reset. */
+  /** Returns the size of the WAL file. The file grows while a long read prevents the WAL from being reset. */
   walBytes(): number;
   /**
-   * Writes a compact, consistent, durable copy. Calls `done` with its summary, or with the failure, in which case nothing is left behind.
+   * Writes a consistent, durable copy without free pages. Calls `done` with the copy's summary or with the failure. A failed export leaves
+   * nothing behind.
    */
   exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void;
   /**
-   * Pins the latest commit, so that it can be read while later entries are applied. The result is undefined if a snapshot must use
-   * `exportTo` instead, because the cluster version needs an older schema or this runner has no read points.
+   * Opens a read point, which pins the latest SQLite commit. The commit can then be read as a snapshot while later entries are applied.
+   *
+   * The result is undefined if the cluster version needs an older schema, or if this runner does not support read points. The snapshot must
+   * then be written with `exportTo`.
    */
   holdReadPoint(done: (image: StateImage | undefined) => void): void;
   /**
-   * Applies entries to a copy that `exportTo` wrote in the data directory, or reports that the disk is full. The copy stays open until
-   * `leaveCopy`, or until `open` makes it the state. Does not block other work.
+   * Applies entries to a copy that `exportTo` wrote in the data directory. `done` receives a failure if the disk is full. The copy stays
+   * open until `leaveCopy` is called, or until `open` makes the copy the current state file. Does not block other work.
    */
   applyToCopy(step: CopyStep, done: (failure: ExportFailed | undefined) => void): void;
   /** Makes the entries applied to the copy durable, or reports that the disk is full. */
@@ -70,13 +81,16 @@ export interface StateRunner {
   leaveCopy(done: () => void): void;
   /** Computes etcd's HashKV at a revision (0 means the latest). Takes seconds for a large state. */
   hashKv(revision: number, done: (outcome: HashOutcome) => void): void;
-  /** Computes the HashKV at a compaction's revision as it was before that compaction; undefined if some of the input has been deleted. */
+  /**
+   * Computes the HashKV at a compaction's revision, as if that compaction had not happened yet. The result is undefined if some of the
+   * required changes have already been deleted.
+   */
   hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void;
-  /** Hashes the entire state. Comparable only between litecd members. */
+  /** Hashes the entire state. The result can be compared between litecd members, but not with etcd. */
   hashAll(done: (hash: number) => void): void;
-  /** Checks a received state file, and upgrades it if an older litecd wrote it. */
+  /** Checks a received state file, and upgrades the file's schema if an older litecd wrote it. */
   receive(path: string, done: (reception: StateFileCheck) => void): void;
-  /** Switches to another state file in the data directory and deletes the old one. No entries may be applied in the meantime. */
+  /** Switches to another state file in the data directory and deletes the old file. No entries may be applied until `done` is called. */
   open(file: string, done: () => void): void;
   /** Calls `done` when all earlier work has finished and the files are closed. */
   close(done: () => void): void;
@@ -95,14 +109,14 @@ export interface StateImage {
 
 export interface CompactionStep {
   readonly rowsMax: number;
-  /** The latest compact revision known to the caller. Nothing is deleted if the state has been compacted further. */
+  /** The latest compact revision that the caller has seen. The step deletes nothing if the state has a later compact revision. */
   readonly compactRevision: number;
 }
 
 export interface CompactionProgress {
   /** False when nothing is left to do. */
   readonly more: boolean;
-  /** How long the step blocked applying. */
+  /** Duration of the step. No entries are applied during a step. */
   readonly durationMs: number;
 }
 
@@ -116,7 +130,7 @@ export type StateSummary = StateFileSummary;
 export interface CopyStep {
   readonly file: string;
   readonly entries: readonly Entry[];
-  /** While applying is paused, work that can be deferred is skipped. */
+  /** If the original state is `paused`, the copy skips its checkpoints to keep the pause short. */
   readonly pace: CopyPace;
 }
 
@@ -144,15 +158,18 @@ export interface CompactedStep {
 
 export interface AppliedBatch {
   readonly entries: readonly Entry[];
-  /** Duration of the whole batch, including the commit. */
+  /** Duration of the whole batch, including the SQLite commit. */
   readonly durationMs: number;
   readonly times: ApplyTimes;
 }
 
-/** Timings of one batch, indexed by entry position. Plain numbers, so that they can be sent between threads. */
+/** Timings of one batch, indexed by each entry's position in the batch. They are plain data, so that they can be sent between threads. */
 export interface ApplyTimes {
   readonly durationsMs: Float64Array;
-  /** Twice the index into `operations`, plus 1 if the command failed; {@link noCommand} if the entry held no command. */
+  /**
+   * One code per entry: 2 * the command's index in `operations`, plus 1 if the command failed. The code is {@link noCommand} if the entry
+   * held no command.
+   */
   readonly codes: Uint8Array;
   /** The kinds of commands in the batch. */
   readonly operations: readonly string[];
@@ -204,7 +221,7 @@ export class Stopwatch implements StateProbe {
     return { durationsMs: this.durationsMs, codes: this.codes, operations: this.operations };
   }
 
-  /** The result, if a compaction step was timed. */
+  /** The number of deleted changes and the elapsed time. Meaningful only if this stopwatch timed a compaction step. */
   get compacted(): CompactedStep {
     return { deletedRevisions: this.deletedRevisions, durationMs: this.nowMs() - this.startedMs };
   }
