@@ -2,6 +2,7 @@
 import { humanSize } from "../../base/format-numbers.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { escapeControls } from "./control-characters.js";
+import { beforeTerminalWrite } from "./streams.js";
 import { cutToWidth } from "./width.js";
 
 const redrawMs = 1_000;
@@ -54,11 +55,14 @@ export class ProgressLine implements Disposable {
       if (this.isDrawn) this.draw();
     };
     process.stderr.on("resize", resized);
-    const undo = onSignal === "dies" ? onFatalSignal(() => this.clear()) : () => {};
+    const clear = (): void => this.clear();
+    beforeTerminalWrite.add(clear);
+    const unregister = onSignal === "dies" ? onFatalSignal(clear) : () => {};
     return () => {
       clearInterval(timer);
       process.stderr.off("resize", resized);
-      undo();
+      beforeTerminalWrite.delete(clear);
+      unregister();
     };
   }
 

@@ -10,6 +10,9 @@ import { escapeControls } from "./control-characters.js";
 
 const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 
+/** Called before each write to a terminal. A progress line erases itself here, so that output does not overwrite a part of it. */
+export const beforeTerminalWrite = new Set<() => void>();
+
 /** Writes results. A terminal gets control characters as \xNN, because values may hold escape sequences. */
 export function writeOut(data: string | Uint8Array): Promise<void> {
   return write(process.stdout, data);
@@ -58,6 +61,7 @@ function write(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<v
 /** Resolves when the data is written. On a write error, `main.ts` ends the process. */
 function writeRaw(stream: NodeJS.WriteStream, data: string | Uint8Array): Promise<void> {
   if (data.length === 0 || virtualProcess()?.isOver === true) return Promise.resolve();
+  if (stream.isTTY) for (const listener of beforeTerminalWrite) listener();
   return new Promise((resolve) => {
     stream.write(data, (error) => {
       if (!error) resolve();

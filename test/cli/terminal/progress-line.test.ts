@@ -1,6 +1,7 @@
 /** Tests the progress line, which appears only on a terminal and is erased when the work is done. */
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { byteMeter, humanSeconds, Meter, ProgressLine } from "../../../src/cli/terminal/progress-line.js";
+import { writeError } from "../../../src/cli/terminal/streams.js";
 
 const { isTTY, columns } = process.stderr;
 const wiped = "\r\u001b[J";
@@ -48,6 +49,18 @@ describe("the progress line", () => {
     terminal(0);
     await during(2);
     expect(written).toBe(`${wiped}step 1 \\x1b[31m\r${wiped}step 2 \\x1b[31m\r${wiped}`);
+  });
+
+  it("is erased before other output reaches the terminal", async () => {
+    terminal(80);
+    await ProgressLine.during(
+      () => "waiting",
+      async () => {
+        await vi.advanceTimersByTimeAsync(1_000);
+        void writeError("result");
+      },
+    );
+    expect(written).toBe(`${wiped}waiting\r${wiped}result\n`);
   });
 
   it("is not drawn if the work finishes within a second", async () => {
