@@ -213,6 +213,19 @@ it("stretches only the deadlines of steps that must succeed", () => {
   ]);
 });
 
+it("stretches the dial timeout of a login, unless the step sets it or must time out", () => {
+  const login = ["etcdctl", "--user", "ada:pw", "get", "k"];
+  const unchanged = [
+    { argv: login, stderr: "Error: context deadline exceeded" },
+    { argv: [...login, "--dial-timeout=1s"] },
+    { argv: ["etcdctl", "get", "k"] },
+  ];
+  expect(withStretchedDeadlines({ name: "logins", steps: [{ argv: login }, ...unchanged] }).steps).toEqual([
+    { argv: ["etcdctl", "--dial-timeout=20s", "--user", "ada:pw", "get", "k"] },
+    ...unchanged,
+  ]);
+});
+
 describe("parsing the replayer's output", () => {
   it("recognizes passed and skipped scenarios, and failed ones with their diff", () => {
     const verdicts = readVerdicts([

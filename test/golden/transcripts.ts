@@ -44,18 +44,30 @@ export function applyDifference(
   return changed;
 }
 
-/**
- * Multiplies the `--command-timeout` of each step that must succeed by ten. A replay runs more than ten servers at once, so the operating
- * system can deschedule one of them for longer than a short deadline. Steps that must time out keep their deadline.
- */
-export function withStretchedDeadlines(transcript: Transcript): Transcript {
-  const steps = transcript.steps.map((step) =>
-    (step as { exit?: number }).exit === 0 ? mapStrings(step, stretch) : step,
-  );
-  return { ...transcript, steps };
+interface Step {
+  readonly argv?: readonly string[];
+  readonly exit?: number;
 }
 
-const stretch = (text: string): string => text.replace(/(?<=^--command-timeout=\d+)(?=m?s$)/, "0");
+/**
+ * Multiplies two short deadlines by ten: the `--command-timeout` of a step that must succeed, and the default dial timeout of a login. A
+ * replay runs more than ten servers at once, so the operating system can deschedule one of them for longer than those deadlines. Steps that
+ * must time out keep their deadline.
+ */
+export function withStretchedDeadlines(transcript: Transcript): Transcript {
+  return { ...transcript, steps: (transcript.steps as readonly Step[]).map(stretchCommand).map(stretchLogin) };
+}
+
+function stretchCommand(step: Step): Step {
+  return step.exit === 0 ? mapStrings(step, (text) => text.replace(/(?<=^--command-timeout=\d+)(?=m?s$)/, "0")) : step;
+}
+
+function stretchLogin(step: Step): Step {
+  const [program, ...args] = step.argv ?? [];
+  const isLogin = program === "etcdctl" && args.some((arg) => /^--user(?:=|$)/.test(arg));
+  if (!isLogin || /deadline|dial.timeout/i.test(JSON.stringify(step))) return step;
+  return { ...step, argv: [program, "--dial-timeout=20s", ...args] };
+}
 
 /** Returns a copy of a JSON value with `transform` applied to every string. */
 function mapStrings<T>(value: T, transform: (text: string) => string): T;
