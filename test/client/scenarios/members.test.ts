@@ -67,8 +67,8 @@ onTargets("membership changes", ({ program }) => {
     await traffic(client, 10);
     expect(await client.count({ all: true })).toBe(1);
 
+    expect((await foreign.list({ all: true })).kvs).toEqual([]);
     expect((await foreign.maintenance.status()).header.revision).toBe(revisionBefore);
-    expect(await foreign.count({ all: true })).toBe(0);
   });
 
   /** Adds and starts a new member, and waits until it has caught up. */

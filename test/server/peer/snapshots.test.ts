@@ -312,7 +312,10 @@ describe("a snapshot transfer fails if", () => {
     sink.gate = async () => {
       if (sink.bytes > 1_000_000) proxy.cut();
     };
-    await expect(a.transport.sendSnapshot(2n, createSnapshot(1n))).rejects.toThrow(/connection lost|ECONNRESET/);
+    // If the sender's write consumes the reset, its read sees only the end of the stream.
+    await expect(a.transport.sendSnapshot(2n, createSnapshot(1n))).rejects.toThrow(
+      /connection lost|ECONNRESET|the peer closed the connection/,
+    );
     await expect.poll(() => sink.aborts.length, polling).toBe(1);
     expect(sink.finished).toBe(0);
   });
