@@ -191,7 +191,7 @@ const modules: readonly Module[] = [
       ...["grpc/", "http/", "listen/", "metrics/", "tls/", "watch/", "config/parse.ts"].map(
         (part) => `src/server/${part}`,
       ),
-      ...["api/types", "member/security", "replica/waiting"].map((file) => `src/server/${file}.ts`),
+      ...["api/types", "member/tls-setup", "replica/waiting"].map((file) => `src/server/${file}.ts`),
     ],
   },
   { prefix: "src/standalone/", mayImport: ["src/cli/main.ts", "src/server/main.ts"] },
