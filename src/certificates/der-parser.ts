@@ -39,7 +39,7 @@ interface Extension {
   readonly value: DerValue | undefined;
 }
 
-/** Parses the extensions, which are the last field of the TBSCertificate and have their own tag. */
+/** Parses the extensions. They are the last field of the certificate body (TBSCertificate), marked by the tag 0xa3. */
 function parseExtensions(fields: readonly DerValue[]): ReadonlyMap<string, Extension> {
   const wrapped = fields.find(({ tag }) => tag === 0xa3);
   if (wrapped === undefined) return new Map();

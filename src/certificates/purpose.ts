@@ -1,7 +1,7 @@
 /**
  * Applies Go's rules to certificate chains that OpenSSL rejects with INVALID_PURPOSE. In Go, an extended key usage of "any" allows every
- * purpose, and the handshake ignores the basic key usage. All other checks are repeated here, because OpenSSL only reports the last error.
- * If in doubt, the chain is rejected.
+ * purpose, and the handshake ignores the basic key usage. OpenSSL reports only its last error, so INVALID_PURPOSE may hide other errors.
+ * This module therefore repeats all other chain checks, and rejects any chain that it cannot verify.
  */
 import { X509Certificate } from "node:crypto";
 import * as tls from "node:tls";
@@ -42,8 +42,8 @@ export interface PresentedChain {
 }
 
 /**
- * Checks whether a certificate is valid for `purpose` at `nowMs`. Returns "unknown" if no trusted CA issued it, and "unfit" if one did but
- * the certificate has expired or does not allow the purpose.
+ * Checks whether a certificate is valid for `purpose` at `nowMs`. Returns "unknown" if no trusted CA issued the certificate. Returns
+ * "unfit" if the issuer is trusted, but the certificate has expired or does not allow the purpose.
  */
 export function checkPurpose(
   purpose: Purpose,
@@ -110,7 +110,7 @@ function parseTrustedCas(ca: string | Uint8Array | undefined): readonly Link[] {
   return blocks.flatMap((pem) => tryParseLink(() => new X509Certificate(pem)));
 }
 
-/** Returns Node's default roots, including those added by the environment if this version of Node exposes them. */
+/** Returns Node's default root CAs. The list includes CAs added through the environment, if this version of Node exposes those CAs. */
 function nodeRoots(): readonly string[] {
   const { getCACertificates } = tls as { getCACertificates?: (type: "default") => readonly string[] };
   return getCACertificates?.("default") ?? tls.rootCertificates;

@@ -37,7 +37,7 @@ const messagesByCode: Readonly<Record<string, string>> = {
   UNSPECIFIED: "certificate violates a constraint of its issuers, such as a name constraint",
 };
 
-/** Client socket options that leave verification to {@link verifyServer}. */
+/** TLS client options that disable Node's certificate verification. The caller must then call {@link verifyServer}. */
 export const manualVerification = { rejectUnauthorized: false, checkServerIdentity: () => undefined } as const;
 
 export interface ExpectedServer {
@@ -48,7 +48,7 @@ export interface ExpectedServer {
 }
 
 /**
- * Verifies the server's certificate. Returns the error, or undefined if it is trusted. The socket must have been created with
+ * Verifies the server's certificate. Returns the error, or undefined if the certificate is trusted. The socket must have been created with
  * {@link manualVerification}.
  */
 export function verifyServer(socket: TLSSocket, { host, ca }: ExpectedServer): Error | undefined {
@@ -56,14 +56,15 @@ export function verifyServer(socket: TLSSocket, { host, ca }: ExpectedServer): E
   const verdict = socket.authorized ? undefined : String(socket.authorizationError ?? "UNSPECIFIED");
   const problem = verifyChain(verdict, "server", { chain: [...certificateChain(certificate)], ca });
   if (problem !== undefined) return problem;
-  // A chain that passes only under Go's rules must have a subject alternative name, as in Go. Node would also accept the common name.
+  // Go requires a subject alternative name, whereas Node also accepts the common name. Apply Go's requirement to a chain that was accepted
+  // only under Go's key usage rules.
   const isNamed = verdict === undefined || certificate.subjectaltname !== undefined;
   return isNamed ? checkServerIdentity(host, certificate) : new VerificationError("ERR_TLS_CERT_ALTNAME_INVALID");
 }
 
 /**
- * Returns OpenSSL's verification error for a chain, unless it is a purpose error and Go would accept the chain. `verdict` is OpenSSL's
- * error code, or undefined on success.
+ * Converts OpenSSL's result for a chain to an error, or returns undefined if the chain is accepted. `verdict` is OpenSSL's error code, or
+ * undefined on success. An INVALID_PURPOSE error is ignored if Go would accept the chain.
  */
 export function verifyChain(
   verdict: string | undefined,
@@ -78,7 +79,7 @@ export function verifyChain(
     case "unfit":
       return new VerificationError(verdict);
     case "unknown":
-      // OpenSSL detected this too, but it only reports the last error.
+      // OpenSSL also detected the unknown issuer, but reports only its last error.
       return new VerificationError("UNABLE_TO_GET_ISSUER_CERT_LOCALLY");
   }
 }

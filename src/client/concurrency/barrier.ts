@@ -1,8 +1,9 @@
 /**
- * Double barrier: parties wait until enough have arrived, do their work, and wait until all have finished. Each party has a key under
- * `name/waiters/`. `name/ready` holds a revision, and parties whose key was created at or before it are admitted. That revision only
- * increases, so it can simply be read again after an outage, a crash or a compaction. Create revisions separate the parties of one round
- * from those of the next.
+ * Double barrier: parties wait until enough parties have arrived, do their work, and then wait until all have finished.
+ *
+ * Each party has a key under `name/waiters/`. The key `name/ready` holds a revision. A party is admitted if its key was created at or
+ * before that revision, which separates one round of parties from the next. The revision only increases, so a party can simply read it
+ * again after an outage, a crash or a compaction.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
@@ -13,7 +14,7 @@ import { allUnder, checkWaitOptions, keyToString, keyUnder, type Patience, textV
 
 /** A party that has entered the barrier. Disposing it leaves the barrier without waiting for the others. */
 export interface Entered extends AsyncDisposable {
-  /** Aborts with a LockLostError when this party loses its place in the barrier. The other parties continue without it. */
+  /** Aborts with a LockLostError when this party loses its place in the barrier. The other parties continue without this party. */
   readonly signal: AbortSignal;
   /** Leaves the barrier, and resolves when every admitted party has left or lost its place. */
   leave(options?: Patience): Promise<void>;
@@ -38,7 +39,8 @@ export async function barrier(
       what: `barrier ${keyToString(name)}`,
       value: "",
       keyed: "claim",
-      // The party's group may have been admitted during the outage, and it would then wait for a group that never comes.
+      // Do not rejoin after an outage. The party's group may have been admitted in the meantime, and the party would then wait forever for
+      // a new group.
       onOutage: "reject",
       keyFor: (lease) => keyUnder(waiters, `${formatId(lease.id)}-${unique}`),
       make: (parts) => new Claim(parts),
@@ -58,8 +60,8 @@ interface BarrierSettings {
 }
 
 /**
- * Waits until the revision in `ready` reaches the claim's revision, and returns it. Any party that sees a full group tries to advance
- * `ready`.
+ * Waits until the revision stored in `name/ready` reaches the create revision of the claim's key, and returns the stored revision. Any
+ * party that sees a full group tries to advance `name/ready`.
  */
 async function waitForAdmission(settings: BarrierSettings, claim: Claim, scope: WaitScope): Promise<bigint> {
   for (;;) {
@@ -89,8 +91,8 @@ async function readBarrierState({ client, name }: BarrierSettings, claim: Claim,
 }
 
 /**
- * Advances `ready` if it is unchanged and the group's last party is still present. Otherwise does nothing, and the caller reads the state
- * again.
+ * Advances `name/ready`, provided that the key is unchanged and the group's last party is still present. Otherwise does nothing, and the
+ * caller reads the state again.
  */
 async function admit(
   { client, name }: BarrierSettings,
@@ -109,7 +111,7 @@ async function admit(
   await scope.callWithRetry((call) => client.txn(transaction, call));
 }
 
-/** Waits until a key in the range changes, or until a compaction makes it impossible to rule out a change. */
+/** Waits until a key in the range changes. Also returns if the watched history was compacted, because a change may have been missed. */
 async function waitForChange(client: Kv, range: KeyRange, from: bigint, scope: WaitScope): Promise<void> {
   const watch = client.watch(range, { from, signal: scope.signal });
   try {

@@ -1,6 +1,7 @@
 /**
- * A claim on a lock, a semaphore permit or leadership: a key attached to a lease. The key first marks a position in the wait queue, and
- * then ownership. It is watched, so that the holder is notified if another client deletes it.
+ * A claim is a key, attached to a lease, that represents a request for a lock, a semaphore permit or leadership. While the caller waits,
+ * the key marks its position in the wait queue. Afterwards, the key proves ownership. The claim watches its key, so that the holder is
+ * notified if another client deletes the key.
  */
 import { onAbort } from "../../base/abort.js";
 import {
@@ -38,7 +39,10 @@ export interface ClaimSpec<C extends Claim> {
   /** Prefix of error messages. */
   readonly what: string;
   readonly value: string;
-  /** "lease": one key per lease, as in Go's locks, so holders that share a lease must run one at a time. "claim": one key per claim. */
+  /**
+   * How keys are assigned. "lease": one key per lease, as in Go's locks, so holders that share a lease must run one at a time. "claim": one
+   * key per claim.
+   */
   readonly keyed: "lease" | "claim";
   /**
    * Behaviour in an outage. "requeue": a waiter that loses its own lease rejoins the queue with a new lease. "wait": like "requeue", and
@@ -48,15 +52,18 @@ export interface ClaimSpec<C extends Claim> {
   keyFor(lease: Lease): Key;
   make(parts: ClaimParts): C;
   /**
-   * Called once the key exists. Resolves when the claim is held. Rejects with the abort reason of `scope`, which also aborts if the claim
-   * is lost.
+   * Called once the key exists. Resolves when the claim is held. If `scope` aborts first, rejects with the abort reason. Losing the claim
+   * also aborts `scope`.
    */
   wait(claim: C, scope: WaitScope): Promise<void>;
   /** Called if the key already existed with a different value. */
   readonly resume?: (claim: C) => Promise<void>;
 }
 
-/** Resolves when the claim is held. On failure, removes the key from the queue, or reports in the error that it could not. */
+/**
+ * Resolves when the claim is held. On failure, deletes the claim's key from the queue. If that delete also fails, the error message
+ * includes both failures.
+ */
 export async function acquire<C extends Claim>(client: Kv, spec: ClaimSpec<C>, options: LockOptions): Promise<C> {
   checkLockOptions(options, client);
   const scope = new WaitScope(spec.what, options);
@@ -101,7 +108,7 @@ async function acquireInSession<C extends Claim>(
   }
 }
 
-/** Runs `work`, which acquires the claim, and withdraws the claim if it fails. */
+/** Runs `work`, which acquires the claim. Withdraws the claim if `work` fails. */
 export async function withdrawOnFailure<T>(claim: Claim, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
@@ -123,7 +130,7 @@ async function newClaim<C extends Claim>(
   return spec.make({ client, session, key, unlockLocal });
 }
 
-/** Withdraws the claim. Throws if that fails, because the caller must know that the key remains until its lease expires. */
+/** Withdraws the claim. Throws if the withdrawal fails, because the caller must know that the key remains until its lease expires. */
 async function withdraw(claim: Claim, originalError: unknown): Promise<void> {
   try {
     await claim.withdraw();
@@ -148,13 +155,13 @@ export interface ClaimParts {
   readonly client: Kv;
   readonly session: Session;
   readonly key: Key;
-  /** Releases the in-process mutex among holders that share the lease, if one was taken. */
+  /** Releases the in-process mutex that serializes holders of a shared lease. Undefined if this claim did not take the mutex. */
   readonly unlockLocal?: UnlockLocal | undefined;
 }
 
 export class Claim implements Held {
   readonly keyBytes: Bytes;
-  /** 0n until the key exists. */
+  /** The key's create revision, or 0n until the key exists. */
   fencingToken = 0n;
   protected readonly parts: ClaimParts;
   private readonly controller = new AbortController();
@@ -178,7 +185,10 @@ export class Claim implements Held {
     return this.parts.session.lease;
   }
 
-  /** Checks the lease first, because it detects expiry before any timer fires, for example after the process was suspended. */
+  /**
+   * Aborts when the claim is lost. Reading the lease's signal first detects an expired lease even if no timer has fired yet, for example
+   * after the process was suspended.
+   */
   get signal(): AbortSignal {
     const { signal } = this.lease;
     if (signal.aborted && this.fencingToken !== 0n) this.lose("lease", signal.reason);
@@ -190,8 +200,8 @@ export class Claim implements Held {
   }
 
   /**
-   * Creates the key if the conditions hold. Adopts the key if it already exists under this lease, as after a lost response or a failed
-   * release. Returns the key's value, or undefined if a condition failed.
+   * Creates the key if the conditions hold. If the key already exists under this lease, reuses the key. That can happen after a lost
+   * response or a failed release. Returns the key's value, or undefined if a condition failed.
    */
   async enter(value: string, scope: WaitScope, conditions: readonly Compare[] = []): Promise<string | undefined> {
     const { client, key } = this.parts;
@@ -235,7 +245,7 @@ export class Claim implements Held {
     return { key, fencingToken: String(fencingToken), lease: String(lease.id), held: !this.signal.aborted };
   }
 
-  /** Abandons a claim that is not yet held. Cleans up even if it is unknown whether the key was created. */
+  /** Abandons a claim that is not yet held. Cleans up even if the request that creates the key had an unknown outcome. */
   async withdraw(): Promise<void> {
     this.lose("released");
     const { client, key, session } = this.parts;
@@ -245,12 +255,12 @@ export class Claim implements Held {
         await client.delete(key, { ...options, retry: "idempotent" });
       }
     } finally {
-      // If the delete failed, the next holder with this lease adopts the key.
+      // If the delete failed, the next claim with the same lease reuses the key.
       await this.end(options);
     }
   }
 
-  /** If the key was already gone, the claim ends with reason "deleted" instead of "released". */
+  /** Releases the claim. If the key was already gone, the claim ends with reason "deleted" instead of "released". */
   private async releaseOnce(options: CallOptions): Promise<void> {
     let failure: { readonly error: unknown } | undefined;
     try {
@@ -260,11 +270,11 @@ export class Claim implements Held {
     }
     this.lose("released");
     await this.end(options);
-    // If the claim owns its session, revoking the lease has deleted the key anyway.
+    // A failed delete matters only for a shared session. If the claim owns its session, `end` has revoked the lease, which deleted the key.
     if (failure !== undefined && this.parts.session.ownership === "shared") throw failure.error;
   }
 
-  /** Records that the key was created at `createRevision` and still existed at `revision`, and starts watching it. */
+  /** Records that the key was created at `createRevision` and still existed at `revision`. Starts watching the key. */
   private entered(createRevision: bigint, revision: bigint, value: string): string {
     this.fencingToken = createRevision;
     this.unlink = onAbort(this.lease.signal, () => this.lose("lease", this.lease.signal.reason));
@@ -284,7 +294,10 @@ export class Claim implements Held {
     }
   }
 
-  /** Stops the watch. If the claim owns its session, also revokes the lease, which voids any write still in flight under it. */
+  /**
+   * Stops the watch. If the claim owns its session, also revokes the lease, so that a write still in flight with that lease cannot take
+   * effect.
+   */
   private async end(options: CallOptions): Promise<void> {
     const { session, unlockLocal } = this.parts;
     this.watchStop.abort();

@@ -1,6 +1,6 @@
 /**
- * Leader election with the key layout of Go's Election: `name/<lease id in hex>`, whose value is the candidate's proclaimed value. `etcdctl
- * elect` and the server's Election service take part in the same election.
+ * Leader election, compatible with the Election type of etcd's Go client. Each candidate has the key `name/<lease id in hex>`, which stores
+ * the candidate's value. Candidates that use `etcdctl elect` or the server's Election service take part in the same election.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
@@ -61,7 +61,10 @@ class LeadershipClaim extends Claim implements Leadership {
   private modRevision: bigint | undefined;
   private last: Promise<void> = Promise.resolve();
 
-  /** Serializes updates and makes each conditional on the previous one, so that a delayed attempt cannot restore an old value. */
+  /**
+   * Changes the leader's value. Updates run one at a time, and each is conditional on the previous update, so that a delayed request cannot
+   * restore an old value.
+   */
   proclaim(value: string, options: CallOptions = {}): Promise<void> {
     const done = this.last.then(() => this.proclaimOnce(value, options));
     this.last = done.catch(() => undefined);
@@ -124,7 +127,10 @@ export async function* observeLeader(
   }
 }
 
-/** Comparing revisions is not enough: after a restore from a backup, the same revision may be a different change. */
+/**
+ * Whether two reads show the same leader and value. Comparing revisions is not enough, because after a restore from a backup the same
+ * revision may refer to a different change.
+ */
 function isSame(one: KeyValue<string> | undefined, other: KeyValue<string> | undefined): boolean {
   return one?.modRevision === other?.modRevision && one?.key === other?.key && one?.value === other?.value;
 }

@@ -1,5 +1,6 @@
 /**
- * Locks, semaphores, elections, barriers and STM, built on the SDK's public API: `litecd/concurrency`.
+ * The `litecd/concurrency` entry point: locks, semaphores, elections, barriers and software transactional memory (STM). All are built on
+ * the SDK's public API.
  *
  * @module litecd/concurrency
  */

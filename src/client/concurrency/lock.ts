@@ -1,7 +1,9 @@
 /**
- * Mutexes, read-write locks and semaphores. A plain lock has the key layout of Go's Mutex, `name/<lease id in hex>`, so it shares its queue
- * with `etcdctl lock` and the server's Lock service. A lock lasts only as long as its lease, which the local clock cannot guarantee: see
- * `guard()`.
+ * Mutexes, read-write locks and semaphores. A plain lock uses the same keys as Go's Mutex, `name/<lease id in hex>`, so it shares its queue
+ * with `etcdctl lock` and the server's Lock service.
+ *
+ * A lock lasts only as long as its lease, and a process cannot reliably tell from its own clock whether the lease has expired. Use
+ * `guard()` to make a write conditional on the lock.
  */
 import { onAbort } from "../../base/abort.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
@@ -36,7 +38,8 @@ export async function tryLock(client: Kv<unknown>, name: Name, options: LockOpti
   checkLockOptions(options, client);
   const scope = new WaitScope(spec.what, options);
   try {
-    // Read first, which is cheaper than granting a lease for nothing. Skip the read for a shared session, whose own key may already exist.
+    // Check for a holder first, because a read is cheaper than granting a lease that is then not used. Skip the check if the caller
+    // supplied a lease, because the existing key may belong to that lease.
     if (options.lease === undefined && (await isTaken(kv, name, scope))) return undefined;
     const session = await openSession(kv, options, scope);
     scope.abortOn(session.lease.signal);
@@ -77,7 +80,7 @@ async function isTaken(client: Kv, name: Name, scope: WaitScope): Promise<boolea
   return kvs.length > 0;
 }
 
-/** Whether the claim's key is the oldest. A key that already existed may be queued behind others. */
+/** Whether the claim's key is the oldest in the queue. A claim that reused an existing key may be queued behind other keys. */
 async function isFirst(client: Kv, claim: Claim, name: Name, scope: WaitScope): Promise<boolean> {
   const oldest = op.get(allUnder(name), { limit: 1, keysOnly: true, sort: { by: "create" } });
   const result = await scope.callWithRetry((call) => client.txn({ then: [oldest] }, { ...call, retry: "idempotent" }));
@@ -85,11 +88,12 @@ async function isFirst(client: Kv, claim: Claim, name: Name, scope: WaitScope): 
 }
 
 /**
- * Acquires the lock, runs `work`, and releases the lock. `work` receives the held lock, whose `signal` it can pass to its calls and whose
- * `guard()` it can use in transactions. If the lock was lost while `work` ran, rejects with a LockLostError regardless of the result. An
- * error from `work` then becomes the `cause`.
+ * Acquires the lock, runs `work`, and releases the lock. The first argument of `work` is the held lock. `work` can pass the lock's `signal`
+ * to its calls, and use the lock's `guard()` in transactions. The second argument is a signal that aborts when the lock is lost,
+ * `workTimeoutMs` expires, or the caller's signal aborts.
  *
- * The second argument of `work` is a signal that aborts when the lock is lost, `workTimeoutMs` expires, or the caller's signal aborts.
+ * If the lock was lost while `work` ran, rejects with a LockLostError even if `work` succeeded. If `work` threw an error, that error is the
+ * `cause`.
  */
 export async function withLock<T>(
   client: Kv<unknown>,
@@ -108,7 +112,7 @@ export async function withLock<T>(
   scope.dispose();
   const early = lockLostError(held);
   const released = await settled(() => held.release());
-  // The release may be the first to detect that the key is gone.
+  // Check again, because the release may have discovered that the key was already deleted.
   const loss = early ?? lockLostError(held);
   if (loss !== undefined) throw new LockLostError(held, loss.reason, "error" in outcome ? outcome.error : loss.cause);
   if ("error" in outcome) throw outcome.error === scope.signal.reason ? withCurrentStack(outcome.error) : outcome.error;
@@ -116,7 +120,10 @@ export async function withLock<T>(
   return outcome.value;
 }
 
-/** Settles like `work`, but rejects if `work` is still running `graceMs` after its timeout. */
+/**
+ * Returns the result of `work`. If `signal` aborts with a timeout and `work` is still running `graceMs` later, rejects with the timeout
+ * error.
+ */
 function withGracePeriod<T>(work: Promise<T>, signal: AbortSignal, graceMs: number): Promise<T> {
   return new Promise((resolve, reject) => {
     let timer: Timer | undefined;
@@ -159,8 +166,9 @@ export function writeLock(client: Kv<unknown>, name: Name, options: LockOptions 
 }
 
 /**
- * Acquires one of `permits` permits. The count is not stored: a caller that passes a smaller count waits until there are fewer holders than
- * that. This is a separate recipe from `lock`, but a one-permit semaphore and a lock with the same name exclude each other.
+ * Acquires one of `permits` permits. The number of permits is not stored on the server: each caller waits until fewer than its own
+ * `permits` callers are ahead of it in the queue. A one-permit semaphore and a lock with the same name exclude each other, although `lock`
+ * is implemented separately.
  */
 export function semaphore(client: Kv<unknown>, name: Name, permits: number, options: LockOptions = {}): Promise<Held> {
   if (!Number.isSafeInteger(permits) || permits < 1) {

@@ -1,4 +1,7 @@
-/** Sessions, the leases under which locks, permits and leadership are held, and the in-process mutex for holders that share a lease. */
+/**
+ * A session is the lease under which locks, semaphore permits and leadership are held. This file opens sessions, and provides the
+ * in-process mutex that serializes lock holders that share a lease.
+ */
 import { onAbort } from "../../base/abort.js";
 import { globalSingleton } from "../../base/global-singleton.js";
 import { logCallback, optionNames } from "../../base/option-names.js";
@@ -29,7 +32,7 @@ const optionsChecker = optionNames<SessionOptions>()("session()", ["ttl", "lease
   condition: "sessions do not support conditions",
 });
 
-/** Creates a lease under which several locks, permits or leaderships can be held. Disposing it releases all of them. */
+/** Creates a lease under which several locks, permits or leaderships can be held. Disposing the lease releases all of them. */
 export async function session(client: Kv<unknown>, options: SessionOptions = {}): Promise<Lease> {
   optionsChecker.checkArguments(options);
   optionsChecker.check(options);
@@ -38,7 +41,9 @@ export async function session(client: Kv<unknown>, options: SessionOptions = {})
   return leaseId === undefined ? await leases.grant(ttl, call) : await leases.attach(leaseId, call);
 }
 
-/** The session of a claim. "own": created for the claim, and ended with it. "shared": supplied by the caller. */
+/**
+ * The session of a claim. An "own" session is created for the claim and ends with the claim. A "shared" session is supplied by the caller.
+ */
 export interface Session {
   readonly lease: Lease;
   readonly ownership: "own" | "shared";
@@ -69,13 +74,19 @@ export async function awaitSession(client: Kv, options: LockOptions, scope: Wait
   }
 }
 
-/** Whether an outage, or a suspension of this process, has ended a session that the caller did not supply. */
+/**
+ * Whether the session's lease was lost because the cluster was unreachable or this process was suspended. Always false for a session that
+ * the caller supplied.
+ */
 export function isLostToOutage({ lease, ownership }: Session): boolean {
   const reason: unknown = lease.signal.reason;
   return ownership === "own" && isEtcdError(reason, "LeaseLost") && reason.reason === "unreachable";
 }
 
-/** A new leader restarts the TTL of all leases, so a lost session's key could otherwise block the queue for another `ttl`. */
+/**
+ * Revokes the lease of a lost session. A new leader restarts the TTL of all leases, so the session's key could otherwise block the queue
+ * for another `ttl` seconds.
+ */
 export async function revokeLostSession(client: Kv, { lease }: Session, scope: WaitScope): Promise<void> {
   const { leases } = getViewInternals<Leases>(client);
   try {
@@ -89,8 +100,8 @@ export async function revokeLostSession(client: Kv, { lease }: Session, scope: W
 export type UnlockLocal = () => void;
 
 /**
- * In-process FIFO mutexes, by lease and key. Holders that share a lease also share the lock's key, so the store cannot distinguish them and
- * they must be serialized here. An entry exists while the mutex is held, and lists its waiters.
+ * In-process FIFO mutexes, by lease and key. Holders that share a lease also share the lock's key. The server cannot distinguish such
+ * holders, so the client serializes them. A map entry exists while the mutex is held, and lists the mutex's waiters.
  */
 const localMutexes = globalSingleton("turns", () => new WeakMap<Lease, Map<string, (() => void)[]>>());
 
@@ -129,7 +140,10 @@ export async function lockLocal(client: Kv, lease: Lease, key: Key, scope: WaitS
   return makeUnlock(waiting, id);
 }
 
-/** Includes the namespace: one lease can hold locks of the same name in several namespaces. */
+/**
+ * Returns the map key for a lock's key. The result includes the namespace prefix, because one lease can hold locks of the same name in
+ * several namespaces.
+ */
 function fullIdentity(client: Kv, key: Key): string {
   return keyIdentity(Buffer.concat([getViewInternals(client).prefix, keyBytes(key)]));
 }

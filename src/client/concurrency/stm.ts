@@ -1,6 +1,6 @@
 /**
- * Software transactional memory (STM): runs a function that reads and writes keys, and retries it until its transaction commits without a
- * conflict. The function may run several times, so it must have no side effects other than through the transaction.
+ * Software transactional memory (STM): runs a function that reads and writes keys, and retries the function until its transaction commits
+ * without a conflict. The function may run several times, so its only side effects must be the transaction's writes.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
@@ -48,8 +48,8 @@ const putOptionsChecker = optionNames<StmPutOptions>()("the transaction's put()"
 const deleteOptionsChecker = optionNames<object>()("the transaction's delete()", []).forWrite({ condition });
 
 /**
- * Runs `run` until its transaction commits, and resolves with the result of that run. If `run` throws, the call rejects and nothing is
- * written. A commit with an unknown outcome is not retried: check the error's `outcome`.
+ * Calls `run` repeatedly until its transaction commits, and resolves with the result of the last call. If `run` throws, `stm` rejects and
+ * nothing is written. A commit with an unknown outcome is not retried: check the error's `outcome`.
  */
 export async function stm<T>(
   store: Pick<Kv<unknown>, "as">,
@@ -66,7 +66,8 @@ export async function stm<T>(
       const attempt = new Attempt(kv, { isolation, scope, number });
       const done = await runOnce(attempt, run);
       if (done.committed) return done.value;
-      // The next attempt reads everything again: on a busy key, values from before the backoff would conflict again.
+      // The next attempt reads all keys again after the backoff. For a frequently written key, a value read before the backoff would cause
+      // another conflict.
       await scope.sleep(conflictBackoffMs(number));
       throwIfAborted(scope.signal);
     }
@@ -79,10 +80,10 @@ export async function stm<T>(
 /**
  * The isolation level of a transaction, as in Go's STM.
  *
- * - "serializable-snapshot": like "serializable", and keys that it writes without reading them are unchanged since its first read.
- * - "serializable": all reads are at one revision, and the keys and ranges that it read are unchanged at commit.
- * - "repeatable-reads": the keys that it read are unchanged at commit. Reads may be at different revisions, and ranges may gain keys.
- * - "read-committed": no conflict detection. Concurrent writes between its reads and its commit are overwritten.
+ * - "serializable-snapshot": like "serializable". In addition, keys that are written but not read must be unchanged since the first read.
+ * - "serializable": all reads are at one revision. The keys and ranges that were read must be unchanged at commit.
+ * - "repeatable-reads": the keys that were read must be unchanged at commit. Reads may be at different revisions, and ranges may gain keys.
+ * - "read-committed": no conflict detection. The commit overwrites any concurrent writes.
  */
 export type Isolation = "serializable-snapshot" | "serializable" | "repeatable-reads" | "read-committed";
 
@@ -114,7 +115,10 @@ interface StmPutOptions {
   readonly lease?: Lease | bigint | undefined;
 }
 
-/** The transaction passed to the function. Reads see the transaction's own writes. Valid only while the function runs. */
+/**
+ * The transaction that `stm` passes to its callback. Reads see the transaction's own writes. The object is valid only while the callback
+ * runs.
+ */
 export interface StmTransaction<V = string> {
   /** The attempt number, starting at 1. */
   readonly attempt: number;
@@ -122,7 +126,10 @@ export interface StmTransaction<V = string> {
    * Returns the value of a key, or undefined if it does not exist. `isolation` determines whether a concurrent change causes a conflict.
    */
   get(key: Key): Promise<V | undefined>;
-  /** Returns all keys in a range, in key order. Each key adds a compare to the commit, and servers limit their number (`--max-txn-ops`). */
+  /**
+   * Returns all keys in a range, in key order. Each key adds a compare to the commit, and the server limits the number of compares
+   * (`--max-txn-ops`).
+   */
   list(range: KeyRange): Promise<StmEntry<V>[]>;
   /** Writes a key at commit. Later reads in this transaction see the value. */
   put(key: Key, value: V, options?: StmPutOptions): void;
@@ -211,14 +218,14 @@ class View<V> implements StmTransaction<V> {
 
 type Found = KeyValue<Bytes> | undefined;
 
-/** `value` is undefined for a delete. */
+/** A buffered write. `value` is undefined for a delete. */
 interface Write {
   readonly key: Key;
   readonly value: Bytes | undefined;
   readonly lease: Lease | bigint | undefined;
 }
 
-/** `modRevision` is 0n for the transaction's own writes. */
+/** A value returned by a read. `modRevision` is 0n if the transaction itself wrote the value. */
 interface Stored {
   readonly value: Bytes;
   readonly modRevision: bigint;
@@ -231,7 +238,7 @@ interface Entry extends Stored {
 /** One run of the function: its read set, its buffered writes, and the commit. */
 class Attempt {
   readonly number: number;
-  /** True if a read hit compacted history. The function must then run again, whatever it returns. */
+  /** True if a read failed because its revision was compacted. The function must then run again, whatever it returns. */
   stale = false;
   private readonly kv: Kv<Bytes>;
   private readonly isolation: Isolation;
@@ -298,7 +305,7 @@ class Attempt {
     this.isClosed = true;
   }
 
-  /** Returns false on a conflict. */
+  /** Commits the buffered writes. Returns false on a conflict. */
   async commit(): Promise<boolean> {
     const reads = this.keys.size + this.ranges.size;
     // A read-only transaction needs no compares if it read at one revision or made a single read.
@@ -337,7 +344,10 @@ class Attempt {
     return [...this.ranges.values()].map((range) => cmp.modRevision(range).less(next));
   }
 
-  /** Returns compares for keys that are written but were not read. A transaction without reads has no snapshot to conflict with. */
+  /**
+   * Returns compares that detect changes to keys that are written but were not read. Returns none if the transaction made no reads, because
+   * there is then no snapshot revision to compare with.
+   */
   private blindWriteCompares(next: bigint): Compare[] {
     if (this.snapshot === undefined) return [];
     const blind = [...this.writes].filter(([id]) => !this.keys.has(id));

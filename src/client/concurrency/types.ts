@@ -3,28 +3,33 @@ import type { Bytes, CallOptions, Compare, Key, Lease } from "../index.js";
 
 /** Options of the functions that acquire a lock, a permit, leadership or a place in a barrier. */
 export interface LockOptions {
-  /** The session to use, which remains owned by the caller. By default, a session is created and is ended on release. */
+  /**
+   * The lease (session) to use. The caller remains responsible for ending this lease. By default, a new lease is granted, and is revoked on
+   * release.
+   */
   readonly lease?: Lease | undefined;
-  /** Session TTL in seconds, after which other waiters proceed if this process dies. Ignored if `lease` is set. Default: 10. */
+  /** Session TTL, in seconds. If this process dies, other waiters proceed after this time. Ignored if `lease` is set. Default: 10. */
   readonly ttl?: number | undefined;
   /** Cancels the wait. The call leaves the queue and rejects with code "Aborted". */
   readonly signal?: AbortSignal | undefined;
-  /** Timeout for the whole wait, in ms. The call then leaves the queue and rejects with code "TimedOut". Default: no timeout. */
+  /** Timeout for the whole wait, in ms. On timeout, the call leaves the queue and rejects with code "TimedOut". Default: no timeout. */
   readonly timeoutMs?: number | undefined;
 }
 
 /** Options of `withLock`. `timeoutMs` applies only to acquiring the lock, and `signal` also applies to the work. */
 export interface WithLockOptions extends LockOptions {
   /**
-   * Timeout for the work, in ms, after which its signal aborts. If the work is still running one `ttl` later, the lock is released anyway
-   * and the call rejects with code "TimedOut". Default: no timeout.
+   * Timeout for the work, in ms. On timeout, the signal passed to the work aborts. If the work is still running `ttl` seconds later, the
+   * lock is released anyway and the call rejects with code "TimedOut". Default: no timeout.
    */
   readonly workTimeoutMs?: number | undefined;
 }
 
 /**
- * A held lock, semaphore permit or leadership. Disposing it releases it. A process can be paused between checking `signal` and writing, so
- * put any write that must not happen without the lock in a transaction with `guard()`.
+ * A held lock, semaphore permit or leadership. Disposing this object releases the lock.
+ *
+ * Checking `signal` before a write is not enough, because the process can be paused between the check and the write. If a write requires
+ * the lock, put the write in a transaction with `guard()`.
  */
 export interface Held extends AsyncDisposable {
   /** The holder's key in the store, as UTF-8 text. */

@@ -1,6 +1,6 @@
 /**
  * A wait queue of keys, ordered by create revision. A waiter becomes a holder once there are fewer older keys than permits. A lock has one
- * permit, and a semaphore can have more. Older keys may be deleted in any order, so all of them are counted.
+ * permit, and a semaphore can have more. Older keys may be deleted in any order, so a semaphore's waiter tracks all older keys.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
@@ -15,7 +15,10 @@ export interface WaitQueue {
   readonly permits: number;
 }
 
-/** Resolves when the claim is held. Rejects with the abort reason of `scope`, which must abort if the claim is lost. */
+/**
+ * Resolves when the claim is held. If `scope` aborts first, rejects with the abort reason. The caller must make `scope` abort when the
+ * claim is lost.
+ */
 export async function waitInQueue(client: Kv, claim: Claim, queue: WaitQueue, scope: WaitScope): Promise<void> {
   for (;;) {
     const { older, revision } = await readQueue(client, claim, queue, scope);
@@ -37,7 +40,8 @@ async function readQueue(
     keysOnly: true,
     createRevision: { max: claim.fencingToken - 1n },
     sort: { by: "create", order: "desc" },
-    // With one permit, wait only for the immediate predecessor. Once it is deleted, the next read finds the one before it.
+    // With one permit, wait only for the key directly ahead in the queue. After that key is deleted, the next read finds any older key that
+    // remains.
     ...(permits === 1 ? { limit: 1 } : {}),
   });
   const result = await scope.callWithRetry((options) =>
@@ -48,7 +52,7 @@ async function readQueue(
   return { older: older.kvs.map(({ keyBytes }) => keyBytes), revision: result.header.revision };
 }
 
-/** Waits until enough older keys are deleted that the claim may be held. Also returns if the watched history is no longer available. */
+/** Waits until fewer than `permits` of the older keys remain. Also returns if the watched history is no longer available. */
 async function waitForDeletes(
   client: Kv,
   wait: { readonly older: readonly Key[]; readonly permits: number; readonly from: bigint; readonly ahead: KeyRange },

@@ -1,6 +1,7 @@
 /**
- * Limits a wait by the caller's signal and timeout, and by the loss of the waiter's lease or key. All calls made during the wait share one
- * signal and fail with its reason. Also contains option checks and the key layout of the recipes.
+ * `WaitScope` ends a wait when the caller's signal aborts, the timeout expires, or the waiter's lease or key is lost. All calls made during
+ * the wait share one signal, and fail with that signal's abort reason. This file also has the option checks and key helpers used by locks,
+ * elections, barriers and STM.
  */
 import { onAbort, sleep } from "../../base/abort.js";
 import { optionNames } from "../../base/option-names.js";
@@ -30,7 +31,7 @@ const lockOptionsChecker = optionNames<LockOptions>()("the call", [...waitOption
 });
 const waitOptionsChecker = optionNames<Patience>()("the call", waitOptionNames);
 
-/** Validates the options of a recipe that holds a lease. Throws a TypeError for a misspelled option. */
+/** Validates the options of a function that holds a lease, such as `lock`. Throws a TypeError for a misspelled option. */
 export function checkLockOptions(options: LockOptions, client: Kv<unknown>): void {
   lockOptionsChecker.checkArguments(options);
   lockOptionsChecker.check(options, client);
@@ -64,12 +65,12 @@ export class WaitScope {
     if (options.timeoutMs !== undefined) this.arm();
   }
 
-  /** Aborts with an EtcdError. */
+  /** Aborts when the wait ends early. The abort reason is an EtcdError. */
   get signal(): AbortSignal {
     return this.controller.signal;
   }
 
-  /** Also ends the wait when `signal` aborts, by default with that signal's reason. */
+  /** Makes the wait end when `signal` aborts. By default, the wait fails with that signal's reason. */
   abortOn(signal: AbortSignal, reason: () => unknown = () => signal.reason): void {
     this.unsubscribes.push(onAbort(signal, () => this.controller.abort(reason())));
   }
@@ -129,7 +130,7 @@ export class WaitScope {
   }
 }
 
-/** Returns `name/part`. As in Go's concurrency package, all keys of a recipe have the prefix `name/`. */
+/** Returns `name/part`. As in Go's concurrency package, all keys of a lock, election or barrier have the prefix `name/`. */
 export function keyUnder(name: Name, part: string): Key {
   if (typeof name === "string") return `${name}/${part}`;
   const [head, tail] = [keyBytes(name), utf8.encode(`/${part}`)];
@@ -145,8 +146,8 @@ export function allUnder(name: Name): KeyRange {
 }
 
 /**
- * Returns a UTF-8 view, because recipes store text regardless of a view's codec. A client is returned unchanged, since the application may
- * have wrapped it.
+ * Returns a view that reads and writes UTF-8 values, because locks, elections and barriers store text regardless of the caller's codec. A
+ * full client already uses UTF-8 and is returned unchanged, which preserves any wrapper that the application has put around it.
  */
 export function textView(client: Kv<unknown>): Kv {
   return "leases" in client ? (client as Kv<unknown> as Kv) : client.as(utf8);

@@ -1,6 +1,6 @@
 /**
- * Auth token management. One login serves all waiting calls, and the token is cached until a server rejects it or stalls a request that
- * carries it.
+ * Auth token management. One login serves all waiting calls. The token is cached until a server rejects it, or until a request that carries
+ * the token stalls.
  */
 import { Code } from "../../../proto/status.js";
 import { linkSignals, sleep } from "../../base/abort.js";
@@ -16,11 +16,11 @@ const noToken = "";
 
 /** Matches etcd's simple token: random letters, then the Raft index at which it was issued. */
 const simpleToken = /^[A-Za-z]+\.\d+$/;
-/** Minimum interval between renewals, so that timeouts on a busy server do not add many logins to its load. */
+/** Minimum interval between token renewals. Without this limit, timeouts on a busy server would cause many logins and increase its load. */
 const renewalPauseMs = { afterSuccess: 30_000, afterFailure: 5_000 };
 /**
- * Maximum time that new calls wait for a renewal. They then use the old token, which may work even if login does not, such as without a
- * quorum.
+ * Maximum time that new calls wait for a token renewal. After this time, calls use the old token. The old token may still work when login
+ * does not, for example while the cluster has no quorum.
  */
 const renewalWaitMsMax = 1_000;
 
@@ -32,7 +32,7 @@ export class Credentials {
   private renewal: Promise<void> | undefined;
   private renewableAtMs = Number.NEGATIVE_INFINITY;
 
-  /** `login` is the Authenticate RPC. It must not request a token itself. */
+  /** `login` sends the Authenticate RPC. That call must not request a token from this object. */
   constructor(auth: PasswordAuth | TokenAuth | undefined, login: PasswordLogin) {
     this.auth = auth;
     this.login = login;
@@ -44,12 +44,12 @@ export class Credentials {
     return "username" in this.auth || typeof this.auth.token === "function";
   }
 
-  /** Whether calls carry a token. Without one, the client certificate identifies the user. */
+  /** Whether calls carry a token. Without a token, the client certificate identifies the user. */
   get usesTokens(): boolean {
     return this.auth !== undefined;
   }
 
-  /** The cached token, if any. Does not fetch one. */
+  /** The cached token, if any. Reading this property never triggers a login. */
   get current(): string | undefined {
     return this.cached === noToken ? undefined : this.cached;
   }
@@ -66,14 +66,15 @@ export class Credentials {
     if (this.current === rejected) this.cached = undefined;
   }
 
-  /** Whether etcd may stall requests that carry this token, and a new token can be fetched. */
+  /** Whether this is a simple token and a replacement can be fetched. Only simple tokens can make etcd stall a request: see `renew`. */
   isRenewable(token: string | undefined): boolean {
     return token !== undefined && this.canRefresh && simpleToken.test(token);
   }
 
   /**
-   * Replaces a token after a request that carried it got no response. etcd stalls a request until its Raft index reaches the token's index,
-   * which may never happen after a restore from a backup. Keeps the old token if no new one can be fetched. Never rejects.
+   * Replaces a token after a request that carried it got no response. A simple token contains a Raft index, and etcd stalls the request
+   * until its own index reaches that value. After a restore from a backup, the wait may never end. Keeps the old token if a new token
+   * cannot be fetched. Never rejects.
    */
   async renew(stalledToken: string | undefined): Promise<void> {
     if (this.auth === undefined || stalledToken !== this.current || !this.isRenewable(stalledToken)) return;
@@ -85,7 +86,7 @@ export class Credentials {
         ended.abort();
       };
       this.renewal = sleep(renewalWaitMsMax, ended.signal).then(() => (this.renewal = undefined));
-      // `fetchAndPublish` publishes the error.
+      // The error can be ignored here, because `fetchAndPublish` reports it on the diagnostics channel.
       this.fetchOnce(this.auth).then(
         () => end(renewalPauseMs.afterSuccess),
         () => end(renewalPauseMs.afterFailure),
@@ -94,7 +95,7 @@ export class Credentials {
     await this.renewal;
   }
 
-  /** Performs one login for all waiting calls. Rejects if the login fails, and the next call tries again. */
+  /** Performs one login for all waiting calls. Rejects if the login fails. The next call then starts a new login. */
   private async fetchOnce(auth: PasswordAuth | TokenAuth): Promise<string | undefined> {
     this.fetching ??= this.fetchAndPublish(auth).finally(() => {
       this.fetching = undefined;
@@ -115,7 +116,10 @@ export class Credentials {
     }
   }
 
-  /** Resolves with `noToken` if authentication is disabled. Once it is enabled, the next call is rejected and triggers a login. */
+  /**
+   * Fetches a token. Resolves with `noToken` if authentication is disabled. If authentication is enabled later, the server rejects the next
+   * call, which triggers a new login.
+   */
   private async fetch(auth: PasswordAuth | TokenAuth): Promise<string> {
     if (!("username" in auth)) return resolveProvider(auth.token);
     const password = await resolveProvider(auth.password);
@@ -143,17 +147,23 @@ async function resolveProvider(provider: Provider<string>): Promise<string> {
   }
 }
 
-/** Time without a response after which a read that has no deadline gets a new token. */
+/** A read that has no deadline triggers a token renewal after this long without a response. */
 const stalledMsMax = 5_000;
 
-/** A stalled read was cancelled, and can be retried with a new token. */
+/** Thrown when a stalled read was cancelled so that it can be retried with a new token. */
 export class StalledReadError extends TransportError {
   constructor() {
-    super("the server did not respond to a read", { grpcStatus: Code.UNAVAILABLE, sent: true });
+    super("a read got no response and was cancelled, so that it can be retried with a new auth token", {
+      grpcStatus: Code.UNAVAILABLE,
+      sent: true,
+    });
   }
 }
 
-/** Sends a read, and renews the token while there is no response. Rejects with a `StalledReadError` once a new token is available. */
+/**
+ * Sends a read. While the read gets no response, periodically tries to renew the token. Once a new token is available, cancels the read and
+ * rejects with a `StalledReadError`.
+ */
 export async function sendWithStallCheck<Res>(
   credentials: Credentials,
   wire: WireCall,

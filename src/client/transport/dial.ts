@@ -1,6 +1,6 @@
 /**
- * Opens an HTTP/2 connection to an endpoint, with or without TLS. Tries its addresses with staggered starts until one completes the
- * handshake.
+ * Opens an HTTP/2 connection to an endpoint, with or without TLS. If the host has several addresses, starts an attempt for each after a
+ * short delay, and uses the first connection that completes the handshake.
  */
 import { promises as dns } from "node:dns";
 import { once } from "node:events";
@@ -20,14 +20,14 @@ const streamWindowBytes = 1024 * 1024;
 const connectionWindowBytes = 8 * streamWindowBytes;
 /** The default port of https URLs. */
 const portDefault = 443;
-/** Far more than a server needs for one error message and its metadata. */
+/** Maximum size of response headers. This is far more than a server needs for one error message and its metadata. */
 const headerListBytesMax = 64 * 1024;
 
 /** An established HTTP/2 connection. */
 export interface DialResult {
   readonly http2: ClientConnection;
   readonly socket: Socket;
-  /** The raw socket under TLS, or `socket` itself without TLS. It counts bytes as soon as they arrive. */
+  /** The raw socket under TLS, or `socket` itself without TLS. Its `bytesRead` counts bytes as soon as they arrive, before decryption. */
   readonly wire: Socket;
 }
 
@@ -48,7 +48,8 @@ export async function dial(url: EndpointUrl, options: DialOptions): Promise<Dial
   const linked = linkSignals(signal, decided.signal);
   let opening: Promise<DialResult> | undefined;
   try {
-    // A DNS lookup cannot be cancelled, and a handshake may not notice that its socket was destroyed.
+    // Stop waiting as soon as the signal aborts. A DNS lookup cannot be cancelled, and a handshake may keep waiting after its socket is
+    // destroyed.
     const candidates = await unlessAborted(signal, resolveAddresses(url));
     const openAt = (candidate: DialAddress): Promise<DialResult> => open(candidate, options, linked.signal);
     opening = raceConnections(candidates, openAt, decided.signal);
@@ -87,8 +88,8 @@ async function resolveAddresses({ target, host }: EndpointUrl): Promise<readonly
 }
 
 /**
- * Returns the first connection to succeed. Each attempt starts shortly after the previous one, or as soon as that one fails. If all fail,
- * rejects with the first attempt's error.
+ * Returns the first connection to succeed. Each attempt starts shortly after the previous attempt starts, or as soon as the previous
+ * attempt fails. If all attempts fail, rejects with the first attempt's error.
  */
 async function raceConnections(
   candidates: readonly DialAddress[],

@@ -1,6 +1,6 @@
 /**
- * Parses endpoint URLs as etcdctl does, and discovers endpoints from the SRV records that etcd's tools use. Credentials, query and fragment
- * are unused in an endpoint, and are stripped before it appears in a list, an error or a log.
+ * Parses endpoint URLs as etcdctl does, and discovers endpoints from the DNS SRV records that etcd's tools use. The credentials, query and
+ * fragment of an endpoint URL are ignored. They are stripped before the endpoint appears in a list, an error or a log.
  */
 
 import { decodeUrlHost } from "../../base/ipv6-zones.js";
@@ -28,7 +28,7 @@ export class EndpointError extends TypeError {
   }
 }
 
-/** Replaces text that may be part of a password. */
+/** Placeholder for text that may be part of a password. */
 const hidden = "***@";
 
 /** Splits comma-separated endpoints, trims them, strips secrets and drops empty entries. */
@@ -36,7 +36,7 @@ export function splitEndpoints(texts: readonly string[]): readonly string[] {
   const parts: string[] = [];
   for (const part of texts.flatMap((text) => text.split(","))) {
     const before = parts.at(-1);
-    // The comma was part of a password, which only a URL can have.
+    // Detect a comma that was part of a password, and rejoin the two parts. Only an http or https URL can contain a password.
     const isRest = /^[^:/]*(?::[^/]*)?@/.test(part) && /^\s*https?:\/\/[^@]*:[^@]*$/i.test(before ?? "");
     if (isRest) parts.splice(-1, 1, `${before},${part}`);
     else parts.push(part);
@@ -48,7 +48,7 @@ export function splitEndpoints(texts: readonly string[]): readonly string[] {
 export function withoutSecrets(endpoint: string): string {
   if (/^unixs?:/i.test(endpoint) || !/[@?#]/.test(endpoint)) return endpoint;
   const [, scheme = "", authority = "", rest = ""] = /^([a-z][a-z0-9+.-]*:\/\/)?([^/?#]*)(.*)$/is.exec(endpoint) ?? [];
-  // An unescaped character in the password ended the authority early.
+  // An "@" after the authority suggests a password with an unescaped "/", "?" or "#". Hide everything before the last "@".
   if (rest.includes("@")) return `${scheme}${hidden}${endpoint.slice(endpoint.lastIndexOf("@") + 1)}`;
   if (authority.startsWith(hidden)) return endpoint;
   const isSrv = /^etcd\+srv:/i.test(scheme);
@@ -79,7 +79,8 @@ function unixEndpoint(path: string, secure: boolean): EndpointUrl {
   const problem = socketPathProblem(path);
   if (problem !== undefined) throw new EndpointError(`unix:${path}`, problem);
   const file = path.slice(path.lastIndexOf("/") + 1);
-  // Other characters are not valid in a header, and etcd's clients do not support such socket names.
+  // Use the file name only if it is printable ASCII, because other characters are invalid in a header. etcd's clients do not support other
+  // socket names.
   const authority = /^[!-~]+$/.test(file) ? file : "localhost";
   return { target: `unix:${path}`, secure, host: "localhost", authority };
 }

@@ -1,4 +1,7 @@
-/** A client's endpoints: the current list, the cluster of each, load balancing and failover, and draining of removed endpoints. */
+/**
+ * Client-side load balancing and failover. Maintains the client's endpoint list, tracks the health and cluster id of each endpoint, picks
+ * the endpoint for each call, and drains endpoints that were removed from the list.
+ */
 import { Code } from "../../../proto/status.js";
 import type { Target } from "../calls/options.js";
 import { EtcdError } from "../errors.js";
@@ -14,11 +17,14 @@ const lookupIntervalMs = 5_000;
 /** The criteria for `pick`. */
 export interface Preference {
   readonly target: Target;
-  /** The leader's member id, if it is known and the call should go there. */
+  /** The leader's member id. Set only if the leader is known and the call should be sent to the leader. */
   readonly leader: bigint | undefined;
   /** Endpoints that have already failed for this call. They are tried last. */
   readonly avoid: ReadonlySet<Endpoint> | undefined;
-  /** "nearest": lowest round-trip time. "same": the endpoint last picked with this policy, while it is healthy. "round-robin": each in order. */
+  /**
+   * How to choose among equally healthy endpoints. "nearest": the lowest round-trip time. "same": the endpoint last picked with this
+   * policy, while it is healthy. "round-robin": each endpoint in rotation.
+   */
   readonly policy: "nearest" | "same" | "round-robin";
 }
 
@@ -40,7 +46,7 @@ export class Endpoints {
   /** The endpoints as configured. An entry may be a domain whose SRV records list the endpoints. */
   private given: readonly string[] = [];
   private list: Endpoint[] = [];
-  /** Endpoints named by `target` that are not in the list. */
+  /** Endpoints that are not in the list, but that a call has named in its `target` option. */
   private readonly others = new Map<string, Endpoint>();
   /** Endpoints that were removed from the list but still have calls in flight. */
   private readonly retiring = new Set<Endpoint>();
@@ -68,7 +74,10 @@ export class Endpoints {
     return this.list.length;
   }
 
-  /** Replaces the list. New calls use it immediately. On removed endpoints, calls in flight finish and streams are cancelled soon after. */
+  /**
+   * Replaces the endpoint list. New calls use the new list immediately. On removed endpoints, calls in flight finish, and streams are
+   * cancelled soon afterwards.
+   */
   replace(names: string | readonly string[]): void {
     this.configure(endpointList(names));
     this.listener.onList(this.names());
@@ -84,7 +93,10 @@ export class Endpoints {
     return this.isForeign(endpoint) ? wrongCluster(endpoint, this.clusterId) : undefined;
   }
 
-  /** Returns the cluster that most endpoints belong to, the first in the list on a tie. Returns undefined if no endpoint has responded. */
+  /**
+   * Returns the cluster that most endpoints belong to. On a tie, the cluster that appears first in the list wins. Returns undefined if no
+   * endpoint has responded.
+   */
   majorityCluster(): { readonly clusterId: bigint; readonly count: number } | undefined {
     let best: { clusterId: bigint; count: number } | undefined;
     for (const { clusterId } of this.list) {
@@ -95,7 +107,10 @@ export class Endpoints {
     return best;
   }
 
-  /** Returns undefined if the list is known, or else a promise that resolves when the SRV lookup succeeds or fails. Never rejects. */
+  /**
+   * Returns a promise that resolves when the SRV lookup has succeeded or failed, or undefined if the endpoint list is already known. The
+   * promise never rejects.
+   */
   pendingLookup(): Promise<void> | undefined {
     if (this.list.length > 0) return undefined;
     const { lookup } = this;
@@ -109,7 +124,7 @@ export class Endpoints {
     if (fromDns && this.nowMs() - (this.lookup?.atMs ?? 0) >= lookupIntervalMs) void this.startLookup();
   }
 
-  /** The SRV lookup error, if the list is empty because of one. */
+  /** The SRV lookup's error, if the endpoint list is empty because the lookup failed. */
   get lookupFailure(): Error | undefined {
     return this.list.length === 0 ? this.lookup?.failure : undefined;
   }
@@ -137,14 +152,14 @@ export class Endpoints {
     return this.list.find((endpoint) => endpoint.memberId === memberId && !this.isForeign(endpoint));
   }
 
-  /** Returns the other endpoints that a call can use while this one is not connecting, best first. */
+  /** Returns the endpoints that a call can try while `endpoint` is slow to connect, best first. */
   alternativesTo(endpoint: Endpoint, avoid: ReadonlySet<Endpoint>): readonly Endpoint[] {
     return this.list
       .filter((other) => other !== endpoint && !avoid.has(other) && !this.isForeign(other))
       .toSorted((a, b) => this.rank(a, avoid) - this.rank(b, avoid));
   }
 
-  /** Creates an endpoint outside the list, to test whether it is usable. The caller must close it. */
+  /** Creates an endpoint that is not added to the list, so that the caller can test it. The caller must close the endpoint. */
   probe(name: string): Endpoint {
     return this.make(withoutSecrets(name));
   }
@@ -160,7 +175,7 @@ export class Endpoints {
     this.setList(fromDns ? [] : names);
   }
 
-  /** Sets the list. Endpoints that remain in it keep their connections. */
+  /** Sets the endpoint list. Endpoints that were already in the list keep their connections. */
   private setList(names: readonly string[]): void {
     const old = new Map(this.list.map((endpoint) => [endpoint.name, endpoint]));
     this.list = names.map((name) => {
@@ -212,7 +227,10 @@ export class Endpoints {
     return made;
   }
 
-  /** Whether the endpoint is healthy and eligible. A preferred endpoint that passes is used without ranking the others. */
+  /**
+   * Whether the endpoint is healthy, belongs to the client's cluster and is not in `avoid`. If the preferred endpoint is usable, `pick`
+   * returns it without ranking the other endpoints.
+   */
   private isUsable(endpoint: Endpoint, avoid: ReadonlySet<Endpoint> | undefined): boolean {
     const isHealthy = endpoint.failure === undefined && !this.isRecent(endpoint.lateAtMs);
     return isHealthy && !this.isForeign(endpoint) && avoid?.has(endpoint) !== true;
@@ -294,7 +312,7 @@ function distance(endpoint: Endpoint | undefined): number {
   return endpoint?.rttMs ?? Number.POSITIVE_INFINITY;
 }
 
-/** Watches use a separate connection, so that large reads cannot starve them. */
+/** The two connections of an endpoint. Watches use a separate connection, so that large reads cannot starve them. */
 export type Channel = "calls" | "streams";
 
 /** A stream whose reader can resume on another endpoint. */
@@ -319,9 +337,12 @@ const drainMsMax = 5_000;
 /** One endpoint: its connections, and the known state of the member behind it. */
 export class Endpoint {
   readonly name: string;
-  /** The member that responded last. Undefined if several members share the endpoint. */
+  /** The id of the member that responded last. Undefined if several members respond at this endpoint. */
   memberId: bigint | undefined;
-  /** True if several members respond at this endpoint, as behind a proxy, so it cannot be used to reach a specific member. */
+  /**
+   * True if several members respond at this endpoint, as they do behind a proxy. Such an endpoint cannot be used to reach a specific
+   * member.
+   */
   shared = false;
   /** The cluster id in the last response. */
   clusterId: bigint | undefined;
@@ -331,15 +352,18 @@ export class Endpoint {
   wasConnected = false;
   /** True if the member reported that it is a learner. */
   learner = false;
-  /** Average round-trip time of Status calls. Undefined before the first. */
+  /** Average round-trip time of Status calls. Undefined before the first Status call. */
   rttMs: number | undefined;
   /** The failure of the last attempt. Cleared by the next success. */
   failure: Failure | undefined;
-  /** When this endpoint was last slower than others to connect or respond. Cleared once it connects. */
+  /** The last time that this endpoint was slower than other endpoints to connect or respond. Cleared when the endpoint connects. */
   lateAtMs: number | undefined;
-  /** Number of responses. An endpoint that is slow on one call may still be responding to others. */
+  /** Number of responses received. Shows whether an endpoint that is slow on one call is still responding to other calls. */
   responseCount = 0;
-  /** A #private field, because sent headers contain the auth token, which must not appear when a watch is printed. */
+  /**
+   * The open connections. They hold request headers that contain the auth token, so the field is #private, which hides it when an
+   * application prints a watch.
+   */
   readonly #connections = new Map<Channel, Connection>();
   private readonly busy = { calls: 0, streams: 0 };
   private readonly resumableStreams = new Set<ResumableStream>();
@@ -369,7 +393,7 @@ export class Endpoint {
     return made;
   }
 
-  /** Records which member responded. An id that reappears after a different one means that several members share the endpoint. */
+  /** Records which member responded. If an earlier member id reappears after a different id, several members share the endpoint. */
   identify(memberId: bigint): void {
     if (memberId === this.memberId || memberId === 0n || this.shared) return;
     if (this.members.has(memberId)) {
@@ -399,7 +423,7 @@ export class Endpoint {
     if (this.onGone !== undefined) this.closeIdle(channel);
   }
 
-  /** Registers a stream that `retire` may cancel. Returns a function that unregisters it. */
+  /** Registers a stream that `retire` may cancel. Returns a function that unregisters the stream. */
   attach(stream: ResumableStream): () => void {
     this.begin("streams");
     this.resumableStreams.add(stream);
@@ -410,8 +434,8 @@ export class Endpoint {
   }
 
   /**
-   * Drains an endpoint that gets no new calls. Calls in flight finish, and streams are cancelled when they become idle. Calls `onGone`
-   * after the last connection is closed.
+   * Drains an endpoint that was removed from the list. Calls in flight finish, and streams are cancelled when they become idle. Calls
+   * `onGone` after the last connection is closed.
    */
   retire(onGone: () => void): void {
     this.onGone = onGone;

@@ -62,7 +62,7 @@ abstract class Call<Res> implements StreamListener {
   onEnd(trailers: FieldMap | undefined): void {
     this.status ??= trailers && parseStatus(trailers);
     this.finish(this.status ?? { code: Code.INTERNAL, message: "the call ended without a status" });
-    // The server may have responded before it read the whole request.
+    // If the server responded before the whole request was sent, the stream is still open. Reset the stream to close it.
     if (!this.stream.isOver) this.stream.reset(errorCode.cancel);
   }
 
@@ -81,7 +81,9 @@ abstract class Call<Res> implements StreamListener {
   /** Called when the call ends. `failure` is undefined on success. */
   protected abstract ended(failure: TransportError | undefined): void;
 
-  /** Returns the next message if it has fully arrived. Throws a TransportError if it cannot be decoded. */
+  /**
+   * Returns the next message, or undefined if the message has not fully arrived. Throws a TransportError if the message cannot be decoded.
+   */
   protected take(): Res | undefined {
     try {
       const bytes = this.reader?.next();
@@ -158,7 +160,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
   private readonly encodeRequest: (request: Req) => Uint8Array;
   private waiting: Settle<IteratorResult<Res, undefined>> | undefined;
   private hasEnded = false;
-  /** The error to throw at the end of the stream. Thrown only once, since an iterator that has thrown is finished. */
+  /** The error to throw at the end of the stream. The error is thrown only once, because an iterator that has thrown is finished. */
   private failure: TransportError | undefined;
 
   /** `encodeRequest` throws a TransportError for a request that cannot be sent. */
@@ -236,7 +238,10 @@ function toTransportError({ code, message }: WireStatus, request: "sent" | "unse
   return new TransportError(message, { grpcStatus: code, sent: request === "sent" });
 }
 
-/** gRPC's mapping from the HTTP status of a non-gRPC response, such as a proxy's, to a status code. */
+/**
+ * Maps the HTTP status of a non-gRPC response, such as a proxy's error page, to a gRPC status code. The gRPC specification defines this
+ * mapping.
+ */
 const codesByHttpStatus: Readonly<Record<string, Code>> = {
   "400": Code.INTERNAL,
   "401": Code.UNAUTHENTICATED,

@@ -1,4 +1,7 @@
-/** Channel options and credentials for `@grpc/grpc-js`. Sockets are opened and timed out the same way as in the built-in gRPC transport. */
+/**
+ * Channel options and credentials for `@grpc/grpc-js`. They make grpc-js set up sockets and detect dead connections in the same way as the
+ * built-in gRPC transport.
+ */
 import type { Socket } from "node:net";
 import { CallCredentials, ChannelCredentials, type ChannelOptions } from "@grpc/grpc-js";
 import { timerMsMax } from "../../base/timers.js";
@@ -7,7 +10,7 @@ import { onSilence } from "./keep-alive.js";
 import type { SocketConnector } from "./socket-connector.js";
 import type { ConnectionSettings } from "./transport.js";
 
-/** Short, because calls have their own retry backoff. */
+/** Reconnect backoff. The delays are short, because calls have their own retry backoff. */
 const reconnectBackoffMs = { initial: 100, max: 1_000 };
 /** Flow-control window per stream: enough for 100 MB/s at a round-trip time of 10 ms. */
 const streamWindowBytes = 1024 * 1024;
@@ -19,17 +22,18 @@ export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): 
     "grpc.max_send_message_length": -1,
     "grpc.initial_reconnect_backoff_ms": reconnectBackoffMs.initial,
     "grpc.max_reconnect_backoff_ms": reconnectBackoffMs.max,
-    // Resolve again after each failed attempt, since a member may have restarted with a different address. The default is 30 s.
+    // Repeat the DNS lookup after each failed attempt, since a member may have restarted with a different address. The default interval is
+    // 30 s.
     "grpc.dns_min_time_between_resolutions_ms": reconnectBackoffMs.initial,
     "grpc.service_config_disable_resolution": 1,
     "grpc.use_local_subchannel_pool": 1,
     "grpc.enable_http_proxy": 0,
-    // Saves every call the cost of statistics that nothing reads.
+    // Disable channelz. Its statistics add to the cost of every call, and nothing reads them.
     "grpc.enable_channelz": 0,
     "grpc-node.flow_control_window": streamWindowBytes,
     ...(keepAlive === false
       ? {}
-      : // grpc-js only sends the pings. `onSilence` detects dead connections from the byte counts.
+      : // Let grpc-js send pings, but disable its ping timeout. `onSilence` detects dead connections from the number of bytes received.
         { "grpc.keepalive_time_ms": keepAlive.timeMs, "grpc.keepalive_timeout_ms": timerMsMax }),
     "grpc.default_authority": (url.secure ? tls?.serverName : undefined) ?? url.authority,
   };
@@ -38,8 +42,8 @@ export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): 
 type GrpcConnector = ReturnType<ChannelCredentials["_createSecureConnector"]>;
 
 /**
- * Delegates handshakes to a {@link SocketConnector}. grpc-js would send an IP address as the TLS server name, and does not report why a
- * handshake failed.
+ * Channel credentials that delegate handshakes to a {@link SocketConnector}. The built-in credentials of grpc-js would send an IP address
+ * as the TLS server name, and would not report why a handshake failed.
  */
 export class SocketCredentials extends ChannelCredentials {
   private readonly connector: SocketConnector;
@@ -86,7 +90,10 @@ export class SocketCredentials extends ChannelCredentials {
   }
 }
 
-/** Returns a function that reports whether calls are in flight. grpc-js refs the socket for exactly that time. */
+/**
+ * Returns a function that reports whether calls are in flight. grpc-js calls `socket.ref()` when its first call starts and `socket.unref()`
+ * when its last call ends, so this function intercepts both methods.
+ */
 function trackCalls(socket: Socket): () => boolean {
   let hasCalls = false;
   const [ref, unref] = [socket.ref.bind(socket), socket.unref.bind(socket)];

@@ -1,4 +1,7 @@
-/** A Connection implemented with `@grpc/grpc-js`: one channel to one endpoint, with every state change reported. */
+/**
+ * A Connection implemented with `@grpc/grpc-js`. Each connection has one channel to one endpoint, and reports every change of the channel's
+ * state.
+ */
 import {
   Client,
   type ClientDuplexStream,
@@ -68,9 +71,11 @@ class GrpcJsConnection implements Connection {
 
   async ready({ timeoutMs, signal }: { timeoutMs: number; signal: AbortSignal | undefined }): Promise<void> {
     const timeUp = new AbortController();
-    // Read the clock before starting the timer, so that an attempt that starts with this wait is at least `timeoutMs` old when it fires.
+    // Read the clock before starting the timer. When the timer fires, a connection attempt started by this call is then at least
+    // `timeoutMs` old.
     let sinceMs = performance.now();
-    // This timer also keeps the process alive. grpc-js only does that for calls, and the call starts after the connection is up.
+    // This timer also keeps the process alive while connecting. grpc-js keeps the process alive only during calls, and no call has started
+    // yet.
     const timer = setTimeout(() => timeUp.abort(), Math.ceil(Math.min(timeoutMs, timerMsMax)));
     try {
       while (!(await this.attemptEnded(sinceMs, [timeUp.signal, signal]))) {
@@ -84,8 +89,8 @@ class GrpcJsConnection implements Connection {
   }
 
   /**
-   * Returns true if the connection is up or has failed, and false after any other state change or an abort. An attempt that starts here is
-   * timed from `sinceMs`.
+   * Returns true if the connection is up or has failed. Otherwise waits for a state change or an abort, and returns false. If this call
+   * starts a connection attempt, `sinceMs` is recorded as the attempt's start time.
    */
   private async attemptEnded(sinceMs: number, signals: readonly (AbortSignal | undefined)[]): Promise<boolean> {
     if (this.closed) throw notSent("the connection is closed");
@@ -254,8 +259,8 @@ interface EncodedRequest {
 }
 
 /**
- * Makes a unary call directly on the channel. This takes a seventh less time than the grpc-js stub, which captures a stack trace, creates
- * an event emitter and runs the interceptor chain for each call.
+ * Makes a unary call directly on the channel, which takes about 14% less time than using the grpc-js stub. For each call, the stub captures
+ * a stack trace, creates an event emitter and runs the interceptor chain.
  */
 function channelUnary<Req, Res>(
   channel: Channel,
@@ -387,8 +392,8 @@ class GrpcJsDuplex<Req, Res> implements Duplex<Req, Res> {
 }
 
 /**
- * Limits the stream's buffer to two messages, which is enough to keep the reader busy. grpc-js buffers sixteen, which can be 32 MiB for a
- * watch, and has no option to change that.
+ * Limits the stream's buffer to two messages, which is enough to keep the reader busy. By default, grpc-js buffers sixteen messages, which
+ * can be 32 MiB for a watch. grpc-js has no option for this limit.
  */
 function limitBuffering(stream: object): void {
   const { _readableState: state } = stream as { _readableState?: { highWaterMark: number } };
@@ -399,7 +404,10 @@ function isStatus(error: unknown): error is Error & Status {
   return error instanceof Error && "code" in error && "details" in error;
 }
 
-/** Whether the call had no connection, or the server refused it without reading it. grpc-js reports this only in its error text. */
+/**
+ * Whether the server certainly did not process the request, because there was no connection or the server refused the stream. grpc-js
+ * reports these cases only in its error text.
+ */
 function wasNotSent(code: number, details: string): boolean {
   switch (code) {
     case Code.UNAVAILABLE:
@@ -414,7 +422,10 @@ function transportError({ code, details }: Pick<Status, "code" | "details">, cau
   return new TransportError(details, { grpcStatus: code, sent: !wasNotSent(code, details), cause });
 }
 
-/** Caches the Metadata object for each record. Most calls share a record, and reuse is safe because grpc-js copies its input. */
+/**
+ * Caches one grpc-js Metadata object for each metadata record. Most calls share a record. Reuse is safe because grpc-js copies the Metadata
+ * object.
+ */
 class MetadataCache {
   private readonly made = new WeakMap<Readonly<Record<string, string>>, Metadata>();
 

@@ -1,6 +1,6 @@
 /**
- * The built-in gRPC transport, directly on HTTP/2: one lazily dialled connection to one endpoint. A gRPC library uses several times as much
- * CPU per call.
+ * The built-in gRPC transport, implemented directly on HTTP/2 because a gRPC library uses several times as much CPU per call. Each
+ * Connection serves one endpoint, and dials on first use.
  */
 import { Code } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
@@ -24,7 +24,7 @@ import {
   type WireCall,
 } from "./transport.js";
 
-/** Reconnect backoff, measured from the start of the failed attempt. Short, because calls have their own retry backoff. */
+/** Reconnect backoff, measured from the start of the failed attempt. The delays are short, because calls have their own retry backoff. */
 const reconnectBackoffMs = { first: 100, max: 1_000 };
 
 /** Largest length that a gRPC frame header can hold. */
@@ -45,7 +45,7 @@ class GrpcConnection implements Connection {
   private readonly pings: PingSettings | undefined;
   private current: KeepAliveConnection | undefined;
   private attempt: Promise<void> | undefined;
-  /** The error of the last attempt, and the earliest time for the next one. */
+  /** The error of the last connection attempt, and the earliest time for the next attempt. */
   private failure: { readonly error: unknown; readonly untilMs: number } | undefined;
   private failures = 0;
 
@@ -71,7 +71,7 @@ class GrpcConnection implements Connection {
         this.attempt = undefined;
       });
     }
-    // On timeout, the previous attempt's error is more informative than a timeout message.
+    // If this wait times out, report the previous attempt's error, which is more informative than a timeout message.
     const timeoutError = this.failure?.error ?? notSent(`connection timed out after ${Math.round(timeoutMs)} ms`);
     await waitForAttempt(this.attempt, { timeoutMs, timeoutError, signal });
   }
@@ -168,7 +168,7 @@ class GrpcConnection implements Connection {
 
   /** Handles GOAWAY: the server accepts no new calls on this connection, but calls in flight continue. */
   private handleGoAway(http2: ClientConnection, reason: string): void {
-    // gRPC servers send this to clients that ping more often than allowed.
+    // gRPC servers send "too_many_pings" to clients that ping more often than allowed. Double the ping interval.
     if (reason.includes("too_many_pings") && this.pings !== undefined) this.pings.timeMs *= 2;
     this.drop(http2);
   }
@@ -223,7 +223,7 @@ function waitForAttempt(attempt: Promise<void>, { timeoutMs, timeoutError, signa
   });
 }
 
-/** Headers set by the transport. Caller metadata cannot override them. */
+/** Headers set by the transport. The caller's metadata cannot override these headers. */
 const ownFields = { "content-type": "application/grpc", te: "trailers", "user-agent": `litecd/${litecdVersion}` };
 
 const keySyntax = /^[0-9a-z_.-]+$/;

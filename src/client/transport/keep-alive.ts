@@ -1,6 +1,7 @@
 /**
- * Keepalive for an open connection. While calls are in flight, the connection keeps the process alive, sends pings, and is destroyed if it
- * is dead. On a slow link a ping ack can be queued behind data, so any traffic counts as a sign of life.
+ * HTTP/2 keepalive pings and dead connection detection. While calls are in flight, a connection keeps the process alive, sends pings, and
+ * is destroyed if the server stops responding. On a slow link a ping ack can be queued behind data, so any traffic counts as a sign of
+ * life.
  */
 import type { Socket } from "node:net";
 import { timerMsMax } from "../../base/timers.js";
@@ -53,21 +54,29 @@ export class KeepAliveConnection {
   }
 }
 
-/** Number of consecutive idle checks after which a connection is dead. Counting checks tolerates late timers, as in a suspended process. */
+/**
+ * Number of consecutive checks without traffic after which a connection is considered dead. Counting checks instead of elapsed time avoids
+ * a false timeout after the process was suspended.
+ */
 const idleChecksMax = 8;
-/** With this much output buffered, the kernel's send buffer is full, so any further progress means that the peer is reading. */
+/**
+ * If at least this much output is waiting, the kernel's send buffer is assumed to be full. Any further write progress then shows that the
+ * peer is reading.
+ */
 const blockedBytesMin = 16 * 1024;
 
 interface ConnectionActivity {
-  /** The raw socket under TLS, which counts bytes as soon as they arrive. */
+  /** The raw socket under TLS. Its `bytesRead` counts bytes as soon as they arrive, before decryption. */
   readonly wire: Socket;
-  /** Whether calls, and therefore pings, are in flight. */
+  /** Whether calls are in flight. Pings are sent only during calls. */
   readonly isBusy: () => boolean;
   /** Counters of write progress. If absent, only received bytes count as a sign of life. */
   readonly output?: Pick<ClientConnection, "takenBytes" | "waitingBytes">;
 }
 
-/** Calls `onDead` once if the connection stays busy but shows no sign of life for `limitMs`. Stops when the socket closes. */
+/**
+ * Calls `onDead` once if the connection has calls in flight but shows no sign of life for `limitMs`. Stops checking when the socket closes.
+ */
 export function onSilence({ wire, isBusy, output }: ConnectionActivity, limitMs: number, onDead: () => void): void {
   let [readBytes, takenBytes, isBlocked] = [0, 0, false];
   let idleChecks = 0;

@@ -1,6 +1,6 @@
 /**
- * The built-in transports. Each is loaded on its first connection, so an application that imports this package but never connects does not
- * pay the load time.
+ * Lazy loading of the built-in transports. Each transport's code is loaded on its first connection. An application that imports this
+ * package but never connects therefore avoids the load time.
  */
 import { Code } from "../../../proto/status.js";
 import { EndpointError, parseEndpoint } from "./endpoint-urls.js";
@@ -16,7 +16,7 @@ import {
 
 type Connect = (endpoint: string, settings: ConnectionSettings) => Connection;
 
-/** The default transport: the built-in gRPC client, or `@grpc/grpc-js` if there are interceptors, which require that library. */
+/** The default transport. Uses the built-in gRPC client, unless interceptors are configured. Interceptors require `@grpc/grpc-js`. */
 export const grpcTransport: Transport = {
   connect(endpoint, settings) {
     const isIntercepted = (settings.interceptors?.length ?? 0) > 0;
@@ -36,7 +36,7 @@ async function loadGrpcJs(): Promise<Connect> {
   return (await import("./grpc-js.js")).connectGrpcJs;
 }
 
-/** Loads the transport in `ready()`, which precedes every call. */
+/** A connection that loads its transport in `ready()`. The client always calls `ready()` before its first call. */
 class LazyConnection implements Connection {
   private readonly endpoint: string;
   private readonly settings: ConnectionSettings;
@@ -81,7 +81,10 @@ class LazyConnection implements Connection {
     this.inner?.close();
   }
 
-  /** Throws if the endpoint is invalid. The error treats it as permanently unavailable, since other endpoints may still work. */
+  /**
+   * Throws if the endpoint is invalid. The error marks only this endpoint as permanently unavailable, because other endpoints may still
+   * work.
+   */
   private checkEndpoint(): void {
     try {
       parseEndpoint(this.endpoint, this.settings.tls !== undefined);

@@ -1,6 +1,6 @@
 /**
- * Prepares a connected socket for HTTP/2, with or without TLS. On failure, reports the certificate, the reason and the option to check.
- * Through gRPC, the caller would only get one line of text.
+ * Prepares a connected socket for HTTP/2, with or without TLS. If the handshake fails, the error names the certificate, the reason and the
+ * option to check. A gRPC library would report only one generic line of text.
  */
 import type { X509Certificate } from "node:crypto";
 import { connect as connectTcp, type Socket } from "node:net";
@@ -114,7 +114,8 @@ class TlsConnector implements SocketConnector {
   }
 
   private async open(socket: Socket, state: AttemptState): Promise<Socket> {
-    // An unhandled error event crashes the process, and the handshake only adds its listener once it starts.
+    // Listen for errors immediately. The TLS handshake adds its own listener only when it starts, and an unhandled error event would crash
+    // the process.
     let broken: Error | undefined;
     socket.once("error", (error) => {
       broken = error;
@@ -125,7 +126,7 @@ class TlsConnector implements SocketConnector {
     try {
       if (broken !== undefined) throw broken;
       const secured = await startTls(socket, this.host, { tls: this.tls, material });
-      // In TLS 1.3, the server verifies the client's certificate after the client has finished the handshake.
+      // Keep listening for failures. In TLS 1.3, the server verifies the client's certificate after the client has finished the handshake.
       secured.on("error", (error) => {
         if (!state.connected) state.diagnosis ??= this.explained(error, clientCert);
       });
@@ -140,8 +141,8 @@ class TlsConnector implements SocketConnector {
   }
 
   /**
-   * Returns an error if the server uses plaintext, otherwise undefined. Some servers, including etcd, just close the connection on a
-   * ClientHello, so this probes them in plaintext.
+   * Returns an error if the server uses plaintext, and undefined otherwise. Some plaintext servers, including etcd, just close the
+   * connection when they receive a TLS ClientHello. To identify such a server, this method connects again in plaintext.
    */
   private async diagnosePlaintext(error: unknown, address: Address | undefined): Promise<TransportError | undefined> {
     const code = error instanceof HandshakeError && error.certificate === undefined ? errorCode(error.cause) : "";

@@ -1,6 +1,7 @@
 /**
- * Client-side TLS: certificate loading, the handshake, and diagnostics for failed handshakes. Files are checked on each connection, so
- * rotated certificates take effect on the next one. Inconsistent files, as in the middle of a rotation, are ignored.
+ * Client-side TLS: certificate loading, the handshake, and diagnostics for failed handshakes. Certificate files are checked for changes on
+ * each new connection, so rotated certificates take effect without a restart. If the files are inconsistent, as in the middle of a
+ * rotation, the previous certificates remain in use.
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
@@ -24,15 +25,18 @@ interface Material {
   readonly ca: Buffer | undefined;
   /** The client certificate, if any. */
   readonly clientCert: X509Certificate | undefined;
-  /** The source of `context`. */
+  /** The PEM data from which `context` was built. */
   readonly pems: PemBytes;
 }
 
-/** If TLS options have this property, all connections share that identity instead of each loading the files. */
+/**
+ * If the TLS options have this property, all connections share the `TlsIdentity` that it holds. Otherwise each connection loads the files
+ * itself.
+ */
 export const sharedIdentity: unique symbol = Symbol("sharedIdentity");
 export type SharedTlsOptions = TlsOptions & { readonly [sharedIdentity]?: TlsIdentity };
 
-/** The certificates of one client. They are first loaded for the first handshake. */
+/** The certificates and key of one client. They are not loaded until the first handshake. */
 export class TlsIdentity {
   private readonly tls: TlsOptions;
   private readonly log: (entry: LogEntry) => void;
@@ -53,7 +57,10 @@ export class TlsIdentity {
     this.log = log;
   }
 
-  /** Returns the material for the next handshake. Until the files have loaded once, rejects with an error that names the invalid option. */
+  /**
+   * Returns the certificates and key for the next handshake. If loading fails and no earlier load succeeded, rejects with an error that
+   * names the invalid option.
+   */
   material(): Promise<Material> {
     this.loading ??= this.load().finally(() => {
       this.loading = undefined;
@@ -124,7 +131,7 @@ async function readAll(tls: TlsOptions): Promise<PemBytes> {
 
 async function pemBytes(pem: Pem): Promise<Buffer> {
   if (typeof pem === "string") return Buffer.from(pem);
-  // OpenSSL cannot parse PEM that has a byte order mark or is UTF-16.
+  // Convert the text to plain UTF-8, because OpenSSL cannot parse PEM that has a byte order mark or is UTF-16.
   return Buffer.from(decodeText(pem instanceof Uint8Array ? pem : await readFile(pem.file)));
 }
 
@@ -140,8 +147,8 @@ function unreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
 }
 
 /**
- * Builds the TLS context. Throws an error that names the option if anything is missing or invalid. With an unusable `ca`, Node would
- * silently trust its default roots.
+ * Builds the TLS context. If an option is missing or invalid, throws an error that names the option. `ca` is validated here, because Node
+ * would silently trust its default roots if `ca` were unusable.
  */
 function buildMaterial(tls: TlsOptions, pems: PemBytes): Material {
   const { ca, cert, key } = pems;
@@ -170,7 +177,7 @@ function checkedPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificat
   try {
     privateKey = createPrivateKey(key);
   } catch (cause) {
-    // The cause is OpenSSL's error, which contains no key material.
+    // The cause is safe to include: OpenSSL's error contains no key material.
     throw new Error(`${label} holds no private key in a supported format (encrypted keys are not supported)`, {
       cause,
     });
@@ -241,8 +248,9 @@ export function startTls(
 }
 
 /**
- * Sends the host as SNI unless it is an IP address, which RFC 6066 does not allow. The host is verified either way. Sessions are never
- * resumed, since that would skip verifying a certificate that may have expired in the meantime.
+ * Returns the options for `tls.connect`. The host is sent as SNI unless it is an IP address, which RFC 6066 does not allow. The certificate
+ * is checked against the host in both cases. TLS sessions are never resumed, because resumption skips certificate verification and the
+ * certificate may have expired.
  */
 function handshakeOptions(tls: TlsOptions, context: SecureContext, host: string): ConnectionOptions {
   const servername = tls.serverName ?? (isIP(host) === 0 ? host : undefined);
@@ -310,8 +318,8 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
 }
 
 /**
- * Explains a connection that the server closed after the handshake without an alert. The server may verify the client certificate only at
- * that point.
+ * Explains why a server may have closed the connection after the handshake without sending an alert. Some servers verify the client
+ * certificate only after the handshake.
  */
 export function explainHangUp(tls: TlsOptions, clientCert: X509Certificate | undefined): Explanation {
   const why =
@@ -422,7 +430,7 @@ function issuerChain(
 ): { certificate: DetailedPeerCertificate; depth: number }[] {
   const chain: { certificate: DetailedPeerCertificate; depth: number }[] = [];
   let certificate: DetailedPeerCertificate | undefined = leaf;
-  // A root is its own issuer.
+  // A root certificate is its own issuer, so stop when a certificate repeats.
   while (certificate?.valid_to !== undefined && !chain.some((link) => link.certificate === certificate)) {
     chain.push({ certificate, depth: chain.length });
     certificate = certificate.issuerCertificate;

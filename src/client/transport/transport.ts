@@ -1,6 +1,6 @@
 /**
- * The transport interface: the client's view of a connection to one endpoint. `grpc.ts` is the built-in implementation, and a custom one
- * can be passed to `createClient`.
+ * The transport interface, through which the client uses a connection to one endpoint. `grpc.ts` is the built-in implementation. An
+ * application can pass a custom transport to `createClient`.
  */
 import type { DeepPartial } from "../../../proto/gen/etcd/rpc.js";
 import type { Bytes } from "../bytes.js";
@@ -10,13 +10,19 @@ export interface MethodFacts {
   /** `/package.Service/Method` */
   readonly path: string;
   /**
-   * The retry class. "read": can be retried on any member. "write": retried only if it was certainly not applied. "local": concerns only
-   * the member that receives it, so it needs no leader.
+   * The retry class of the RPC.
+   *
+   * - "read": can be retried on any member.
+   * - "write": is retried only if it was certainly not applied.
+   * - "local": concerns only the member that receives the request, and needs no leader.
    */
   readonly kind: "read" | "write" | "local";
   /**
-   * How the RPC depends on the leader. "serves": the leader handles it, so sending it there saves a hop. "known": any member that has a
-   * leader can handle it. "irrelevant": the member responds from its local state.
+   * How the RPC depends on the leader.
+   *
+   * - "serves": the leader handles the RPC, so sending it directly to the leader saves a network hop.
+   * - "known": any member can handle the RPC, provided that the member has a leader.
+   * - "irrelevant": the member responds from its local state.
    */
   readonly leader: "serves" | "known" | "irrelevant";
 }
@@ -58,8 +64,8 @@ export class TransportError extends Error {
   /** False only if the request was certainly not sent. */
   readonly sent: boolean;
   /**
-   * True if the endpoint will keep failing until a certificate or an option is changed. Before the client's first connection, such an error
-   * fails calls immediately. After it, calls keep waiting.
+   * True if the endpoint will keep failing until a certificate or an option is changed. If the client has never connected, such an error
+   * fails calls immediately. Otherwise calls keep waiting for a connection.
    */
   readonly lasting: boolean;
 
@@ -105,7 +111,7 @@ export interface Connection {
   isReady(): boolean;
   /**
    * Resolves when a connection attempt has finished. If the attempt failed, either this method or the next call rejects with the reason.
-   * Also rejects after `timeoutMs`, or if the signal aborts. An attempt is abandoned after `connectTimeoutMs`.
+   * This method also rejects after `timeoutMs`, or if the signal aborts. The attempt itself is abandoned after `connectTimeoutMs`.
    */
   ready(options: {
     /** Maximum wait, in ms. */
@@ -133,8 +139,8 @@ export type Pem =
     };
 
 /**
- * TLS options. Setting `cert` and `key` enables mutual TLS. Changed files are reloaded for each new connection. If they are inconsistent,
- * as in the middle of a rotation, the last valid set remains in use.
+ * TLS options. Setting `cert` and `key` enables mutual TLS. Changed files are reloaded for each new connection. If the files are
+ * inconsistent, as in the middle of a rotation, the last valid certificates and key remain in use.
  */
 export interface TlsOptions {
   /**
@@ -205,5 +211,8 @@ export interface Transport {
   connect(endpoint: string, settings: ConnectionSettings): Connection;
 }
 
-/** How early a deadline may be reported, because the client, the transport and the server each use their own clock. */
+/**
+ * Tolerance for a deadline that expires early, in ms. The client, the transport and the server each measure a deadline with their own
+ * clock.
+ */
 export const deadlineEarlyMsMax = 5;

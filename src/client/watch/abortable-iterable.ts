@@ -1,9 +1,15 @@
-/** Async iterables that can be exited while `next()` is pending. A plain async generator would queue `return()` behind the pending call. */
+/**
+ * Async iterables that the consumer can stop while `next()` is pending. A plain async generator would delay `return()` until the pending
+ * `next()` has settled.
+ */
 import { linkSignals } from "../../base/abort.js";
 
 type Steps<T> = AsyncGenerator<T, void, undefined>;
 
-/** Each loop calls `run` once, with a signal that aborts when the loop exits or the caller's signal aborts. */
+/**
+ * Returns an iterable that calls `run` once for each `for await` loop. `run` receives a signal that aborts when the loop exits or the
+ * caller's signal aborts.
+ */
 export function abortableIterable<T>(
   run: (signal: AbortSignal) => Steps<T>,
   caller: AbortSignal | undefined,

@@ -1,16 +1,20 @@
 /**
  * Makes requested progress notifications reliable on etcd before 3.4.25 and 3.5.8. These versions respond to a progress request immediately
- * with the store's revision, ahead of events that they have not sent yet. This module holds such responses until those events have arrived.
+ * with the store's revision, even if earlier events have not been sent yet. This module holds back each progress response until a check
+ * shows that the earlier events have arrived.
  *
- * These versions serve unsynced watchers in passes, one every 100 ms, and queue the output of a pass for each stream in order. A watcher
- * that starts at revision -2 counts as compacted in every store, so the next pass cancels it. Such a watcher acts as a marker in the queue,
- * and causes no reads on the server. A check sends one wave of markers and, once they have returned, a second wave. A whole pass runs
- * between the waves. If no event up to the held revision has arrived by the end, no watcher had one pending.
+ * These versions serve unsynced watchers in passes, one pass every 100 ms. The output of a pass is queued in order on each stream. A
+ * "marker" is a watcher that starts at revision -2. Every store treats that revision as compacted, so the next pass cancels the marker
+ * without reading any data. The cancellation therefore marks a position in the stream's queue.
  *
- * - A pass reads 1 000 revisions with events per watcher, and sends nothing if a filter removes them all. Watchers with filters therefore
- *   need one check for every 1 000 revisions that they may be behind.
- * - With 512 or more unsynced watchers, a pass serves a random 512 and cancels the same markers repeatedly. A repeated marker fails the
- *   check. A wave has several markers, so that such a pass goes undetected with a probability of at most about 1 in 1 000.
+ * A check sends one "wave" of markers, waits for their cancellations, and then sends a second wave. A whole pass runs between the two
+ * waves. If no event at or below the response's revision arrives during the check, no such event was pending.
+ *
+ * - A pass reads up to 1,000 revisions with events per watcher, and sends nothing if a filter removes all their events. A watcher with
+ *   filters
+ *   therefore needs one check for every 1,000 revisions that it may be behind.
+ * - With 512 or more unsynced watchers, a pass serves only a random 512, and the server cancels the same markers repeatedly. A repeated
+ *   cancellation fails the check. Each wave has several markers, which keeps the chance of missing this case below about 1 in 1,000.
  */
 import {
   type StatusResponse,
@@ -28,9 +32,12 @@ import { broadcastId } from "./resume-position.js";
 type WatchDuplex = Duplex<WatchRequest, WatchResponse>;
 
 export interface CheckedProgressOptions {
-  /** Calls Status on the stream's connection: members of one cluster may differ in version. Called at the first progress request. */
+  /**
+   * Calls Status to get the server's version, at the first progress request. The call must use the stream's connection, because members of
+   * one cluster may run different versions.
+   */
   readonly status: () => Promise<StatusResponse>;
-  /** The server no longer accepts the stream's token, which markers need. The stream then fails with UNAVAILABLE. */
+  /** Called if the server rejects a marker because the stream's token is no longer valid. The stream then fails with UNAVAILABLE. */
   readonly onTokenRefused?: () => void;
 }
 
@@ -38,16 +45,19 @@ export interface CheckedProgressOptions {
 export const statusMsMax = 2_000;
 
 const markerRevision = -2n;
-/** Above the ids of real watchers. */
+/** Marker ids start above the ids of all real watchers. */
 const firstMarkerId = 1n << 62n;
 const markersPerWave = 6;
 const revisionsPerPass = 1_000n;
-/** Maximum number of held responses. Beyond this, a new response replaces the newest. */
+/** Maximum number of held progress responses. At this limit, a new response replaces the newest held response. */
 const heldMax = 64;
-/** A server drops markers while the stream's queue is full. The timeout and the backoff double with each failed check. */
+/**
+ * Retry settings for checks. A check can time out, because a server drops markers while the stream's queue is full. The timeout and the
+ * backoff double with each failed check.
+ */
 const retry = { timeoutMs: 2_000, backoffMs: 200, doublingsMax: 6 };
 
-/** Only versions with the fix require a user for Status. */
+/** Auth errors from Status. Only etcd versions that report progress correctly require authentication for Status. */
 const authRefusals: ReadonlySet<StatusName | undefined> = new Set<StatusName>([
   "UserEmpty",
   "PermissionDenied",
@@ -65,10 +75,10 @@ export function reportsProgressEarly(version: string): boolean {
 interface Check {
   /** The revision of the newest held response when the check began. */
   readonly revision: bigint;
-  /** `sent` has the markers of both waves, and `awaited` those that have not returned yet. */
+  /** The markers of both waves. `awaited` has the markers that the server has not cancelled yet. */
   readonly sent: bigint[];
   readonly awaited: Set<bigint>;
-  /** True once an event up to `revision` has arrived, which means that more may follow. */
+  /** True once an event at or below `revision` has arrived during the check. More such events may follow. */
   isBehind: boolean;
 }
 
@@ -78,11 +88,17 @@ interface Watched {
   filteredThrough: bigint | undefined;
 }
 
-/** A watch stream on which a progress response never precedes an event that it covers. It may arrive after later events. */
+/**
+ * Wraps a watch stream so that a progress response never arrives before an event that it covers. The response may arrive after newer
+ * events.
+ */
 export class CheckedProgress implements WatchDuplex {
   readonly #inner: WatchDuplex;
   readonly #options: CheckedProgressOptions;
-  /** The server whose responses need no check. This is a member id, since a load balancer may send Status to a different member. */
+  /**
+   * Which server's progress responses need no check: a member id, "any" or "none". Undefined until Status returns. Trust is tied to a
+   * member id because a load balancer may send Status and the stream to different members.
+   */
   private trusted: bigint | "any" | "none" | undefined;
   /** Number of progress requests that are waiting for Status. */
   private deferred = 0;
@@ -92,7 +108,7 @@ export class CheckedProgress implements WatchDuplex {
   private held: WatchResponse[] = [];
   private wasPostponed = false;
   private check: Check | undefined;
-  /** The timeout of `check`, or the backoff before the next one. */
+  /** The timer for the current check's timeout, or for the backoff before the next check. */
   private timer: Timer | undefined;
   private failures = 0;
   private nextMarkerId = firstMarkerId;
@@ -145,7 +161,7 @@ export class CheckedProgress implements WatchDuplex {
       const { version, header } = await this.#options.status();
       this.trusted = reportsProgressEarly(version) ? "none" : (header?.memberId ?? "any");
     } catch (error) {
-      // Checks are correct on every version, so checking an unknown version only costs time.
+      // If the version is unknown, use checks. They are correct on every version, and only add latency.
       this.trusted = error instanceof Error && authRefusals.has(statusName(error.message)) ? "any" : "none";
     }
     for (; this.deferred > 0 && !this.isOver; this.deferred--) {
@@ -153,7 +169,7 @@ export class CheckedProgress implements WatchDuplex {
     }
   }
 
-  /** Returns the responses to deliver in place of this one, or undefined to deliver it unchanged. */
+  /** Processes a response. Returns the responses to deliver in its place, or undefined to deliver the response unchanged. */
   private take(response: WatchResponse): readonly WatchResponse[] | undefined {
     const { watchId, created, canceled, events } = response;
     if (created || (canceled && watchId === broadcastId)) return this.onCreated(response);
@@ -181,7 +197,8 @@ export class CheckedProgress implements WatchDuplex {
       const message = `the server rejected a watcher used to verify progress: ${reason}`;
       throw new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: true });
     }
-    // Only servers with the fix reject a negative revision. So does litecd's proxy, which runs these checks itself.
+    // The server rejected the negative revision outright, so its progress responses can be trusted. Only etcd versions that report progress
+    // correctly do so, and litecd's proxy, which runs these checks itself.
     this.trusted = "any";
     this.timer?.cancel();
     this.check = undefined;
@@ -208,7 +225,10 @@ export class CheckedProgress implements WatchDuplex {
     this.sendWave(this.check);
   }
 
-  /** Markers reuse a watched key, because the stream's user is allowed to read it. */
+  /**
+   * Sends a wave of markers. Markers use a key that is already being watched, because the stream's user is known to have read permission
+   * for that key.
+   */
   private sendWave({ sent, awaited }: Check): void {
     const [{ key } = { key: undefined }] = this.watched.values();
     if (key === undefined) return;
@@ -236,7 +256,8 @@ export class CheckedProgress implements WatchDuplex {
     this.endCheck();
     this.failures = Math.max(0, this.failures - 1);
     const isReached = this.advanceFiltered(check.revision) && !check.isBehind;
-    // A caller whose request arrived during the check expects the newer revision. Postpone only once, or requests could starve each other.
+    // A progress request sent during the check expects the newer revision, so postpone delivery until the next check. Never postpone twice
+    // in a row, or frequent requests could delay delivery forever.
     const postpones = isReached && !this.wasPostponed && (this.held.at(-1)?.header?.revision ?? 0n) > check.revision;
     if (isReached) this.wasPostponed = postpones;
     const covered = this.held.filter(({ header }) => (header?.revision ?? 0n) <= check.revision);
@@ -257,7 +278,10 @@ export class CheckedProgress implements WatchDuplex {
     return isReached;
   }
 
-  /** The backoff has jitter, since markers sent by many streams at once may be what fills the server's passes. */
+  /**
+   * Schedules a new check after a backoff. The backoff has jitter, because the check may have failed when many streams sent markers at the
+   * same time.
+   */
   private failCheck(): void {
     this.endCheck();
     this.timer = after(Math.random() * retry.backoffMs * 2 ** this.failures, () => this.beginCheck()).unref();

@@ -14,8 +14,9 @@ type Source<V> = Pick<Kv<V>, "scan" | "watch">;
 const retryMs = 250;
 
 /**
- * Reads nothing until iterated. Each loop has its own watch, which is closed when the loop exits. If undelivered history is compacted, or
- * the store's history is replaced, yields a new snapshot, or throws the watch's error if `onCompacted` is "throw".
+ * Returns the iterable for `follow`, which reads nothing until it is iterated. Each `for await` loop has its own watch, which is closed
+ * when the loop exits. If undelivered events were compacted or the store was restored from a backup, the loop yields a new snapshot. If
+ * `onCompacted` is "throw", the loop throws the watch's error instead.
  */
 export function startFollow<V>(
   source: Source<V>,
@@ -41,7 +42,8 @@ class Follower<V> {
     const { onCompacted = "resync", pageSize: _, ...watching } = this.options;
     let snapshot = await this.snapshot(signal, false);
     for (;;) {
-      // If the snapshot's revision is compacted before the watch starts, the watch fails as it does for any compaction.
+      // The snapshot's revision may be compacted before the watch starts. The watch then fails, and the `catch` below handles the error
+      // like any other compaction.
       await using watch = this.source.watch(this.range, { ...watching, signal, from: snapshot.revision + 1n });
       yield snapshot;
       try {
@@ -56,7 +58,7 @@ class Follower<V> {
     }
   }
 
-  /** Loads a new snapshot, retrying through outages as the watch does. Returns undefined if the client was closed. */
+  /** Loads a new snapshot. Retries during an outage, for up to `maxDisconnectedMs`. Returns undefined if the client was closed. */
   private async nextSnapshot(signal: AbortSignal): Promise<Snapshot<V> | undefined> {
     const { maxDisconnectedMs = Number.POSITIVE_INFINITY } = this.options;
     const startedMs = performance.now();
@@ -72,7 +74,7 @@ class Follower<V> {
     }
   }
 
-  /** Reads all pages at one revision. If that revision is compacted during the scan, starts over at a newer one. */
+  /** Reads all pages at one revision. If that revision is compacted during the scan, restarts the scan at a newer revision. */
   private async snapshot(signal: AbortSignal, resync: boolean): Promise<Snapshot<V>> {
     const { timeoutMs, target, requireLeader, metadata, pageSize } = this.options;
     const given = { timeoutMs, target, requireLeader, metadata, pageSize };

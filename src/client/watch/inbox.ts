@@ -1,11 +1,11 @@
 /**
- * The buffer of a watch's unread messages. It reports when it is full, by event count or by bytes, so that the writer can apply
- * backpressure and memory stays bounded.
+ * An inbox is the buffer of a watch's unread messages. The inbox is full when it reaches a limit on events or bytes. The writer can then
+ * apply backpressure, so that memory use stays bounded.
  */
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
 
-/** The limits at which an inbox is full. The message that reaches a limit is still accepted in full. */
+/** The limits at which an inbox is full. A message is never split, so the last message can exceed a limit. */
 interface InboxLimits {
   readonly eventsMax: number;
   readonly bytesMax: number;
@@ -21,7 +21,7 @@ interface Entry {
   readonly weight: Weight;
 }
 
-/** Number of consumed entries at which they are removed from the front of the array. */
+/** Consumed entries are removed from the front of the array once there are this many. */
 const readEntriesMax = 64;
 
 export class WatchInbox implements AsyncIterable<WatchResponse> {
@@ -58,7 +58,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     if (this.readers.length > 0) wake(this.readers);
   }
 
-  /** Adds a progress message, replacing one directly before it: only the newest of consecutive progress messages matters. */
+  /** Adds a progress message. If the newest unread message is also a progress message, replaces that message, which is now obsolete. */
   pushProgress(response: WatchResponse): void {
     const newest = this.empty ? undefined : this.entries.at(-1);
     if (newest !== undefined && newest.response.events.length === 0) {
@@ -107,7 +107,8 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     if (entry === undefined) return undefined;
     this.start++;
     this.release(entry.weight);
-    // Drop consumed entries so that their messages can be collected. Doing so in batches avoids copying a long queue for every item.
+    // Drop consumed entries so that their messages can be garbage-collected. Dropping them in batches avoids copying a long queue for every
+    // item.
     if (this.start === this.entries.length || this.start >= readEntriesMax) {
       this.entries = this.start === this.entries.length ? [] : this.entries.slice(this.start);
       this.start = 0;
@@ -122,8 +123,8 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
   }
 
   /**
-   * Resolves with true when a message is available. Resolves with false at the end, or after `wakeReaders` if the reader has stopped. If
-   * the inbox failed, rejects once with the error.
+   * Resolves with true when a message is available. Resolves with false when the inbox has ended, or when `hasStopped` returns true. If the
+   * inbox failed, rejects once with the error.
    */
   async ready(hasStopped: () => boolean = () => false): Promise<boolean> {
     for (;;) {
@@ -153,7 +154,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
   }
 }
 
-/** A progress message counts as one event, so that progress messages are bounded too. */
+/** Returns the size of a message. A progress message counts as one event, so that the event limit also applies to progress messages. */
 function measure({ events }: WatchResponse): Weight {
   let bytes = 0;
   for (const { kv, prevKv } of events) {

@@ -15,10 +15,10 @@ interface Source<V> {
   readonly moments: (revisions: readonly bigint[], options: HistoryOptions) => Promise<ReadonlyMap<bigint, Moment>>;
 }
 
-/** Delay before polling a server that has not reached the last revision. */
+/** Delay between progress requests while the watch has not reached the revision at which the history ends. */
 const retryMs = 20;
 
-/** Reads nothing until iterated. Each loop reads the history again. */
+/** Returns the iterable for `history`, which reads nothing until it is iterated. Each `for await` loop reads the history again. */
 export function startHistory<V>(source: Source<V>, key: Key, options: HistoryOptions): AsyncIterable<Change<V>> {
   checkKey(key, "history() takes a single key, not a range");
   return abortableIterable((signal) => changesWithTimestamps(source, key, { ...options, signal }), options.signal);
@@ -49,8 +49,8 @@ async function* changesWithTimestamps<V>(
 }
 
 /**
- * Yields the key's changes in batches. For an existing key, the last change is at its mod revision. For a missing key, the watch must run
- * until it passes the revision of the initial read.
+ * Yields the key's changes in batches, up to the revision of an initial read. If the key exists, the watch stops at the key's mod revision.
+ * If the key does not exist, the watch must run until it reaches the revision of the read.
  */
 async function* readChanges<V>(
   source: Source<V>["kv"],
@@ -89,11 +89,13 @@ async function* eventsUntil<V>(
   end: { readonly revision: bigint; readonly last: bigint | undefined },
   signal: AbortSignal,
 ): AsyncGenerator<readonly WatchEvent<V>[], void, undefined> {
-  // Do not move this into the caller's loop: once bundled, `using` in a loop rethrows an error from one iteration in all later ones.
+  // Do not move this statement into the caller's loop. In bundled code, `using` inside a loop rethrows an error from one iteration in all
+  // later iterations.
   await using watch = open();
-  // Events received before a watch is closed can still be read.
+  // If the key does not exist, close the watch once it reaches the end revision. The loop below can still read events received before the
+  // close.
   const closed = end.last === undefined ? closeAt(watch, end.revision, signal) : undefined;
-  // Awaited below, unless the loop returns first.
+  // Avoid an unhandled rejection if the loop returns before `closed` is awaited.
   closed?.catch(() => {});
   for await (const { events } of watch) {
     const wanted = events.filter((event) => eventRevision(event) <= end.revision);
@@ -101,7 +103,7 @@ async function* eventsUntil<V>(
     const last = wanted.at(-1);
     if (wanted.length < events.length || (last !== undefined && eventRevision(last) === end.last)) return;
   }
-  // Closing the client ends its watches without an error. Throw in that case, because the history would be incomplete.
+  // Closing the client ends its watches without an error, but leaves the history incomplete. This `await` throws in that case.
   await (closed ?? watch.requestProgress({ signal }));
 }
 

@@ -1,7 +1,8 @@
 /**
- * Multiplexes watchers on one stream, and routes each response to its watcher. Create requests are pipelined if the first response shows
- * that the server accepts client-chosen watch ids. Otherwise (grpc-proxy) they are sent one at a time, since responses do not identify
- * their request.
+ * Multiplexes watchers on one stream, and routes each response to its watcher.
+ *
+ * The first `created` response shows whether the server accepts watch ids chosen by the client. If so, create requests are pipelined.
+ * Otherwise, as with etcd's grpc-proxy, create requests are sent one at a time, because a response does not identify its request.
  */
 import { WatchCreateRequest, type WatchRequest, type WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { broadcastId, type Coverage, FragmentAssembler } from "./resume-position.js";
@@ -22,18 +23,21 @@ interface StreamWatcher {
   removed: boolean;
 }
 
-/** Server-assigned ids count from 0, so a response with an id this high means that the server accepted the client's id. */
+/**
+ * The first client-chosen watch id. Server-assigned ids count from 0, so a response with an id this high shows that the server accepted the
+ * client's id.
+ */
 const firstId = 1n << 40n;
 
 export class WatcherMultiplexer {
   private readonly send: (request: WatchRequest) => void;
   private readonly ids: "ours" | "theirs";
-  /** All watchers. The value is set once the create request has been sent on the current gRPC stream. */
+  /** All watchers. A watcher's map value is undefined until its create request has been sent on the current gRPC stream. */
   private readonly watchers = new Map<Watcher, StreamWatcher | undefined>();
   private readonly byId = new Map<bigint, StreamWatcher>();
-  /** Create requests that have no response yet, in the order sent, which is also the order of the responses. */
+  /** Create requests that have no response yet, in the order sent. The server responds in the same order. */
   private pendingCreates: StreamWatcher[] = [];
-  /** Watchers whose create request must wait for the response to an earlier one. */
+  /** Watchers whose create request cannot be sent until an earlier create request gets its response. */
   private queue: Watcher[] = [];
   private opened = false;
   private takesOurIds: boolean | undefined;
@@ -121,7 +125,7 @@ export class WatcherMultiplexer {
     this.send({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 
-  /** Routes a response to its watcher. An unknown id belongs to a removed watcher, and is ignored. */
+  /** Routes a response to its watcher. A response with an unknown watch id is for a removed watcher, and is ignored. */
   dispatch(response: WatchResponse): void {
     const { watchId } = response;
     const revision = response.header?.revision ?? 0n;
@@ -197,9 +201,12 @@ export class WatcherMultiplexer {
   }
 
   /**
-   * A progress response created before the watcher joined does not cover it. The response is certainly newer if the store's revision has
-   * advanced since, or if more responses have arrived than there were earlier requests: responses are ordered, with at most one per
-   * request.
+   * Decides whether a progress response applies to a watcher. The response does not apply if the server created it before the watcher
+   * joined. The response is certainly newer than the watcher in two cases:
+   *
+   * - Its revision is higher than the revision at which the watcher was created.
+   * - More progress responses have arrived than progress requests were sent before the watcher joined. Responses arrive in order, and each
+   *   request gets at most one response.
    */
   private coverage(entry: StreamWatcher, response: WatchResponse): Coverage {
     const revision = response.header?.revision ?? 0n;

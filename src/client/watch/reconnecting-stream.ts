@@ -1,6 +1,6 @@
 /**
- * A gRPC watch stream that reconnects whenever it breaks, after which each watcher resumes from its own position. See typed-watch.ts for
- * how streams are shared.
+ * A gRPC watch stream that reconnects whenever it breaks. After a reconnect, each watcher resumes from the next revision that it needs. See
+ * typed-watch.ts for how watchers share streams.
  */
 import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -21,12 +21,15 @@ import type { ReadRange, StreamOptions, Watcher } from "./watcher-interface.js";
 export interface WatchStreamParts {
   readonly calls: Calls;
   readonly options: StreamOptions;
-  /** "own": dedicated to one watcher. */
+  /** A "shared" stream carries many watchers. An "own" stream is dedicated to one watcher. */
   readonly kind: "shared" | "own";
   readonly timings: WatchTimings;
-  /** Reads a header with the store's current revision, or undefined if the client may not read the range. Rejects if no server responds. */
+  /**
+   * Returns a response header with the store's current revision, or undefined if the client may not read the range. Rejects if no server
+   * responds.
+   */
   readonly now: (range: ReadRange, signal: AbortSignal) => Promise<ResponseHeader | undefined>;
-  /** Whether the store's history certainly differs from the observed one. Rejects if no server responds. */
+  /** Whether the store's history certainly differs from `observed`, as after a restore from a backup. Rejects if no server responds. */
   readonly contradicts: (observed: ObservedHistory, signal: AbortSignal) => Promise<boolean>;
 }
 
@@ -38,7 +41,10 @@ export interface WatchTimings {
   readonly confirmMs: number;
   /** Interval for reading the store's revision while the server ignores progress requests. */
   readonly revisionPollMs: number;
-  /** Interval of progress requests on an idle stream, so that its watchers can still resume after other keys are written and compacted. */
+  /**
+   * Interval of progress requests on an idle stream. Progress advances the watchers' resume revisions, so that a later compaction does not
+   * prevent them from resuming.
+   */
   readonly idleProgressMs: number;
   /** How long a server may stay silent despite progress requests before the stream fails over. */
   readonly staleMs: number;
@@ -59,7 +65,7 @@ export class WatchStream {
   private readonly closer = new AbortController();
   private readonly watchers: WatcherMultiplexer;
   private readonly liveness: LivenessCheck;
-  /** Samples of the history that the watchers have seen. */
+  /** Samples of the events that the watchers have received. Used after a reconnect to detect a restore from a backup. */
   private observed = new ObservedHistory();
   /** Cancels the history check of the previous gRPC stream. */
   private stopCheck: () => void = () => {};
@@ -69,12 +75,15 @@ export class WatchStream {
   /** The endpoint of the current or most recent gRPC stream. */
   private lastEndpoint: Endpoint | undefined;
   private tokenRefused = false;
-  /** Switches to fragments once a message has exceeded the size limit. */
+  /** Whether the server is asked to fragment large responses. Set to "fragments" after a message has exceeded `wholeBytesMax`. */
   private messages: "whole" | "fragments" = "whole";
-  /** True while the stream is waiting for its only reader. Silence then does not mean that the server is dead. */
+  /**
+   * True while a dedicated stream is waiting for its reader to free buffer space. During this wait, a lack of messages does not mean that
+   * the server is dead.
+   */
   private paused = false;
   private readingRevision = false;
-  /** The reason, if the current gRPC stream is being cancelled on purpose. */
+  /** The reason for cancelling the current gRPC stream, if the client is cancelling it deliberately. */
   private abandonedFor: TransportError | undefined;
 
   constructor(parts: WatchStreamParts) {
@@ -102,7 +111,7 @@ export class WatchStream {
     return this.kind === "shared" && !this.tokenRefused && !this.closer.signal.aborted;
   }
 
-  /** The observed history, which a watcher carries over to another stream. */
+  /** The stream's history samples. A watcher that moves to another stream takes these samples along. */
   get seen(): ObservedHistory {
     return this.observed;
   }
@@ -118,7 +127,7 @@ export class WatchStream {
     this.endIfEmpty();
   }
 
-  /** Dedicates the stream to this watcher if it is the only one. Returns whether it is. */
+  /** Dedicates the stream to this watcher, provided that the stream has no other watchers. Returns true on success. */
   reserve(watcher: Watcher): boolean {
     const alone = this.watchers.size === 1 && this.watchers.all().includes(watcher);
     if (alone) this.kind = "own";
@@ -137,7 +146,10 @@ export class WatchStream {
     this.watchers.requestProgress();
   }
 
-  /** Discards the token after the server rejected a watcher for it. That watcher moves to another stream, which gets a new token. */
+  /**
+   * Discards the stream's token after the server rejected a watcher because of that token. The watcher then moves to another stream, which
+   * gets a new token.
+   */
   dropToken(): void {
     this.attempts?.dropToken();
     this.tokenRefused = true;
@@ -184,7 +196,7 @@ export class WatchStream {
         }
         this.messages = "whole";
         for (const watcher of this.watchers.all()) watcher.detached(cause);
-        // Backoff counts consecutive failures, so a response from the server resets it.
+        // Backoff depends on the number of consecutive failures. Reset the count if the server has responded on this stream.
         if (hasResponded) attempts = fresh();
         await attempts.recover(endpoint, cause);
       }
@@ -210,7 +222,8 @@ export class WatchStream {
       for await (const response of duplex) {
         if (first) onResponse();
         first = false;
-        // The leader can only have changed if the term has.
+        // `attempts.succeeded` records the endpoint's state. Repeat the call only when the Raft term changes, because the leader stays the
+        // same within a term.
         if (response.header !== undefined && response.header.raftTerm !== term) attempts.succeeded(endpoint, response);
         term = response.header?.raftTerm ?? term ?? 0n;
         this.take(response);
@@ -235,9 +248,10 @@ export class WatchStream {
   }
 
   /**
-   * Before watchers resume, verifies that the store still has the history that they saw, and ends them if not. The connection is already
-   * open, so replacing the server after this check breaks the stream. The check needs a leader. Watchers that do not require one wait at
-   * most `confirmMs`, and the check finishes in the background.
+   * Before watchers resume, verifies that the store still has the history that they saw. If the history was replaced, ends those watchers.
+   *
+   * The new stream is already open, so a server that is replaced after this check breaks the stream and causes another check. The check
+   * needs a leader. Watchers that do not require a leader wait at most `confirmMs`, and the check then continues in the background.
    */
   private async verifyHistory(): Promise<void> {
     const { calls, options, timings } = this.parts;
@@ -311,7 +325,8 @@ export class WatchStream {
     const isBlocked = this.watchers.isProgressBlocked();
     const pauseMs = !this.watchers.wantProgress ? idleProgressMs : isBlocked ? revisionPollMs : tickMs / 2;
     if (!this.liveness.isDueAfter(pauseMs)) return;
-    // The server ignores progress requests while a watcher starts after the store's revision. Use a read to see if the store has caught up.
+    // The server ignores progress requests while any watcher's start revision is ahead of the store. In that case, use a read to check
+    // whether the store has caught up.
     if (isBlocked) void this.readRevision();
     else this.requestProgress();
   }
@@ -322,7 +337,7 @@ export class WatchStream {
     this.abandon(unresponsiveError("stopped responding"));
   }
 
-  /** Gets the store's revision with a read. On failure, a later tick tries again. */
+  /** Gets the store's revision with a read. If the read fails, a later `tick` tries again. */
   private async readRevision(): Promise<void> {
     const [watcher] = this.watchers.all();
     if (this.readingRevision || watcher === undefined) return;
@@ -343,8 +358,9 @@ export class WatchStream {
 }
 
 /**
- * Fragmentation is requested only after a message exceeds this size. etcd's fragmentation takes time quadratic in the number of events:
- * seconds of CPU for a history of many small events, and such a history is below this limit.
+ * Maximum size of an unfragmented message. The client requests fragmentation only after a message exceeds this size, because etcd's
+ * fragmentation takes time quadratic in the number of events. Fragmenting a history of many small events would cost seconds of server CPU,
+ * and such a history fits within this limit.
  */
 const wholeBytesMax = 64 * 1024 * 1024;
 
@@ -354,7 +370,10 @@ function isTooLarge(error: unknown): boolean {
   return refused && error.sent && statusName(error.message) === undefined;
 }
 
-/** A learner serves watches but rejects linearizable reads, so the history cannot be verified when the watch targets a learner. */
+/**
+ * Ignores the error that a learner returns for the history check. A learner serves watches but rejects linearizable reads, so its history
+ * cannot be verified.
+ */
 function ignoreLearner(error: unknown): void {
   if (!isEtcdError(error, "NotSupportedForLearner")) throw error;
 }
@@ -365,10 +384,16 @@ function unresponsiveError(what: string): TransportError {
 
 /** Minimum number of progress requests without a response before a stream counts as dead. */
 const probesMin = 2;
-/** Maximum multiplier of `staleMs`. It grows when progress requests and reconnecting have no effect, as behind a grpc-proxy. */
+/**
+ * Maximum multiplier of `staleMs`. The multiplier grows while reconnecting does not bring progress responses, as happens behind etcd's
+ * grpc-proxy.
+ */
 const staleFactorMax = 32;
 
-/** Distinguishes an idle stream from a dead one, by the time of the last message and the progress requests sent since. */
+/**
+ * Distinguishes an idle stream from a dead stream, based on the time of the last message and the number of progress requests sent since
+ * then.
+ */
 class LivenessCheck {
   private readonly timings: WatchTimings;
   private readonly clock: MonotonicClock;
@@ -394,8 +419,8 @@ class LivenessCheck {
   }
 
   /**
-   * Records a message. A `created` response proves that the server is alive. Any other message also proves that it delivers events or
-   * progress.
+   * Records a message. A `created` response proves only that the server is alive. Any other message also proves that the server delivers
+   * events or progress, which resets the timeout multiplier.
    */
   recordMessage(message: "created" | "update"): void {
     this.lastMessageMs = this.clock.now();
@@ -408,7 +433,7 @@ class LivenessCheck {
     this.probes++;
   }
 
-  /** Records a revision read, which expects no response on the stream. */
+  /** Records a read of the store's revision. Unlike a progress request, the read causes no response on the stream. */
   recordRevisionRead(): void {
     this.lastProbeMs = this.clock.now();
   }
@@ -434,7 +459,10 @@ class LivenessCheck {
     return this.probes >= probesMin && silentMs >= this.timings.staleMs * this.staleFactor;
   }
 
-  /** Doubles the timeout after abandoning a stream. If the next stream is silent too, the server was not at fault. */
+  /**
+   * Doubles the timeout after a silent stream was abandoned. The server may be healthy but never send progress, and frequent reconnects
+   * would not help.
+   */
   extendTimeout(): void {
     this.staleFactor = Math.min(staleFactorMax, this.staleFactor * 2);
   }

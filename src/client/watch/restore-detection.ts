@@ -1,11 +1,14 @@
 /**
- * Detects that a store's history was replaced, by comparing it with samples that the client has seen. A cluster that was restored from an
- * older backup, or lost its files, returns at the same addresses and often with the same ids, but with a different history. Its revisions
- * are lower, and once they catch up they refer to different changes. A watch that resumed there would silently miss changes.
+ * Detects that a store's history was replaced. A cluster that was restored from an older backup, or lost its files, returns at the same
+ * addresses and often with the same ids. Its revision is lower at first, and later the same revision numbers refer to different changes. A
+ * watch that resumed on such a cluster would silently miss changes.
  *
- * The checks cannot produce a false positive on a healthy cluster. A linearizable read includes everything that any member has returned
- * before, so its revision is never lower, and its result at a past revision never changes. A member's local state proves nothing: a lagging
- * member has a lower revision, and one that just started may have a lower term.
+ * The client records "marks": samples of the history that it has seen, each a put, a delete or a key count at a known revision. To check a
+ * store, the client reads the same keys at the same revisions and compares the results with the marks.
+ *
+ * The check uses linearizable reads, so it cannot give a false positive on a healthy cluster. Such a read never has a lower revision than
+ * an earlier response, and data at a past revision never changes. A member's local state would prove nothing: a lagging member has a lower
+ * revision, and a member that just started may have a lower term.
  */
 import { createHash } from "node:crypto";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -41,7 +44,10 @@ interface DeleteMark {
   readonly revision: bigint;
 }
 
-/** Records the number of keys in a range at this revision. This also covers deletes from before the range was read. */
+/**
+ * Records the number of keys in a range at this revision. Comparing counts also detects keys that were deleted before the range was read
+ * and have reappeared.
+ */
 interface CountMark extends WireRange {
   readonly kind: "count";
   readonly revision: bigint;
@@ -50,9 +56,15 @@ interface CountMark extends WireRange {
 
 type Mark = PutMark | DeleteMark | CountMark;
 
-/** Maximum number of marks per kind. A single mark could match by chance, if a restored store repeats that change. */
+/**
+ * Maximum number of marks per kind. Several are retained because a single mark could match by chance, if the restored store repeats the
+ * same change.
+ */
 const marksMax = 4;
-/** Longer values are stored as a digest, unless the whole message is small enough to retain. */
+/**
+ * Size limits for recorded values. A value longer than `valueBytesMax` is stored as a digest, unless its whole message fits in
+ * `messageBytesMax`.
+ */
 interface Retention {
   readonly valueBytesMax: number;
   readonly messageBytesMax: number;
@@ -116,7 +128,7 @@ function valueOrDigest(value: Bytes, retention: Retention = defaultRetention): B
   return isShort ? copyIfPinning(value, retention) : digest(value);
 }
 
-/** Copies the bytes if they would otherwise keep a large message alive. */
+/** Copies the bytes if they are a view of a large message, which would otherwise stay in memory. */
 function copyIfPinning(bytes: Bytes, { messageBytesMax }: Retention = defaultRetention): Bytes {
   return bytes.buffer.byteLength <= messageBytesMax ? bytes : new Uint8Array(bytes);
 }
@@ -147,7 +159,8 @@ async function contradictsMark(mark: Mark, read: Read): Promise<boolean> {
   if (mark.kind === "count") return false;
   try {
     const [now] = (await read({ key, revision: 0n })).kvs;
-    // A key that has since been changed or deleted proves nothing.
+    // The mark's revision was compacted, so compare with the current key instead. The comparison is inconclusive if the key was changed or
+    // deleted after that revision.
     return now !== undefined && now.modRevision <= revision && !isSame(mark, now);
   } catch (error) {
     return inconclusive(error);
@@ -163,19 +176,25 @@ function isSame(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolea
   return Buffer.compare(found.value, mark.value) === 0;
 }
 
-/** A non-retryable error, such as a revoked read permission, proves nothing. Rethrows any other error. */
+/**
+ * Returns false for a non-retryable error, such as a revoked read permission, because the error reveals nothing about the history. Rethrows
+ * any other error.
+ */
 function inconclusive(error: unknown): false {
   if (isEtcdError(error) && !error.retryable) return false;
   throw error;
 }
 
-/** Maximum number of responses remembered for watches that may start right after them. */
+/** Maximum number of recent responses for which a client retains marks. */
 const responsesMax = 32;
 
-/** Samples from each client's recent responses, by revision. A watch usually starts at the revision after a response. */
+/**
+ * Marks from each client's recent responses, by revision. A watch usually starts at the revision right after a response, and can then use
+ * that response's marks.
+ */
 const historiesByClient = new WeakMap<ClientContext, Map<bigint, ObservedHistory>>();
 
-/** Returns the samples for a watch that starts at `start`. They are empty unless `start` directly follows a remembered response. */
+/** Returns the marks for a watch that starts at revision `start`. The result is empty unless a response at `start - 1` is remembered. */
 export function historyBefore({ context }: Calls, start: bigint): ObservedHistory {
   const observed = new ObservedHistory();
   const result = historiesByClient.get(context)?.get(start - 1n);
@@ -185,7 +204,10 @@ export function historyBefore({ context }: Calls, start: bigint): ObservedHistor
   return observed;
 }
 
-/** Each client's last put. It becomes a mark only when a watch starts right after it, since many puts have no such watch. */
+/**
+ * Each client's last put. Most puts are not followed by a watch, so the put is converted to a mark only when a watch starts at the next
+ * revision.
+ */
 const lastPuts = new WeakMap<ClientContext, Seen & { readonly calls: Calls }>();
 
 /** Remembers a put that was applied at `revision`. */
@@ -194,8 +216,8 @@ export function rememberPut(calls: Calls, { key, value, ignoreValue }: PutReques
 }
 
 /**
- * Remembers and returns the most recently modified key of a response at `revision`. `before` is the result for earlier pages of the same
- * read.
+ * Remembers and returns the most recently modified key of a response at `revision`. For a paginated read, pass the previous page's return
+ * value as `before`.
  */
 export function rememberKeys(
   calls: Calls,
@@ -208,7 +230,7 @@ export function rememberKeys(
   return newest;
 }
 
-/** Remembers the last key that a transaction put, or else the most recently modified key that it read. */
+/** Remembers the last key that a transaction put. If the transaction had no put, remembers the most recently modified key that it read. */
 export function rememberTxn(calls: Calls, request: Pick<TxnRequest, "success" | "failure">, result: TxnResponse): void {
   const revision = result.header?.revision ?? 0n;
   const puts = (result.succeeded ? request.success : request.failure).flatMap(({ request: each }) =>
@@ -222,7 +244,7 @@ export function rememberTxn(calls: Calls, request: Pick<TxnRequest, "success" | 
   rememberKeys(calls, { revision }, read);
 }
 
-/** Remembers the key count of a range. Call it after passing all the range's keys to {@link rememberKeys}. */
+/** Remembers the key count of a range. Call this function after passing all the range's keys to {@link rememberKeys}. */
 export function rememberCount(calls: Calls, range: WireRange, revision: bigint, count: bigint): void {
   const { key, rangeEnd } = calls.mapWatchRequest(WatchCreateRequest.fromPartial(range));
   const withKeys = count > 0n ? historiesByClient.get(calls.context)?.get(revision) : undefined;
@@ -247,10 +269,10 @@ function newHistoryAt(calls: Calls, revision: bigint): ObservedHistory {
   return observed;
 }
 
-/** `key` is relative to the view, without the namespace prefix. */
+/** Creates a mark for a key-value pair, and adds the namespace prefix to its key. */
 function wireMark(calls: Calls, { key, modRevision, value }: Seen): PutMark {
   const wireKey = calls.mapWatchRequest(WatchCreateRequest.fromPartial({ key })).key;
-  // A keys-only response has empty values.
+  // Treat an empty value as unknown, because a keys-only response has empty values.
   return {
     kind: "put",
     key: copyIfPinning(wireKey),

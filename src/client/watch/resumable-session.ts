@@ -1,6 +1,7 @@
 /**
- * The state of one watch across all the streams that carry it. The session resolves "now" to a revision before it starts, and resumes after
- * the last delivered event. See typed-watch.ts for an overview.
+ * `WatchSession` holds the state of one watch across reconnects and moves between streams. For a watch without a start revision, the
+ * session first reads the store's current revision. After a reconnect, the session resumes after the last delivered event. See
+ * typed-watch.ts for an overview.
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -36,13 +37,15 @@ export interface SessionOptions extends CallOptions {
   /** "own": use a dedicated stream with server-assigned watch ids, as etcd's tools do. */
   readonly stream?: "shared" | "own" | undefined;
   /**
-   * "everything": deliver the first `created` response, progress responses, and `canceled` as the last message. "events": deliver only events
-   * and, if requested, progress, and report a cancellation as an error.
+   * Which messages to deliver.
+   *
+   * - "everything": events, progress responses, the first `created` response, and a final `canceled` response.
+   * - "events": only events and, if requested, progress. A cancellation is reported as an error.
    */
   readonly deliver: "everything" | "events";
 }
 
-/** In events. */
+/** Default limit on the number of buffered events. */
 const highWaterMarkDefault = 4_096;
 const inboxBytesMax = 4 * 1024 * 1024;
 
@@ -98,7 +101,7 @@ export class WatchSession implements Watcher {
     this.running = this.start();
   }
 
-  /** The watch's first revision. 0n until "now" has been resolved. */
+  /** The watch's first revision. For a watch without a start revision, this is 0n until the store's current revision has been read. */
   get firstRevision(): bigint {
     return this.position?.first ?? this.create.startRevision;
   }
@@ -164,7 +167,8 @@ export class WatchSession implements Watcher {
       this.settleStarted.resolve(position.first);
       if (this.options.deliver === "everything") this.inbox.push(response);
     }
-    // A server sends no progress on a stream with a watcher that starts at a future revision.
+    // The server sends no progress on a stream that has a watcher starting at a future revision. Move such a watcher to a dedicated stream,
+    // so that other watchers still get progress.
     if (this.startsInFuture(revision)) this.isolate();
     else if (this.progressWaiters.isWaitedFor) this.stream?.requestProgress();
   }
@@ -177,7 +181,7 @@ export class WatchSession implements Watcher {
     if (this.state !== "live" && position.caughtUpWith(response)) this.state = "live";
     if (fresh === undefined) return;
     if (inbox.full && this.options.overflow === "error") return this.drop(position.slowConsumer(fresh));
-    // A reader whose inbox is still full would block the other watchers on the stream.
+    // A full inbox means that the reader is slow. Move the watch to a dedicated stream, where backpressure does not block other watchers.
     if (inbox.full) this.isolate();
     this.calls.mapWatchResponse(fresh);
     inbox.push(fresh);
@@ -247,14 +251,17 @@ export class WatchSession implements Watcher {
     }
   }
 
-  /** Returns the initial position. "Now" resolves to the first revision after everything committed when the watch was created. */
+  /**
+   * Returns the position at which the watch starts. Without a start revision, the watch starts right after the store's current revision.
+   */
   private async initialPosition(): Promise<ResumePosition> {
     const { startRevision, progressNotify } = this.create;
     if (startRevision !== 0n) return new ResumePosition(startRevision);
     for (;;) {
       try {
         const header = await this.pool.now(this.create, this.streamOptions, this.closer.signal);
-        // A range that the user cannot read cannot be watched either. Let the server reject the watch with the proper error.
+        // The user may not read the range, and therefore cannot watch it. Send the watch anyway, so that the server rejects it with the
+        // proper error.
         if (header === undefined) return new ResumePosition(0n);
         this.observed = historyBefore(this.calls, header.revision + 1n);
         this.observed.observeRevision(header.revision);
@@ -307,8 +314,8 @@ export class WatchSession implements Watcher {
   }
 
   /**
-   * Gets progress from a read, because a server ignores progress requests until its store reaches the watch's start revision. A failed read
-   * is ignored, since the watch's own stream reports errors.
+   * Generates a progress message from a read, because a server ignores progress requests until its store reaches the watch's start
+   * revision. A failed read is ignored, since the watch's own stream reports errors.
    */
   private async progressFromRead(): Promise<void> {
     const header = await this.pool.now(this.create, this.streamOptions, this.closer.signal).catch(() => undefined);
@@ -317,7 +324,10 @@ export class WatchSession implements Watcher {
     this.onProgress(progressMessage(header), "covered");
   }
 
-  /** Ends the watch. `failure` is undefined if the watch was closed, or if the reader already has the reason in a message. */
+  /**
+   * Ends the watch. `failure` is the error for the reader. It is undefined if the watch was closed normally, or if the reader has already
+   * received a `canceled` message.
+   */
   private finish(failure: unknown, reason: unknown = failure ?? new Error("the watch has ended")): void {
     if (this.state === "closed") return;
     this.state = "closed";

@@ -3,8 +3,8 @@ import type { ResponseHeader, WatchResponse } from "../../../proto/gen/etcd/rpc.
 import { SlowConsumerError } from "../errors.js";
 
 /**
- * Whether a progress response applies to a watcher. A response covers the watchers that were on the stream when the server created it. It
- * is "unclear" if the watcher may have joined later.
+ * Whether a progress response applies to a watcher. A response covers the watchers that were on the stream when the server created the
+ * response. Coverage is "unclear" if the watcher may have joined later.
  */
 export type Coverage = "covered" | "unclear";
 
@@ -16,12 +16,12 @@ export class ResumePosition {
   /** Events below this revision are duplicates on the current stream. */
   private floor: bigint;
   /**
-   * Revision of the last response to a progress request. It takes effect only when the next response arrives, as a precaution against
-   * servers that send progress ahead of events and that checked-progress.ts does not detect.
+   * Revision of the last response to a progress request. The position advances to this revision only when the next such response arrives.
+   * The delay protects against servers that send progress ahead of events and are not detected by checked-progress.ts.
    */
   private unverified: bigint | undefined;
   private streamStart = 0n;
-  /** Whether the next stream starts at the revision before `next`, which is known to exist. */
+  /** Whether the next stream starts one revision early, at `next - 1`. That revision is known to exist. */
   private early: boolean;
   /** The highest server revision seen on the current stream. */
   private seen = 0n;
@@ -29,9 +29,11 @@ export class ResumePosition {
   private reported = 0n;
 
   /**
-   * `start` is the first revision to deliver. With 0n, the first `created` response determines it. Use "early" for a watch that needs
-   * progress and starts right after an existing revision, because servers send no progress to a watcher that is ahead of their store. The
-   * cost is that the server treats the watcher as unsynced, which may delay its first event.
+   * `start` is the first revision to deliver. If `start` is 0n, the first `created` response determines the revision.
+   *
+   * In "early" mode, the stream starts one revision before `start`, and that revision must exist. Use this mode for a watch that needs
+   * progress, because servers send no progress to a watcher that is ahead of their store. The cost is that the server treats the watcher as
+   * unsynced, which may delay the first event.
    */
   constructor(start: bigint, startMode: "exactly" | "early" = "exactly") {
     this.first = start;
@@ -55,8 +57,8 @@ export class ResumePosition {
   }
 
   /**
-   * True if the compaction removed only the extra revision of an early start. Nothing is lost, and the next stream starts exactly at
-   * `next`.
+   * True if the compaction removed only the extra revision requested in "early" mode. No events are lost in that case, and the next stream
+   * starts exactly at `next`.
    */
   isHarmlessCompaction(response: WatchResponse): boolean {
     const forgiven = this.streamStart < this.next && response.compactRevision === this.next;
@@ -81,7 +83,10 @@ export class ResumePosition {
     if (revision > this.seen) this.seen = revision;
   }
 
-  /** Returns the message without already delivered events, or undefined if all are duplicates. `coverage` applies to progress responses. */
+  /**
+   * Returns the message without the events that were already delivered, or undefined if all its events are duplicates. `coverage` applies
+   * only to progress responses.
+   */
   accept(response: WatchResponse, coverage: Coverage = "covered"): WatchResponse | undefined {
     const revision = response.header?.revision ?? 0n;
     this.observeRevision(revision);
@@ -102,8 +107,8 @@ export class ResumePosition {
   }
 
   /**
-   * Raises the revision of a progress message so that it never goes backward. A message held by checked-progress.ts may follow later
-   * events.
+   * Raises the revision of a progress message if necessary, so that reported revisions never decrease. A progress message that
+   * checked-progress.ts held back may arrive after newer events.
    */
   inOrder(progress: WatchResponse): WatchResponse {
     const { header } = progress;
@@ -113,7 +118,7 @@ export class ResumePosition {
     return progress;
   }
 
-  /** True if, after this message, the watch has every event that the server had when sending it. */
+  /** True if, after this message, the watch has every event that the server had when it sent the message. */
   caughtUpWith(response: WatchResponse): boolean {
     return response.events.length === 0 || this.next > (response.header?.revision ?? 0n);
   }
@@ -156,9 +161,9 @@ export function progressMessage(header: ResponseHeader): WatchResponse {
 }
 
 /**
- * Reassembles complete revisions from one watcher's fragments. Complete revisions are delivered immediately, since a message may be larger
- * than memory. Only the last revision of a fragment waits for the next fragment. A revision that is incomplete when the stream ends is sent
- * again on the next stream.
+ * Reassembles complete revisions from one watcher's fragments. Complete revisions are delivered immediately, because the whole message may
+ * not fit in memory. Only the last revision of a fragment waits for the next fragment. If the stream ends while a revision is incomplete,
+ * the server sends that revision again on the next stream.
  */
 export class FragmentAssembler {
   /** Events of the last revision, which may continue in the next fragment. */
@@ -169,7 +174,7 @@ export class FragmentAssembler {
     const { events, fragment } = response;
     if (!fragment && this.tail.length === 0) return response;
     const joined = this.tail;
-    // Do not spread: a revision may have more events than the maximum number of call arguments.
+    // Do not use `push(...events)`: a revision may have more events than a function call can have arguments.
     for (const event of events) joined.push(event);
     this.tail = fragment ? joined.splice(startOfLast(joined)) : [];
     return joined.length === 0 && fragment ? undefined : { ...response, events: joined, fragment: false };

@@ -1,6 +1,6 @@
 /**
- * The pool of a client's watch streams. Watchers share streams, up to a limit per stream. A watcher gets a dedicated stream if it requests
- * one or would block the others.
+ * The pool of a client's watch streams. Watchers share streams, up to a limit per stream. A watcher gets a dedicated stream on request, or
+ * if the watcher would block other watchers on a shared stream.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/abort.js";
@@ -27,7 +27,7 @@ export class WatchPool {
   private readonly calls: Calls;
   private readonly timings: WatchTimings;
   private readonly revisions: RevisionReader;
-  /** Streams that other watchers may join, keyed by their options. */
+  /** Streams that new watchers may join, keyed by the streams' options. */
   private readonly shared = new Map<string, readonly WatchStream[]>();
 
   constructor(context: ClientContext, timings: WatchTimings = watchTimings) {
@@ -37,14 +37,14 @@ export class WatchPool {
     this.revisions = new RevisionReader(this.calls);
   }
 
-  /** Adds the watcher to a stream, where it stays until it is removed. */
+  /** Adds the watcher to a shared or dedicated stream, and returns that stream. */
   assign(watcher: Watcher, kind: "shared" | "own", options: StreamOptions): WatchStream {
     const stream = kind === "own" ? this.open(kind, options) : this.sharedStream(options);
     stream.add(watcher);
     return stream;
   }
 
-  /** Reads the store's current revision: see RevisionReader. `range` includes the namespace prefix. */
+  /** Reads the store's current revision. See `RevisionReader` for details. `range` includes the namespace prefix. */
   now(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
     return this.revisions.read(range, options, signal);
   }
@@ -78,10 +78,13 @@ export class WatchPool {
   }
 }
 
-/** Resolves "now" to a revision. Watchers that are created synchronously together share one linearizable read. */
+/**
+ * Reads the store's current revision, for watchers that have no start revision. Watchers that are created in the same synchronous block of
+ * code share one linearizable read.
+ */
 class RevisionReader {
   private readonly calls: Calls;
-  /** Reads that have not been sent yet. Other callers can join them, since they only need a read that starts after their call. */
+  /** Reads that have not been sent yet. A caller can share an unsent read, because that read starts after the call. */
   private readonly unsent = new Map<string, SharedRead<ResponseHeader | undefined>>();
 
   constructor(calls: Calls) {
@@ -89,8 +92,8 @@ class RevisionReader {
   }
 
   /**
-   * Returns a header with the store's revision at some point after the call, or undefined if the client may not read the range. Rejects
-   * with an EtcdError if no server is reachable.
+   * Returns a response header whose revision was current at some time after this call began. Returns undefined if the client may not read
+   * the range. Rejects with an EtcdError if no server is reachable.
    */
   async read(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
     const { auth } = this.calls.context.settings;
@@ -138,7 +141,7 @@ function optionsKey({ target, requireLeader, metadata }: StreamOptions): string 
   return JSON.stringify(parts, (_, value: unknown) => (typeof value === "bigint" ? `${value}` : value));
 }
 
-/** A read shared by several callers. It is cancelled when the last of them stops waiting. */
+/** A read shared by several callers. The read is cancelled when the last caller stops waiting. */
 class SharedRead<T> {
   private readonly controller = new AbortController();
   private readonly result: Promise<T>;
@@ -151,7 +154,7 @@ class SharedRead<T> {
     this.result.catch(() => {});
   }
 
-  /** True once the read was cancelled, after which no caller can join. */
+  /** True once the read was cancelled. No caller can join a cancelled read. */
   get over(): boolean {
     return this.controller.signal.aborted;
   }

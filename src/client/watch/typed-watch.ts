@@ -1,25 +1,30 @@
 /**
- * Implements the public `Watch` with decoded events. This comment is also the overview of the watch layers.
+ * Implements the public `Watch` with decoded events. This comment also gives an overview of the client's watch code.
  *
  * Sessions and streams. Each watch has one `WatchSession` (resumable-session.ts) for its whole lifetime. The session is one of the watchers
- * on a `WatchStream` (reconnecting-stream.ts), a gRPC stream that reconnects, to another endpoint if necessary, when it breaks or its
- * server stops responding. A `WatchPool` (stream-pool.ts) puts up to 128 watchers with the same target and metadata on one stream. A shared
- * stream never waits for a reader, since that would block its other watchers. A watcher moves to a dedicated stream if its reader is too
- * slow, or if it prevents the server from sending progress to the others. A dedicated stream is read at the reader's pace, and HTTP/2 flow
- * control applies backpressure to the server.
+ * on a `WatchStream` (reconnecting-stream.ts). When the gRPC stream breaks or its server stops responding, the `WatchStream` reconnects, to
+ * another endpoint if necessary. A `WatchPool` (stream-pool.ts) puts up to 128 watchers with the same target and metadata on one stream.
  *
- * Position. A `ResumePosition` (resume-position.ts) holds the next revision that the watch needs, across reconnects. It advances past every
- * delivered event, and past a progress message that certainly covers this watcher. It never moves backward. A watch from "now" first reads
- * the store's revision, so that its start is fixed before any stream can break. Old versions of etcd report progress ahead of events, so
- * `CheckedProgress` (checked-progress.ts) delays those messages.
+ * Backpressure. A shared stream never waits for a reader, because waiting would block its other watchers. A watcher moves to a dedicated
+ * stream if its reader is too slow, or if it prevents the server from sending progress to other watchers. A dedicated stream is read at the
+ * reader's pace, and HTTP/2 flow control applies backpressure to the server. Unread events are buffered in the session's bounded
+ * `WatchInbox` (inbox.ts).
  *
- * A position is only valid in one history. Before watchers resume after an outage, their stream verifies that the store still has the
- * history that they saw (`ObservedHistory`, restore-detection.ts). If not, it ends them with a HistoryReplacedError.
+ * Position. A `ResumePosition` (resume-position.ts) holds the next revision that the watch needs, across reconnects. The position advances
+ * past every delivered event, and past every progress message that certainly applies to this watcher. The position never moves backward. A
+ * watch without a start revision first reads the store's revision, so that its start is fixed before any stream can break. Old versions of
+ * etcd report progress ahead of events, so `CheckedProgress` (checked-progress.ts) delays their progress messages.
  *
- * Guarantees. No event is lost, because each new stream starts at the position. If that revision was compacted, the watch ends with a
- * CompactedError instead of skipping events. No event is repeated, because events below the position are dropped. No revision is split,
- * because fragments are first reassembled (`FragmentAssembler`). A revision that a broken stream left incomplete does not advance the
- * position, so the next stream sends all of it again. Unread events are buffered in the session's bounded `WatchInbox` (inbox.ts).
+ * Restores. A position becomes invalid if the store is restored from a backup. Before watchers resume after an outage, their stream
+ * verifies that the store still has the history that they saw (`ObservedHistory`, restore-detection.ts). If the history differs, the
+ * watchers end with a HistoryReplacedError.
+ *
+ * Guarantees:
+ *
+ * - No event is lost, because each new stream starts at the position. If that revision was compacted, the watch ends with a CompactedError.
+ * - No event is repeated, because events below the position are dropped.
+ * - No revision is split, because `FragmentAssembler` reassembles fragments. If a stream breaks in the middle of a revision, the position
+ *   does not advance, and the next stream sends the whole revision again.
  */
 import type * as wire from "../../../proto/gen/etcd/kv.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
@@ -39,7 +44,7 @@ import type { Watch, WatchBatch, WatchEvent, WatchOptions, WatchState } from "./
 /** How long to wait for a progress response before repeating the request. */
 const progressRetryMs = 500;
 
-/** Starts a watch, which runs immediately, even if it is not read. */
+/** Starts a watch. The watch runs immediately, even if nothing reads from it. */
 export function startWatch<V>(
   view: { readonly calls: Calls; readonly codec: Codec<V> },
   range: KeyRange,
@@ -87,7 +92,9 @@ class TypedWatch<V> implements Watch<V> {
     return new Reader(() => this.read(), this.session);
   }
 
-  /** Each loop takes one batch at a time from the inbox, so that another loop continues with the next batch. */
+  /**
+   * Iterates over single events. Each loop takes one whole batch at a time from the inbox, so a later loop continues with the next batch.
+   */
   events(): AsyncIterable<WatchEvent<V>> {
     const iterator = (): AsyncIterator<WatchEvent<V>> => {
       let events: readonly WatchEvent<V>[] = [];
@@ -137,7 +144,7 @@ class TypedWatch<V> implements Watch<V> {
   private read(): WatchBatch<V> | undefined {
     const response = this.session.inbox.peek();
     if (response === undefined) return undefined;
-    // Decode before removing the message, so that it stays unread if the codec throws.
+    // Decode before removing the message, so that the message stays unread if the codec throws.
     const batch = this.batch(response);
     this.session.inbox.shift();
     return batch;
@@ -196,7 +203,10 @@ class Reader<T> implements AsyncIterator<T> {
   }
 }
 
-/** `ended` is true if the watch or client was closed or the request timed out, and false if the caller's signal aborted. */
+/**
+ * Returns the error for a failed progress request. `ended` is true if the watch or client was closed or the request timed out, and false if
+ * the caller's signal aborted.
+ */
 function progressFailure(scope: CallScope, ended: boolean): EtcdError {
   const timedOut = !scope.signal.aborted && scope.remainingMs() === 0;
   return new EtcdError(

@@ -7,7 +7,7 @@ import type { KeyValue, RevisionInput } from "../key-value.js";
 export interface WatchOptions extends CallOptions {
   /** First revision to deliver. Default: the revision after the current one. */
   readonly from?: RevisionInput | undefined;
-  /** Include the previous key-value in each event, unless it was compacted. Default: false. */
+  /** Include the previous key-value pair in each event, unless that pair was compacted. Default: false. */
   readonly previous?: boolean | undefined;
   /** Deliver only puts or only deletes. Default: both. */
   readonly only?: "put" | "delete" | undefined;
@@ -16,8 +16,8 @@ export interface WatchOptions extends CallOptions {
   /** Maximum number of events buffered for a slow reader before `overflow` applies. The buffer is also limited to 4 MiB. Default: 4096. */
   readonly highWaterMark?: number | undefined;
   /**
-   * The policy for a full buffer. "pause" (default): apply backpressure to the server. No events are lost unless compaction overtakes the
-   * reader. "error": end the watch with a SlowConsumerError, which has the revision to resume from.
+   * The policy for a full buffer. "pause" (default): apply backpressure to the server. No events are lost unless they are compacted before
+   * the reader catches up. "error": end the watch with a SlowConsumerError, which has the revision to resume from.
    */
   readonly overflow?: "pause" | "error" | undefined;
   /** Fail the watch if no server is reachable for this long, in ms. Default: no limit. */
@@ -25,7 +25,7 @@ export interface WatchOptions extends CallOptions {
 }
 /**
  * The state of a watch. "stale": the server stopped responding to progress requests, and the watch is failing over. "disconnected": no
- * server is currently serving the watch. The watch recovers from both automatically.
+ * server is currently serving the watch. The watch recovers from both states automatically.
  */
 export type WatchState = "starting" | "live" | "catching-up" | "stale" | "disconnected" | "closed";
 /** The events of one or more complete revisions, in order. */
@@ -41,11 +41,11 @@ export interface WatchBatch<V> {
 export type WatchEvent<V> =
   | {
       readonly type: "put";
-      /** The key-value after the put. */
+      /** The key-value pair after the put. */
       readonly kv: KeyValue<V>;
       /** True if the put created the key. */
       readonly created: boolean;
-      /** The replaced key-value. Present only if the `previous` option is set and the value was not compacted. */
+      /** The replaced key-value pair. Present only if the `previous` option is set and the value was not compacted. */
       readonly previous?: KeyValue<V>;
     }
   | {
@@ -56,28 +56,28 @@ export type WatchEvent<V> =
       readonly keyBytes: Bytes;
       /** The revision of the delete. */
       readonly modRevision: bigint;
-      /** The deleted key-value. Present only if the `previous` option is set and the value was not compacted. */
+      /** The deleted key-value pair. Present only if the `previous` option is set and the value was not compacted. */
       readonly previous?: KeyValue<V>;
     };
-/** The timestamp and origin of a revision, if the server recorded them. */
+/** When a revision was created and what caused it, if the server recorded this information. */
 export interface Moment {
   /**
-   * The time by the leader's clock. It has millisecond precision and may be up to 20 ms early under load. The precision is one second after
-   * compaction or with an older litecd.
+   * The time of the change, according to the leader's clock. The time has millisecond precision, and may be up to 20 ms early under load.
+   * After a compaction, or with an older litecd server, the precision is one second.
    */
   readonly time?: Date;
   /** True if later timestamps show that the leader's clock was wrong. */
   readonly uncertain?: true;
   /** The authenticated user who made the change. */
   readonly user?: string;
-  /** The id of the lease whose end deleted the key. */
+  /** The id of the lease, if the key was deleted because its lease ended. */
   readonly expired?: bigint;
 }
 /** Options of `history`. `timeoutMs` limits each wait for a server, not the whole iteration. */
 export type HistoryOptions = Omit<CallOptions, "retry">;
 /**
- * A change to a key, or a compaction marker. Changes before the marker's revision are lost. If the key existed at that revision, its value
- * follows the marker.
+ * A change to a key, or a compaction marker. A marker means that the changes before its revision are no longer available. If the key
+ * existed at that revision, the next item is a put with the key's value at that revision.
  */
 export type Change<V> =
   | (WatchEvent<V> & Moment)
@@ -87,26 +87,27 @@ export type Change<V> =
       readonly revision: bigint;
     };
 /**
- * A watch. It runs from creation, even if it is not read, and must be closed.
+ * A watch. It starts running when it is created, even if nothing reads from it. The caller must close the watch.
  *
- * All iterators share one queue. Breaking out of a loop leaves the watch open, and the next loop continues after the last batch (for
- * `events()`, after the batch of the last event). Closing the watch or the client ends every loop once the buffered events are read.
+ * All iterators share one queue. Breaking out of a loop leaves the watch open, and the next loop continues with the next batch. If a loop
+ * over `events()` exits in the middle of a batch, the rest of that batch is skipped. Closing the watch or the client ends every loop once
+ * the buffered events are read.
  *
- * A loop rejects, and the watch is closed, with:
+ * The following errors close the watch and are thrown by the loop:
  *
  * - CompactedError if undelivered history was compacted.
  * - HistoryReplacedError if the store's history differs from the history that the watch has seen.
  * - SlowConsumerError if the buffer is full and `overflow` is "error".
  * - The server's error if the server rejects the watch.
  *
- * If a codec throws, the loop rejects with that error and the batch stays unread.
+ * If a codec throws, the loop throws that error and the batch stays unread.
  */
 export interface Watch<V> extends AsyncIterable<WatchBatch<V>>, AsyncDisposable {
   /** Resolves with the watch's first revision once a server has confirmed the watch. */
   readonly started: Promise<bigint>;
   /**
-   * The revision at which a new watch would deliver exactly the events that this one has not. Without `from`, it is 0n until the current
-   * revision is known.
+   * The revision from which a new watch would continue where this watch left off, without gaps or duplicates. If `from` was not set, this
+   * is 0n until the store's current revision is known.
    */
   readonly resumeRevision: bigint;
   /** The current state of the watch. */
@@ -121,19 +122,20 @@ export interface Watch<V> extends AsyncIterable<WatchBatch<V>>, AsyncDisposable 
 
 /** Options of `follow`. `timeoutMs` limits each wait for a server. */
 export interface FollowOptions extends Omit<WatchOptions, "from"> {
-  /** The policy if the required history was compacted or replaced. "resync" (default) yields a new snapshot, and "throw" rejects. */
+  /** The behaviour when the required history was compacted or replaced. "resync" (default) yields a new snapshot, and "throw" rejects. */
   readonly onCompacted?: "resync" | "throw" | undefined;
   /** Maximum number of keys per request when loading a snapshot. Default: 512. */
   readonly pageSize?: number | undefined;
 }
 /**
- * All keys of the range at one revision. If `resync` is true, the snapshot replaces all earlier state: keys that it lacks no longer exist.
+ * All keys of the range at one revision. If `resync` is true, the snapshot replaces all earlier state: any key that is not in the snapshot
+ * no longer exists.
  */
 export interface Snapshot<V> {
   readonly kind: "snapshot";
   /** The revision of the snapshot. */
   readonly revision: bigint;
-  /** The key-values in key order, indexed by the key as UTF-8 text. Keys that are not valid UTF-8 may collide. */
+  /** The key-value pairs in key order, indexed by the key as UTF-8 text. Keys that are not valid UTF-8 may collide. */
   readonly kvs: ReadonlyMap<string, KeyValue<V>>;
   /** Whether the snapshot replaces an earlier one. */
   readonly resync: boolean;

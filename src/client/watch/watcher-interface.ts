@@ -11,21 +11,24 @@ export interface Watcher {
   confirmed(response: rpc.WatchResponse): void;
   /** Receives a reassembled message with events or progress. */
   receive(response: rpc.WatchResponse, coverage: Coverage): void;
-  /** The server rejected or cancelled the watcher, which is no longer on the stream. */
+  /** Called when the server has rejected or cancelled the watcher. The watcher is no longer on the stream. */
   canceled(response: rpc.WatchResponse): void;
-  /** The gRPC stream broke or was abandoned, and will be reopened. */
+  /** Called when the gRPC stream broke or was abandoned. The stream will be reopened. */
   detached(cause: unknown): void;
-  /** The server stopped responding, and the stream is about to fail over. */
+  /** Called when the server has stopped responding and the stream is about to fail over. */
   stale(): void;
-  /** The stream failed permanently. */
+  /** Called when the stream has failed permanently. */
   failed(error: unknown): void;
-  /** Returns a promise that resolves when the reader has buffer capacity, or undefined if it already has. */
+  /** Returns a promise that resolves when the watcher's buffer has free space, or undefined if the buffer is not full. */
   waitForCapacity(): Promise<void> | undefined;
   /** Records that the store has reached `revision`, as observed by another call. */
   observeRevision(revision: bigint): void;
-  /** The store's history differs from the one that the watcher was following. `revision` is the store's revision, or 0n if unknown. */
+  /**
+   * Called when the store's history differs from the history that the watcher has seen, as after a restore from a backup. `revision` is the
+   * store's revision, or 0n if unknown.
+   */
   historyReplaced(revision: bigint): void;
-  /** The history observed before the watcher joined the stream. */
+  /** Samples of the history that the watcher saw before it joined the stream. */
   readonly observed: ObservedHistory;
   /** True from the end of the watcher's gRPC stream until the next stream confirms the watcher. */
   readonly isResuming: boolean;
