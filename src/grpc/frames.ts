@@ -1,6 +1,6 @@
 /**
- * gRPC framing over HTTP/2, for clients and peers: length-prefixed messages (a 1-byte compressed flag, a 4-byte length, the message), and
- * the headers and trailers of a call. Outgoing messages are copied once, and incoming messages are not copied.
+ * gRPC framing over HTTP/2, for client and peer connections. Covers the headers and trailers of a call, and length-prefixed messages: a
+ * 1-byte compressed flag, a 4-byte length, and the message itself. Outgoing messages are copied once, and incoming messages are not copied.
  */
 import { isUtf8 } from "node:buffer";
 import { gunzipSync } from "node:zlib";
@@ -41,8 +41,8 @@ export class MessageReader {
   }
 
   /**
-   * Returns the next complete message as a view of the pushed bytes, or undefined if it has not arrived. Throws a WireError with etcd's
-   * message.
+   * Returns the next complete message as a view of the pushed bytes, or undefined if the message has not fully arrived. For an oversized or
+   * invalid message, throws a WireError with the same text as etcd.
    */
   next(): Uint8Array | undefined {
     const { view } = this.bytes;
@@ -59,7 +59,9 @@ export class MessageReader {
     return inflate(view.readUInt8(0), message, this.options);
   }
 
-  /** Copies the remaining bytes so that they do not keep the receive buffer alive. Call it when no more messages will be read for now. */
+  /**
+   * Copies the remaining bytes so that they do not keep the socket's receive buffer alive. Call this method when reading stops or pauses.
+   */
   detach(): void {
     this.bytes.detach();
   }
@@ -120,9 +122,9 @@ export function encodeFrame<Message>(codec: Codec<Message>, message: Message): U
   return frame;
 }
 
-/** Up to this size, concatenating the chunks is cheaper than writing them separately. */
+/** Up to this message size, concatenating the chunks is cheaper than writing them separately. */
 const copiedBytesMax = 4 * 1024;
-/** grpc-go has the same limit. */
+/** Maximum size of an outgoing message. grpc-go has the same limit. */
 const messageBytesMax = 2 ** 31 - 1;
 
 /** Frames a message that was encoded in chunks. Throws a WireError if it exceeds the maximum message size. */
@@ -138,8 +140,8 @@ export function frameChunks(chunks: readonly Uint8Array[]): readonly Uint8Array[
 }
 
 /**
- * Writes the header into the first {@link frameHeaderBytes} bytes of `frame`, which must be reserved for it. `restBytes` is the size of any
- * part of the message that is sent after `frame`.
+ * Writes the message header into the first {@link frameHeaderBytes} bytes of `frame`. The caller must have reserved those bytes. If part of
+ * the message is sent separately after `frame`, `restBytes` is the size of that part.
  */
 export function writeFrameHeader(frame: Buffer, restBytes = 0): Buffer {
   frame[0] = 0;
@@ -147,12 +149,14 @@ export function writeFrameHeader(frame: Buffer, restBytes = 0): Buffer {
   return frame;
 }
 
-/** Decodes a message, whose bytes fields are views of `bytes`. Throws an Error if the message is malformed. */
+/**
+ * Decodes a message. Fields of type `bytes` in the result are views of the input, not copies. Throws an Error if the message is malformed.
+ */
 export function decodeMessage<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   if (codec === verbatim) return bytes as Message;
   const reader = new BinaryReader(bytes);
   const message = codec.decode(reader);
-  // The generated code stops at an invalid tag as if the message ended there.
+  // The generated decoder stops silently at an invalid tag, so check that it consumed all bytes.
   if (reader.pos < reader.len) throw new Error("proto: illegal tag");
   return message;
 }
@@ -205,13 +209,13 @@ export function parseTimeoutMs(header: string): number | undefined {
 
 export const okStatus: WireStatus = { code: Code.OK, message: "" };
 
-/** The headers of a response, as alternating names and values like all field lists. */
+/** The headers of a gRPC response, as alternating names and values. */
 export const responseFields: readonly string[] = [":status", "200", "content-type", "application/grpc"];
 
 /** The trailers of a successful call. A shared array lets the HPACK encoder reuse its cached encoding. */
 const okFields: readonly string[] = ["grpc-status", "0", "grpc-message", ""];
 
-/** Returns the trailers for a status. Pass the {@link okStatus} object itself for a successful call. */
+/** Returns the trailers for a status. For a successful call, pass the {@link okStatus} object itself to get the shared array. */
 export function statusFields(status: WireStatus): readonly string[] {
   if (status === okStatus) return okFields;
   return ["grpc-status", String(status.code), "grpc-message", percentEncode(status.message)];

@@ -62,7 +62,7 @@ export class ClientConnection extends Connection {
     for (const { stream } of Array.from(this.waiting)) stream.refuse(last.reason);
     for (const stream of Array.from(this.streams.values())) {
       if (stream.id <= last.lastStreamId) continue;
-      // Mark the stream as reset, so that a late response to it does not fail the whole connection.
+      // Mark the stream as reset, so that a late response on this stream does not fail the whole connection.
       this.closedStreams.reset(stream.id);
       stream.refuse(last.reason);
     }

@@ -3,11 +3,11 @@ import { protocolError } from "./frames.js";
 import { ConnectionError, errorCode } from "./protocol.js";
 
 /**
- * Maximum number of resets to remember. All older streams count as reset, so a client that cancels many calls is treated more leniently,
- * never more strictly.
+ * Maximum number of resets to remember. When the oldest reset is discarded, all streams up to its id count as reset by this side. Late
+ * frames on those streams are then ignored, so the limit never causes a connection error.
  */
 const resetsMax = 1_000;
-/** Maximum number of gaps in stream ids to remember. */
+/** Maximum number of gaps to remember. A gap is a range of stream ids that the client skipped. */
 const gapsMax = 16;
 
 /** Which side reset a stream. */
@@ -20,13 +20,13 @@ interface Gap {
 
 export class ClosedStreams {
   private lastOpened = 0;
-  /** In order of occurrence. */
+  /** The side that reset each stream, by stream id, oldest first. */
   private readonly resets = new Map<number, ResetBy>();
   /** Streams up to this id count as reset by this side. */
   private forgotten = 0;
   /** Ranges of ids that the client skipped. Some clients skip an id when a call is cancelled before it starts. */
   private readonly gaps: Gap[] = [];
-  /** Gaps after this id were not recorded. */
+  /** Gaps above this stream id were not recorded, because `gaps` was full. */
   private lastListed = Number.POSITIVE_INFINITY;
 
   /** The highest stream id opened so far. */
@@ -45,8 +45,8 @@ export class ClosedStreams {
   }
 
   /**
-   * Records a reset by the peer. A stream that was never opened counts as reset by this side, so that later frames are ignored: a response
-   * would refer to a stream that may be unknown to the peer.
+   * Records a reset by the peer. If the stream was never opened, records a reset by this side instead, so that later frames on the stream
+   * are ignored. Responding to those frames would refer to a stream that the peer may consider idle.
    */
   resetByPeer(id: number): void {
     if (this.resetBy(id) === undefined) this.remember(id, id > this.lastOpened ? "this side" : "the other");
@@ -58,9 +58,12 @@ export class ClosedStreams {
   }
 
   /**
-   * Decides how to handle headers or data for a closed stream. Frames may have been in flight when this side reset it, and some clients
-   * send the rest of a message after their own reset. Neither case may affect other streams. Throws a ConnectionError for frames after a
-   * normal close, or for a stream id that was skipped.
+   * Decides how to handle headers or data for a closed stream. Such frames are expected in two cases, and must not affect other streams:
+   *
+   * - This side reset the stream while the frames were in flight. The frames are ignored.
+   * - The peer reset the stream and then sent the rest of a message, as some clients do. The stream is reset again.
+   *
+   * Throws a ConnectionError for frames after a normal close, or for a stream id that was skipped.
    */
   classifyLateFrame(id: number, what: "headers" | "data"): "overlook" | "reset" {
     const resetBy = this.resetBy(id);
@@ -73,7 +76,7 @@ export class ClosedStreams {
     return id <= this.forgotten ? "this side" : this.resets.get(id);
   }
 
-  /** Whether this id is assumed never to have been used for a stream. */
+  /** Whether the client skipped this stream id. If the list of gaps overflowed, any id above `lastListed` counts as skipped. */
   private wasSkipped(id: number): boolean {
     return id > this.lastListed || this.gaps.some(({ from, to }) => id > from && id < to);
   }

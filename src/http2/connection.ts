@@ -1,10 +1,13 @@
 /**
- * An HTTP/2 connection (RFC 9113) over any duplex stream: the protocol rules and error codes common to both roles. Role-specific logic is
- * in server.ts and client.ts. This module is independent of gRPC.
+ * An HTTP/2 connection (RFC 9113) over any duplex stream. This file has the protocol rules that apply to both clients and servers.
+ * Role-specific logic is in server.ts and client.ts. This module is independent of gRPC.
  *
- * `node:http2` is not used because of problems that affect clients. It resets calls that fail after their request was complete, and Node's
- * clients count those resets until they drop the connection. It closes a connection on which many calls are cancelled. A reset during
- * connection shutdown occasionally never returns, which blocks the process. It also halves the throughput of small reads.
+ * litecd does not use `node:http2`, which has these problems:
+ *
+ * - It resets calls that fail after their request was complete. Node's clients count those resets, and eventually drop the connection.
+ * - It closes a connection on which many calls are cancelled.
+ * - A reset during connection shutdown occasionally never returns, which blocks the process.
+ * - It halves the throughput of small reads.
  */
 import type { Duplex } from "node:stream";
 import { ClosedStreams } from "./closed-streams.js";
@@ -52,11 +55,11 @@ export interface ConnectionOptions {
   readonly onFirstSettings?: () => void;
   /** Called on a PING from the peer. The ack is already queued. */
   readonly onPing?: () => void;
-  /** Called on GOAWAY: the peer accepts no new requests, but finishes those in progress. `reason` is human-readable. */
+  /** Called on GOAWAY: the peer accepts no new requests, but finishes the requests in progress. `reason` is human-readable. */
   readonly onGoAway?: (reason: string) => void;
   /**
-   * Whether the peer has yet to receive some of the written data. While this returns true, an ended connection is not destroyed, so the
-   * caller must enforce its own timeout. By default, the last frames have 30 seconds to be sent.
+   * Whether some written data has not reached the peer yet. While this callback returns true, an ended connection is not destroyed, so the
+   * caller must enforce its own timeout. Without the callback, an ended connection has 30 seconds to send its last frames.
    */
   readonly hasUndeliveredData?: () => boolean;
   /** Called when the socket has closed. `failure` is a human-readable error, if there was one. */
@@ -66,7 +69,7 @@ export interface ConnectionOptions {
 /** The headers or trailers of a message. */
 export interface Headers {
   readonly streamId: number;
-  /** Identical header blocks yield the same array. */
+  /** The fields, as alternating names and values. A repeated header block can yield the same array, so callers can cache by identity. */
   readonly fields: readonly string[] | "too large";
   readonly end: End;
   readonly dependsOnItself: boolean;
@@ -142,7 +145,7 @@ export abstract class Connection implements StreamHost {
     return this.socket.hasEnded;
   }
 
-  /** Sends a PING, and calls `onAck` when the ack arrives. Without an ack, the callback is never called. */
+  /** Sends a PING, and calls `onAck` when the ack arrives. If no ack arrives, `onAck` is never called. */
   ping(onAck: () => void): void {
     this.writer.frame({ type: frameType.ping, flags: 0, streamId: 0 }, this.pings.add(onAck));
   }
@@ -154,7 +157,7 @@ export abstract class Connection implements StreamHost {
     this.end(`${errorCodeName(code)}: ${message}`);
   }
 
-  /** Fails all streams immediately, sends GOAWAY, and closes the connection once it is flushed. */
+  /** Fails all streams immediately, sends GOAWAY, and closes the connection once the output is flushed. */
   shutDown(reason: string): void {
     if (this.hasEnded) return;
     this.writeGoAway(this.lastReceivedId, errorCode.noError);
@@ -209,15 +212,15 @@ export abstract class Connection implements StreamHost {
   protected abstract get lastReceivedId(): number;
   /** Whether the stream with this id has not been opened yet. */
   protected abstract isIdle(streamId: number): boolean;
-  /** Whether the peer is allowed to reset this stream, open or not. */
+  /** Whether the peer is allowed to reset this stream. The stream does not have to be open. */
   protected abstract mayBeReset(streamId: number): boolean;
   /** Handles headers for a stream that is not open. */
   protected abstract receiveFirstHeaders(headers: Headers): void;
-  /** Handles headers for an open stream. Returns an error code if they are invalid. */
+  /** Handles headers for an open stream. Returns an error code if the headers are invalid. */
   protected receiveMoreHeaders(stream: Stream, { fields, end }: Headers): number | undefined {
     return stream.receiveHeaders(fields, end);
   }
-  /** Handles GOAWAY: the peer accepts no new streams, and has not processed those after `lastStreamId`. */
+  /** Handles GOAWAY: the peer accepts no new streams, and has not processed any stream with an id above `lastStreamId`. */
   protected abstract handleGoAway(last: GoAway): void;
 
   protected applySetting([id, value]: Setting): void {

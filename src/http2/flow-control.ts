@@ -1,13 +1,16 @@
 /**
- * HTTP/2 flow control (RFC 9113 5.2). Streams send frames round-robin, limited by the peer's windows and the socket buffer. The creator of
- * a connection chooses the window sizes: see `streamWindowBytes` in its options.
+ * HTTP/2 flow control (RFC 9113 5.2). Streams send frames in round-robin order, limited by the peer's windows and the socket buffer. The
+ * receive window sizes are set in `ConnectionOptions`.
  */
 import type { FrameWriter } from "./frames.js";
 import { ConnectionError, errorCode, framePayloadBytes, int31Max, windowBytesDefault } from "./protocol.js";
 import { ReceiveBuffer } from "./receive-buffer.js";
 import type { Stream } from "./stream.js";
 
-/** Streams stop sending while this much is buffered in the socket, so that a short response is not queued behind all of a long one. */
+/**
+ * Streams stop sending while this many bytes are buffered in the socket, so that a short response does not wait behind an entire long
+ * response.
+ */
 const socketBufferBytesMax = 256 * 1024;
 
 /** Decides which stream sends next. */
@@ -21,13 +24,13 @@ export class OutputSchedule {
     this.writer = writer;
   }
 
-  /** Schedules a stream with output, which is sent immediately if flow control allows. */
+  /** Schedules a stream that has output. The output is sent immediately if flow control allows. */
   add(stream: Stream): void {
     if (!stream.canSend || this.ready.has(stream)) return;
     // END_STREAM without data does not count against any window.
     if (!stream.hasData) return void stream.sendFrame(0);
     this.ready.add(stream);
-    // If other streams are already waiting, the connection is blocked.
+    // If other streams are already waiting, the window or the socket buffer is exhausted, so nothing can be sent now.
     if (this.ready.size === 1) this.run();
   }
 
@@ -35,7 +38,7 @@ export class OutputSchedule {
     this.ready.delete(stream);
   }
 
-  /** Increases the connection's send window. Returns false if it exceeds the maximum. */
+  /** Increases the connection's send window. Returns false if the new window exceeds the maximum. */
   increaseWindow(bytes: number): boolean {
     this.windowBytes += bytes;
     if (this.windowBytes > int31Max) return false;
@@ -58,11 +61,14 @@ export class OutputSchedule {
   }
 }
 
-/** At most `idleFramesMax` frames per `idleMsMin` without a message in between. Normal clients send a handful, and an occasional ping. */
+/**
+ * A peer may send at most `idleFramesMax` control or empty frames within `idleMsMin`. A frame with message data resets the count. Normal
+ * clients send only a few such frames, plus an occasional ping.
+ */
 const idleFramesMax = 1_000;
 const idleMsMin = 10_000;
 
-/** Rate-limits frames that carry no message data, which are cheap to send but cost CPU to process (RFC 9113 10.5). */
+/** Rate-limits frames that carry no message data. Such frames are cheap to send but cost CPU to process (RFC 9113 10.5). */
 export class IdleFrames {
   private count = 0;
   private sinceMs = performance.now();
@@ -86,8 +92,8 @@ export class IdleFrames {
 }
 
 /**
- * The connection window is replenished when data arrives, not when it is read, so that an unread stream cannot block the others. It stays
- * closed only while the unread data of all streams exceeds this limit.
+ * Limit on the unread data of all streams of a connection. Below this limit, the connection window is replenished as soon as data arrives,
+ * so that an unread stream cannot block other streams. Above the limit, the window is not replenished until data is read.
  */
 const unreadBytesMax = 64 * 1024 * 1024;
 
@@ -122,7 +128,7 @@ export class ReceiveWindow {
     if (bytes < 0) this.replenish();
   }
 
-  /** Sends a WINDOW_UPDATE once half the window is used, not for each frame. */
+  /** Sends a WINDOW_UPDATE once half the window is used, to avoid sending an update for each frame. */
   private replenish(): void {
     const bytes = this.receivedBytes;
     if (bytes < this.fullBytes / 2 || this.unreadBytes > unreadBytesMax) return;
@@ -132,7 +138,10 @@ export class ReceiveWindow {
   }
 }
 
-/** The unread data of a stream. It stays in the received chunks until it has to wait, and is then copied to its own buffer. */
+/**
+ * The unread data of a stream. Data that is read promptly is never copied. If the reader pauses, `detach` copies the data to a separate
+ * buffer.
+ */
 export class UnreadData {
   private chunks: Buffer[] = [];
   private readonly buffered = new ReceiveBuffer();
@@ -147,7 +156,7 @@ export class UnreadData {
     return length === 0 ? this.chunks.shift() : this.buffered.take(Math.min(length, framePayloadBytes));
   }
 
-  /** Copies the data out of the receive buffers. Call it when the data will not be read for now. */
+  /** Copies the data out of the socket's receive buffers. Call this method when reading pauses. */
   detach(): void {
     for (const chunk of this.chunks.splice(0)) this.buffered.add(chunk);
     this.buffered.detach();

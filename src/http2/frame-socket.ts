@@ -1,6 +1,6 @@
 /**
- * Reads and writes frames on a duplex socket. Stops reading while the peer is not reading, and closes gracefully so that the last frames
- * arrive.
+ * Reads and writes frames on a duplex socket. Pauses reading while the peer is not reading the output. Closes gracefully, so that the peer
+ * receives the last frames.
  */
 
 import type { Duplex } from "node:stream";
@@ -8,13 +8,13 @@ import { type Frame, FrameReader, FrameWriter } from "./frames.js";
 import { ConnectionError } from "./protocol.js";
 
 export interface FrameSocketEvents {
-  /** May throw a ConnectionError. */
+  /** Called for each received frame. May throw a ConnectionError. */
   onFrame(frame: Frame): void;
   /** Called after all received frames have been processed. */
   onRead(): void;
   /** Called on a protocol violation by the peer. Nothing more is read. */
   onProtocolError(error: ConnectionError): void;
-  /** Whether the peer is known to have data left to receive. Checked before an ended socket is destroyed. */
+  /** Whether some written data is known not to have reached the peer yet. Checked before an ended socket is destroyed. */
   hasUndeliveredData(): boolean;
   /** Called when written data has been flushed to the OS. */
   onWritten(): void;
@@ -24,7 +24,10 @@ export interface FrameSocketEvents {
   onClose(failure: string | undefined): void;
 }
 
-/** Reading pauses while more than this is unsent, because the peer is sending requests without reading the responses. */
+/**
+ * Reading pauses while more than this many bytes are unsent. Such a backlog means that the peer is sending requests without reading the
+ * responses.
+ */
 const unsentBytesMax = 1024 * 1024;
 /** Timeout for flushing the last frames. */
 const lastFramesMsMax = 30_000;
@@ -111,8 +114,8 @@ export class FrameSocket {
   }
 
   /**
-   * Destroys the socket, unless the peer is still reading. The peer would lose the remaining data even if it is all in the kernel, because
-   * a closed socket responds to the next WINDOW_UPDATE with a TCP reset.
+   * Destroys the socket, unless the peer is still receiving data. A closed socket responds to the peer's next WINDOW_UPDATE with a TCP
+   * reset. The peer would then lose the remaining data, even data that was already handed to the kernel.
    */
   private destroyIfDrained(ms: number): void {
     if (this.events.hasUndeliveredData()) this.destroyIn(ms);

@@ -29,9 +29,12 @@ export class FrameReader {
   /** The received chunks of an incomplete frame. */
   private parts: Buffer[] = [];
   private partBytes = 0;
-  /** The rest of the chunk that completed that frame. */
+  /** The remaining bytes of the chunk that completed the frame in `bytes`. They are parsed next. */
   private later: Buffer = none;
-  /** Number of bytes needed to continue. Chunks are not joined until then, so that each is copied only once. */
+  /**
+   * Number of bytes needed before parsing can continue. Chunks are joined only when that many bytes have arrived, so that each chunk is
+   * copied only once.
+   */
   private wantedBytes: number;
   private awaitsPreface: boolean;
 
@@ -84,8 +87,8 @@ export class FrameReader {
   }
 
   /**
-   * Consumes the client preface. Returns false while it is incomplete. Throws at the first wrong byte, so that clients of other protocols
-   * fail fast.
+   * Consumes the client preface. Returns false while the preface is incomplete. Throws at the first wrong byte, so that clients of other
+   * protocols fail fast.
    */
   private takePreface(): boolean {
     const length = Math.min(this.bytes.length, clientPreface.length);
@@ -97,7 +100,7 @@ export class FrameReader {
     return !this.awaitsPreface;
   }
 
-  /** Saves the incomplete frame, and continues with `later` if it is not empty. */
+  /** Saves the bytes of an incomplete frame. If `later` has more bytes, continues parsing with those bytes. */
   private saveRemainder(wantedBytes: number): Frame | undefined {
     const { later } = this;
     const rest = this.bytes.subarray(this.at);
@@ -125,11 +128,13 @@ export function unpadded({ flags, payload }: Frame): Buffer {
 /** Called once per write, when the bytes have been flushed to the OS or dropped. */
 export type SentCallback = (outcome: "sent" | "dropped") => void;
 
-/** Payloads up to this size are copied after their header, which is cheaper than a separate write. */
+/** Payloads up to this size are copied into the same buffer as their frame header, which is cheaper than a separate write. */
 const copiedBytesMax = 4_096;
 const slabBytes = 64 * 1024;
 
-/** Append-only buffer shared by the frames of all connections. */
+/**
+ * An append-only buffer into which all connections write frame headers and small payloads. A new buffer is allocated when this one is full.
+ */
 let slab = Buffer.allocUnsafeSlow(slabBytes);
 let slabAt = 0;
 
@@ -137,7 +142,7 @@ let slabAt = 0;
 export class FrameWriter {
   private readonly socket: Duplex;
   private readonly onFlushed: () => void;
-  /** The chunks of the current batch, and the last chunk, which may still grow. */
+  /** The finished chunks of the current batch. `chunk` is the last chunk, which may still grow. */
   private chunks: Buffer[] = [];
   private chunk = { slab, from: 0, to: 0 };
   private batchBytes = 0;
@@ -279,7 +284,7 @@ function notifyAll(listeners: readonly SentCallback[], outcome: "sent" | "droppe
 
 const idMask = 0x7fffffff;
 
-/** Validates a PRIORITY frame, and returns an error code if it is invalid. Priorities are ignored, but must be valid. */
+/** Validates a PRIORITY frame, and returns an error code if the frame is invalid. Priorities are ignored, but must be valid. */
 export function validatePriority({ streamId, payload }: Frame): number | undefined {
   if (streamId === 0) throw protocolError("PRIORITY with stream id 0");
   if (payload.length !== 5) return errorCode.frameSizeError;

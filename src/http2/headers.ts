@@ -2,10 +2,10 @@
 import { type Frame, unpadded } from "./frames.js";
 import { ConnectionError, errorCode, flag, frameType } from "./protocol.js";
 
-/** Fields by name. For a repeated name, the first value wins. */
+/** Header fields by name. If a name is repeated, the map has the first value. */
 export type FieldMap = Readonly<Record<string, string>>;
 
-/** The headers of a request or a response. */
+/** The parsed headers of a request or a response. */
 export interface Head {
   readonly headers: FieldMap;
   /** All fields in order, as alternating names and values. */
@@ -15,12 +15,13 @@ export interface Head {
 /** A valid field name: token characters, without uppercase letters. */
 const nameSyntax = /^[!#$%&'*+\-.^_`|~0-9a-z]+$/;
 /**
- * Characters that are invalid in a value. The RFC also forbids leading and trailing whitespace (8.2.1), but gRPC clients send it in
- * metadata and Go servers accept it. Each character is one byte.
+ * Matches the characters that are invalid in a field value. Values are latin1 strings, with one character per byte. RFC 9113 8.2.1 also
+ * forbids leading and trailing whitespace. That rule is not enforced, because gRPC clients send such whitespace in metadata and Go servers
+ * accept it.
  */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern detects control characters.
 const valueFault = /[\0\r\n]/;
-/** HTTP/2 does not support status 101 (Switching Protocols). */
+/** Matches a valid response status. Status 101 (Switching Protocols) is excluded, because HTTP/2 does not support it. */
 const statusSyntax = /^(?!101)[1-5]\d\d$/;
 /** Connection-specific HTTP/1 fields, which are forbidden in HTTP/2. */
 export const connectionFields: ReadonlySet<string> = new Set([
@@ -64,9 +65,9 @@ export function parseContentLength({ "content-length": text }: FieldMap): number
   return /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN;
 }
 
-/** Returns undefined if a field is invalid or not allowed in this kind of header block. */
+/** Converts a field list to a map. Returns undefined if a field is invalid, or is a pseudo-header that is not in `pseudoFields`. */
 function fieldMap(fields: readonly string[], pseudoFields: ReadonlySet<string>): FieldMap | undefined {
-  // The peer chooses the names, so use an object without a prototype.
+  // Use an object without a prototype, because the peer can send any field name, including `__proto__`.
   const map = Object.create(null) as Record<string, string>;
   let pseudoMayCome = true;
   for (let at = 0; at + 1 < fields.length; at += 2) {
@@ -81,7 +82,7 @@ function fieldMap(fields: readonly string[], pseudoFields: ReadonlySet<string>):
       if (name === "te" && value.toLowerCase() !== "trailers") return undefined;
     }
     if (!(name in map)) map[name] = value;
-    // Conflicting lengths would make the end of the message ambiguous.
+    // Reject conflicting `content-length` values, which would make the end of the message ambiguous.
     else if (name === "content-length" && map[name] !== value) return undefined;
   }
   return map;
@@ -91,12 +92,15 @@ export interface HeaderBlock {
   readonly streamId: number;
   /** Flags of the first frame. */
   readonly flags: number;
-  /** The stream that this one depends on. Priorities are ignored, but a stream must not depend on itself. */
+  /** The id of the stream that this stream depends on. Priorities are ignored, except that a stream must not depend on itself. */
   readonly dependsOn: number | undefined;
   readonly bytes: Buffer;
 }
 
-/** Maximum wire size of a header block, where even an empty frame counts. A legitimate block is at most a tenth of this. */
+/**
+ * Maximum wire size of a header block. Each frame adds `frameCostBytes` to the size, which also limits the number of empty frames.
+ * Legitimate blocks are at least ten times smaller than this limit.
+ */
 const blockBytesMax = 256 * 1024;
 const frameCostBytes = 64;
 const priorityBytes = 5;
@@ -107,7 +111,7 @@ export class HeaderBlocks {
   private parts: Buffer[] = [];
   private costBytes = 0;
 
-  /** Throws a ConnectionError if a block is incomplete and `frame` does not continue it. */
+  /** Throws a ConnectionError if a header block is incomplete and `frame` is not a CONTINUATION of that block. */
   mustContinue({ type, streamId }: Frame): void {
     if (this.begun === undefined) return;
     if (type === frameType.continuation && streamId === this.begun.streamId) return;
@@ -156,11 +160,14 @@ function truncatedPriorityError({ flags, payload }: Frame): ConnectionError {
   return new ConnectionError(code, "HEADERS frame is too short for its priority fields");
 }
 
-/** Memory limit for the headers of one connection. Legitimate requests use a tenth of it, even at the maximum number of streams. */
+/**
+ * Memory limit for the headers of one connection. Legitimate requests use only a tenth of this limit, even at the maximum number of
+ * streams.
+ */
 const bytesMax = 64 * 1024 * 1024;
 /**
- * Maximum decoded bytes per wire byte, given the shortest Huffman code (RFC 7541, appendix B). Strings from an HPACK table are shared, so
- * they do not count.
+ * Maximum number of decoded bytes per byte on the wire. The shortest Huffman code encodes 8 bits in 5 (RFC 7541, appendix B). Strings that
+ * refer to an HPACK table entry are shared, and need no extra memory.
  */
 const bytesPerWireByte = 8 / 5;
 /** Memory overhead of each name or value string. */
@@ -171,11 +178,14 @@ export function headerMemoryBytes(fields: readonly string[] | "too large", wireB
   return fields === "too large" ? 0 : Math.ceil(bytesPerWireByte * wireBytes) + textBytes * fields.length;
 }
 
-/** Limits the total header memory of a connection's open streams, since there can be many streams with large headers. */
+/**
+ * Limits the total memory used by the headers of a connection's open streams. Without this limit, a peer could open many streams with large
+ * headers.
+ */
 export class HeaderMemory {
   private bytes = 0;
 
-  /** Reserves memory. Returns false if that would exceed the limit. */
+  /** Reserves memory. Returns false if the reservation would exceed the limit. */
   take(bytes: number): boolean {
     if (this.bytes + bytes > bytesMax) return false;
     this.bytes += bytes;

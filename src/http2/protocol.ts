@@ -46,7 +46,7 @@ export const errorCode = {
 export const clientPreface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 
 export const frameHeaderBytes = 9;
-/** The default maximum frame payload. This implementation never negotiates a larger one. */
+/** The default maximum size of a frame payload. This implementation never negotiates a larger size. */
 export const framePayloadBytes = 16_384;
 /** The maximum flow-control window and stream id. */
 export const int31Max = 2 ** 31 - 1;
@@ -88,7 +88,7 @@ export function isInitialSettings({ type, flags }: Frame): boolean {
   return type === frameType.settings && (flags & flag.ack) === 0;
 }
 
-/** Parses the settings of a frame, in order. Throws a ConnectionError if one is invalid. */
+/** Parses the settings of a frame, in order. Throws a ConnectionError if any setting is invalid. */
 export function readSettings({ payload }: Frame): readonly Setting[] {
   const count = payload.length / settingBytes;
   if (!Number.isInteger(count)) throw new ConnectionError(errorCode.frameSizeError, "SETTINGS has an invalid length");

@@ -1,19 +1,20 @@
 /**
- * A growable buffer for received bytes that must wait for more input. Received data is a view of the whole socket read, so retaining a
- * single byte without copying it would keep 64 KiB alive.
+ * A growable buffer for received bytes that cannot be processed yet, such as an incomplete message. A received chunk is a view of the
+ * socket's 64 KiB read buffer. Retaining even one byte of the chunk would keep that whole buffer alive, so this class copies bytes that
+ * have to wait.
  */
 
 import { framePayloadBytes } from "./protocol.js";
 
 const none = Buffer.alloc(0);
 /**
- * A declared length is preallocated only if it is at most this multiple of the bytes received, since a sender can declare any length for
- * free.
+ * Limits preallocation. Memory for a message's announced length is allocated only if that length is at most this multiple of the bytes
+ * received. Otherwise a sender could force a large allocation just by announcing a large message.
  */
 const announcedFactorMax = 8;
 
 export class ReceiveBuffer {
-  /** The contents: a view of the last input, or of `memory`. */
+  /** The buffered bytes. This is a view of either the last chunk passed to `add` or `memory`. */
   private all: Buffer = none;
   private memory: Buffer | undefined;
   /** The end offset of the contents in `memory`. */
@@ -29,8 +30,8 @@ export class ReceiveBuffer {
   }
 
   /**
-   * Appends bytes, without copying if the buffer is empty. Call {@link detach} unless they are consumed immediately. `announcedBytes` is the
-   * expected total length, if known.
+   * Appends bytes. If the buffer is empty, the bytes are not copied, so the caller must either consume them immediately or call
+   * {@link detach}. `announcedBytes` is the total length that the sender has announced, if any.
    */
   add(bytes: Buffer, announcedBytes = 0): void {
     if (this.all.length === 0) {
@@ -44,21 +45,21 @@ export class ReceiveBuffer {
     this.all = memory.subarray(this.end - bytes.length - this.all.length, this.end);
   }
 
-  /** Removes and returns the first `count` bytes. Later calls to `add` do not overwrite them. */
+  /** Removes and returns the first `count` bytes. Later calls to `add` do not overwrite the returned bytes. */
   take(count: number): Buffer {
     const { all } = this;
     this.all = count < all.length ? all.subarray(count) : none;
-    // An idle stream must not retain the buffer of its last large message.
+    // Release the memory once the buffer is empty, so that an idle stream does not retain the memory of its last large message.
     if (count >= all.length) this.memory = undefined;
     return count < all.length ? all.subarray(0, count) : all;
   }
 
-  /** Copies the contents out of the socket's buffer. Call it if they may stay buffered for a long time. */
+  /** Copies the contents out of the socket's read buffer. Call this method if the contents may stay buffered for a long time. */
   detach(): void {
     if (this.all.length > 0 && this.memory === undefined) this.ensureCapacity(0, 0);
   }
 
-  /** Returns owned memory that holds the contents and has capacity for `moreBytes` more. */
+  /** Makes sure that the contents are in this object's own memory, with space for `moreBytes` more bytes. Returns that memory. */
   private ensureCapacity(moreBytes: number, announcedBytes: number): Buffer {
     const { all, memory } = this;
     if (memory !== undefined && this.end + moreBytes <= memory.length) return memory;
@@ -74,9 +75,11 @@ export class ReceiveBuffer {
 }
 
 /**
- * Doubles the capacity, so that each byte is copied about once, but grows directly to a declared length, because V8 runs a full garbage
- * collection for every few dozen megabytes of buffers. Adds slack, since the last frame of a message may also contain the start of the
- * next.
+ * Returns the capacity to allocate. By default this is twice the needed size, so that each byte is copied about once.
+ *
+ * If the announced length is within `announcedFactorMax` times the needed size, allocates the announced length instead. That avoids
+ * intermediate buffers, which are costly: V8 runs a full garbage collection for every few dozen megabytes of buffers. Some extra space is
+ * added, because the last frame of a message may also contain the start of the next message.
  */
 function capacityFor(neededBytes: number, announcedBytes: number): number {
   const isNear = neededBytes <= announcedBytes && announcedBytes <= announcedFactorMax * neededBytes;

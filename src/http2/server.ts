@@ -1,4 +1,6 @@
-/** The server side of an HTTP/2 connection: accepts requests, and shuts down gracefully without losing any (RFC 9113 5.1, 6.8, 8.1). */
+/**
+ * The server side of an HTTP/2 connection. Accepts requests, and shuts down gracefully so that no request is lost (RFC 9113 5.1, 6.8, 8.1).
+ */
 
 import type { Duplex } from "node:stream";
 import { Connection, type ConnectionOptions, type Headers } from "./connection.js";
@@ -17,8 +19,8 @@ export interface ServerOptions extends ConnectionOptions {
 /** Maximum wait for the client to acknowledge the first GOAWAY. */
 const goAwayMsMax = 1_000;
 /**
- * How long a client may keep sending its request after the response is complete, before the stream is reset. Most clients end the request
- * themselves, and some count resets.
+ * How long a client may keep sending its request after the response is complete. After this time, the server resets the stream. The server
+ * waits because most clients end the request themselves, and some clients drop a connection after too many resets.
  */
 const requestDrainMsMax = 5_000;
 
@@ -43,8 +45,8 @@ export class ServerConnection extends Connection {
   }
 
   /**
-   * Closes the connection once all requests are complete. The client may send requests before it sees the GOAWAY, so the server sends a
-   * PING after it, and serves every request that arrives before the ack.
+   * Closes the connection once all requests are complete. The client may send more requests before it receives the GOAWAY. The server
+   * therefore sends a PING after the GOAWAY, and serves every request that arrives before the PING ack.
    */
   close(): void {
     if (this.closeTimer !== undefined || this.hasEnded) return;
@@ -120,7 +122,7 @@ export class ServerConnection extends Connection {
     super.failStreams(reason);
   }
 
-  /** Requests that have already been cancelled are never reported. */
+  /** Reports new requests, except for requests that the client has already cancelled. */
   protected override notifyListeners(): void {
     const { newRequests } = this;
     this.newRequests = [];

@@ -18,8 +18,8 @@ export interface StreamListener {
   /** Called when writing can resume after `write` returned false. */
   onDrain(): void;
   /**
-   * Called last, when the stream is closed. `failure` is a human-readable reason if it ended early, and undefined if both sides ended
-   * normally.
+   * Called last, when the stream is closed. `failure` is a human-readable reason if the stream ended early, and undefined if both sides
+   * ended normally.
    */
   onClose(failure: string | undefined): void;
 }
@@ -53,14 +53,17 @@ interface Chunk {
   readonly sent: SentCallback | undefined;
 }
 
-/** `write` returns false once this much is buffered. */
+/** `write` returns false once this many bytes are buffered. */
 const waitingBytesMax = 16 * 1024;
-/** Maximum bytes read between WINDOW_UPDATE frames. On a slow link, they may be the sender's only sign of progress for a long time. */
+/**
+ * Maximum bytes read between two WINDOW_UPDATE frames. On a slow link, these frames may be the sender's only sign of progress for a long
+ * time.
+ */
 const windowUpdateBytesMax = 64 * 1024;
 const emptyPayload = new Uint8Array();
 
 export class Stream {
-  /** 0 until a client's stream is opened. */
+  /** The stream id. On a client, the id is 0 until the stream is opened. */
   id = 0;
   /** Header memory that the connection has reserved for this stream. */
   headerBytes = 0;
@@ -117,7 +120,7 @@ export class Stream {
     return this.resetBy;
   }
 
-  /** Whether the peer certainly did not process the stream, because it was never sent or was refused. */
+  /** Whether the peer certainly did not process the request, because the request was never sent or was refused. */
   get isUnprocessed(): boolean {
     return this.id === 0 || this.wasRefused;
   }
@@ -132,7 +135,9 @@ export class Stream {
     this.notifySoon();
   }
 
-  /** Buffers incoming data. Once the window is exhausted, the peer has to wait. */
+  /**
+   * Stops delivering data to the listener, and buffers incoming data instead. Once the receive window is exhausted, the peer has to wait.
+   */
   pause(): void {
     this.isPaused = true;
   }
@@ -143,7 +148,7 @@ export class Stream {
     this.notifySoon();
   }
 
-  /** Sends a server's response headers, and optionally ends the stream with them. */
+  /** Sends a server's response headers, and optionally ends the stream in the same frame. */
   respond(fields: readonly string[], end: End = "more to come"): void {
     if (this.isOver || this.sending !== "open") return;
     this.host.writeHeaders(this, fields, end);
@@ -159,7 +164,10 @@ export class Stream {
     this.host.scheduleOutput(this);
   }
 
-  /** Sends data. Returns false if the buffer is full: wait for `onDrain`. The bytes must not be modified until `sent` is called. */
+  /**
+   * Sends data. Returns false if the buffer is full, in which case the caller should wait for `onDrain`. The bytes must not be modified
+   * until `sent` is called.
+   */
   write(bytes: Uint8Array, sent?: SentCallback): boolean {
     if (this.isOver || this.sending !== "open") {
       sent?.("dropped");
@@ -199,12 +207,12 @@ export class Stream {
     this.replenishWindow(this.dropReceived());
   }
 
-  /** Resets the stream as soon as this side has ended. By default, the peer gets some time to end its side. */
+  /** Makes the stream reset as soon as this side has ended. By default, the peer gets some time to end its own side first. */
   refuseRest(): void {
     this.refusesRest = true;
   }
 
-  /** Assigns the stream id. This method and all that follow are only for use by the connection. */
+  /** Assigns the stream id. Only the connection may call this method and the methods below it. */
   open(id: number, sendWindowBytes: number): void {
     this.id = id;
     this.sendWindowBytes = sendWindowBytes;
@@ -251,7 +259,7 @@ export class Stream {
     return bytes;
   }
 
-  /** Increases the send window. Returns false if it exceeds the maximum. */
+  /** Increases the send window. Returns false if the new window exceeds the maximum. */
   increaseSendWindow(bytes: number): boolean {
     this.recordActivity();
     this.sendWindowBytes += bytes;
@@ -260,7 +268,10 @@ export class Stream {
     return true;
   }
 
-  /** Handles DATA, of which `frameBytes` count toward flow control. Returns an error code if the frame is invalid. */
+  /**
+   * Handles a DATA frame. `frameBytes` is the payload size including padding, which counts toward flow control. Returns an error code if
+   * the frame is invalid.
+   */
   receiveData(data: Buffer, frameBytes: number, end: End): number | undefined {
     if (this.receiving === "ended") return errorCode.streamClosed;
     if (this.host.role === "client" && this.response === undefined) return errorCode.protocolError;
@@ -300,7 +311,10 @@ export class Stream {
     return undefined;
   }
 
-  /** Handles RST_STREAM. NO_ERROR after a complete response is not a failure: the server does not need the rest of the request. */
+  /**
+   * Handles RST_STREAM. NO_ERROR after a complete response is not a failure: it only means that the server does not need the rest of the
+   * request.
+   */
   receiveReset(code: number): void {
     this.resetBy = code;
     this.wasRefused = code === errorCode.refusedStream && this.response === undefined;
@@ -316,7 +330,9 @@ export class Stream {
     this.fail(reason);
   }
 
-  /** Ends the stream early. A client still reads the part of the response that has arrived, whereas a server drops the request. */
+  /**
+   * Ends the stream early. A client still reads the part of the response that has arrived, whereas a server discards the unread request.
+   */
   fail(failure: string): void {
     if (this.state !== "open") return;
     this.failure = failure;

@@ -82,7 +82,9 @@ export async function resolveTargets(values: CommonValues, logger: Logger): Prom
   });
 }
 
-/** Rejects a password that contains a comma, because its parts would be logged as endpoints. */
+/**
+ * Rejects endpoints whose password contains a comma. The list is split at commas, so parts of the password would be logged as endpoints.
+ */
 function refuseSplitPasswords(endpoints: readonly string[]): void {
   const parts = endpoints.join(",").split(",");
   const before = splitEndpoints(parts.slice(0, parts.findLastIndex((part) => part.includes("@")) + 1)).slice(0, -1);
@@ -116,7 +118,8 @@ export function readNamedFile(file: string): Buffer {
 const handshakeMsMax = 5_000;
 
 /**
- * Verifies that a member's certificate is valid for the discovery domain, since DNS is not authenticated. Resolves with the error, if any.
+ * Verifies that a member's certificate is valid for the discovery domain, since DNS is not authenticated. Resolves with an error message,
+ * or with undefined on success.
  */
 export function verifyMemberCertificate(
   { host, port }: Address,

@@ -1,6 +1,6 @@
 /**
- * Per-user cache of serializable range responses. An entry is invalidated by a watch event in its range, or by a write through this proxy
- * before that write returns, so that clients read their own writes.
+ * Per-user cache of serializable range responses. An entry is invalidated by a watch event in its range. A write through this proxy also
+ * invalidates the entry before the write returns, so that clients read their own writes.
  */
 import type { RangeRequest, TxnRequest } from "../../proto/gen/etcd/rpc.js";
 import { type Interval, intersectIntervals, isEmpty, rangeToInterval } from "../base/keys.js";
@@ -9,12 +9,18 @@ import type { Caller } from "./callers.js";
 import { toShape } from "./watch-feed.js";
 import { type Feeds, Subscription } from "./watch-feeds.js";
 
-/** Cache TTL. Revoked permissions and expired tokens cause no watch event, so an entry can outlive them by this long. */
+/**
+ * Cache TTL. Revoking a permission or expiring a token causes no watch event, so a user can still get a cached response for up to this
+ * long.
+ */
 const ageMsMax = 5_000;
 const entriesMax = 2_048;
 const bytesMax = 64 << 20;
 const requestBytesMax = 4 << 10;
-/** Consecutive reads, each within the TTL of the previous one, needed to cache a response. Every entry costs the member a watch. */
+/**
+ * Number of repeated reads needed before a response is cached. Each read must follow the previous read within the TTL. The threshold exists
+ * because every cache entry needs a watch on a member.
+ */
 const readsNeeded = { min: 2, max: 64 };
 
 export interface EncodedResponse {
@@ -23,11 +29,11 @@ export interface EncodedResponse {
   readonly revision: number;
 }
 
-/** The recent reads of one request. */
+/** Statistics on the recent reads with one request, used to decide whether to cache the response. */
 interface Demand {
   lastMs: number;
   reads: number;
-  /** Doubles whenever an entry is dropped without a hit. */
+  /** The number of reads needed to cache the response. Doubles whenever the entry is dropped without having had a hit. */
   readsNeeded: number;
 }
 
@@ -53,7 +59,7 @@ export class Cache {
   misses = 0;
   private readonly feeds: Feeds;
   private readonly entries = new Map<string, Entry>();
-  /** In least recently read order. */
+  /** Read statistics by request, least recently read first. */
   private readonly demands = new Map<string, Demand>();
   private bytes = 0;
 
@@ -78,9 +84,10 @@ export class Cache {
     }
     this.misses += 1;
     if (known?.cached !== undefined) this.drop(key);
-    // A full cache evicts nothing: in a scan over more keys than fit, every entry would be evicted before its first hit.
+    // If the cache is full, skip caching instead of evicting. In a scan over more keys than fit, eviction would remove every entry before
+    // its first hit.
     if (this.entries.has(key) || demand.reads < demand.readsNeeded || this.entries.size >= entriesMax) return load();
-    // Add the entry before the read, so that a concurrent write invalidates it.
+    // Add the entry before the read, so that a concurrent write can invalidate the entry.
     const entry: Entry = { interval: rangeToInterval(request.key, request.rangeEnd), demand, hasHit: false };
     this.entries.set(key, entry);
     try {
@@ -102,7 +109,9 @@ export class Cache {
     }
   }
 
-  /** Must be called before the feeds are closed. Otherwise the cache's subscriptions would open new feeds. */
+  /**
+   * Must be called before the upstream watches (`feeds`) are closed. Otherwise the cache's subscriptions would open new upstream watches.
+   */
   close(): void {
     this.invalidate("anything");
   }
@@ -121,7 +130,7 @@ export class Cache {
     return demand;
   }
 
-  /** Caches a response and watches its range with the caller's token. Read permission on a range also allows watching it. */
+  /** Caches a response, and watches its range with the caller's token. A user who may read a range may also watch the range. */
   private store(key: string, entry: Entry, { request, caller }: Read, response: EncodedResponse): void {
     const onUpdate = (): void => {
       const subscription = entry.cached?.subscription;

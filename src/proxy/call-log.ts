@@ -1,4 +1,7 @@
-/** `--experimental-enable-grpc-logging`: logs calls without their messages and metadata, which hold values, passwords and tokens. */
+/**
+ * Implements `--experimental-enable-grpc-logging`, which logs every gRPC call. Messages and metadata are not logged, because they contain
+ * values, passwords and tokens.
+ */
 import { Code, WireError } from "../../proto/status.js";
 import type { CallContext } from "../server/api/types.js";
 import type { Method } from "../server/grpc/types.js";

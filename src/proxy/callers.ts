@@ -5,10 +5,13 @@ import type { CallContext } from "../server/api/types.js";
 
 export type Metadata = Readonly<Record<string, string>>;
 
-/** A user, identified by token. Any shared or cached data either has `id` in its key, or was authorized separately for each user. */
+/**
+ * A user, identified by auth token. To keep users apart, shared or cached data must either have `id` in its key, or be authorized
+ * separately for each user.
+ */
 export interface Caller {
   readonly id: string;
-  /** Contains only the token. */
+  /** gRPC metadata that contains only the token. */
   readonly metadata: Metadata;
 }
 
@@ -25,10 +28,13 @@ export function getForwardableMetadata(context: CallContext): Metadata {
   return pickMetadata(context, forwardedKeys);
 }
 
-/** One object for all calls without metadata, whose headers are then compressed once. */
+/** One shared object for all calls without metadata, so that their headers are HPACK-encoded only once. */
 const noMetadata: Metadata = {};
 
-/** Replaces characters that are invalid in a header with "?". No valid token contains "?", so the member still rejects the token. */
+/**
+ * Returns the metadata with the given keys. Characters that are invalid in a header are replaced with "?". No valid token contains "?", so
+ * the member still rejects an invalid token.
+ */
 function pickMetadata({ metadata }: CallContext, keys: readonly string[]): Metadata {
   const entries = keys.flatMap((key) => {
     const value = metadata.get(key)?.[0];
@@ -50,7 +56,7 @@ export function isTransient(error: unknown): boolean {
   return failure.code === Code.UNAVAILABLE || failure.code === Code.CANCELLED || isFromLearner(failure);
 }
 
-/** Matches the message, because the status code of this error differs between versions of etcd. */
+/** Whether a learner rejected the call. Compares the error message, because the status code differs between versions of etcd. */
 export function isFromLearner({ message }: Error): boolean {
   return message === status.NotSupportedForLearner.message;
 }

@@ -1,4 +1,7 @@
-/** Coalesces concurrent requests for the same work. A caller never gets the result of a run that started before its call. */
+/**
+ * Coalesces concurrent identical requests, so that their callers share one run of the work. A caller never gets the result of a run that
+ * started before the caller's request.
+ */
 
 interface Run<Result> {
   readonly settled: Promise<void>;
@@ -6,7 +9,7 @@ interface Run<Result> {
   next?: Promise<Result>;
 }
 
-/** For each key, at most one run is in flight and at most one is queued. */
+/** For each key, at most one run is in flight and at most one more run is queued. */
 export class Coalescer<Result> {
   private readonly runs = new Map<string, Run<Result>>();
 

@@ -34,17 +34,20 @@ export interface Remote extends Target {
 }
 
 const connectMsMax = 5_000;
-/** Minimum time to skip a looping endpoint, regardless of `--retry-delay`. Long enough for the loop's connections to close. */
+/**
+ * Minimum time to skip an endpoint that leads back to this gateway, regardless of `--retry-delay`. The time is long enough for the looping
+ * connections to close.
+ */
 const loopPauseMsMin = 5_000;
 /**
- * How long open connections keep working after SIGTERM. Both directions stay open: members drop their responses when a connection is
- * half-closed, and HTTP/2 needs the client's window updates to finish a large response.
+ * How long open connections keep working after SIGTERM. Both directions stay open during this time. Members drop their responses when a
+ * connection is half-closed, and HTTP/2 needs the client's window updates to finish a large response.
  */
 const drainMs = 2_000;
 /** TCP keepalive detects a peer that disappeared without closing the connection. */
 const keepAlive = { keepAlive: true, keepAliveInitialDelay: 30_000, noDelay: true, allowHalfOpen: true };
 
-/** Rejects with StartRefused. */
+/** Starts the TCP gateway. Rejects with StartRefused if the configuration is invalid or the port cannot be opened. */
 export async function startGateway(values: GatewayValues, logger: Logger): Promise<Running> {
   const listen = parseAddress(values["listen-addr"]);
   if (listen === undefined)
@@ -101,7 +104,10 @@ async function filterTrusted(
   );
 }
 
-/** Rejects an endpoint that is the gateway itself, which would connect to itself until it runs out of file descriptors. */
+/**
+ * Rejects an endpoint that is the gateway's own address. The gateway would otherwise connect to itself until it ran out of file
+ * descriptors.
+ */
 async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<void> {
   const isEverywhere = isWildcard(listen.host);
   const localIps = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
@@ -116,14 +122,17 @@ async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<
   }
 }
 
-/** Returns no addresses if the lookup fails. The name may resolve later, and connection attempts report the error. */
+/**
+ * Resolves a host name. Returns an empty list if the lookup fails, because the name may resolve later. Connection attempts report the
+ * lookup error.
+ */
 async function resolveIps(host: string): Promise<readonly string[]> {
   return (await lookup(host, { all: true }).catch(() => [])).map(({ address }) => address);
 }
 
 /**
- * Selects an endpoint as in RFC 2782: lowest priority first, then by weight, or round-robin if all weights are 0. If all endpoints are
- * marked dead, all are candidates, so that a recovered cluster is used without waiting for the retry delay.
+ * Selects an endpoint as in RFC 2782: lowest priority first, then by weight, or round-robin if all weights are 0. If every endpoint is
+ * marked dead, the marks are ignored, so that a recovered cluster is used without waiting for the retry delay.
  */
 export function pick(
   remotes: readonly Remote[],
@@ -147,7 +156,7 @@ class Gateway {
   private readonly logger: Logger;
   private readonly clients = new Set<Socket>();
   private readonly loopDetectors: ReadonlyMap<Remote, LoopDetector>;
-  /** Endpoints that lead back to this gateway, and until when they are skipped even if there is no other. */
+  /** Endpoints that lead back to this gateway. Each is skipped until the given time, even if no other endpoint is available. */
   private readonly loopingUntilMs = new Map<Remote, number>();
   private roundRobinIndex = 0;
 
@@ -191,7 +200,7 @@ class Gateway {
     return (this.loopingUntilMs.get(remote) ?? 0) > performance.now();
   }
 
-  /** Connects to a member, trying each at most once. */
+  /** Connects to a member, trying each endpoint at most once. */
   private async dial(client: Socket): Promise<{ readonly member: Socket; readonly remote: Remote } | undefined> {
     const roundRobinIndex = this.roundRobinIndex++;
     for (let left = this.remotes.filter((remote) => !this.isLooping(remote)); !client.destroyed; ) {
@@ -214,7 +223,7 @@ class Gateway {
   }
 
   private deactivate(remote: Remote, { name, code, message }: NodeJS.ErrnoException): void {
-    // Running out of file descriptors is not the member's fault.
+    // Do not mark the member as dead if the gateway itself has run out of file descriptors.
     if (code === "EMFILE" || remote.deadUntilMs > performance.now()) return;
     remote.deadUntilMs = performance.now() + milliseconds(this.retryDelay);
     this.logger.warn("deactivated endpoint", {

@@ -41,7 +41,7 @@ export interface ProxyEnvironment {
 /** Grace period for in-flight calls at shutdown. */
 const drainMs = 5_000;
 
-/** Rejects with StartRefused or TlsRefused. The proxy starts even if no member is reachable. */
+/** Starts the gRPC proxy, even if no member is reachable. Rejects with StartRefused or TlsRefused if the proxy cannot start. */
 export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyEnvironment): Promise<Running> {
   const { logger } = environment;
   const values = withoutCredentials(given);
@@ -68,7 +68,7 @@ export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyE
   ports.serve();
   if (values["resolver-prefix"] !== "") {
     const { namespace, "resolver-prefix": prefix, "resolver-ttl": ttl } = values;
-    // Bypass this proxy, which would add the namespace a second time.
+    // The registry's client must not connect through this proxy, which would add the namespace a second time.
     const direct = namespace === "" ? endpoints : await members.endpointsWithoutLoops();
     const client = { endpoints: direct, ...(settings.tls === undefined ? {} : { tls: settings.tls }) };
     registry = new ProxyRegistry({ client, prefix: namespace + prefix, ttl: Number(ttl), address: advertised, logger });
@@ -83,7 +83,7 @@ export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyE
   };
 }
 
-/** Strips credentials from URLs. They have no effect, and would leak into the log and the member list. */
+/** Strips credentials from URL flags. The credentials have no effect, and would leak into the log and the member list. */
 function withoutCredentials(values: GrpcProxyValues): GrpcProxyValues {
   const urls = ["advertise-client-url", "metrics-addr", "listen-addr"] as const;
   return { ...values, ...Object.fromEntries(urls.map((name) => [name, withoutSecrets(values[name])])) };
@@ -153,7 +153,10 @@ async function createConnectionSettings(values: GrpcProxyValues, logger: Logger)
   };
 }
 
-/** All connections to members share one identity, so that a certificate is checked whenever it is loaded. */
+/**
+ * Loads the TLS options for connections to members. All these connections share one `TlsIdentity`, which checks the client certificate on
+ * every load and reload.
+ */
 async function loadMemberTls(
   values: GrpcProxyValues,
   log: ConnectionSettings["log"],
@@ -191,7 +194,7 @@ function createParts(values: GrpcProxyValues, members: Members, metrics: Metrics
     sharedEvents,
     enter: (request) => (isWhole ? request : prefixWatch(request, namespace)),
   });
-  // etcd exports all of these as gauges, despite the `_total` suffix.
+  // etcd exports the corresponding metrics as gauges, despite their `_total` suffix.
   const gauge = (name: string, help: string, read: () => number): void =>
     metrics.add({
       name,

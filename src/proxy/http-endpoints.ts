@@ -1,4 +1,4 @@
-/** The proxy's HTTP endpoints: health, its own metrics, and the metrics of the selected member. */
+/** The gRPC proxy's HTTP endpoints: health, the proxy's own metrics, and the metrics of the member that currently receives calls. */
 import type { RequestListener } from "node:http";
 import { readPage } from "../admin/members/http-pages.js";
 import { parseEndpoint } from "../client/transport/endpoint-urls.js";
@@ -65,7 +65,10 @@ async function ownMetrics(metrics: Metrics): Promise<Reply> {
   return textReply(await render(own), metricsType);
 }
 
-/** Returns the member's metrics plus the proxy-specific ones. Those of an upstream proxy are removed, since names must be unique. */
+/**
+ * Returns the member's metrics plus this proxy's own metrics. If the upstream endpoint is another proxy, its proxy metrics are removed,
+ * because metric names must be unique.
+ */
 async function memberMetrics({ members, tls, metrics }: HttpHandlerOptions): Promise<Reply> {
   const { endpoint } = members;
   if (endpoint === undefined)

@@ -1,6 +1,7 @@
 /**
- * Multiplexes the lease renewals of all clients over one upstream stream per token, and coalesces concurrent renewals of the same lease. A
- * client never gets the response to a renewal that was sent before its own request, so it never overestimates the remaining TTL.
+ * Multiplexes the lease renewals of all clients over one upstream stream per auth token, and coalesces concurrent renewals of the same
+ * lease. A client only gets the response to a renewal that was sent after the client's own request. The client therefore never
+ * overestimates the remaining TTL.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcd/rpc.js";
 import { after, type Timer } from "../base/timers.js";
@@ -12,7 +13,7 @@ import { type Caller, getCaller, isTransient, toWireError, unavailable } from ".
 import { Coalescer } from "./coalescer.js";
 import type { Members } from "./members.js";
 
-/** A stream that receives nothing for this long is closed, since it is either idle or hung. */
+/** An upstream stream that receives nothing for this long is closed, since the stream is either idle or hung. */
 const idleMsMax = 10_000;
 /** Maximum renewals in flight per client stream before backpressure applies. */
 const inFlightMax = 256;
@@ -41,7 +42,7 @@ export class Renewals {
     const [requested, responded] = [new WakeUp(), new WakeUp()];
     let isOver = false;
     const push = (response: Promise<LeaseKeepAliveResponse | undefined>): void => {
-      // A rejection is thrown later, when this response reaches the head of the queue.
+      // Avoid an unhandled rejection. The error is thrown later, when this response reaches the head of the queue.
       response.catch(() => undefined);
       inFlight.push(response);
       requested.wake();
@@ -73,7 +74,10 @@ export class Renewals {
     for (const upstream of this.upstreams.values()) upstream.close();
   }
 
-  /** Renewals are idempotent, so one is retried once after a transient error, and whenever the member rejected a renewal ahead of it. */
+  /**
+   * Renews a lease. Renewals are idempotent, so a transient error is retried once. A rejection ends the whole upstream stream, so a renewal
+   * is also retried if the member rejected an earlier renewal on that stream.
+   */
   private async renew(caller: Caller, id: bigint): Promise<LeaseKeepAliveResponse> {
     for (let breaks = 0; ; ) {
       const outcome = await this.streamFor(caller).renew(id);
@@ -94,7 +98,7 @@ export class Renewals {
 
 type Outcome = { readonly response: LeaseKeepAliveResponse } | { readonly error: unknown; readonly isFirst: boolean };
 
-/** One keep-alive stream to a member, which responds in request order. */
+/** One keep-alive stream to a member. The member responds in request order. */
 class UpstreamStream {
   private readonly closed = new AbortController();
   private readonly waiting = new Set<{ readonly ID: bigint; readonly settle: (outcome: Outcome) => void }>();

@@ -1,6 +1,9 @@
 /**
- * Restore detection. A lineage records what a feed has seen of the store's history. The SDK checks for a restore when its stream breaks
- * (client/watch/restore-detection.ts). A proxy that resumes a watch hides the break, so it runs the same check and ends the client's stream if in doubt.
+ * Detects that the cluster behind the proxy was restored from a backup. The SDK checks for a restore whenever its watch stream breaks
+ * (client/watch/restore-detection.ts). When the proxy resumes an upstream watch, its clients see no break, so the proxy must run the same
+ * check. If the proxy cannot rule out a restore, it ends the client's stream.
+ *
+ * A `Lineage` holds samples of the store's history as seen by one feed, which is one upstream watch on a member.
  */
 import { Event_EventType } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RangeResponse, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -15,7 +18,7 @@ import type { ForwardOptions, Members } from "./members.js";
 /** Maximum number of keys scanned to find the newest key of a range. */
 const sampleKeysMax = 1_000n;
 const sampleMsMax = 10_000;
-/** A proxy has thousands of lineages, so they retain neither messages nor long values. */
+/** A proxy can have thousands of these samples, so they retain only short values and never whole messages. */
 const retention = { valueBytesMax: 64, messageBytesMax: 0 };
 
 const replaced = "the cluster's history has changed, which can happen after a restore from a backup";
@@ -25,7 +28,7 @@ export class Lineage {
   private clusterId = 0n;
   private isSampling = false;
   private isSampled = false;
-  /** True if clients may have read a newer put in the range than `past` has. */
+  /** True if the samples may be incomplete: clients may have read a put in the range that is newer than any put in `past`. */
   private isPartial = false;
   private hasPut = false;
 
@@ -41,7 +44,8 @@ export class Lineage {
     const past = new ObservedHistory(retention);
     past.observeRevision(this.past.revision);
     past.observeRevision(other.past.revision);
-    // `ObservedHistory` retains the marks that were added last. Add the newest last, since those are the ones that a backup lacks.
+    // `ObservedHistory` retains only the marks (samples) that were added last. Add them in revision order, because the newest marks are the
+    // most likely to be missing from a backup.
     for (const mark of marks.toSorted((a, b) => Number(a.revision - b.revision))) past.add(mark);
     this.past = past;
     this.clusterId ||= other.clusterId;
@@ -50,7 +54,10 @@ export class Lineage {
     this.hasPut ||= other.hasPut;
   }
 
-  /** Records the key count and the newest key of the range, once and in the background. Clients may have read these without any event. */
+  /**
+   * Records the range's key count and most recently modified key. The read runs once, in the background. It is needed because clients may
+   * have read keys for which the feed received no event.
+   */
   sample(members: Members, range: ReadRange, { metadata }: Caller): void {
     if (this.isSampled || this.isSampling) return;
     this.isSampling = true;
@@ -62,18 +69,22 @@ export class Lineage {
       .finally(() => (this.isSampling = false));
   }
 
-  /** Called when the feed's stream breaks. A sample in flight may then come from a restored cluster. */
+  /**
+   * Called when the feed's stream breaks. A sample that is still being read can then no longer be trusted, because it may come from a
+   * restored cluster.
+   */
   interrupt(): void {
     this.isPartial ||= this.isSampling;
   }
 
   /**
-   * Returns the reason why the cluster may not continue this history, or undefined if it does. Rejects with a WireError if a read fails.
+   * Checks whether the cluster still has the recorded history. Returns undefined if so, and otherwise the reason why the watch cannot
+   * continue. Rejects with a WireError if a read fails.
    */
   async findMismatch(members: Members, { key }: ReadRange, callOptions: ForwardOptions): Promise<string | undefined> {
     if (this.isPartial && !this.hasPut)
-      return "the proxy has seen too little of the range to rule out a restore from a backup";
-    // Use a copy, since the feed may receive further events that a read sent earlier does not include.
+      return "the proxy could not check whether the cluster was restored from a backup";
+    // Check a copy of the samples. The feed may record newer events in the meantime, which a read that was already sent would not include.
     const past = new ObservedHistory();
     past.join(this.past);
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
@@ -83,13 +94,16 @@ export class Lineage {
       const isOtherCluster = this.clusterId !== 0n && header?.clusterId !== this.clusterId;
       return isOther || isOtherCluster || (header?.revision ?? 0n) < past.revision ? replaced : undefined;
     } catch (error) {
-      // A learner serves no linearizable reads, to the proxy or to its clients.
+      // A learner rejects linearizable reads, so the check is impossible. A client of the learner could not run the check either.
       if (error instanceof WireError && isFromLearner(error)) return undefined;
       throw error;
     }
   }
 
-  /** Uses linearizable reads, because an upstream proxy would cache serializable reads and open watches for them. */
+  /**
+   * Reads the range's key count and most recently modified key. The reads are linearizable, because an upstream proxy would cache
+   * serializable reads and open watches for them.
+   */
   private async readNewest(members: Members, { key, rangeEnd }: ReadRange, callOptions: ForwardOptions): Promise<void> {
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
       members.unary(kvMethods.range, RangeRequest.create(request), callOptions);
@@ -104,7 +118,9 @@ export class Lineage {
   }
 }
 
-/** Converts the two errors that `isHistoryReplaced` interprets to EtcdError. That function rethrows errors of any other class. */
+/**
+ * Converts Compacted and FutureRev errors to EtcdError, so that `isHistoryReplaced` can interpret them. Rethrows other errors unchanged.
+ */
 function asClientError(error: unknown): never {
   if (!(error instanceof WireError)) throw error;
   const code = statusName(error.message);

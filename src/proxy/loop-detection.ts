@@ -1,6 +1,7 @@
 /**
- * Loop detection for the gRPC proxy. Each proxy adds its random id to a header of the requests that it forwards, and refuses a
- * request that already has it. That works under any name or address, and through gateways and load balancers.
+ * Loop detection for the gRPC proxy. Each proxy adds its own random id to a header of the requests that it forwards. A proxy rejects any
+ * request that already carries its id. This method detects a loop under any host name or address, and through TCP gateways and load
+ * balancers.
  */
 import { randomUUID } from "node:crypto";
 import type { CallContext } from "../server/api/types.js";
@@ -10,7 +11,10 @@ const viaKey = "litecd-proxy-via";
 const proxyId = randomUUID();
 const loop = unavailable("request loop: the endpoint leads back to a proxy that has already forwarded this request");
 
-/** Metadata for a request that originates in this proxy. One shared object, so that its headers are compressed once. */
+/**
+ * Metadata for a request that originates in this proxy. All such requests share this object, so that their headers are HPACK-encoded only
+ * once.
+ */
 export const viaThisProxy: Metadata = { [viaKey]: proxyId };
 
 export function isFromProxy({ metadata }: CallContext): boolean {
@@ -26,7 +30,7 @@ export function forwardedMetadata(context: CallContext): Metadata {
   return { ...metadata, [viaKey]: [...ids, proxyId].join(",") };
 }
 
-/** A request that fails with this error has not reached a member. */
+/** Whether the error reports a request loop. A request that fails with this error has not reached a member. */
 export function isLoop(error: unknown): boolean {
   return error instanceof Error && error.message === loop.message;
 }

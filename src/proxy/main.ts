@@ -18,7 +18,7 @@ import {
 import type { Running } from "./gateway.js";
 import type { ProxyEnvironment } from "./grpc-proxy.js";
 
-/** The process environment that the two programs use. */
+/** The process environment that the TCP gateway and the gRPC proxy use. */
 export interface ProxyWorld {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stdout: StandardOutput;
@@ -32,7 +32,7 @@ export interface ProxyWorld {
 
 const exitFailed = 1;
 
-/** Resolves with the exit code. */
+/** Runs the TCP gateway or the gRPC proxy, and resolves with the exit code. */
 export async function runProxy(name: ProgramName, words: readonly string[], world: ProxyWorld): Promise<number> {
   const { stdout, stderr } = world;
   let line: CommandLine;
@@ -74,13 +74,19 @@ async function serve(
   return 0;
 }
 
-/** Masks a word of the command line up to its last "@", since a password may contain any character, and removes URL queries. */
+/**
+ * Masks credentials in a command-line argument. A password may contain any character, so everything up to the last "@" is masked. URL
+ * queries are also removed.
+ */
 function withoutCredentials(word: string): string {
   const masked = word.replace(/^(-+[\w-]*=?)?("?\w+:\/\/)?.*@/s, "$1$2***@");
   return /@|:\/\//.test(masked) ? masked.replace(/[?#].*$/s, "") : masked;
 }
 
-/** The parser's errors quote the command line, so the message comes from parsing the masked words. */
+/**
+ * Returns a usage error message without secrets. The parser's errors quote the command line, so this function parses the masked arguments
+ * again and uses that error.
+ */
 function usageError(error: InputError, name: ProgramName, words: readonly string[]): string {
   try {
     parseCommandLine(words.map(withoutCredentials), programs[name].flags);
@@ -88,7 +94,7 @@ function usageError(error: InputError, name: ProgramName, words: readonly string
     if (!(maskedError instanceof InputError)) throw maskedError;
     return maskedError.message;
   }
-  // The cause is in the masked part, such as a quote in a password.
+  // The masked arguments are valid, so the error was in the masked part, such as a quote in a password.
   return error.message.replace(/^invalid argument ".*" for "-/s, 'invalid argument "***" for "-');
 }
 

@@ -1,6 +1,6 @@
 /**
- * Tracks the health of the members behind a proxy, and selects the one that receives calls. Calls stick to one member while it is healthy,
- * so that clients do not see revisions go backwards, just as with a direct connection.
+ * Tracks the health of the members behind a proxy, and selects the member that receives calls. All calls go to one member while that member
+ * is healthy. As with a direct connection, clients then do not see revisions go backwards.
  */
 import { randomInt } from "node:crypto";
 import {
@@ -32,7 +32,7 @@ import { isLoop, viaThisProxy } from "./loop-detection.js";
 export interface MembersOptions {
   readonly endpoints: readonly string[];
   readonly settings: ConnectionSettings;
-  /** Interval for replacing the endpoints with the cluster's member list. 0 disables it. */
+  /** Interval for replacing the endpoints with the cluster's member list. 0 disables the updates. */
   readonly syncMs: number;
   readonly logger: Logger;
 }
@@ -44,18 +44,24 @@ export interface ForwardOptions {
   readonly slots?: number;
 }
 
-/** In order of preference. */
+/** Member states, in order of preference. */
 const states = ["healthy", "learner", "leaderless", "unreachable"] as const;
 type State = (typeof states)[number];
 
-/** Maximum calls per connection. A member limits the memory that each connection can use, and treats the proxy as one client. */
+/**
+ * Maximum calls per connection to a member. A member limits the memory that each connection can use, so the proxy spreads its calls over
+ * several connections.
+ */
 export const callsMax = 1_000;
 const probe = { intervalMs: 1_000, unhealthyIntervalMs: 250, timeoutMs: 2_000 };
-/** How long a member may be unhealthy before its calls are aborted, if another member is healthy. Longer than an election. */
+/**
+ * How long a member may be unhealthy before its calls are aborted. This applies only if another member is healthy. The time is longer than
+ * an election.
+ */
 const unhealthyMsMax = 3_000;
 /** Maximum wait for a usable member. */
 const waitMs = 5_000;
-/** Maximum wait for a healthy member's response to a request with a token. */
+/** A request with an auth token counts as stalled if a healthy member has not responded within `msMax`. */
 const stall = { msMax: 5_000, pollMs: 250 };
 
 /** etcd's Go client matches this text to conclude that a write was not sent. */
@@ -67,10 +73,10 @@ interface PooledConnection {
 }
 
 class Member {
-  /** The member id, from the probe that last saw the member become healthy. */
+  /** The member id. Updated by the probe whenever the member becomes healthy. */
   id: bigint | undefined;
   state: State = "unreachable";
-  /** Whether the endpoint leads back to this proxy. It then counts as unreachable. */
+  /** Whether the endpoint leads back to this proxy. Such an endpoint counts as unreachable. */
   isLooping = false;
   /** The last time that the member was seen healthy. */
   lastHealthyMs = performance.now();
@@ -109,7 +115,10 @@ class Member {
     return this.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
   }
 
-  /** These calls resolve with undefined if the member is down or requires a token. The probes report a member that is down. */
+  /**
+   * Returns the calls used to check whether two endpoints are separate clusters. The calls resolve with undefined if the member is down or
+   * requires a token. Errors can be ignored here, because the probes report a member that is down.
+   */
   storeCalls(): StoreCalls {
     const wire = { metadata: {}, deadlineMs: probe.timeoutMs, signal: this.gone.signal };
     const { probing } = this;
@@ -154,7 +163,10 @@ export class Members {
     for (const member of this.all) void this.keepProbing(member);
   }
 
-  /** The configured endpoints, except those that lead back to this proxy, unless all do. The proxy must be serving. */
+  /**
+   * Returns the configured endpoints that do not lead back to this proxy. If every endpoint leads back, returns them all. The proxy must
+   * already be serving requests.
+   */
   async endpointsWithoutLoops(): Promise<readonly string[]> {
     const { endpoints } = this.options;
     const loops = await Promise.all(
@@ -169,21 +181,29 @@ export class Members {
     return this.select()?.endpoint;
   }
 
-  /** False only if the members report that there is no leader. Clients give up on "no leader", but retry when a member is unreachable. */
+  /**
+   * False only if the members report that there is no leader. Unreachable members do not count, because clients give up on a "no leader"
+   * error but retry on a connection error.
+   */
   mayHaveLeader(): boolean {
     const has = (wanted: State): boolean => this.all.some(({ state }) => state === wanted);
     return has("healthy") || has("learner") || !has("leaderless");
   }
 
-  /** Calls the listener after each probe while no member has been reachable for some time. Returns a function that removes it. */
+  /**
+   * Registers a listener that is called after each probe once no member has been reachable for `unhealthyMsMax`. Returns a function that
+   * removes the listener.
+   */
   onCutOff(listener: () => void): () => void {
     this.cutOffListeners.add(listener);
     return () => void this.cutOffListeners.delete(listener);
   }
 
   /**
-   * Detects a stalled request: calls the listener if a member has been healthy for some time and the returned function has not been called.
-   * After a restore, etcd blocks every request whose simple token is newer than the backup, and only the client can get a new token.
+   * Starts a timer that detects a stalled request. Returns a function that stops the timer, which the caller calls when the response
+   * arrives. Calls `listener` if the member has been healthy for `stall.msMax` without responding.
+   *
+   * After a restore, etcd blocks every request whose simple token is newer than the backup. Only the client can get a new token.
    */
   onHeld({ metadata }: Caller, listener: () => void): () => void {
     if (Object.keys(metadata).length === 0) return () => {};
@@ -197,10 +217,11 @@ export class Members {
     return () => clearInterval(timer);
   }
 
-  /** Rejects with a WireError. A request is retried only if it was definitely not sent. */
+  /** Forwards a unary call. Rejects with a WireError. A request is retried only if it was definitely not sent. */
   async unary<Req, Res>(method: Method<Req, Res>, request: Req, callOptions: ForwardOptions): Promise<Res> {
-    // Every client concludes from "no leader" that a write was not applied. But the error ends a stream permanently, even when it is the
-    // response to the login that etcd's Go client performs before reopening a stream.
+    // If no member is reachable, fail with "no leader", which every client treats as proof that a write was not applied. Authenticate is an
+    // exception. etcd's Go client logs in before it reopens a stream, and a "no leader" error at that point would end the stream
+    // permanently.
     const failsAsLeaderless =
       callOptions.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
     if (failsAsLeaderless && this.select() === undefined) throw new WireError(status.NoLeader);
@@ -213,7 +234,10 @@ export class Members {
     });
   }
 
-  /** Resolves when the selected member has applied all committed entries. An auth error counts, since it is returned after that wait. */
+  /**
+   * Resolves when the selected member has applied all committed entries. An auth error also counts as success, because the member checks
+   * permissions only after it has caught up.
+   */
   async catchUp(signal: AbortSignal): Promise<void> {
     const request = RangeRequest.create({ key: Uint8Array.of(0), countOnly: true });
     await this.unary(kvMethods.range, request, { metadata: withLeader, signal }).catch((error: unknown) => {
@@ -221,7 +245,7 @@ export class Members {
     });
   }
 
-  /** Forwards another proxy's probe to the selected member. Rejects immediately with a WireError if there is none. */
+  /** Forwards another proxy's probe to the selected member. Rejects immediately with a WireError if no member is reachable. */
   async checkRoute(callOptions: ForwardOptions): Promise<void> {
     const member = this.select();
     if (member === undefined) throw new WireError(noConnection);
@@ -232,7 +256,10 @@ export class Members {
     }
   }
 
-  /** Opens a stream, which holds its slot until the signal aborts; the caller must abort it. The stream fails with a TransportError. */
+  /**
+   * Opens a stream. The stream occupies its connection slots until the signal aborts, so the caller must abort the signal when done. Stream
+   * failures are TransportErrors.
+   */
   duplex<Req, Res>(method: Method<Req, Res>, callOptions: ForwardOptions): Promise<Duplex<Req, Res>> {
     return this.attempt(callOptions, async ({ connection }, release) => {
       const stream = connection.duplex(method, { ...callOptions, deadlineMs: undefined });
@@ -266,7 +293,7 @@ export class Members {
       if (this.closing.signal.aborted) break;
       const member = this.select();
       if (member === undefined) {
-        // A client that requires a leader would rather try another endpoint than wait.
+        // Do not wait if the client requires a leader. Such a client can try another endpoint instead.
         if (metadata["hasleader"] === "true") break;
         await this.waitForChange(untilMs, signal);
         continue;
@@ -334,12 +361,13 @@ export class Members {
     }
   }
 
-  /** Probes with MemberList, which is served from memory, and which a learner or a member without a leader rejects. */
+  /** Probes a member with MemberList. This call is served from memory, and is rejected by a learner or a member without a leader. */
   private async probe(member: Member, occasion?: "first"): Promise<void> {
     const { signal } = member.gone;
     try {
       const list = await member.list({ metadata: withLeader, signal }).catch(async (error: unknown) => {
-        // A proxy reports "no leader" before it checks for a loop. Two proxies would confirm that to each other forever.
+        // Check for a loop separately. A proxy reports "no leader" before it checks for a loop, so two proxies that point at each other
+        // would keep reporting "no leader" forever.
         throw (stateAfter(error) === "leaderless" ? await this.loopError(member) : undefined) ?? error;
       });
       this.header = list.header;
@@ -352,7 +380,10 @@ export class Members {
     }
   }
 
-  /** Resolves with the error if the endpoint is a loop, and with undefined otherwise. The probes report other errors. */
+  /**
+   * Resolves with the loop error if the endpoint leads back to this proxy, and with undefined otherwise. Other errors are left for the
+   * probes to report.
+   */
   private loopError(member: Member): Promise<unknown> {
     return member.list({ metadata: viaThisProxy, signal: member.gone.signal }).then(
       () => undefined,
@@ -360,7 +391,10 @@ export class Members {
     );
   }
 
-  /** Two endpoints with the same member id are either one member or separately bootstrapped clusters. Logs an error in the latter case. */
+  /**
+   * Logs an error if two endpoints belong to separately bootstrapped clusters. The check runs when two endpoints report the same member id,
+   * which can also just mean that one member has two addresses.
+   */
   private reportSeparateStores(member: Member, id: bigint | undefined): void {
     member.id = id;
     const twin = this.all.find((other) => other !== member && other.id === id && other.state === "healthy");
@@ -377,7 +411,8 @@ export class Members {
     if (member.state === state && occasion === undefined && (member.isLooping || !isLooping)) return;
     member.state = state;
     member.isLooping = isLooping;
-    // Shared watches and renewals have no loop header, and would wait for each other.
+    // Close the connections of a looping endpoint. Shared watches and lease renewals carry no loop-detection header, so in a loop they
+    // would wait for each other forever.
     if (isLooping) member.closeConnections(() => true);
     if (member === this.selected) this.steadyMs = performance.now();
     const { logger } = this.options;
@@ -389,9 +424,11 @@ export class Members {
   }
 
   /**
-   * Updates the endpoints from the member list. A cluster may advertise addresses that are unreachable from here, or this proxy's address.
-   * An unlisted endpoint is therefore retained while it is healthy. A configured one is also retained while no listed endpoint is healthy
-   * or one of them is a loop.
+   * Updates the endpoints from the member list. A cluster may advertise addresses that are unreachable from this proxy, or the proxy's own
+   * address. Some endpoints are therefore retained even if they are not in the member list:
+   *
+   * - Any endpoint, while it is healthy.
+   * - A configured endpoint, while no listed endpoint is healthy or a listed endpoint leads back to this proxy.
    */
   private sync({ members }: MemberListResponse): void {
     const { endpoints, syncMs, settings, logger } = this.options;
@@ -423,7 +460,10 @@ export class Members {
 const authErrorCodes: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
 const withLeader: Metadata = { ...viaThisProxy, hasleader: "true" };
 
-/** Copies pooled messages. Events are views of their message, so a buffered event would retain a whole 8 KiB Node buffer pool. */
+/**
+ * The Watch method, with a decoder that copies each message out of Node's shared buffer pool. Events are views of their message, so a
+ * buffered event would otherwise keep a whole 8 KiB pool buffer alive.
+ */
 const unpooledWatch: typeof streamMethods.watch = {
   ...streamMethods.watch,
   decode: (bytes) =>
@@ -432,7 +472,10 @@ const unpooledWatch: typeof streamMethods.watch = {
     ),
 };
 
-/** Maps a probe error to a state. A member that returns an auth error has already passed the learner and leader checks. */
+/**
+ * Returns the member state that a probe error implies. An auth error means "healthy", because the member checks for learner status and for
+ * a leader first.
+ */
 function stateAfter(error: unknown): State {
   if (!(error instanceof TransportError)) return "unreachable";
   if (isFromLearner(error)) return "learner";

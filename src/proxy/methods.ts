@@ -62,14 +62,15 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
   const { watch, renewals, listed, members } = parts;
   const forwarder = new Forwarder(parts);
   const own = [
-    // The same handler serves both variants, since it always yields encoded events.
+    // `watch` serves as both the plain handler and the pre-encoded handler, because it always yields encoded events.
     duplex(watchMethod, watch as never, watch),
     duplex(lease.leaseKeepAlive, (requests, context) => renewals.serve(requests, context)),
     ...(listed === undefined
       ? []
       : [
           unary(cluster.memberList, async (_, context) => {
-            // This is another proxy's probe. It must fail if calls through this proxy would loop back to that proxy, or reach no member.
+            // A request from another proxy is a health probe. The probe must fail if calls through this proxy would loop back to that
+            // proxy, or would reach no member.
             if (isFromProxy(context))
               await members.checkRoute({ metadata: forwardedMetadata(context), signal: context.signal });
             return { header: members.header ?? rpc.ResponseHeader.create(), members: listed() };
@@ -81,7 +82,7 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
 
 /** Methods whose streams can each have megabytes in flight. */
 const bulky = new Set([kv.rangeStream.path, maintenance.snapshot.path]);
-/** Methods that change permissions, or keys that their request does not name. They invalidate the whole cache. */
+/** Methods that invalidate the whole cache, because they change permissions or write keys that their request does not name. */
 const writesAnything =
   /\/(LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign|Auth(Enable|Disable)|(User|Role)(Delete|ChangePassword|Revoke\w+))$/;
 
@@ -110,7 +111,8 @@ class Forwarder {
       const request = decode(rpc.RangeRequest, bytes);
       if (!request.serializable) {
         const response = await this.forward(route, bytes, context);
-        // A client's cache compares this revision with its watch. If the cluster was restored, the watch must end first.
+        // Wait for watches that are being resumed. A client-side cache compares this response's revision with its watch, so after a restore
+        // the watch must fail before the response arrives.
         if (feeds.isResuming) await feeds.resumed(context.signal);
         return response;
       }
@@ -138,14 +140,17 @@ class Forwarder {
     return { bytes: this.leave(route, bytes), revision };
   }
 
-  /** For reads only. If the member's response is too old, retries after the member has caught up. */
+  /**
+   * Forwards a read whose response must be at least as recent as all earlier responses. If the response is too old, waits for the member to
+   * catch up and retries.
+   */
   private async forwardInOrder(route: Route, request: Uint8Array, context: CallContext): Promise<EncodedResponse> {
     const { highest } = this;
     const response = await this.forward(route, request, context);
     if (response.revision >= highest) return response;
     await this.parts.members.catchUp(context.signal);
     const retried = await this.forward(route, request, context);
-    // Only a store that was restored from a backup is still behind.
+    // If the member is still behind, the store was restored from a backup. Accept the lower revision from now on.
     if (retried.revision < highest) this.highest = retried.revision;
     return retried;
   }
@@ -208,7 +213,7 @@ function same(bytes: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Decodes a request. A malformed one is rejected with the same error as on a member. */
+/** Decodes a request. A malformed request is rejected with the same error as on a member. */
 function decode<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   try {
     return decodeMessage(codec, bytes);

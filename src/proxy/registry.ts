@@ -1,5 +1,6 @@
 /**
- * Proxy registration with `--resolver-prefix`: each proxy registers under the prefix with a lease, and lists all proxies as the members.
+ * Proxy registration for `--resolver-prefix`. Each proxy writes a key with a lease under the prefix. In response to MemberList, a proxy
+ * returns all registered proxies instead of the cluster's members.
  */
 import { hostname } from "node:os";
 import { Member } from "../../proto/gen/etcd/rpc.js";
@@ -10,9 +11,9 @@ import type { Logger } from "../server/runtime/logger.js";
 
 export interface ProxyRegistryOptions {
   readonly client: ClientOptions;
-  /** Includes the namespace, if there is one. */
+  /** The key prefix for registrations, including the namespace if there is one. */
   readonly prefix: string;
-  /** In seconds. */
+  /** TTL of the registration's lease, in seconds. */
   readonly ttl: number;
   readonly address: string;
   readonly logger: Logger;
@@ -40,7 +41,10 @@ export class ProxyRegistry {
     void this.runWithRetry("failed to list the proxies", () => this.follow());
   }
 
-  /** Returns the registered proxies, or only this proxy while none is known, since an empty list would leave clients without endpoints. */
+  /**
+   * Returns the registered proxies. If none is known yet, returns only this proxy, because an empty list would leave clients without
+   * endpoints.
+   */
   members(): Member[] {
     if (this.found.length === 0) return [selfAsMember(this.options.address)];
     return this.found.map(({ addr, metadata }) => Member.create({ name: parseName(metadata), clientURLs: [addr] }));
@@ -56,7 +60,7 @@ export class ProxyRegistry {
     void this.client.close();
   }
 
-  /** The metadata is a string that contains JSON, as in etcd's proxy. */
+  /** Registers this proxy. As in etcd's proxy, the registration's metadata is a string that contains JSON. */
   private async register(): Promise<void> {
     const { prefix, address, ttl, logger } = this.options;
     const metadata = JSON.stringify({ name: hostname() });
@@ -88,7 +92,7 @@ function parseName(metadata: unknown): string {
     const { name } = JSON.parse(String(metadata)) as { name?: unknown };
     return typeof name === "string" ? name : "";
   } catch {
-    // Another program registered under the prefix. Its address may still be usable.
+    // The metadata is not JSON, so another program wrote this entry. The entry's address may still be usable.
     return "";
   }
 }

@@ -1,6 +1,7 @@
 /**
- * A feed is one upstream watch on its own stream to a member, with a buffer of its latest events. Readers consume the buffer at their own
- * pace, and the feed never waits for them. A reader that falls behind the buffer continues on another feed.
+ * A feed is one upstream watch, on its own stream to a member, with a buffer of its latest events. Several client watches can read the same
+ * feed. Each reader consumes the buffer at its own pace, and the feed never waits for a reader. If a reader's next event has already left
+ * the buffer, the reader continues on another feed.
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import {
@@ -18,12 +19,12 @@ import { Coalescer } from "./coalescer.js";
 import { Lineage } from "./lineage.js";
 import type { Members } from "./members.js";
 
-/** The watch parameters that must be equal for watches to share a feed. */
+/** The shape of a watch: the parameters that must be equal for watches to share a feed. */
 export interface Shape extends Pick<WatchCreateRequest, "key" | "rangeEnd" | "filters" | "prevKv" | "fragment"> {
   readonly id: string;
 }
 
-/** The events of one or more complete revisions, as a member sent them: in one message or in fragments. */
+/** The events of one or more complete revisions. `parts` has one entry for each message or fragment that the member sent. */
 export interface Batch {
   readonly header: ResponseHeader | undefined;
   readonly parts: readonly (readonly Event[])[];
@@ -44,7 +45,7 @@ export type Ending =
   /** Readers can resume on another feed. */
   | { readonly kind: "stopped" }
   | { readonly kind: "compacted"; readonly response: WatchResponse }
-  /** Applies only to the readers with the token of `caller`, or to all readers if `caller` is absent. */
+  /** The failure applies only to readers that use the same token as `caller`. If `caller` is absent, the failure applies to all readers. */
   | { readonly kind: "failed"; readonly error: unknown; readonly caller?: Caller };
 
 export interface FeedHost {
@@ -58,7 +59,7 @@ export interface FeedHost {
 }
 
 export const feedBytesMax = 4 << 20;
-/** Timeout of a progress request. A member does not respond to one while the watch is behind. */
+/** Timeout of a progress request. A member does not respond to progress requests while the watch is catching up. */
 const progressMsMax = 1_000;
 const createdMsMax = 10_000;
 const pauseAfterBreakMs = 100;
@@ -120,7 +121,8 @@ export class Feed {
   }
 
   /**
-   * Advances {@link through} to at least the member's revision at the time of the call. Resolves with false if the member did not respond.
+   * Requests progress, which advances {@link through} to at least the member's revision at the time of the call. Resolves with false if the
+   * member did not respond.
    */
   progress(): Promise<boolean> {
     return this.progresses.run("", async () => {
@@ -203,7 +205,8 @@ export class Feed {
       this.through = revision;
       this.isLive = true;
     } else if (revision < this.through) {
-      // The member is behind, or was restored from a backup. End the stream, so that clients detect this as they would without a proxy.
+      // The member is behind, or was restored from a backup. Fail the clients' streams, so that clients run their own restore check, as
+      // they would without a proxy.
       this.end({ kind: "failed", error: unavailable(`the member's revision went back to ${revision}`) });
     } else this.isLive = revision === this.through;
   }
@@ -219,7 +222,8 @@ export class Feed {
     if (events.length === 0) return this.handleProgress(response);
     this.host.stripNamespace(response);
     this.fragments.push(events);
-    // The suspended loops over the stream retain their last response, which would keep the events alive after their batch is dropped.
+    // Detach the events from the response. The `for await` loops over the stream retain their last response, which would keep the events in
+    // memory after their batch is dropped.
     response.events = [];
     if (!response.fragment) this.append(createBatch(header, this.fragments.splice(0)));
   }
@@ -244,7 +248,7 @@ export class Feed {
     this.wake();
   }
 
-  /** Drops about a quarter of the buffer, but nothing that the fastest reader still needs. */
+  /** Drops about a quarter of the buffer, oldest first. Never drops a batch that the fastest reader still needs. */
   private trim(): void {
     let furthest = this.readers.size === 0 ? Infinity : 0;
     for (const { next } of this.readers) furthest = Math.max(furthest, next);
@@ -270,7 +274,10 @@ export class Feed {
   }
 }
 
-/** Fails all readers when a member does not respond to a token. Trying their tokens one by one would delay the last readers too long. */
+/**
+ * Returns the failure for a member that does not respond to requests with a client's token. The failure applies to all readers, because
+ * trying each reader's token in sequence would take too long.
+ */
 export function stalledTokenEnding(): Extract<Ending, { readonly kind: "failed" }> {
   const why =
     "the member does not respond to requests with a client's token, which can happen after a restore from a backup";

@@ -1,6 +1,13 @@
 /**
- * Watch coalescing: all feeds of a proxy, and the subscriptions that read them. Watches with the same shape share one feed. A watch that
- * starts in the past or falls behind uses a catch-up feed, which it shares with others, and returns to the live feed once it has caught up.
+ * Watch coalescing: many client watches share one upstream watch on a member. This file uses these terms:
+ *
+ * - A feed is one upstream watch with a buffer of recent events. A live feed has caught up with the member.
+ * - A shape is the key range and options of a watch. Watches with the same shape can share a feed.
+ * - A subscription is one watch that reads from a feed.
+ * - A lineage holds samples of the history that a feed has seen, which are used to detect a restore from a backup.
+ *
+ * A watch that starts in the past or falls behind reads from a catch-up feed, which other watches can share. Once the watch has caught up,
+ * it returns to the live feed.
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -35,7 +42,7 @@ const verifyAgainMs = 250;
 const resuming = { waitMsMax: 1_000, pollMs: 10 };
 
 type Failure = Extract<Ending, { readonly kind: "failed" }>;
-/** "unchecked": the feed never reached a member, or has no readers. */
+/** The result of checking a feed for a restore. "unchecked" means that the feed never reached a member, or has no readers. */
 type Verdict = { readonly kind: "same" } | { readonly kind: "unchecked" } | Failure;
 
 export class Feeds implements FeedHost {
@@ -47,7 +54,7 @@ export class Feeds implements FeedHost {
   private readonly checks = new Coalescer<WatchResponse>();
   private readonly histories = new Coalescer<boolean>();
   private readonly sweeping = setInterval(() => this.sweep(), sweepMs).unref();
-  /** For each feed, the verification results for the lineages of readers that came from other feeds. */
+  /** For each feed, the results of its restore checks, keyed by the lineage of the feed that the readers came from. */
   private readonly verdicts = new WeakMap<Feed, WeakMap<Lineage, Promise<Verdict>>>();
   private resumingCount = 0;
   private bytes = 0;
@@ -61,7 +68,7 @@ export class Feeds implements FeedHost {
     return this.bytes;
   }
 
-  /** Returns the number of upstream watches, and the number of additional readers that share them. */
+  /** Returns the number of upstream watches. `sharing` is the number of readers beyond the first on each upstream watch. */
   count(): { readonly feeds: number; readonly sharing: number } {
     const running = [...this.byShape.values()].flatMap((feeds) => [...feeds]).filter(({ ending }) => !ending);
     const sharing = running.reduce((sum, { readers }) => sum + Math.max(0, readers.size - 1), 0);
@@ -69,8 +76,9 @@ export class Feeds implements FeedHost {
   }
 
   /**
-   * Creates the watch on a member with the caller's token, to check that it is authorized and to get its creation revision. Concurrent
-   * checks with the same token share one request. If the shape has no live feed yet, this watch becomes the live feed.
+   * Creates the watch on a member with the caller's token. The response shows whether the caller is authorized, and has the store's current
+   * revision. Concurrent checks with the same token share one request. If the shape has no live feed yet, the new watch becomes the live
+   * feed.
    */
   check(shape: Shape, caller: Caller, start: bigint): Promise<WatchResponse> {
     const startRevision = start < 0n ? -1n : 0n;
@@ -93,7 +101,10 @@ export class Feeds implements FeedHost {
     });
   }
 
-  /** Whether a watch that starts in the past may be served from a feed's buffer. It may not if its start revision has been compacted. */
+  /**
+   * Whether a watch that starts in the past may be served from a feed's buffer. Returns false if the start revision has been compacted,
+   * because the client must then get the compaction error.
+   */
   async mayShare(shape: Shape, caller: Caller, revision: number): Promise<boolean> {
     if (this.best(shape, revision) === undefined) return true;
     return this.histories.run(`${caller.id} ${revision} ${shape.id}`, async () => {
@@ -107,7 +118,7 @@ export class Feeds implements FeedHost {
         await this.members.unary(kvMethods.range, request, { ...caller, signal: AbortSignal.timeout(checkMsMax) });
         return true;
       } catch (error) {
-        // The watch then opens its own feed, which gets the actual error.
+        // The watch then opens its own feed, and receives the member's actual error there.
         if (error instanceof WireError) return false;
         throw error;
       }
@@ -128,7 +139,10 @@ export class Feeds implements FeedHost {
     return this.add(new Feed(this, shape, { caller, start: BigInt(revision) }));
   }
 
-  /** Checks whether the feed continues this lineage. All readers that come from the same feed share the check. */
+  /**
+   * Checks that the cluster behind `feed` still has the history recorded in `origin`, the lineage of a previous feed. All readers that come
+   * from the same feed share one check.
+   */
   verify(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
     const known = this.verdicts.get(feed) ?? new WeakMap<Lineage, Promise<Verdict>>();
     this.verdicts.set(feed, known);
@@ -145,7 +159,8 @@ export class Feeds implements FeedHost {
 
   trackResume(work: Promise<unknown>): void {
     this.resumingCount += 1;
-    // The delay covers the gap between a feed's end and the check of its successor.
+    // Decrement after a short delay. Otherwise the count would drop to 0 between the end of one feed and the restore check of the next
+    // feed.
     void work.finally(() => setTimeout(() => (this.resumingCount -= 1), resuming.pollMs).unref());
   }
 
@@ -176,10 +191,14 @@ export class Feeds implements FeedHost {
     for (const feeds of this.byShape.values()) for (const feed of feeds) this.discard(feed);
   }
 
-  /** Reads only after the feed has connected, so that any later replacement of the cluster breaks the feed's stream. */
+  /**
+   * Runs the restore check. The check waits until the feed has connected, so that a restore after the check breaks the feed's stream and
+   * causes another check.
+   */
   private async compare(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
     if ((await feed.created) === undefined) return { kind: "unchecked" };
-    // Verify even if the feed has ended: a large backlog may have filled its buffer, and would fill the next feed's buffer too.
+    // Run the check even if the feed has ended. A large backlog may have filled the feed's buffer, and the next feed would end in the same
+    // way.
     while (feed.readers.size > 0) {
       const held = new AbortController();
       const stopWaiting = this.members.onHeld(caller, () => held.abort());
@@ -193,7 +212,8 @@ export class Feeds implements FeedHost {
         return { kind: "same" };
       } catch (error) {
         if (held.signal.aborted) return stalledTokenEnding();
-        // Without a member or a quorum, the watch waits. A rejected token fails the watch, since only the client can get a new one.
+        // If no member or quorum is available, keep retrying. A rejected token fails the watch, because only the client can get a new
+        // token.
         const why = `the watch cannot continue: ${error instanceof Error ? error.message : ""}`;
         if (!signal.aborted && !isTransient(error)) return { kind: "failed", error: unavailable(why), caller };
       } finally {
@@ -258,22 +278,31 @@ export interface SubscriptionOptions {
   readonly shape: Shape;
   /** The user who was authorized for this watch. */
   readonly caller: Caller;
-  /** The first revision to deliver. 0 starts after `revision`. */
+  /** The first revision to deliver. If 0, delivery starts right after `revision`. */
   readonly start: number;
   /** The store's revision when the watch was authorized. */
   readonly revision: number;
   readonly progressNotify?: boolean;
-  /** False if the start revision may be compacted. The subscription then reads its own feed until the member has served that revision. */
+  /**
+   * False if the start revision may have been compacted. The subscription then reads from its own feed until the member has served that
+   * revision.
+   */
   readonly mayShare?: boolean;
-  /** True for a client's watch, since the client may rely on keys that it read before the watch began. */
+  /**
+   * True for a client's watch, and false for a watch of the proxy's cache. A client may have read keys before its watch began, so the
+   * restore check must also sample those keys.
+   */
   readonly servesClient?: boolean;
-  /** The memory account of the client connection, which is charged for the feed. */
+  /** The memory account of the client connection. The feed's memory counts against this account. */
   readonly memory?: WatchMemory;
   /** Called when `take` may have something to return. */
   readonly onUpdate: () => void;
 }
 
-/** A reader that is at least `batchesMin` batches behind gets them combined in one message of at most `bytesMax`, as from a member. */
+/**
+ * If a reader is at least `batchesMin` batches behind, the batches are combined into one message of at most `bytesMax` bytes. A member
+ * combines a backlog in the same way.
+ */
 const backlog = { batchesMin: 8, batchesMax: 256, bytesMax: 256 << 10 };
 
 /** Delivers every event of one watch exactly once and in order, switching between feeds as needed. */
@@ -284,7 +313,10 @@ export class Subscription implements Reader {
   private readonly feeds: Feeds;
   private readonly options: SubscriptionOptions;
   private isProgressDue = false;
-  /** The lineage of earlier feeds, until the current feed is verified to continue it. No events are delivered meanwhile. */
+  /**
+   * The lineage of the previous feed. Set after a switch to a new feed, until the restore check passes. No events are delivered in the
+   * meantime.
+   */
   private origin: Lineage | undefined;
   private failure: Failure | undefined;
 
@@ -300,7 +332,7 @@ export class Subscription implements Reader {
     this.sample();
   }
 
-  /** True until the current feed is verified to continue the history that was already delivered. */
+  /** True after a switch to a new feed, until the restore check for that feed passes. */
   get isResuming(): boolean {
     return this.origin !== undefined;
   }
@@ -310,7 +342,7 @@ export class Subscription implements Reader {
     this.options.onUpdate();
   }
 
-  /** Returns the next update, with no event above revision `limit`. "compacted" and "failed" are final. */
+  /** Returns the next update, with no event above revision `limit`. No update follows a "compacted" or "failed" update. */
   take(limit = Infinity): WatchUpdate | undefined {
     const { feed, failure } = this;
     if (failure !== undefined) return failure;
@@ -332,12 +364,12 @@ export class Subscription implements Reader {
     return isDue ? { kind: "progress", header: feed.header, revision: feed.through } : undefined;
   }
 
-  /** Whether exactly the events up to `revision` have been delivered. False if the watch starts after `revision`. */
+  /** Whether all events up to `revision`, and no later events, have been delivered. False if the watch starts after `revision`. */
   hasReached(revision: number): boolean {
     return !this.isResuming && this.start <= revision && this.next === revision + 1;
   }
 
-  /** Switches to `feed` if it has all events that are still to be delivered. */
+  /** Switches to `feed`, provided that `feed` has all events that this subscription still has to deliver. */
   moveTo(feed: Feed): void {
     const own = this.feed;
     if (this.isResuming) return;

@@ -3,25 +3,34 @@ import type { Feed, Shape } from "./watch-feed.js";
 
 export const connectionBytesMax = 64 << 20;
 
-/** Live heap per object without keys, measured on Node 20. A feed includes its stream to the member and its lineage. */
+/**
+ * Heap bytes per object, excluding keys, measured on Node 20. A feed is an upstream watch. Its size includes its stream to the member and
+ * its history samples.
+ */
 const objectBytes = { stream: 7 << 10, watcher: 2 << 10, feed: 12 << 10 };
 
-/** A watcher holds its keys as bytes and in the id of its shape. */
+/** Returns the memory used by a watcher. A watcher stores its key range twice: as bytes, and in `Shape.id`. */
 function watcherBytes({ id }: Shape): number {
   return objectBytes.watcher + 2 * id.length;
 }
 
-/** A feed holds its keys in a shape, which may outlive the first watcher, and in its lineage. */
+/**
+ * Returns the memory used by a feed. A feed stores its key range three times: twice in its `Shape`, which may outlive the first watcher,
+ * and once in its history samples.
+ */
 function feedBytes({ id }: Shape): number {
   return objectBytes.feed + 3 * id.length;
 }
 
-/** The memory account of one connection. A shared feed counts fully for every connection that reads it, since the others may leave. */
+/**
+ * The memory account of one client connection. A shared feed counts in full for every connection that reads it, because the other
+ * connections may close.
+ */
 export class WatchMemory {
   bytes = 0;
   private readonly readerCounts = new Map<Feed, number>();
 
-  /** Whether another watcher fits within the limit, assuming that it needs its own feed. */
+  /** Whether another watcher fits within the limit, assuming that the watcher needs its own feed. */
   fits(shape: Shape): boolean {
     return this.bytes + watcherBytes(shape) + feedBytes(shape) <= connectionBytesMax;
   }

@@ -1,4 +1,7 @@
-/** The proxy's Watch service. Each client stream has its own watch ids, start revisions and progress, and is served from shared feeds. */
+/**
+ * The proxy's Watch service. Each client stream has its own watch ids, start revisions and progress. Events come from feeds, which are
+ * upstream watches that many clients can share.
+ */
 import { encoded } from "../../proto/encoded.js";
 import { ResponseHeader, type WatchCreateRequest, type WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { status, watchCancelReason } from "../../proto/status.js";
@@ -27,7 +30,7 @@ export interface WatchOptions {
 const tooMany = "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
 /** Maximum queued responses before the stream stops reading requests. */
 const queuedResponsesMax = 128;
-/** Maximum time that events are held back while waiting for a revision that all feeds of a stream have reached. */
+/** Maximum time that events are held back during a progress request, while the proxy waits for progress from all feeds of the stream. */
 const holdMsMax = 250;
 
 type OutgoingResponse = WatchResponse | Encoded;
@@ -41,7 +44,7 @@ interface Watcher {
   readonly shape: Shape;
   /** The encoded `watch_id` field. */
   readonly idField: Uint8Array;
-  /** Undefined after a compaction. As in etcd, the id stays in use until the client cancels the watch. */
+  /** Undefined after the watch failed with a compaction. As in etcd, the watch id stays in use until the client cancels the watch. */
   subscription: Subscription | undefined;
 }
 
@@ -58,7 +61,7 @@ class ClientStream {
   private readonly taken = new WakeUp();
   private header: ResponseHeader | undefined;
   private nextId = 0n;
-  /** `highest` is the highest revision sent in an event or as progress. `limit` is the highest that may currently be sent. */
+  /** The highest revision sent so far, in an event or as progress. `limit` is the highest revision that may currently be sent. */
   private highest = 0;
   private limit = Infinity;
   private isProgressDue = false;
@@ -77,7 +80,8 @@ class ClientStream {
     this.shared.memoryByConnection.set(remote, this.memory);
     this.memory.countStream(1);
     const stopListening = onAbort(signal, () => this.fail(abortErrorOr(signal, status.WatchCanceled)));
-    // A client that requires a leader must be able to detect a partition. It then resumes here or on another endpoint.
+    // If the client requires a leader, end its stream when no member is reachable. The client can then resume on this proxy or on another
+    // endpoint.
     const stopMonitoring =
       getForwardableMetadata(this.context)["hasleader"] === "true"
         ? this.shared.feeds.members.onCutOff(() => this.fail(unavailable("no member is reachable")))
@@ -136,8 +140,8 @@ class ClientStream {
     this.header = header;
     if (response.canceled) return this.send(response);
     if (request.startRevision < -1n) {
-      // Old members accept such a watch, and the SDK uses it to verify their progress notifications. Rejecting it shows the SDK that the
-      // proxy's notifications need no verification.
+      // Old etcd versions accept a start revision below -1, which the SDK uses to verify their progress notifications. Reject the watch, so
+      // that the SDK skips this verification for the proxy.
       return this.refuse(status.Compacted.message);
     }
     const revision = Number(header?.revision ?? 0n);
@@ -213,8 +217,9 @@ class ClientStream {
   }
 
   /**
-   * Clients resume after the revision in a progress notification, so every watcher must have reached that revision and no sent event may
-   * exceed it. Feeds advance independently, so events are held back until the revision is known. As in etcd, there may be no response.
+   * Handles a progress request. Clients resume after the revision in a progress notification. Every watcher must therefore have reached
+   * that revision, and no event already sent may have a higher revision. Feeds advance independently, so events are held back until the
+   * revision is known. As in etcd, the request may get no response.
    */
   private async requestProgress(): Promise<void> {
     const feeds = new Set(this.subscriptions().map(({ feed }) => feed));
@@ -274,7 +279,9 @@ class ClientStream {
     }
   }
 
-  /** Only the watch id differs between watchers, so the header and the events are encoded once and shared. */
+  /**
+   * Queues events for one watcher. Only the watch id differs between watchers, so the header and the events are encoded once and shared.
+   */
   private queueEvents({ idField }: Watcher, batches: readonly Batch[], header: ResponseHeader | undefined): void {
     const head = headerField(header);
     for (const batch of batches) {
@@ -290,10 +297,13 @@ class ClientStream {
   }
 }
 
-/** Caches the last concatenation. Watchers usually fall behind together, and then need the same batches one after another. */
+/** The result of the last `concatBatches` call. Watchers usually fall behind together, so consecutive calls often have the same batches. */
 let lastJoined: { readonly batches: readonly Batch[]; readonly bytes: Uint8Array } | undefined;
 
-/** Concatenates batches. Each chunk of a long message becomes a separate HTTP/2 frame, which costs the client more than its bytes do. */
+/**
+ * Concatenates the encoded batches into one buffer. Otherwise each batch would become a separate HTTP/2 frame, and the per-frame cost for
+ * the client exceeds the cost of the bytes.
+ */
 function concatBatches(batches: readonly Batch[]): Uint8Array {
   const known = lastJoined?.batches;
   if (

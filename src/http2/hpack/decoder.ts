@@ -12,14 +12,14 @@ export interface HeaderListLimits {
 }
 
 const noBlock = Buffer.alloc(0);
-/** Blocks up to this size reuse preallocated memory for the copy of the last block and for the field list. */
+/** For header blocks up to this size, the decoder uses preallocated memory to cache the block and to collect its fields. */
 const smallBlockBytes = 256;
 /** Maximum continuation bytes of an integer. A larger integer would exceed any string length or table size. */
 const continuationsMax = 4;
 
 /**
- * Scratch array for the fields of small blocks: an exact-size copy is cheaper than growing an array. Its strings outlive their connection,
- * so large blocks must not use it.
+ * Scratch array for collecting the fields of small blocks. Making an exact-size copy afterwards is cheaper than growing a new array.
+ * Strings remain in this array after their connection closes, so large blocks must not use the array.
  */
 const scratchList: string[] = [];
 
@@ -39,9 +39,9 @@ export class HeaderDecoder {
   private lastChanges = -1;
 
   /**
-   * `tableBytesMax` is the SETTINGS_HEADER_TABLE_SIZE that this side advertised. The peer always starts at 4096, and signals any other
-   * size. It would have to do so after acknowledging a smaller table (RFC 9113 4.3.1). That is not checked, because a smaller size is never
-   * advertised.
+   * `tableBytesMax` is the SETTINGS_HEADER_TABLE_SIZE that this side advertised. The peer's table always starts at 4096 bytes, and the peer
+   * must signal any change. RFC 9113 4.3.1 requires such a signal after a smaller size is advertised. The decoder does not check that rule,
+   * because litecd never advertises a smaller size.
    */
   constructor(limits: HeaderListLimits, tableBytesMax = tableBytesDefault) {
     this.limits = limits;
@@ -51,8 +51,8 @@ export class HeaderDecoder {
 
   /**
    * Decodes a complete header block into alternating names and values, in latin1. Returns the same array as last time if the block and the
-   * dynamic table are unchanged, so callers can cache by identity. Returns "too large" if the list exceeds the limit, but still applies all
-   * its fields to the table. Throws {@link CompressionError}.
+   * dynamic table are unchanged, so callers can cache by identity. If the list exceeds the size limit, returns "too large" but still
+   * updates the dynamic table. Throws {@link CompressionError}.
    */
   decode(block: Buffer): readonly string[] | "too large" {
     const { changes } = this.table;
@@ -137,7 +137,7 @@ export class HeaderDecoder {
     return name;
   }
 
-  /** Reads a prefix-coded integer (RFC 7541 5.1). `mask` covers the prefix bits. If they are all set, continuation bytes follow. */
+  /** Reads a prefix-coded integer (RFC 7541 5.1). `mask` covers the prefix bits. If all prefix bits are set, continuation bytes follow. */
   private readInteger(mask: number): number {
     const { block } = this;
     let value = (block[this.at++] ?? 0) & mask;

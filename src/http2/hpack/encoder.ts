@@ -11,7 +11,7 @@ const staticIndexes: ReadonlyMap<string, number> = new Map(
 export class HeaderEncoder {
   private readonly table = new DynamicTable(tableBytesDefault);
   private readonly recent = new RecentBlocks();
-  /** The table size last signalled to the peer, and the smallest size that the peer has requested since. */
+  /** The table size that was last signalled to the peer. `leastBytesMax` is the smallest size that the peer has requested since then. */
   private signalledBytesMax = tableBytesDefault;
   private leastBytesMax = tableBytesDefault;
 
@@ -23,8 +23,8 @@ export class HeaderEncoder {
   }
 
   /**
-   * Encodes alternating names and values, in latin1, as a header block. While the table is unchanged, encoding the same array again is a
-   * cache lookup, so neither the array nor the block may be mutated.
+   * Encodes alternating names and values, in latin1, as a header block. Blocks are cached by array identity while the dynamic table is
+   * unchanged. The caller must therefore not mutate `fields` or the returned block.
    */
   encode(fields: readonly string[]): Buffer {
     const { changes } = this.table;
@@ -69,7 +69,7 @@ export class HeaderEncoder {
   private writeLiteral(nameIndex: number, name: string, value: string): void {
     const representation = chooseRepresentation(name, value);
     const shouldIndex = representation === "indexed" || (representation === "named" && nameIndex === 0);
-    // An entry larger than half the table would evict more than it saves.
+    // Do not index an entry that is larger than half the table, because it would evict too many useful entries.
     if (shouldIndex && 2 * entrySizeBytes(name, value) <= this.table.bytesMax) {
       writer.integer(0x40, 0x3f, nameIndex);
       this.table.add(name, value);
@@ -125,7 +125,7 @@ export class BlockWriter {
   /** Returns a copy of the block. `life` is "long" if the block will be cached, and "short" if it is only sent. */
   take(life: "short" | "long"): Buffer {
     const { bytes, length } = this;
-    // Short-lived blocks use Buffer's shared pool, which a cached block would keep alive.
+    // Only short-lived blocks use Buffer's shared pool. A cached block would keep a whole pool buffer alive.
     const block = life === "long" ? Buffer.allocUnsafeSlow(length) : Buffer.allocUnsafe(length);
     if (length > shortCopy) bytes.copy(block, 0, 0, length);
     else for (let at = 0; at < length; at++) block[at] = bytes[at] ?? 0;
@@ -142,19 +142,24 @@ export class BlockWriter {
   }
 }
 
-/** Shared by all encoders, since encoding is synchronous. */
+/** One writer is shared by all encoders, which is safe because encoding is synchronous. */
 const writer = new BlockWriter();
 
 interface Recent {
   readonly fields: readonly string[];
-  /** Cached when the list is encoded a second time. Valid for the table version in `changes`. */
+  /**
+   * The encoded block, cached when the list is encoded a second time. The block is valid only while the table's version equals `changes`.
+   */
   block: Buffer | undefined;
   changes: number;
 }
 
 const emptySlot: Recent = { fields: [], block: undefined, changes: 0 };
 
-/** Number of protected slots, for lists seen more than once. New lists go in an equal number of probation slots. */
+/**
+ * Number of protected cache slots, which hold field lists seen more than once. The same number of probation slots hold lists seen only
+ * once.
+ */
 const protectedSlots = 4;
 
 /** Cache of encoded blocks for repeated field lists. Most responses have the same headers and trailers. */
@@ -173,7 +178,7 @@ export class RecentBlocks {
     this.slots[protectedSlots + this.advanceCursor()] = { fields, block: undefined, changes: 0 };
   }
 
-  /** Caches the block of a repeated list, and promotes it to a protected slot, where new lists cannot evict it. */
+  /** Caches the block of a repeated list, and moves the list to a protected slot, where new lists cannot evict it. */
   promote(recent: Recent, block: Buffer, changes: number): void {
     recent.block = block;
     recent.changes = changes;
@@ -191,13 +196,13 @@ export class RecentBlocks {
 }
 
 /**
- * How a field is encoded, which determines whether it enters the peer's dynamic table (RFC 7541 6.2 and 7.1).
+ * How a field is encoded. The representation determines whether the field is added to the peer's dynamic table (RFC 7541 6.2 and 7.1).
  *
- * - "indexed": the value repeats, so the field is a single index from its second use.
- * - "plain": the value rarely repeats, and would only evict other entries.
+ * - "indexed": the value repeats. The field is added to the table, and later uses are encoded as a single index.
+ * - "plain": the value rarely repeats. The field is not added, because it would only evict other entries.
  * - "named": the value rarely repeats, but the name is common. The field is added if no table has its name, so that later fields can refer
  *   to the name.
- * - "never": a secret, which proxies must not index either.
+ * - "never": the value is a secret. The field is not added, and proxies must not index it either.
  */
 export type Representation = "indexed" | "named" | "plain" | "never";
 
@@ -238,7 +243,9 @@ const known: ReadonlyMap<string, Representation> = new Map([
 
 const secret = /auth|cookie|credential|key|passw|secret|session|token/;
 
-/** Matches `/package.Service/Method`. A client calls a few methods repeatedly, whereas other paths are unpredictable. */
+/**
+ * Matches a gRPC method path, `/package.Service/Method`. These paths are worth indexing, because a client calls a few methods repeatedly.
+ */
 const methodPath = /^\/[\w.]*\.\w+\/\w+$/;
 
 export function chooseRepresentation(name: string, value: string): Representation {

@@ -1,8 +1,8 @@
 /** HPACK Huffman coding of header strings (RFC 7541 5.2 and Appendix B). Each character is one byte. */
 
 /**
- * The code length in bits for each byte, followed by that of EOS. The code is canonical, so the lengths determine it: codes are assigned in
- * order of length, and then of symbol.
+ * The Huffman code length in bits for each byte value, followed by the length for EOS (end of string). The code is canonical, so these
+ * lengths determine all codes: codes are assigned in order of length, and then in order of symbol.
  */
 export const codeBits: readonly number[] = [
   13,
@@ -269,8 +269,9 @@ const codeLengths = Uint8Array.from(codeBits);
 const codes = codesByLength();
 
 /**
- * The decoding table, indexed by the state (upper bits) and the next 8 input bits. An entry is either a symbol, with the number of bits
- * consumed in its upper byte, or `toState` plus the next state if the code is longer.
+ * `steps` is the decoding table. Its index is the decoder state in the upper bits and the next 8 input bits in the lower bits. If those 8
+ * bits complete a code, the entry is the symbol, with the number of bits consumed in the upper byte. Otherwise the entry is `toState` plus
+ * the next state.
  */
 const toState = 0x1000;
 const stepBits = 8;
@@ -303,7 +304,7 @@ function buildDecodingTable(): Uint16Array {
       }
       state = ((found[at] ?? 0) & ~toState) << stepBits;
     }
-    // A short code fills every entry that has it as a prefix.
+    // A code shorter than 8 bits fills every entry whose index starts with that code.
     const first = state + ((code << (stepBits - left)) & 0xff);
     found.fill((left << 8) | symbol, first, first + (1 << (stepBits - left)));
   }
@@ -327,7 +328,7 @@ export function writeHuffman(text: string, out: Uint8Array, at: number): number 
     let code = codes[symbol] ?? 0;
     let length = codeLengths[symbol] ?? 0;
     if (length > 16) {
-      // With up to 7 pending bits, the longest codes would overflow 32 bits, so write their upper part first.
+      // Write the upper part of a long code first. Together with up to 7 pending bits, the whole code could overflow 32 bits.
       bits = (bits << (length - 16)) | (code >>> 16);
       for (bitCount += length - 16; bitCount >= 8; ) out[end++] = bits >>> (bitCount -= 8);
       code &= 0xffff;
@@ -341,7 +342,7 @@ export function writeHuffman(text: string, out: Uint8Array, at: number): number 
   return end;
 }
 
-/** The shortest codes have 5 bits. */
+/** Returns the maximum decoded length of a string of `bytes` bytes. The shortest codes have 5 bits. */
 const charactersMax = (bytes: number): number => Math.floor((bytes * 8) / 5);
 const scratch = Buffer.allocUnsafeSlow(charactersMax(1024));
 /** Up to this length, building a string in JavaScript is faster than Buffer's conversion. */

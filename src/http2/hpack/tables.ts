@@ -22,7 +22,7 @@ export class DynamicTable {
   count = 0;
   bytesMax = tableBytesDefault;
   private bytes = 0;
-  /** A ring buffer, which grows until it wraps around. Each character is one byte. */
+  /** `names` and `values` form a ring buffer, which grows until it wraps around. The strings have one character per byte. */
   private readonly names: string[] = [];
   private readonly values: string[] = [];
   private readonly slotMask: number;
@@ -44,8 +44,8 @@ export class DynamicTable {
   }
 
   /**
-   * Returns the index of a matching field, the negated index of a field with the same name, or 0. Searches from the oldest entry, because
-   * the most frequent fields are usually added first.
+   * Returns the index of an entry with this name and value. If only the name matches, returns the negated index. If nothing matches,
+   * returns 0. The search starts at the oldest entry, because the most frequent fields are usually added first.
    */
   find(name: string, value: string): number {
     let named = 0;
@@ -58,7 +58,7 @@ export class DynamicTable {
     return named;
   }
 
-  /** Adds a field, evicting old entries as needed. A field larger than the table empties it (RFC 7541 4.4). */
+  /** Adds a field, evicting old entries as needed. Adding a field that is larger than the table empties the table (RFC 7541 4.4). */
   add(name: string, value: string): void {
     const bytes = entrySizeBytes(name, value);
     this.changes += 1;
