@@ -11,8 +11,7 @@
  * waves. If no event at or below the response's revision arrives during the check, no such event was pending.
  *
  * - A pass reads up to 1,000 revisions with events per watcher, and sends nothing if a filter removes all their events. A watcher with
- *   filters
- *   therefore needs one check for every 1,000 revisions that it may be behind.
+ *   filters therefore needs one check for every 1,000 revisions that it may be behind.
  * - With 512 or more unsynced watchers, a pass serves only a random 512, and the server cancels the same markers repeatedly. A repeated
  *   cancellation fails the check. Each wave has several markers, which keeps the chance of missing this case below about 1 in 1,000.
  */
