@@ -14,10 +14,10 @@ import {
   withReusePort,
 } from "./port.js";
 
-/** A URL to listen on and its handler for each protocol. Connections that use another protocol are reset. */
+/** A URL to listen on, and the handler for each protocol that the URL serves. A connection that uses any other protocol is reset. */
 export interface ListenRequest extends ProtocolHandlers {
   readonly url: string;
-  /** Accept connections immediately, but do not serve them until {@link Listeners.serve} is called. */
+  /** If true, connections are accepted immediately but are not served until {@link Listeners.serve} is called. */
   readonly hold?: true;
 }
 
@@ -39,11 +39,11 @@ export interface ListenOptions {
 export interface Listeners {
   /** The bound URLs in request order, with port 0 replaced by the assigned port. */
   readonly urls: readonly string[];
-  /** Starts serving held and future connections. */
+  /** Starts serving the URLs that were opened with `hold`, including the connections that are already waiting. */
   serve(): void;
   /**
-   * Stops listening and waits for connections to close, destroying any that remain after `drainMs`. Handlers must close their own
-   * connections. Connections not yet passed to a handler are destroyed immediately.
+   * Stops listening and waits for the connections to close. Each handler must close its own connections; any that are still open after
+   * `drainMs` are destroyed. Connections that have not been passed to a handler yet are destroyed immediately.
    */
   close(drainMs: number): Promise<void>;
 }
@@ -51,7 +51,10 @@ export interface Listeners {
 const firstBytesTimeoutMsDefault = 300_000;
 const handshakeTimeoutMsDefault = 10_000;
 
-/** Opens all ports, or none if any fails. The caller must close them. Rejects with a ListenError or a system error. */
+/**
+ * Opens all ports. If any port fails to open, closes the others and rejects with a ListenError or a system error. The caller must close the
+ * returned listeners.
+ */
 export async function openListeners(
   requests: readonly ListenRequest[],
   options: ListenOptions = {},
@@ -78,7 +81,7 @@ export async function openListeners(
   };
 }
 
-/** Groups requests by address. An address may appear twice, once for plaintext and once for TLS, and then serves both. */
+/** Groups requests by address. An address may appear twice, once for plaintext and once for TLS. One port then serves both requests. */
 function groupByAddress(requests: readonly ListenRequest[]): readonly (readonly ListenRequest[])[] {
   const groups: ListenRequest[][] = [];
   for (const request of requests) {
@@ -129,8 +132,8 @@ export interface ClientPlan {
 }
 
 /**
- * Returns the listeners to open. gRPC and HTTP share the client URLs unless HTTP has its own. Metrics URLs serve only the metrics and
- * health endpoints.
+ * Returns the listeners to open. gRPC and HTTP share `clientUrls`, unless `clientHttpUrls` gives HTTP separate URLs. Metrics URLs serve
+ * only the metrics and health endpoints.
  */
 export function clientRequests(plan: ClientPlan): readonly ListenRequest[] {
   const { grpc, http, metrics } = plan;

@@ -1,4 +1,7 @@
-/** A listening socket that multiplexes gRPC and HTTP/1, in plaintext and with TLS, based on each connection's first bytes. */
+/**
+ * A listening socket that serves both gRPC and HTTP/1, in plaintext and with TLS. The first bytes of each connection determine its
+ * protocol. This file also parses listen URLs and binds TCP and Unix sockets.
+ */
 import { once } from "node:events";
 import { lstatSync, unlinkSync } from "node:fs";
 import { connect, createServer, isIPv6, type ListenOptions, type Server, type Socket } from "node:net";
@@ -13,7 +16,7 @@ export interface ClientIdentity {
   readonly certificateName: string | undefined;
 }
 
-/** Takes over a connection, including handling its errors and closing it. */
+/** A connection handler. The handler takes ownership of the socket: it must handle the socket's errors and close it. */
 export type Accept = (socket: Socket, caller: ClientIdentity) => void;
 
 /** A connection that has completed its TLS handshake. */
@@ -54,12 +57,12 @@ export interface PortOptions {
 }
 
 /**
- * Admission control for a new connection. "normal" admits it without limits. "short-lived" admits it for HTTP/1 only and closes it after
- * {@link shortLivedMs}, so that health checks still work at the connection limit.
+ * Admission control for a new connection. "normal" admits the connection without limits. "short-lived" admits the connection for HTTP/1
+ * only and closes it after {@link shortLivedMs}, so that health checks still work when the server is at its connection limit.
  */
 export type Admit = (socket: Socket) => "normal" | "short-lived" | "refused";
 
-/** Lifetime of a temporary connection. Long enough for any HTTP endpoint, including /metrics. */
+/** Lifetime of a "short-lived" connection, in ms. It is long enough for a request to any HTTP endpoint, including /metrics. */
 const shortLivedMs = 5000;
 
 /** The handlers for plaintext connections, and the function that starts a TLS handshake. */
@@ -142,7 +145,7 @@ export class Port {
       this.undecided.delete(socket);
     });
     if (this.state === "serving") this.dispatch(socket, route);
-    // A disconnect is detected later, when the connection is read.
+    // While the port is held, only errors are handled. A normal disconnect is detected later, when the socket is read.
     else socket.once("error", () => socket.destroy());
   }
 
@@ -256,7 +259,8 @@ export async function listenAt(
   try {
     await bind(server, { ...where, host: "::" });
   } catch (error) {
-    // The error code for missing IPv6 varies by system. Other errors will recur with IPv4, except a port in use on IPv6 only.
+    // Assume that the machine has no IPv6, because the error code for that case varies by system. Any other problem will fail the IPv4 bind
+    // too. The exception is EADDRINUSE: the port may be in use on IPv6 only.
     if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") throw error;
     await bind(server, { ...where, host: "0.0.0.0" });
   }
@@ -316,8 +320,8 @@ const handshakeByte = 0x16;
 export type Protocol = "tls" | "http1" | "http2";
 
 /**
- * Calls `decided` once the first bytes identify the protocol, after pushing them back onto the socket. If the connection ends, fails or is
- * idle for `timeoutMs`, it is destroyed and `decided` is not called.
+ * Reads the first bytes of a connection, pushes them back onto the socket, and calls `decided` with the protocol that they identify. If the
+ * connection ends, fails or is idle for `timeoutMs` first, the socket is destroyed and `decided` is not called.
  */
 export function detectProtocol(socket: Socket, timeoutMs: number, decided: (protocol: Protocol) => void): void {
   let received: Buffer = Buffer.alloc(0);
@@ -347,8 +351,8 @@ export function sniffProtocol(bytes: Uint8Array): Protocol | undefined {
 }
 
 /**
- * Throws if a Unix socket URL's path is too long. The OS would truncate it, so clients would not find the socket and the leftover file
- * would block the next start.
+ * Throws if the path in a Unix socket URL is too long. The OS would truncate the path, so clients would not find the socket, and the
+ * leftover socket file would block the next start.
  */
 export function assertSocketPathFits(url: string): void {
   const path = /^unixs?:\/\/(.*)$/s.exec(url)?.[1] ?? "";
@@ -358,14 +362,15 @@ export function assertSocketPathFits(url: string): void {
 }
 
 /**
- * Removes a stale Unix socket file. Rejects with EADDRINUSE if another process is listening on it, since that process would become
- * unreachable (etcd removes the file regardless). Also rejects if the path is a non-empty file, in case the URL was mistyped.
+ * Removes a stale Unix socket file. Rejects with EADDRINUSE if another process is listening on the socket, because removing the file would
+ * make that process unreachable. (etcd removes the file regardless.) Also rejects if the path is a non-empty regular file, in case the URL
+ * was mistyped.
  */
 export async function clearSocketFile(path: string): Promise<void> {
   const found = lstatSync(path, { throwIfNoEntry: false });
   if (found === undefined || found.isDirectory()) return;
   if (!found.isSocket() && found.size > 0) throw inUse(path, "the path is a non-empty file");
-  if (found.isSocket() && (await isServed(path))) throw inUse(path, "another process is listening on it");
+  if (found.isSocket() && (await isServed(path))) throw inUse(path, "another process is listening on this socket");
   unlinkSync(path);
 }
 

@@ -7,7 +7,10 @@ import type { Stream } from "../../http2/stream.js";
 import type { Connection } from "./connection.js";
 import { type CallEnd, parseCallEnd, type Refusal, refusalFields } from "./handshake.js";
 
-/** Maximum chunks buffered for a slow reader before the stream pauses, since a paused stream copies its data. Each can pin 64 KiB. */
+/**
+ * Maximum number of chunks that are buffered for a slow reader before the stream is paused. Buffering is preferred because a paused stream
+ * copies its data. Each buffered chunk can keep a 64 KiB network buffer in memory.
+ */
 const bufferedChunksMax = 256;
 
 export class IncomingCall {
@@ -22,7 +25,7 @@ export class IncomingCall {
     this.stream = stream;
     this.headers = headers;
     this.reader = new MessageReader({ encoding: undefined, bytesMax });
-    // After sending the status, ask the caller to stop sending.
+    // Once the status has been sent, the stream asks the caller to stop sending.
     stream.refuseRest();
   }
 
@@ -59,14 +62,14 @@ export class IncomingCall {
     this.end(statusFields(status));
   }
 
-  /** Ends the call with a handshake refusal. */
+  /** Ends the call with a refusal, because the caller failed the checks in handshake.ts. */
   refuse(refusal: Refusal): void {
     this.end(refusalFields(refusal));
   }
 
   /**
-   * Calls `onMessage` for each incoming message, which may be a view into a network buffer. `onFailure` receives the errors that
-   * `onMessage` throws, and a WireError for invalid framing.
+   * Calls `onMessage` for each incoming message. The bytes may be a view into a network buffer. `onFailure` is called with any error that
+   * `onMessage` throws, or with a WireError if the gRPC framing is invalid.
    */
   receive(handlers: {
     readonly onMessage: (bytes: Uint8Array) => void;
@@ -148,7 +151,7 @@ export class OutgoingCall {
   private readonly stream: Stream | undefined;
   private readonly reader: MessageReader;
   private readonly onMessage: (bytes: Uint8Array) => void;
-  /** The reason, if this side ended the call. */
+  /** Set if this side ended the call; holds the reason. */
   private failure: CallEnd | undefined;
   /** The status that the peer sent. */
   private status: CallEnd | undefined;
@@ -171,7 +174,10 @@ export class OutgoingCall {
     this.opened = Promise.race([opened, this.ended]);
   }
 
-  /** Sends a framed message. Calls `written` once the OS has accepted the bytes, which depends on how fast the peer reads. */
+  /**
+   * Sends a message that already has its gRPC frame header. Calls `written` once the OS has accepted the bytes. That takes longer if the
+   * peer reads slowly.
+   */
   write(frame: Uint8Array, written: () => void): void {
     this.stream?.write(frame, (outcome) => {
       if (outcome === "sent") written();

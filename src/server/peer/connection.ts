@@ -1,6 +1,6 @@
 /**
- * Connections to peers, peer URL parsing and unary peer RPCs. gRPC is implemented directly on HTTP/2, because a gRPC library takes twice
- * the CPU time per message and each replicated put takes several messages.
+ * The client side of peer connections: dialing, peer URL parsing and unary RPCs. gRPC is implemented directly on HTTP/2, because a gRPC
+ * library takes twice the CPU time per message and each replicated put needs several messages.
  */
 import { connect, type Socket } from "node:net";
 import { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -19,7 +19,7 @@ import { helloHeaders } from "./handshake.js";
 
 export const methods = methodsOf(PeerDefinition);
 
-/** Enough for a link with 100 ms of latency and 40 MB/s. HTTP/2's default of 64 KiB would limit such a link to 640 KB/s. */
+/** HTTP/2 flow control window. It allows 40 MB/s on a link with 100 ms of latency, where the default of 64 KiB would allow 640 KB/s. */
 export const flowControlWindowBytes = 4 * 1024 * 1024;
 /** Maximum total size of a call's headers. The longest header is the list of peer URLs. */
 export const headerListBytesMax = 64 * 1024;
@@ -37,7 +37,7 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
     streamWindowBytes: flowControlWindowBytes,
     connectionWindowBytes: flowControlWindowBytes,
     headerListBytesMax,
-    // Each call on the connection reports the close.
+    // No action is needed here, because every call on the connection is notified when the connection closes.
     onClose: () => undefined,
   });
   const common = {
@@ -62,7 +62,7 @@ export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Conne
 
 function connectPlaintext({ address }: PeerEndpoint): Socket {
   const socket = connect({ ...address, noDelay: true });
-  // An unhandled error event would crash the process. A refused or reset connection also closes the socket, which ends its calls.
+  // An unhandled error event would crash the process. The error can be ignored: the socket also closes, which ends all calls on it.
   socket.on("error", () => undefined);
   return socket;
 }
@@ -90,7 +90,7 @@ export interface PeerEndpoint {
   readonly secure: boolean;
   /** The address in the form that node:net expects. An IPv6 address has no brackets. */
   readonly address: { readonly host: string; readonly port: number } | { readonly path: string };
-  /** The host from the URL, which the certificate must match, or the path of a Unix socket. */
+  /** The host from the URL, or the path of a Unix socket. For a host, the peer's certificate must match this name. */
   readonly name: string;
 }
 
@@ -131,7 +131,7 @@ export interface PeerRequestOptions {
   readonly timeoutMs: number;
 }
 
-/** Far above the largest response, which is the member list. */
+/** Maximum size of a unary response. The largest real response, the member list, is far smaller. */
 const responseBytesMax = 4 * 1024 * 1024;
 
 /** Sends a unary RPC to a peer, without retries. Rejects with WireError Unavailable. */
@@ -163,8 +163,8 @@ export async function sendPeerRequest(
 }
 
 /**
- * Sends a unary RPC to a peer URL as a non-member, as a joining server does. Only the cluster view can be requested this way. Rejects with
- * WireError Unavailable or PeerUrlError.
+ * Sends a unary RPC to a peer URL without identifying as a member, as a server does when it joins a cluster. A non-member may request only
+ * the cluster view (the cluster id, members and versions). Rejects with WireError Unavailable or PeerUrlError.
  */
 export async function requestAsNonMember(
   url: string,
@@ -179,7 +179,7 @@ export async function requestAsNonMember(
   }
 }
 
-/** The server at a peer URL is an etcd, whose peer protocol differs from litecd's. */
+/** Thrown if the server at a peer URL is an etcd member. etcd and litecd use different peer protocols. */
 export class PeerIsEtcd extends Error {
   override readonly name = "PeerIsEtcd";
 

@@ -1,8 +1,10 @@
-/** Detects an etcd member at a peer URL. etcd's peers speak HTTP/1 and serve `/version`; litecd's speak only gRPC. */
+/**
+ * Detects an etcd member at a peer URL. An etcd peer port speaks HTTP/1 and serves `/version`, whereas a litecd peer port speaks only gRPC.
+ */
 import { get, type IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 
-/** etcd's response is about 70 bytes. */
+/** Maximum length of the `/version` response body. etcd's response is about 70 bytes. */
 const bodyLengthMax = 4096;
 
 /** Returns the version of the etcd server at the other end of `socket`, or undefined if it is not etcd. Closes the socket. */
@@ -17,7 +19,7 @@ export async function probeEtcdVersion(socket: Socket, host: string, timeoutMs: 
       body += String(chunk);
       if (body.length > bodyLengthMax) return undefined;
     }
-    // A litecd client port serves the same page, with its own version added.
+    // A litecd client port also serves `/version`, but adds a `litecd` field.
     const { etcdserver, litecd } = JSON.parse(body) as Readonly<Record<string, unknown>>;
     return typeof etcdserver === "string" && litecd === undefined ? etcdserver : undefined;
   } catch {

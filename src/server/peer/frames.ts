@@ -1,9 +1,10 @@
 /**
- * Encodes Raft messages into wire frames and decodes them. Decoding validates all input, so that a peer cannot pass the core an integer
- * above 2^53, an unknown kind, or entries with gaps or decreasing terms.
+ * Encodes and decodes Raft messages for the network. A frame is one protobuf message that carries a batch of Raft messages to one peer.
+ * Decoding validates all input, so that a peer cannot pass the Raft core an integer above 2^53, an unknown message or entry kind, or
+ * entries with gaps or decreasing terms.
  *
- * Entry and proposal payloads make up most of the traffic. They go in the last field of a frame, which is written and read by hand so that
- * a payload is copied at most once when encoding and once when decoding.
+ * The payloads of entries and proposals make up most of the traffic. They are stored in the last field of a frame. That field is written
+ * and read without the protobuf library, so that a payload is copied at most once when encoding and once when decoding.
  */
 import {
   type AppendRequest as AppendWire,
@@ -21,13 +22,13 @@ import type { CommittedEntry, Entry, EntryKind, MemberId, Message, QuorumSpace, 
 export interface FrameContent {
   readonly to: MemberId;
   readonly messages: readonly Message[];
-  /** The sender's clock, which the receiver echoes in a receipt. 0 requests no receipt. */
+  /** The sender's clock reading if this frame is also a ping, or 0 if it is not. The receiver echoes the value in its reply to the ping. */
   readonly pingMs: number;
 }
 
 /** Protobuf field number of `Frame.data`. */
 const dataField = 4;
-/** Minimum payload size for which avoiding a copy is worth a separate write or a shared buffer. */
+/** From this size on, a payload is not copied: the sender writes it separately, and the receiver may use a view of the network buffer. */
 const largeBytes = 128 * 1024;
 
 type AppendMessage = Extract<Message, { kind: "append" }>;
@@ -62,7 +63,7 @@ const spaceToWire: Readonly<Record<QuorumSpace, QuorumSpaceWire>> = {
 };
 const spaceFromWire = new Map(Object.entries(spaceToWire).map(([space, wire]) => [wire, space as QuorumSpace]));
 
-/** Returns the size of a message's entry or proposal payloads. Send queues are bounded by this size. */
+/** Returns the total size of the entry or proposal payloads in a message. Send queues use this size to enforce their byte limit. */
 export function dataBytes(message: Message): number {
   switch (message.kind) {
     case "append":
@@ -85,8 +86,8 @@ export function dataBytes(message: Message): number {
 }
 
 /**
- * Encodes a frame for one peer, reserving `headroomBytes` at the start. If the last payload is large, it is returned as a second chunk
- * instead of being copied.
+ * Encodes a frame for one peer, leaving `headroomBytes` free at the start. If the last payload is large, it is not copied into the frame
+ * but returned as a second chunk.
  */
 export function encodeFrameChunks(
   { to, messages, pingMs }: FrameContent,
@@ -101,13 +102,16 @@ export function encodeFrameChunks(
   return omitsLast ? [first, last] : [first];
 }
 
-/** Decodes a frame sent by `from`. Payloads are views into `bytes` only if they fill most of its buffer. Throws {@link FrameError}. */
+/**
+ * Decodes a frame sent by member `from`. Payloads are copied, unless they are large and fill most of the buffer behind `bytes`. Throws
+ * {@link FrameError}.
+ */
 export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
   const { to, messages, pingMs, data } = parse(bytes);
   if (!Number.isFinite(pingMs)) throw new FrameError("the ping time is not a finite number");
   const reader = new DataReader(data);
   const decoded = messages.map((message) => messageFromWire(message, { from, to }, reader));
-  if (reader.left > 0) throw new FrameError("it has payloads that belong to no message");
+  if (reader.left > 0) throw new FrameError("the frame has payloads that belong to no message");
   return { to, messages: decoded, pingMs };
 }
 
@@ -121,7 +125,7 @@ function parse(bytes: Uint8Array): Frame {
   try {
     return Frame.decode(bytes);
   } catch (error) {
-    throw new FrameError("failed to decode it", { cause: error });
+    throw new FrameError("failed to decode the protobuf message", { cause: error });
   }
 }
 
@@ -353,7 +357,7 @@ function toSafeInteger(value: bigint): number {
   return number;
 }
 
-/** Thrown for a frame that cannot be decoded or that no correct member would send. */
+/** Thrown for a frame that cannot be decoded, or that a correctly working member would never send. */
 export class FrameError extends Error {
   override readonly name = "FrameError";
 }
@@ -367,7 +371,8 @@ export interface BytesField {
 }
 
 /**
- * Appends a repeated `bytes` field to a message that was encoded without it, which protobuf allows. Reserves `headroomBytes` at the start.
+ * Appends a repeated `bytes` field to an encoded protobuf message that lacks the field. Protobuf allows fields to be appended this way.
+ * Leaves `headroomBytes` free at the start of the result.
  */
 export function appendBytesField(
   head: Uint8Array,
@@ -406,11 +411,11 @@ export class DataReader {
   }
 
   /**
-   * Returns the next `count` payloads, copied into one new buffer. Throws {@link FrameError} if fewer remain.
+   * Returns the next `count` payloads, copied into one new buffer. Throws {@link FrameError} if fewer payloads remain.
    *
-   * Entries stay in the log cache long after the frame is handled, and a view would pin the whole network buffer, which also holds other
-   * messages. The entries of one append are evicted at about the same time, so they share one allocation. Large payloads that fill most of
-   * the network buffer are not copied.
+   * The payloads are copied because entries stay in the in-memory log for a long time. A view would keep the whole network buffer in
+   * memory, including other messages. The entries of one append are discarded at about the same time, so they can share one buffer. Large
+   * payloads that fill most of the network buffer are returned as views instead.
    */
   take(count: number): readonly Uint8Array[] {
     if (count > this.left) throw new FrameError("payloads are missing");
@@ -418,7 +423,7 @@ export class DataReader {
     this.position += count;
     const bytes = parts.reduce((sum, part) => sum + part.length, 0);
     if (bytes >= largeBytes && bytes >= 0.875 * (parts[0]?.buffer.byteLength ?? 0)) {
-      // Return plain Uint8Array views, because `slice` on a Buffer would not copy.
+      // Return plain Uint8Array views, because `slice` copies a Uint8Array but does not copy a Buffer.
       return parts.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.length));
     }
     const buffer = new Uint8Array(bytes);

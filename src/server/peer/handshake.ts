@@ -1,4 +1,9 @@
-/** The peer handshake: the headers that identify a member on each call, and the checks that accept or refuse the caller. */
+/**
+ * The peer handshake: the headers that identify the calling member on each call, and the checks that accept or refuse the caller.
+ *
+ * One of the checks compares origins. An origin is a string that identifies the data from which a member's cluster started, such as a
+ * particular snapshot (see raft-log/origin.ts).
+ */
 
 import { Code, type WireStatus } from "../../../proto/status.js";
 import { litecdVersion } from "../../base/versions.js";
@@ -8,8 +13,8 @@ import type { MemberId } from "../raft/types.js";
 import { isForcedOrigin } from "../raft-log/origin.js";
 
 /**
- * Version of the peer protocol. Increment it in the first release that sends something an older release cannot understand. That release
- * must keep using the previous version until the cluster version shows that all members support the new one.
+ * Version of the peer protocol. Increment the version in the first release that sends something that an older release cannot understand.
+ * The new release must keep speaking the previous protocol until the cluster version shows that all members support the new protocol.
  */
 export const protocolVersion = 1;
 
@@ -22,7 +27,7 @@ export interface Hello {
   readonly serverVersion: string;
   /** The caller's own peer URLs. Empty if it sent none. */
   readonly peerUrls: readonly string[];
-  /** The origin of the caller's data (raft-log/origin.ts). Absent if the caller has none recorded. */
+  /** The origin of the caller's data. Undefined if the caller has not recorded an origin. */
   readonly origin?: string | undefined;
 }
 
@@ -50,7 +55,7 @@ export interface Gate {
   readonly memberId: MemberId;
   readonly isRemoved: (id: MemberId) => boolean;
   readonly origin?: string | undefined;
-  /** Whether a caller that sends no origin is known not to be a member. */
+  /** Returns true if `id` is known not to be a member. Consulted only for a caller that sends no origin. */
   readonly isNonMember?: ((id: MemberId) => boolean) | undefined;
 }
 
@@ -98,8 +103,8 @@ export function readHello(headers: FieldMap): Hello {
 }
 
 /**
- * Checks a caller that claims to be a member. Returns the refusal, or undefined to accept it. An unknown member with the right cluster id
- * is accepted, because this member may not have applied the change that added it yet.
+ * Checks a caller that claims to be a member. Returns the reason for refusing the caller, or undefined to accept it. An unknown caller with
+ * the right cluster id is accepted, because this member may not have applied the membership change that added the caller yet.
  */
 export function checkHello(hello: Hello, gate: Gate): Refusal | undefined {
   const { clusterId, from, to, protocol } = hello;
@@ -107,7 +112,7 @@ export function checkHello(hello: Hello, gate: Gate): Refusal | undefined {
     return {
       kind: "protocol",
       reason:
-        `the caller uses peer protocol version ${protocol}, the receiver ${protocolVersion}: ` +
+        `the caller uses peer protocol version ${protocol}, but the receiver uses version ${protocolVersion}: ` +
         "members can be at most one version apart, so upgrade one version at a time",
     };
   }
@@ -130,7 +135,10 @@ export function checkHello(hello: Hello, gate: Gate): Refusal | undefined {
   return originRefusal(from, hello.origin, gate);
 }
 
-/** Accepts a missing origin, because older versions and the data they wrote have none. Both sides log a refusal. */
+/**
+ * Returns a refusal if the two members have different origins. Both members log the refusal. A missing origin is accepted, because older
+ * versions neither send nor store one, unless the caller is known not to be a member.
+ */
 function originRefusal(from: MemberId, theirs: string | undefined, gate: Gate): Refusal | undefined {
   const { origin: ours, memberId, isNonMember } = gate;
   if (ours === undefined || theirs === ours) return undefined;
@@ -138,8 +146,10 @@ function originRefusal(from: MemberId, theirs: string | undefined, gate: Gate): 
   const origins = `member ${from.toString(16)} has origin ${theirs ?? "unknown"}, member ${memberId.toString(16)} has ${ours}`;
   const remedy =
     isForcedOrigin(ours) || isForcedOrigin(theirs)
-      ? "--force-new-cluster has split the cluster; stop the members of one side, and add them to the other with empty data directories"
-      : "restore every member from the same snapshot with the same --bump-revision, or remove one and add it with an empty data directory";
+      ? "--force-new-cluster has split the cluster into two groups; stop the members of one group, " +
+        "then add them to the other group with empty data directories"
+      : "restore every member from the same snapshot with the same --bump-revision, " +
+        "or remove the member that has the wrong data from the cluster and add it again with an empty data directory";
   return { kind: "origin", reason: `the members started from different data (${origins}): ${remedy}` };
 }
 
@@ -162,13 +172,13 @@ export function parseCallEnd(headers: FieldMap): CallEnd | undefined {
   return status === undefined || kind === undefined ? status : { ...status, refusal: { kind, reason: status.message } };
 }
 
-/** Parses the peer URLs, which are percent-encoded to be valid in a header. Returns an empty list if they are malformed. */
+/** Parses the caller's peer URLs, which are percent-encoded in the header. Returns an empty list if the encoding is malformed. */
 function urls(headers: FieldMap): readonly string[] {
   const texts = (headers[keys.urls] ?? "").split(",").filter((text) => text !== "");
   try {
     return texts.map(decodeURIComponent);
   } catch {
-    // Malformed percent-encoding. The URLs are only a hint for calling back.
+    // The percent-encoding is malformed. That is not an error, because the URLs are only a hint for connecting back to the caller.
     return [];
   }
 }

@@ -1,4 +1,7 @@
-/** The server side of the peer protocol: checks each caller and passes Raft messages, snapshots and RPCs to the listener. */
+/**
+ * The peer server. It accepts incoming calls from other members, checks each caller (see handshake.ts), and passes Raft messages, snapshots
+ * and unary RPCs to the `PeerListener`, which is the replica.
+ */
 import type { Socket } from "node:net";
 import { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Receipt, SnapshotReply } from "../../../proto/gen/internal/raft.js";
@@ -34,9 +37,12 @@ export interface HostOptions {
   readonly onFrame: (from: MemberId, nowMs: number) => void;
 }
 
-/** A peer uses one Raft stream per connection, plus an occasional unary RPC. */
+/** Maximum concurrent HTTP/2 streams on one connection. A peer needs only one Raft stream and an occasional unary RPC. */
 const streamsPerConnectionMax = 256;
-/** Maximum size of a unary request. Non-members can send these too, and the largest valid request is one member with its URLs. */
+/**
+ * Maximum size of a unary request. The limit is low because non-members can send unary requests too. The largest valid request describes
+ * one member with its URLs.
+ */
 const requestBytesMax = 256 * 1024;
 
 export class PeerHost {
@@ -115,7 +121,7 @@ export class PeerHost {
     const { clock, gate, listener, observer, onFrame } = this.options;
     observer?.received(from, bytes.length);
     const { to, messages, pingMs } = decodeFrame(bytes, from);
-    if (to !== gate.memberId) throw new FrameError(`it is addressed to member ${to.toString(16)}`);
+    if (to !== gate.memberId) throw new FrameError(`the frame is addressed to member ${to.toString(16)}`);
     onFrame(from, clock.monotonicMs());
     if (pingMs !== 0 && !call.hasBackpressure) call.write(Receipt, { pingMs });
     if (messages.length > 0) listener()?.messages(messages);
@@ -143,7 +149,7 @@ export class PeerHost {
     const listener = this.options.listener();
     if (listener === undefined) return call.finish(notReady);
     if (this.arriving.has(from)) {
-      return call.finish(failed("already receiving a snapshot from this member"));
+      return call.finish(failed("a snapshot from the same sender is already being received"));
     }
     this.arriving.add(from);
     call.respond(helloHeaders());
@@ -178,7 +184,7 @@ export class PeerHost {
     call.finishWith(Answer, this.withOrigin(await listener.handleRequest(from, request)));
   }
 
-  /** Adds the origin to a cluster view, from which a joining member adopts it. */
+  /** Adds this member's origin (see raft-log/origin.ts) to a cluster view response. A joining member adopts that origin as its own. */
   private withOrigin(response: Answer): Answer {
     if (response.kind?.$case !== "clusterView") return response;
     return { kind: { $case: "clusterView", value: { ...response.kind.value, origin: this.options.gate.origin } } };
@@ -217,7 +223,7 @@ export class PeerHost {
     if (this.lastRefusals.size >= streamsPerConnectionMax) this.lastRefusals.clear();
     this.lastRefusals.set(caller, refusal.reason);
     const { from, serverVersion } = hello;
-    // An origin mismatch never resolves without an operator.
+    // Log an origin mismatch as an error, because only an operator can fix it.
     const level = refusal.kind === "origin" ? "error" : "warn";
     this.options.logger[level]("rejected a peer connection", {
       member: from,
@@ -257,11 +263,13 @@ async function* counted(call: IncomingCall, count: (bytes: number) => void): Asy
   }
 }
 
-/** Keepalive ping interval. An ack can be queued behind a lot of data, so a connection gets several intervals to respond. */
+/**
+ * Interval between keepalive pings, in ms. An ack can be queued behind a lot of data, so a connection gets several intervals to respond.
+ */
 const pingMs = 5_000;
 /**
- * Unacknowledged pings before a connection is closed. Counting pings instead of time avoids blaming the peer for a period in which this
- * process was suspended.
+ * Number of unacknowledged pings after which a connection is closed. Counting pings instead of elapsed time keeps connections open when
+ * this process, not the peer, was suspended.
  */
 const unackedPingsMax = 3;
 

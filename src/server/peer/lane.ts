@@ -1,6 +1,9 @@
 /**
- * One lane of a peer link: dials until a stream is open, feeds the stream from a bounded queue, and redials when it breaks. Messages are
- * dropped while there is no stream, because Raft recovers from the loss and stale messages are useless.
+ * A lane: a gRPC stream, on its own connection, that sends Raft messages to one peer. Each peer has two lanes (see link.ts).
+ *
+ * A lane dials until its stream is open, feeds the stream from a bounded queue, and redials when the stream breaks. While there is no
+ * stream, messages are dropped: Raft recovers from the loss, and stale messages are useless. The lane also sends pings, and the peer
+ * replies to each ping with a receipt.
  */
 import { connect } from "node:net";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
@@ -16,7 +19,7 @@ import type { CallEnd, Refusal } from "./handshake.js";
 
 export interface LaneOptions {
   readonly to: MemberId;
-  /** Returns the peer's endpoints. Called before each round of dialing, which tries them in order. */
+  /** Returns the peer's endpoints. Called before each connection attempt, which tries the endpoints in order. */
   readonly endpoints: () => readonly PeerEndpoint[];
   readonly headers: () => Readonly<Record<string, string>>;
   readonly dialer: TlsDialer;
@@ -35,7 +38,7 @@ export interface LaneEvents {
   down(end: CallEnd, unsent: readonly Message[]): void;
   /** Dialing failed on every endpoint. */
   failed(reason: string): void;
-  /** Every endpoint refused the connection, so the peer's process is down. Only reported if the lane has been up before. */
+  /** Every endpoint refused the connection, so the peer's process is down. Reported only if the lane has been connected before. */
   refused(): void;
   handshakeRejected(refusal: Refusal): void;
   sent(bytes: number): void;
@@ -44,17 +47,23 @@ export interface LaneEvents {
 
 const backoffMs = { first: 50, max: 1_000 };
 /**
- * The connect timeout grows with each failure, up to this factor. Handshakes are slower on a busy machine and might never finish within a
- * short timeout.
+ * The connect timeout is multiplied by a factor that grows with each failure, up to this maximum. On a busy machine, a handshake might
+ * never finish within a short timeout.
  */
 const timeoutFactorMax = 3;
 /** A stream that breaks within this time counts as a failed attempt. Otherwise two members could redial in a tight loop. */
 const stableMs = 100;
 /** Maximum size of a frame that batches several messages. */
 const frameBytesMax = 512 * 1024;
-/** Maximum bytes written to the stream but not yet accepted by the OS. Two large frames, so that encoding and sending overlap. */
+/**
+ * Maximum bytes written to the stream but not yet accepted by the OS. The limit fits two full frames, so that one frame can be encoded
+ * while another is being sent.
+ */
 const inflightBytesMax = 1024 * 1024;
-/** While less than this is queued, the next frame waits for the previous one to be sent, so that it can batch more messages. */
+/**
+ * While fewer bytes than this are queued, the lane waits until the previous frame has been sent. The next frame can then batch more
+ * messages.
+ */
 const batchBytesMin = 64 * 1024;
 
 export class Lane {
@@ -110,7 +119,9 @@ export class Lane {
     if (this.inflightBytes === 0) this.write(this.stream, this.queue.take(frameBytesMax));
   }
 
-  /** Restarts the ping timeout after this process was suspended, since a missing receipt then proves nothing. */
+  /**
+   * Restarts the ping timeout. Called after this process was suspended, because a missing receipt then does not mean that the peer is down.
+   */
   restartPingTimer(nowMs: number): void {
     if (this.unackedSinceMs !== undefined) this.unackedSinceMs = nowMs;
   }
@@ -178,7 +189,7 @@ export class Lane {
     if (end.refusal !== undefined) this.options.events.handshakeRejected(end.refusal);
   }
 
-  /** Tries each endpoint once, in order. */
+  /** Tries each endpoint once, in order. Returns the first stream that opens. */
   private async dial(failures: number): Promise<RaftStream | undefined> {
     const { events, clock, connectTimeoutMs } = this.options;
     const endpoints = this.options.endpoints();
@@ -279,8 +290,8 @@ export class RaftStream {
   }
 
   /**
-   * Sends a frame with its header, or part of one. Calls `written` once the OS has accepted the bytes, which depends on how fast the peer
-   * reads.
+   * Sends a frame, including its gRPC header, or a part of a frame. Calls `written` once the OS has accepted the bytes. That takes longer
+   * if the peer reads slowly.
    */
   write(frame: Uint8Array, written: () => void): void {
     this.call.write(frame, written);
@@ -355,7 +366,7 @@ export class SendQueue {
     return "queued";
   }
 
-  /** Removes and returns the oldest messages that fit in `bytesMax`, but at least one. */
+  /** Removes and returns the oldest messages that fit in `bytesMax`. The first message is returned even if it is larger. */
   take(bytesMax: number): readonly Message[] {
     let count = 0;
     let bytes = 0;
@@ -376,7 +387,7 @@ export class SendQueue {
   }
 }
 
-/** "refused" means that the host is up but the process is not. "unreachable" allows no conclusion about the process. */
+/** "refused" means that the host is up but the peer's process is not. With "unreachable", the state of the process is unknown. */
 export type ProbeResult = "open" | "refused" | "unreachable";
 
 export interface ProbeOptions {
@@ -405,7 +416,7 @@ export function probe(endpoint: PeerEndpoint, { clock, timeoutMs, signal }: Prob
   });
 }
 
-/** A missing socket file is equivalent to a closed port. */
+/** Whether the error means that nothing is listening. A missing Unix socket file is equivalent to a closed TCP port. */
 function isRefusal(error: NodeJS.ErrnoException): boolean {
   return error.code === "ECONNREFUSED" || (error.code === "ENOENT" && error.syscall === "connect");
 }

@@ -1,4 +1,7 @@
-/** The outgoing link to one peer: Raft messages in two lanes, unary RPCs, and one snapshot at a time. */
+/**
+ * The outgoing link to one peer. The link carries Raft messages, unary RPCs and one snapshot at a time. Raft messages travel in two lanes.
+ * Each lane is a gRPC stream on its own connection (see lane.ts). Both lanes send pings, and the peer replies to each ping with a receipt.
+ */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code } from "../../../proto/status.js";
 import type { MemberId, Message } from "../raft/types.js";
@@ -36,19 +39,22 @@ export interface LinkContext {
   readonly unsent: (messages: readonly Message[]) => void;
 }
 
-/** Appends and proposals, which can be large, use "bulk". Everything else uses "urgent" to avoid head-of-line blocking. */
+/**
+ * Appends and proposals, which can be large, use the "bulk" lane. All other messages use the "urgent" lane, so that they never wait behind
+ * large messages.
+ */
 type LaneName = "urgent" | "bulk";
 
 /** Heartbeats, votes, reads and replies are small, so this queue only fills up if the peer has stopped reading. */
 const urgentLimits = { messagesMax: 4_096, bytesMax: 1024 * 1024 };
-/** Mainly a byte limit: thousands of small proposals can be forwarded at once. */
+/** Queue limits of the bulk lane. The message limit is high because thousands of small proposals can be forwarded at once. */
 const bulkLimits = { messagesMax: 65_536, bytesMax: 16 * 1024 * 1024 };
-/** Long enough not to drop a slow connection whose ping is behind a full queue: at 1 MiB/s, 16 MiB drain within this time. */
+/** Ping timeout of the bulk lane. A ping can be stuck behind a full 16 MiB queue, which drains within this time even at 1 MiB/s. */
 const bulkPingTimeoutMs = 20_000;
 const connectTimeoutMs = 1_000;
-/** A peer that stalls for up to this long still counts as active, as in etcd, whose peer connections time out after 5 s. */
+/** A peer that is silent for up to this long still counts as active. The value matches the 5 s timeout of etcd's peer connections. */
 const activeWindowMs = 5_000;
-/** Maximum drop reports per election timeout, or about one per heartbeat. */
+/** Maximum number of times per election timeout that dropped messages are reported to the listener. That is about once per heartbeat. */
 const reportsPerElection = 10;
 
 export class Link {
@@ -62,7 +68,10 @@ export class Link {
   private readonly upSinceMs = new Map<LaneName, number>();
   /** Liveness in each direction: receipts for this member's pings, and frames sent by the peer. */
   private readonly liveness: Readonly<Record<"receipts" | "frames", LivenessTracker>>;
-  /** Liveness from receipts only, with a longer window. Not reset when this side closes a lane after a ping timeout. */
+  /**
+   * Tracks whether the peer is active, based only on ping receipts and with a longer window than `liveness`. It is not reset when this
+   * member closes a lane after a ping timeout.
+   */
   private readonly active = new LivenessTracker(activeWindowMs);
   private readonly end = new AbortController();
   private sending: Promise<void> | undefined;
@@ -112,7 +121,10 @@ export class Link {
     this.bulk.ping(nowMs);
   }
 
-  /** Restarts the ping timeouts after this process was suspended, since a missing receipt then proves nothing. */
+  /**
+   * Restarts the ping timeouts. Called after this process was suspended, because a missing receipt then does not mean that the peer is
+   * down.
+   */
   restartPingTimers(nowMs: number): void {
     this.urgent.restartPingTimer(nowMs);
     this.bulk.restartPingTimer(nowMs);
@@ -186,7 +198,9 @@ export class Link {
     });
   }
 
-  /** Logs an invalid URL and returns an empty list: a mistake in a peer's URLs must not stop this member. */
+  /**
+   * Parses one peer URL. An invalid URL is logged and yields an empty list, because a mistake in a peer's URLs must not stop this member.
+   */
   private parseEndpoint(url: string): readonly PeerEndpoint[] {
     try {
       return [parsePeerUrl(url)];
@@ -237,7 +251,7 @@ export class Link {
         if (!isUrgent) return;
         this.liveness.receipts.stop();
         if (code !== Code.CANCELLED) this.active.stop();
-        // If the urgent lane is down, the bulk lane is too. Close it now instead of waiting for its longer ping timeout.
+        // Assume that the bulk lane is down too, and close it now instead of waiting for its longer ping timeout.
         this.bulk.disconnect(reason);
         if (!this.end.signal.aborted) logger.warn("lost connection to peer", { member: this.id, reason });
         observer?.linked(this.id, "down");
@@ -269,14 +283,14 @@ export class Link {
     if (refusal.kind === "removed") this.context.listener()?.removed();
   }
 
-  /** Logs a reason once instead of on every attempt. */
+  /** Logs a connection failure, unless the previous attempt failed for the same reason. */
   private logFailure(reason: string): void {
     if (reason === this.lastFailure) return;
     this.lastFailure = reason;
     this.context.logger.warn("failed to connect to peer", { member: this.id, urls: this.peerUrls, reason });
   }
 
-  /** Notifies the listener in a microtask, because the listener may be in the middle of sending. */
+  /** Reports dropped messages. The listener is notified in a microtask, because the listener itself may be sending right now. */
   private reportDrop(): void {
     const { clock, electionMs, listener, observer } = this.context;
     observer?.sendFailed(this.id);
@@ -295,7 +309,7 @@ export class LivenessTracker {
   private firstMs = 0;
   private lastMs: number | undefined;
 
-  /** A gap of more than `windowMs` between beats is an interruption. */
+  /** `beat` records each arrival of the signal. A gap of more than `windowMs` between two beats is an interruption. */
   constructor(windowMs: number) {
     this.windowMs = windowMs;
   }

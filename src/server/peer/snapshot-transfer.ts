@@ -1,4 +1,7 @@
-/** Snapshot transfer between peers. The sender streams its state file in chunks, and the receiver verifies the size and SHA-256. */
+/**
+ * Snapshot transfer between peers: chunking, rate limiting and verification. The sender streams its state file in chunks, and the receiver
+ * verifies the size and SHA-256.
+ */
 import { createHash } from "node:crypto";
 import { type SnapshotEnd, SnapshotPart, type SnapshotStart } from "../../../proto/gen/internal/raft.js";
 import { Code } from "../../../proto/status.js";
@@ -31,32 +34,32 @@ export interface SnapshotRoute {
 /** Size of a data message's prefix: the gRPC frame header, the protobuf tag, and a length that always takes two bytes. */
 const partHeadBytes = frameHeaderBytes + 3;
 /**
- * A message with its prefix fills exactly one HTTP/2 frame, so the receiver does not have to reassemble it. Reassembly would be the
- * receiver's largest cost.
+ * Size of one data message, including its prefix. The message fills exactly one HTTP/2 frame, so the receiver does not have to reassemble
+ * it. Reassembly would be the receiver's largest cost.
  */
 const partBytes = framePayloadBytes;
 const partDataBytes = partBytes - partHeadBytes;
-/** Messages per read and write (512 KiB in total). They are batched because each I/O call wakes another thread. */
+/** Number of messages in a chunk (512 KiB in total). A chunk is read and written as a whole, because each I/O call wakes another thread. */
 const chunkParts = 32;
 /**
- * Number of chunk buffers: one is filled while the others are sent. They are reused, because a gigabyte of short-lived buffers causes
- * seconds of garbage collection on the thread that serves clients.
+ * Number of chunk buffers. One buffer is filled while the others are being sent. The buffers are reused, because a gigabyte of short-lived
+ * buffers causes seconds of garbage collection on the thread that serves clients.
  */
 const chunkCount = 4;
 /** Protobuf tag of `SnapshotPart.data`: field 2, length-delimited. */
 const dataTag = (2 << 3) | 2;
 /**
- * Rate limit for a transfer. The lagging member can wait, but the leader's clients cannot: with few CPUs, an unthrottled transfer doubles
- * their latency.
+ * Rate limit for a transfer. On a machine with few CPUs, an unthrottled transfer doubles the latency of the leader's clients. The limit
+ * favors those clients over the lagging member.
  */
 const bytesPerSecondMax = 160 * 1024 * 1024;
-/** Maximum lost time that the rate limiter makes up for with a burst after a delay. */
+/** After a delay, the rate limiter allows a burst that makes up for at most this many ms of lost time. */
 const creditMs = 10;
 const replyBytesMax = 1024;
 
 /**
- * Resolves when the peer reports that it has installed the snapshot. Rejects with {@link SnapshotSendError}, or with the content's own
- * error if reading it fails or is cancelled.
+ * Sends a snapshot, and resolves when the peer reports that it has installed the snapshot. If reading `snapshot.content` fails or is
+ * cancelled, rejects with that error. Otherwise a failure rejects with {@link SnapshotSendError}.
  */
 export async function sendSnapshotFile(snapshot: OutgoingSnapshot, route: SnapshotRoute): Promise<void> {
   const ended = linkSignals(route.signal, snapshot.content.signal);
@@ -82,7 +85,7 @@ async function sendOver(call: SnapshotCall, snapshot: OutgoingSnapshot): Promise
     await call.write(encode({ $case: "end", value: { sizeBytes: BigInt(sizeBytes), sha256: chunks.digest() } }));
     await call.finish();
   } catch (error) {
-    // Prefer the peer's reason, which is more specific than a broken stream.
+    // Prefer the error that the peer reported, because it is more specific than the local error about a broken stream.
     throw (await call.abandon()) ?? error;
   }
 }
@@ -168,7 +171,7 @@ class SnapshotCall {
   private isOver = false;
   /** Callbacks that resolve the pending writes. */
   private readonly waiting = new Set<() => void>();
-  /** The time at which everything sent so far would have been sent at the rate limit. */
+  /** The time at which all bytes so far would have been sent if the transfer ran exactly at the rate limit. */
   private paidUntilMs = -Infinity;
 
   constructor(route: SnapshotRoute) {
@@ -187,8 +190,8 @@ class SnapshotCall {
   }
 
   /**
-   * Resolves once the OS has accepted the message and its buffer can be reused, which depends on how fast the peer reads. Also resolves if
-   * the call ends: use {@link check} to detect a failure.
+   * Resolves once the OS has accepted the message, so that its buffer can be reused. That takes longer if the peer reads slowly. Also
+   * resolves if the call ends; use {@link check} to detect a failure.
    */
   write(message: Uint8Array): Promise<void> {
     if (this.isOver) return Promise.resolve();
@@ -265,7 +268,8 @@ export async function receiveSnapshotParts(
   const first = decodePart(await next(iterator));
   if (first?.$case !== "start") throw new SnapshotBroken("the snapshot does not start with a header");
   const head = parseHead(first.value);
-  if (head.from !== from) throw new SnapshotBroken("the snapshot header has the wrong sender");
+  if (head.from !== from)
+    throw new SnapshotBroken("the sender id in the snapshot header is not the id of the calling member");
   const sink = openFile(head);
   try {
     await copy(iterator, head, sink);

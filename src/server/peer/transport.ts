@@ -1,23 +1,26 @@
 /**
- * The peer transport. A member listens for its peers and maintains a link to each. All incoming traffic goes to one listener, the replica.
+ * The peer transport. A member listens for its peers and maintains an outgoing link to each peer. All incoming traffic goes to one
+ * listener, which is the replica.
  *
- * A link has two lanes. Each lane is a gRPC stream on its own connection and carries messages in one direction, from the member that opened
- * it. Only ping receipts flow back. Appends and forwarded proposals, which can be large, use the bulk lane. Heartbeats, votes, reads and
- * all replies use the urgent lane, so that they never queue behind data: a heartbeat that is an election timeout late causes an election.
- * Unary RPCs share the urgent lane's connection. Snapshots are rate-limited and use a dedicated connection, one at a time per peer.
+ * A link has two lanes. Each lane is a gRPC stream on its own connection. A lane carries messages in one direction, from the member that
+ * opened it. Only receipts, which are the replies to pings, flow back. Appends and forwarded proposals, which can be large, use the bulk
+ * lane. Heartbeats, votes, reads and all replies use the urgent lane, so that they never queue behind data. This matters because a
+ * heartbeat that is late by an election timeout causes an election. Unary RPCs share the urgent lane's connection. Snapshots are
+ * rate-limited and use a dedicated connection, one at a time per peer.
  *
  * The transport never retransmits. A lane drops messages while it has no stream or its queue is full, and messages in flight are lost when
  * a stream breaks. Raft recovers from the loss, and stale messages are useless. The listener gets three notifications:
- * - `unreachable`: messages to the peer were dropped. Reported at most about once per heartbeat.
+ * - `unreachable`: messages to the peer were dropped. This is reported at most about once per heartbeat.
  * - `unsent`: these forwarded proposals were definitely not sent, so they cannot have been appended. Proposals that were in flight are not
  *   included, because their outcome is unknown.
  * - `refused`: the peer's host is up but its process is not, so there is no need to wait for an election timeout.
  *
- * A broken lane redials immediately, then with exponential backoff. An incoming call from the peer cuts the backoff short. A link counts as
+ * A broken lane redials immediately, then with exponential backoff. An incoming call from the peer ends the backoff early. A link counts as
  * connected while both lanes have a stream and traffic arrives in both directions.
  *
- * A caller must have the same cluster id and origin, and must not have been removed. It does not have to be a known member, because this
- * member may not have applied the change that added it yet. For the same reason, callers send their own peer URLs.
+ * A caller must have the same cluster id and the same data origin (see raft-log/origin.ts), and must not have been removed. The caller does
+ * not have to be a known member, because this member may not have applied the change that added the caller yet. For the same reason, each
+ * caller sends its own peer URLs.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -34,10 +37,10 @@ import { SnapshotSendError } from "./snapshot-transfer.js";
 import type { PeerNetwork, PeerOptions } from "./types.js";
 
 const frameBytesMaxDefault = 64 * 1024 * 1024;
-/** Several pings per election timeout, so that one late receipt does not make a link look dead. */
+/** Number of pings per election timeout. With several pings, one late receipt does not make a link look dead. */
 const pingsPerElection = 4;
 
-/** Starts listening. `setMembers` opens the links. Rejects with PeerUrlError or a system error. */
+/** Starts listening for peers. Outgoing links are opened later, by `setMembers`. Rejects with PeerUrlError or a system error. */
 export async function startPeers(options: PeerOptions): Promise<PeerNetwork> {
   const transport = new PeerTransport(options);
   await transport.listen();
@@ -164,7 +167,7 @@ class PeerTransport implements PeerNetwork {
     return this.options.forgotten?.has(id) === true;
   }
 
-  /** Handles a stream opened by a peer. If the link to that peer is up, the URLs that it advertises are ignored. */
+  /** Handles a stream that a peer has opened. The URLs that the peer advertises are recorded only if the link to that peer is down. */
   private called(from: MemberId, peerUrls: readonly string[]): void {
     const isReached = this.links.get(from)?.isUp ?? false;
     if (!isReached && from !== this.options.memberId && this.book.called(from, peerUrls)) this.syncLinks();
@@ -194,8 +197,8 @@ class PeerTransport implements PeerNetwork {
   }
 
   /**
-   * Reports only proposals, since Raft recovers from the loss of other messages. Uses a microtask, because the listener may be in the
-   * middle of sending.
+   * Reports unsent proposals to the listener. Other messages are not reported, because Raft recovers from their loss. The listener is
+   * called in a microtask, because the listener itself may be sending right now.
    */
   private reportUnsent(messages: readonly Message[]): void {
     const proposals = messages.filter((message) => message.kind === "proposeForward");
@@ -228,8 +231,9 @@ function sameUrls(address: PeerAddress, link: Link): boolean {
 const unknownCallersMax = 16;
 
 /**
- * Peer addresses, from the membership and from the URLs that callers advertise. Without the latter, a member that was offline while a peer
- * joined or moved could not reply to that peer, even if the peer is the leader.
+ * The addresses of all peers. They come from the membership and from the URLs that callers advertise. The advertised URLs matter to a
+ * member that was offline while a peer joined or moved. Without them, that member could not reply to the peer, even if the peer is the
+ * leader.
  */
 export class AddressBook {
   private members: ReadonlyMap<MemberId, PeerAddress> = new Map();
@@ -270,7 +274,9 @@ export class AddressBook {
   }
 }
 
-/** Enough for the lanes and snapshots of any cluster, and low enough to leave file descriptors for clients. */
+/**
+ * Maximum connections per peer port. That is enough for the lanes and snapshots of any cluster, and leaves file descriptors for clients.
+ */
 const connectionsMax = 256;
 
 /** The listening sockets for peers. The code that opened them must close them. */
@@ -292,7 +298,7 @@ export interface PortOptions {
   readonly onConnection: (socket: Socket) => void;
 }
 
-/** Listens on all URLs, or on none if one fails. Rejects with PeerUrlError or a system error. */
+/** Listens on all URLs. If any URL fails, closes the other ports and rejects with PeerUrlError or a system error. */
 export async function openPorts(urls: readonly string[], options: PortOptions): Promise<PeerPorts> {
   const ports: Port[] = [];
   const close = async (): Promise<void> => {

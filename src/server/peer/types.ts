@@ -1,4 +1,4 @@
-/** Options of the peer transport, and its interface beyond `Peers`, which is the part that the replica uses. */
+/** Options and interfaces of the peer transport. The part of the interface that the replica uses is `Peers` in replica/types.ts. */
 
 import type { Admit } from "../listen/port.js";
 import type { MemberId } from "../raft/types.js";
@@ -21,7 +21,7 @@ export interface PeerObserver {
   received(from: MemberId, bytes: number): void;
   /** Messages or a snapshot to this peer were dropped. */
   sendFailed(to: MemberId): void;
-  /** The time from a ping to its receipt. */
+  /** Reports the round-trip time of a ping. */
   roundTrip(to: MemberId, seconds: number): void;
   /** The link to this peer went up or down. */
   linked(to: MemberId, state: "up" | "down"): void;
@@ -39,31 +39,31 @@ export interface PeerOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Election timeout. A link counts as disconnected after this long without traffic, and is closed after twice as long. */
+  /** Election timeout, in ms. A link counts as disconnected after one election timeout without traffic, and is closed after two. */
   readonly electionMs: number;
   /** Whether `id` was removed from the cluster, according to the local state. */
   readonly isRemoved: (id: MemberId) => boolean;
   /** The origin of this member's data (raft-log/origin.ts). Callers with a different origin are refused. */
   readonly origin?: string | undefined;
-  /** Members that `--force-new-cluster` removed. They count as removed and are never dialed, regardless of the state. */
+  /** Members that `--force-new-cluster` removed. They count as removed and are never dialed, even if the local state still lists them. */
   readonly forgotten?: ReadonlySet<MemberId>;
-  /** Whether a caller that sends no origin is known not to be a member of this cluster. */
+  /** Returns true if `id` is known not to be a member of this cluster. Consulted only for a caller that sends no origin. */
   readonly isNonMember?: (id: MemberId) => boolean;
-  /** Can also be set later with `PeerNetwork.attach`. */
+  /** Receives incoming peer traffic. It can also be set later with `PeerNetwork.attach`. */
   readonly listener?: PeerListener;
   /** If undefined, no TLS URL is served, and peer certificates are verified against Node's built-in root CAs. */
   readonly tls?: PeerTls;
   /** Enforces the connection limit. By default, all connections are accepted. */
   readonly admit?: Admit;
   readonly observer?: PeerObserver;
-  /** Maximum size of an incoming frame. It must fit the largest entry. Default: 64 MiB. */
+  /** Maximum size of an incoming frame (a batch of Raft messages). The largest log entry must fit in it. Default: 64 MiB. */
   readonly frameBytesMax?: number;
 }
 
 export interface PeerNetwork extends Peers {
   /** The listen URLs, with port 0 replaced by the port that the OS assigned. */
   readonly urls: readonly string[];
-  /** Sets the listener. Without one, messages are dropped, and snapshots and unary RPCs are refused. */
+  /** Sets the listener. While there is no listener, messages are dropped, and snapshots and unary RPCs are refused. */
   attach(listener: PeerListener): void;
   /** Closes all links and stops listening. */
   close(): Promise<void>;

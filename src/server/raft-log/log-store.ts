@@ -1,6 +1,9 @@
 /**
- * The Raft log store, raft.db: log entries, the hard state, and the pointer to the current state file. It is the source of truth. It is
- * separate from the state file so that checkpoints of a large state do not block log commits.
+ * The Raft log store, raft.db. It holds the log entries, the hard state, and the state file pointer, which is the name of the current state
+ * file. raft.db is the source of truth. It is separate from the state file so that SQLite checkpoints of a large state do not block writes
+ * to the log.
+ *
+ * A small extra file, the sentinel, records how far the log is durable, so that a lost log tail can be detected (see sentinel.ts).
  */
 import { join } from "node:path";
 import { invariant } from "../../base/invariant.js";
@@ -36,9 +39,11 @@ const kinds: readonly EntryKind[] = ["noop", "command", "change"];
 export interface LogStoreOptions {
   /** The member's data directory; created if it is missing. */
   readonly dir: string;
-  /** Written if the directory has no member data yet, ignored otherwise. */
+  /** The initial data of a new member. It is written only if the directory has no member data yet. */
   readonly bootstrap?: Bootstrap | undefined;
-  /** If true, `write` does not fsync, and the caller uses {@link PipelinedLogStore.sync} or `syncAsync`. Otherwise every write fsyncs. */
+  /**
+   * If true, `write` does not fsync, and the caller must call {@link PipelinedLogStore.sync} or `syncAsync`. Otherwise every write fsyncs.
+   */
   readonly defersSync?: boolean | undefined;
   /** Disables fsync, so a power failure can lose acknowledged writes. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
@@ -60,7 +65,10 @@ export function openLogStore(
   }
 }
 
-/** Opens raft.db, which locks the directory, for work that must precede {@link openLogStore}. The store then takes ownership of it. */
+/**
+ * Opens raft.db and thereby locks the directory. Use this function for work that must precede {@link openLogStore}, then pass the database
+ * to `openLogStore`, which takes ownership of it.
+ */
 export function openLogDatabase({ dir, defersSync, unsafeNoFsync }: LogStoreOptions): Database {
   createDirectory(dir);
   try {
@@ -86,7 +94,7 @@ export function directoryInUse(dir: string, cause?: unknown): StorageRefused {
   return new StorageRefused("inUse", `data directory ${dir} is in use by another litecd process: ${holder}`, { cause });
 }
 
-/** The last log position and the latest vote. */
+/** The position of the last log entry, and this member's term and vote. */
 interface DurablePoint {
   readonly last: LogPosition;
   readonly ballot: Ballot;
@@ -102,7 +110,10 @@ class SqliteLogStore implements PipelinedLogStore {
   #ballot: Ballot;
   /** The durable values of `#last` and `#ballot`, as recorded in the sentinel. */
   #durable: DurablePoint;
-  /** The state that the fsync in flight will make durable. Undefined if none is in flight or a later state is already durable. */
+  /**
+   * The point that will be durable once the fsync in flight completes. Undefined if no fsync is in flight, or if a later point is already
+   * durable.
+   */
   #syncing: DurablePoint | undefined;
   /** The last index that {@link check} has verified. */
   #checkedTo = 0;
@@ -205,7 +216,7 @@ class SqliteLogStore implements PipelinedLogStore {
   #extend(batch: LogBatch, commit: (work: () => void) => void): void {
     const { truncateFrom, entries, hardState: hard, compact } = batch;
     const start = this.#appendPoint(batch);
-    // Lower the sentinel before truncating, so that it is never ahead of the log.
+    // Move the sentinel back before truncating the log, so that the sentinel is never ahead of the log.
     if (start.index < this.#last.index) this.#sentinel.lower(start, this.#durable.ballot);
     commit(() => {
       if (truncateFrom !== undefined) this.#statements.truncate.run(truncateFrom);
@@ -216,8 +227,9 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 
   /**
-   * Atomically clears the log, restarts it after the snapshot and switches the state file pointer. The sentinel is first lowered to a
-   * position that is valid for both logs: the old log starts right after it, and the snapshot covers it.
+   * Installs a snapshot: atomically clears the log, restarts the log after the snapshot and switches the state file pointer. The sentinel
+   * is first moved back to the entry just before the start of the old log. That position is valid for the old log and, because the snapshot
+   * covers it, for the new log too.
    */
   #install({ hardState: hard, ...others }: LogBatch, { index, term, membership, file }: SnapshotMeta): void {
     const { firstIndex, previousTerm } = this.#base;
@@ -236,7 +248,7 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#last = { index, term };
   }
 
-  /** Returns the position of the last entry that remains after the batch's truncation. */
+  /** Returns the position of the last entry that remains after the log is truncated at `truncateFrom`. */
   #appendPoint({ truncateFrom }: LogBatch): LogPosition {
     if (truncateFrom === undefined) return this.#last;
     invariant(truncateFrom >= this.#base.firstIndex, "truncation reaches into the compacted log", { truncateFrom });
@@ -268,7 +280,7 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#statements.putBase.run(baseRow(this.#base));
   }
 
-  /** Returns the index and term of an entry in the log, or of the entry just before the first. */
+  /** Returns the index and term of an entry in the log. `index` may also be the index just before the first entry. */
   #position(index: number): LogPosition {
     if (index === this.#base.firstIndex - 1) return { index, term: this.#base.previousTerm };
     const row = this.#database.read(() => this.#statements.entry.get(index));
@@ -280,10 +292,12 @@ class SqliteLogStore implements PipelinedLogStore {
   #bootstrap({ dir, bootstrap }: LogStoreOptions): void {
     const present = this.#database.read(() => this.#statements.identity.get() !== undefined);
     if (present) return;
-    if (bootstrap === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} holds no member`);
+    if (bootstrap === undefined)
+      throw new StorageRefused("notInitialized", `data directory ${dir} contains no member data`);
     const { kind, identity, membership, initialMembers = [], createdSeconds = 0 } = bootstrap;
     const { clusterId, memberId } = identity;
-    // An initial member's log starts after entry 1 of term 1, which represents the bootstrap. A joining member starts at index 0.
+    // The log of an initial member starts after entry 1 of term 1, which represents the bootstrap. The log of a joining member starts after
+    // index 0.
     const bootstrapIndex = kind === "initial" ? 1 : 0;
     const base: LogBase = {
       firstIndex: bootstrapIndex + 1,
@@ -369,8 +383,8 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 
   /**
-   * Throws StorageFailure `lostTail` if acknowledged entries or a vote are missing, because the file is corrupt or was replaced by an older
-   * copy.
+   * Throws StorageFailure `lostTail` if raft.db lacks acknowledged entries or a vote. That happens if the file is corrupt or was replaced
+   * by an older copy. `seen` is the record read from the sentinel.
    */
   #assertComplete(seen: SentinelRecord | undefined): void {
     const { commit, term, vote } = this.#initial.hardState;
@@ -392,7 +406,7 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 }
 
-/** Tables that a member needs in order to start. */
+/** Tables with a single row each. A member cannot start without these rows. */
 const singleRowTables = ["ident", "hard", "base"];
 
 function lastPosition({ entries, firstIndex, previousTerm }: InitialState): LogPosition {

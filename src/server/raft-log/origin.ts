@@ -1,10 +1,11 @@
 /**
- * origin.json identifies the history that a member's data belongs to. Cluster and member ids depend only on peer URLs and the token, so
- * members with matching ids can still have started from different data, which Raft cannot detect. Members compare origins when they
- * connect.
+ * The origin of a member's data, stored in origin.json. An origin is a string that identifies how the cluster's data began: empty, from a
+ * particular snapshot, or with `--force-new-cluster`. Cluster and member ids depend only on the peer URLs and the cluster token. Members
+ * with matching ids can therefore have started from different data, which Raft cannot detect. To detect it, members compare origins when
+ * they connect.
  *
- * The origin is a separate file so that older versions can run on the same directory. It is not in the state file, because a restore by an
- * older version would carry the old origin over to the new cluster.
+ * The origin is stored in a separate file so that older versions of litecd can run on the same directory. It is not stored in the state
+ * file, because a restore by an older version would carry the old origin over to the new cluster.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,23 +14,23 @@ import { syncDirectory, syncFile } from "../sqlite/files.js";
 import type { InitialState } from "./types.js";
 
 const originFile = "origin.json";
-/** An origin is sent in a header and printed in logs. */
+/** The format of a valid origin. It is restricted because origins are sent in HTTP headers and printed in logs. */
 const originPattern = /^[\w.-]{1,128}$/;
 const forcedPrefix = "forced-";
 
 export interface OriginRecord {
-  /** Absent for an initial member that started empty, and in data written by a version without this file. */
+  /** Undefined for an initial member of a cluster that started empty, and for data written by a version that had no origin.json. */
   readonly origin?: string | undefined;
   /** Whether the last start used `--force-new-cluster`. */
   readonly forceFlagUsed?: boolean | undefined;
 }
 
-/** The origin of a cluster restored from a snapshot, from the revision and the hash of the restored state. */
+/** Returns the origin of a cluster restored from a snapshot. It is derived from the revision and the hash of the restored state. */
 export function restoredOrigin({ revision, hash }: { readonly revision: number; readonly hash: number }): string {
   return `snapshot-rev${revision}-${hash.toString(16).padStart(8, "0")}`;
 }
 
-/** The origin of the history that `--force-new-cluster` starts. `nonce` is random. */
+/** Returns the origin of a cluster started with `--force-new-cluster`. `nonce` is a random number. */
 export function forcedOrigin(nonce: number): string {
   return forcedPrefix + nonce.toString(16).padStart(8, "0");
 }
@@ -42,7 +43,10 @@ export function isValidOrigin(text: unknown): text is string {
   return typeof text === "string" && originPattern.test(text);
 }
 
-/** Returns the origin, or undefined if unknown. Only a member that bootstrapped an empty cluster has the initial members in its log. */
+/**
+ * Returns this member's origin, or undefined if it is unknown. If no origin is recorded but raft.db lists the initial members, this member
+ * bootstrapped an empty cluster, so its origin is "empty".
+ */
 export function memberOrigin({ origin }: OriginRecord, { initialMembers = [] }: InitialState): string | undefined {
   return origin ?? (initialMembers.length > 0 ? "empty" : undefined);
 }
@@ -53,7 +57,8 @@ export function readOriginRecord(dir: string): OriginRecord {
   if (!existsSync(path)) return {};
   const record = parseRecord(readFileSync(path, "utf8"));
   if (record !== undefined) return record;
-  const remedy = "copy it from another member of this cluster, or delete it and start without --force-new-cluster";
+  const remedy =
+    "copy this file from another member of this cluster, or delete the file and start without --force-new-cluster";
   throw new StorageRefused("unusable", `${path} is damaged: ${remedy}`);
 }
 
@@ -71,7 +76,7 @@ function parseRecord(text: string): OriginRecord | undefined {
   return { origin, forceFlagUsed };
 }
 
-/** Replaces the file atomically and durably. The caller holds the directory's lock, or is creating the directory. */
+/** Replaces origin.json atomically and durably. The caller must hold the lock on the directory, or be creating the directory. */
 export function writeOriginRecord(dir: string, record: OriginRecord): void {
   const path = join(dir, originFile);
   const temporary = `${path}.tmp`;

@@ -6,9 +6,10 @@ import type { MigrationConnection, Schema, SchemaStep } from "../sqlite/migratio
 import type { StoredMember } from "./types.js";
 
 /**
- * - `log`: one row per entry. Kind 0 is a new leader's no-op, 1 a command, 2 a membership change.
+ * The tables of raft.db:
+ * - `log`: one row per entry. Kind 0 is a new leader's no-op, kind 1 is a command, and kind 2 is a membership change.
  * - `hard`: the term, the vote (8 bytes or null) and a lower bound on the commit index.
- * - `base`: the first index, the membership before that entry, and the pointer to the state file.
+ * - `base`: the first index of the log, the membership before that entry, and the name of the current state file.
  * - `ident`: the cluster and member ids (8 bytes each), the initial members (JSON, with hex ids), the creation time (Unix seconds, 0 if
  *   unknown) and the boot count.
  */
@@ -29,7 +30,7 @@ const tables = `
     founders TEXT NOT NULL, created INTEGER NOT NULL, boot INTEGER NOT NULL, crc INTEGER
   ) STRICT`;
 
-/** Version 2 adds the initial members. The last builds that wrote version 1 already had the column. */
+/** Schema version 2 adds the `founders` column, which holds the initial members. Some version 1 files already have the column. */
 const addInitialMembers: SchemaStep = {
   forward: (database) => {
     if (!hasInitialMembersColumn(database))
@@ -53,7 +54,7 @@ export interface IdentityRow {
   readonly member_id: Buffer;
   readonly founders: string;
   readonly boot: number;
-  /** Null until the first start of a version that writes this checksum. */
+  /** The checksum of this row. It is null until the member first starts with a litecd version that writes it. */
   readonly crc: number | null;
 }
 

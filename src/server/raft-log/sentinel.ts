@@ -1,7 +1,7 @@
 /**
  * The sentinel: a small file that records the last durable log position and this member's latest vote. SQLite treats a corrupt WAL as a
- * torn write and silently drops its tail. The sentinel detects that loss, because it is written after each append and is never ahead of the
- * log.
+ * torn write and silently drops the end of the WAL. The sentinel makes that loss detectable: it is written after each append and is never
+ * ahead of the log, so a log that ends before the sentinel's position has lost entries.
  */
 import { closeSync, constants, fstatSync, openSync, readSync, writeSync } from "node:fs";
 import { syncDescriptor } from "../../base/disk-sync.js";
@@ -10,7 +10,10 @@ import type { HardState } from "../raft/types.js";
 import { crc32, decodeId, encodeId, positionMax } from "../sqlite/checksum.js";
 import { asFailure, StorageFailure } from "../sqlite/failure.js";
 
-/** File layout: the position, then the ballot, each with its own checksum. Older versions of litecd read and write only the position. */
+/**
+ * File layout: the log position, then the ballot (term and vote), each with its own checksum. Older versions of litecd read and write only
+ * the position.
+ */
 const positionBytes = 16;
 const ballotBytes = 18;
 const checksumBytes = 4;
@@ -26,11 +29,11 @@ export interface LogPosition {
 export type Ballot = Pick<HardState, "term" | "vote">;
 
 export interface SentinelRecord extends LogPosition {
-  /** Undefined if none was ever recorded. */
+  /** Undefined if the file has no ballot, because an older version wrote it. */
   readonly ballot: Ballot | undefined;
 }
 
-/** Owns its file descriptor. */
+/** An open sentinel file. The instance owns the file descriptor, so it must be closed. */
 export class Sentinel {
   readonly path: string;
   readonly #descriptor: number;
@@ -63,9 +66,12 @@ export class Sentinel {
     return { index, term, ballot: hasBallot ? this.#readBallot() : undefined };
   }
 
-  /** Records the log's position and the ballot. Does not fsync, because an older record after a power failure is harmless. */
+  /** Records the log position and the ballot. Does not fsync, because finding an older record after a power failure is harmless. */
   write({ index, term }: LogPosition, ballot: Ballot): void {
-    invariant(index < positionMax && term < positionMax, "the log position does not fit the sentinel", { index, term });
+    invariant(index < positionMax && term < positionMax, "the log index or term is too large for the sentinel file", {
+      index,
+      term,
+    });
     this.#position.writeUIntLE(index, 0, termBytes);
     this.#position.writeUIntLE(term, termBytes, termBytes);
     writeChecksum(this.#position);
@@ -80,8 +86,8 @@ export class Sentinel {
   }
 
   /**
-   * Records an earlier position before the log is truncated, and fsyncs it. If a power failure brought back the later position, an intact
-   * log would appear to have lost its tail.
+   * Records an earlier position and fsyncs the file. Must be called before the log is truncated. Without the fsync, a power failure could
+   * bring back the later position, and an intact log would appear to have lost its tail.
    */
   lower(position: LogPosition, ballot: Ballot): void {
     this.write(position, ballot);

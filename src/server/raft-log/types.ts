@@ -21,45 +21,52 @@ export interface InitialState {
   readonly initialMembers?: readonly StoredMember[];
   /** Name (not path) of the current state file. */
   readonly stateFile: string;
-  /** Incremented on every open. Makes request ids unique across restarts. */
+  /** Number of times the store has been opened. It makes request ids unique across restarts. */
   readonly bootCount: number;
 }
 
 /**
- * The first data that a new member writes. An initial member starts after entry 1 of term 1, which represents the bootstrap: `membership`
- * and the members in the state file are the snapshot at that index. A joining member starts with no entries and no membership, so the
- * leader has to send it a snapshot first.
+ * The first data that a new member writes. The log of an initial member starts after entry 1 of term 1, which represents the bootstrap.
+ * `membership` and the members in the state file act as the snapshot at index 1. A joining member starts with no entries and no membership,
+ * so the leader has to send it a snapshot first.
  */
 export interface Bootstrap {
   readonly kind: "initial" | "join";
   readonly identity: Identity;
   /** The initial members. Empty for a joining member. */
   readonly membership: Membership;
-  /** The initial members with their URLs, so that a state file lost soon after bootstrap can be rebuilt even if the flags have changed. */
+  /**
+   * The initial members with their URLs. If the state file is lost soon after bootstrap, this list allows rebuilding it even if the flags
+   * have changed.
+   */
   readonly initialMembers?: readonly StoredMember[];
   /** Creation time in Unix seconds, for information only. Default: 0. */
   readonly createdSeconds?: number;
 }
 
-/** One durable write: a single FULL transaction, one fsync. Mirrors the core's append effect. */
+/** One durable write: a single SQLite transaction with one fsync. The fields mirror the `append` effect of the Raft core. */
 export interface LogBatch {
   readonly hardState: HardState | undefined;
   readonly truncateFrom: number | undefined;
   readonly entries: readonly Entry[];
   readonly compact: LogCompaction | undefined;
-  /** Clears the log, restarts it after the snapshot, and switches the state file pointer to `install.file`. */
+  /**
+   * A snapshot to install. Installing clears the log, restarts the log after the snapshot, and makes `install.file` the current state file.
+   */
   readonly install: SnapshotMeta | undefined;
 }
 
 export interface LogStore {
   readonly initial: InitialState;
-  /** Drops `initial.entries` once the core has loaded them, so that entries which the core compacts can be garbage-collected. */
+  /**
+   * Drops `initial.entries`. Call this once the Raft core has loaded the entries, so that they can be garbage-collected after compaction.
+   */
   releaseEntries(): void;
   /** Writes a batch and fsyncs it. Any error is fatal to the process. */
   append(batch: LogBatch): void;
-  /** Switches the pointer to another state file in one durable transaction (defrag, restore, snapshot install). */
+  /** Makes `stateFile` the current state file, in one durable transaction. Used for defragmentation, restore and snapshot install. */
   switchStateFile(stateFile: string): void;
-  /** Verifies the checksums of the next `rowsMax` entries at most. Throws StorageFailure `corrupt`. */
+  /** Verifies the checksums of up to `rowsMax` entries, continuing where the previous call stopped. Throws StorageFailure `corrupt`. */
   check(rowsMax: number): CheckStep;
   close(): void;
 }
@@ -68,11 +75,15 @@ export interface LogStore {
 export interface PipelinedLogStore extends LogStore {
   /** Index of the last durable entry. */
   readonly durableIndex: number;
-  /** Writes a batch that neither truncates the log nor installs a snapshot. It is durable after the next sync or `append`. */
+  /**
+   * Writes a batch without fsync. The batch must not truncate the log or install a snapshot. It is durable after the next sync or `append`.
+   */
   write(batch: LogBatch): void;
   /** Makes all earlier writes durable. */
   sync(): void;
-  /** Like `sync`, but on another thread. Calls `done` on completion, with the error if it failed. Only one may be in flight. */
+  /**
+   * Like `sync`, but runs on another thread. Calls `done` on completion, with the error if the sync failed. Only one call may be in flight.
+   */
   syncAsync(done: (failure?: unknown) => void): void;
 }
 

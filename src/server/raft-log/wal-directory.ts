@@ -1,6 +1,6 @@
 /**
- * Support for `--wal-dir`, which stores the log outside the data directory, possibly on its own disk. A symlink at the default path lets
- * offline commands, and later starts without the flag, find the log.
+ * Support for `--wal-dir`, which stores the Raft log outside the data directory, possibly on its own disk. The default path of the log
+ * becomes a symlink. Offline commands, and later starts without the flag, find the log through that symlink.
  */
 import { existsSync, readlinkSync, symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -18,8 +18,8 @@ export interface LogLocation {
 }
 
 /**
- * Creates the symlink, or verifies that it points to the log. Never moves a log or adopts another member's log: in those cases it throws
- * StorageRefused (`misplacedLog`) with instructions.
+ * Creates the symlink, or verifies that the existing symlink points to the log. Throws StorageRefused (`misplacedLog`), with instructions
+ * for the operator, if the log would have to be moved or belongs to another member.
  */
 export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void {
   const defaultPath = join(dir, logFile);
@@ -44,7 +44,10 @@ export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void
   linkLog(dir, dirname(wanted));
 }
 
-/** An empty log may be the lock file of a restore that has just started. Taking the lock first throws `inUse` in that case. */
+/**
+ * Removes the dangling symlink or empty log at the default path. An empty log may be the lock file of a restore that has just started. The
+ * log is therefore opened first, which throws `inUse` if another process holds the lock.
+ */
 function removeUnusedLog(dir: string, linked: string | undefined): void {
   if (linked === undefined) openLogDatabase({ dir }).close();
   unlinkSync(join(dir, logFile));

@@ -2,30 +2,30 @@
  * The Raft core of one member: a deterministic state machine that takes events and returns {@link Effects}. It has no I/O, no clock and
  * only seeded randomness, so replaying the events reproduces a run.
  *
- * The driver passes each event to `step` and calls `take` in each iteration of its Ready loop. Nothing is externally visible until the
- * driver performs the effects. The driver's contract:
+ * The Raft driver (replica/raft-driver.ts) does the I/O. The driver passes each event to `step` and calls `take` in each iteration of its
+ * loop. Nothing is externally visible until the driver performs the effects. The driver's contract:
  * - Messages in `send` may be sent at any time after `take`, in any order, and may be lost.
- * - Each `append` is written atomically, durably and in order. Only then does the driver send `sendAfter` and step `durable`.
- * - Each `apply` is performed in order, and then the driver steps `applied`.
- * - A failed append or apply terminates the process. After a failed fsync the disk contents are unknown, and a later successful fsync
- *   proves nothing.
+ * - Each `append` is written atomically, durably and in order. Only then does the driver send the messages in `sendAfter` and pass a
+ *   `durable` event to `step`.
+ * - Each `apply` is performed in order. The driver then passes an `applied` event to `step`.
+ * - A failed append or apply terminates the process. After a failed fsync the disk contents are unknown, even if a later fsync succeeds.
  *
  * Proposals that arrive during a write are batched into the next write (group commit). The leader replicates entries in parallel with its
  * own disk write, and counts itself toward the quorum only once that write is durable. A single-member cluster runs the same code.
  *
- * Differences from the Raft paper, the thesis and etcd:
+ * Differences from the Raft paper, the Raft thesis (Ongaro, 2014) and etcd:
  * - Vote requests, like votes, are sent only after the hard state and log are durable. Otherwise a candidate could crash, campaign again in
  *   the same term with a shorter log, and win with delayed votes.
- * - A membership change takes effect when it is committed, not when it is appended (thesis) or applied (etcd). So nothing has to be rolled
- *   back when an entry is overwritten. This is safe because entries are always persisted together with the current commit index. A leader
- *   appends change k+1 only after change k is committed, so a member whose log contains k+1 counts votes with configuration k or later,
- *   even after a crash. Consecutive configurations differ by at most one voter, so their majorities overlap, and a member that is further
- *   behind has a log too old to win an election.
- * - A removed member is released only once a majority of the remaining voters has persisted the commit of its removal. Until then its vote
- *   may be needed.
+ * - A membership change takes effect when it is committed, not when it is appended (thesis) or applied (etcd). Nothing therefore has to be
+ *   rolled back when an entry is overwritten. This is safe because entries are always persisted together with the current commit index. A
+ *   leader appends change k+1 only after change k is committed. A member whose log contains change k+1 therefore counts votes with
+ *   configuration k or later, even after a crash. Consecutive configurations differ by at most one voter, so their majorities overlap. A
+ *   member that is further behind has a log that is too old to win an election.
+ * - A removed member may stop only once a majority of the remaining voters has persisted a commit index that covers the removal. Until
+ *   then, the removed member's vote may be needed.
  * - A rejected proposal was definitely not appended, so the driver may retry it.
- * - A follower that is notified that the leader's process is down does not wait for its election timeout.
- * - A member whose disk is nearly full accepts no entries while the others form a quorum without it (raft/disk-space.ts).
+ * - If the driver reports that the leader's process is down, a follower does not wait for its election timeout.
+ * - A member whose disk is nearly full accepts no entries while the other members form a quorum without it (raft/disk-space.ts).
  */
 import { InvariantError } from "../../base/invariant.js";
 import { isPaused, onDiskSpace, quorumSpace, spaceRefusal, votersWithSpace } from "./disk-space.js";
@@ -90,7 +90,9 @@ export class RaftCore {
   #savedCommit: number;
   /** The commit index that each in-flight write persists, oldest first. */
   readonly #commitsInflight: number[] = [];
-  /** Messages to this member itself (its own vote), keyed by the append that must be durable first. */
+  /**
+   * Messages that this member sends to itself (its own vote). They are keyed by the id of the append that must be durable before delivery.
+   */
   readonly #toSelf = new Map<number, readonly Message[]>();
   #reported: RoleChange;
   #reportedMembership: Membership;
@@ -170,7 +172,9 @@ export class RaftCore {
   termAt(index: number): number | undefined {
     return this.#state.log.term(index);
   }
-  /** Returns the entries in `range`, limited to `bytesMax` but at least one. Requires firstIndex <= from and to <= lastIndex. */
+  /**
+   * Returns the entries in `range` that fit in `bytesMax`, and always at least one entry. Requires firstIndex <= from and to <= lastIndex.
+   */
   entries(range: IndexRange, bytesMax = Number.POSITIVE_INFINITY): readonly Entry[] {
     return this.#state.log.slice(range, bytesMax);
   }
@@ -187,8 +191,8 @@ export class RaftCore {
     return isChangePending(this.#state);
   }
   /**
-   * Whether this member was removed and may stop because the others no longer need it. Applying the removal is not sufficient: a removed
-   * leader must first make sure that the remaining voters have persisted it.
+   * Whether this member was removed and may stop, because the other members no longer need it. Having applied the removal is not
+   * sufficient: a removed leader must first make sure that the remaining voters have persisted the commit of the removal.
    */
   get removed(): boolean {
     return this.#state.removed;
@@ -209,13 +213,13 @@ export class RaftCore {
     const withSpace = active.filter((voter) => this.peer(voter)?.diskLow === false);
     return mostCaughtUp(state, withSpace.length > 0 ? withSpace : active);
   }
-  /** The voter that should take over if this leader is low on disk space while a quorum is not. */
+  /** The voter that should take over leadership because this leader is low on disk space. Undefined unless a quorum has enough space. */
   get successorWithSpace(): MemberId | undefined {
     const state = this.#state;
     if (state.reserveBytes === undefined || this.quorumSpace !== "enough") return undefined;
     return mostCaughtUp(state, votersWithSpace(state));
   }
-  /** Always "unknown" on a member that is not the leader. */
+  /** Whether a quorum has disk space. Always "unknown" on a member that is not the leader. */
   get quorumSpace(): QuorumSpace {
     return this.role === "leader" ? quorumSpace(this.#state) : "unknown";
   }
@@ -305,8 +309,9 @@ export class RaftCore {
   }
 
   /**
-   * Sole voter only: returns the next entries after `index` that will be committed as soon as the writes in flight are durable. The driver
-   * can apply them right after those writes, so that the results are ready when the core emits the `apply` effect.
+   * For a cluster with a single voter: returns the entries after `index` that will be committed as soon as the writes in flight are
+   * durable. The driver can apply these entries right after the writes, so that the results are ready when the core emits the `apply`
+   * effect.
    */
   committedOnceDurable(index: number): readonly Entry[] {
     const { role, isAlone, log, config } = this.#state;
@@ -317,13 +322,13 @@ export class RaftCore {
   #takeAppend(): Append | undefined {
     const { log, outbox } = this.#state;
     const voteMoved = this.#savedTerm !== this.term || this.#savedVote !== this.#state.vote;
-    // A new commit index alone needs no write, because the stored value is only a lower bound. The exception is a configuration that has
-    // taken effect, which must survive a restart.
+    // A new commit index alone needs no write, because the stored commit index is only a lower bound. The exception is a commit index that
+    // activated a new configuration, because that configuration must survive a restart.
     const hardStateMoved = voteMoved || this.#state.changeIndex > this.#savedCommit;
     const dirty = hardStateMoved || log.dirty;
     if (!dirty && !outbox.hasPromises) return undefined;
     if (!dirty && log.writesInflight === 0) {
-      // Everything that these replies depend on is already durable.
+      // The queued messages were waiting for the disk, but everything that they depend on is already durable.
       for (const message of outbox.takePromises()) outbox.send(message);
       return undefined;
     }
@@ -341,14 +346,17 @@ export class RaftCore {
     if (toSelf.length > 0) this.#toSelf.set(id, toSelf);
     const sendAfter = toSelf.length > 0 ? promises.filter((message) => message.to !== this.#state.id) : promises;
     const wanted = hardStateMoved || entries.length > 0 || install !== undefined;
-    // Entries that follow a snapshot are not part of its write, so the stored commit index must not exceed the snapshot's index.
+    // A write that installs a snapshot contains no entries, so the commit index that it stores must not exceed the snapshot's index.
     const hardState = wanted ? this.#hardState(install?.index ?? this.commitIndex) : undefined;
     this.#commitsInflight.push(this.#savedCommit);
     const compacted = compactTo === undefined ? undefined : { to: compactTo, membership: this.#state.base };
     return { id, hardState, truncateFrom, entries, compact: compacted, install, sendAfter };
   }
 
-  /** Entries are always persisted together with the current commit index. The safety of membership changes depends on this. */
+  /**
+   * Returns the hard state for a write. Entries are always persisted together with the current commit index. The safety of membership
+   * changes depends on this rule (see the top of this file).
+   */
   #hardState(commit: number): HardState {
     this.#savedTerm = this.term;
     this.#savedVote = this.#state.vote;

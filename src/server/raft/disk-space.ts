@@ -1,12 +1,13 @@
 /**
- * Handling of nearly full disks in the Raft core. Safety does not depend on any of it: a follower that accepts no entries looks like a
- * lossy link, and a rejected proposal was never appended.
+ * Handling of nearly full disks in the Raft core. Raft's safety does not depend on this file: a follower that accepts no entries looks like
+ * a lossy link, and a rejected proposal was never appended.
  *
- * Followers report low space in heartbeat replies, and the leader's heartbeats report whether a quorum has space. If so, members that are
- * low on space pause replication. If not, they write into their reserve, and the leader rejects commands that grow the state.
+ * Followers report low disk space in their heartbeat replies. The leader's heartbeats report whether a quorum has enough space. If a quorum
+ * has space, members that are low on space pause replication. Otherwise those members keep writing into their reserve, which is the little
+ * space that they have left, and the leader rejects commands that grow the state.
  *
- * A burst of writes can fill a small disk between two measurements, so each measurement also limits the bytes that may be written until the
- * next one.
+ * A burst of writes can fill a small disk between two measurements of the free space. Each measurement therefore sets an allowance: the
+ * number of bytes that may be written until the next measurement.
  */
 import { majority } from "./membership.js";
 import type { Progress } from "./progress.js";
@@ -15,8 +16,8 @@ import type { Entry, MemberId, QuorumSpace, RaftEvent, RejectReason } from "./ty
 
 export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: "diskSpace" }>): void {
   const { log } = state;
-  // The measurement does not include entries that are yet to be written or applied. Durable entries that are waiting for a commit are not
-  // subtracted, because committing them may take further entries.
+  // Subtract the entries that still have to be written or applied, because the measurement does not include them. Entries that are durable
+  // but uncommitted are not subtracted, because committing them may require appending further entries.
   const pendingBytes = log.bytesBetween(log.applied, log.commit) + log.bytesBetween(log.stable, log.lastIndex);
   state.reserveBytes = event.reserveBytes;
   state.allowanceBytes = (event.allowanceBytes ?? Number.POSITIVE_INFINITY) - pendingBytes;
@@ -34,7 +35,10 @@ export function quorumSpace(state: RaftState): QuorumSpace {
   return enough + unknown + low + snapshot >= needed ? "short" : "unknown";
 }
 
-/** A peer that needs a snapshot acknowledges nothing until it has one. That can take long, or the snapshot may not fit on its disk. */
+/**
+ * Classifies a voter by its disk space. A peer that needs a snapshot does not count as having space, because it acknowledges nothing until
+ * it has the snapshot. The transfer can take a long time, and the snapshot may not fit on the peer's disk.
+ */
 function spaceOfVoter(state: RaftState, voter: MemberId): "enough" | "unknown" | "low" | "snapshot" | "silent" {
   if (voter === state.id) return state.reserveBytes === undefined ? "enough" : "low";
   const peer = state.peers.get(voter);
@@ -53,8 +57,8 @@ export function votersWithSpace(state: RaftState): readonly MemberId[] {
 }
 
 /**
- * Leader only: returns the reason to reject this command for lack of space, if any. A leader that is low on space while others may have
- * enough is about to transfer leadership, so the command waits for the next leader.
+ * Leader only: returns the reason to reject this command for lack of space, if any. If the leader is low on space but a quorum may have
+ * enough, the leader is about to transfer leadership. The reason is then "transferring", which makes the command wait for the next leader.
  */
 export function spaceRefusal(state: RaftState, data: Uint8Array): RejectReason | undefined {
   const isShort = quorumSpace(state) === "short";
@@ -65,14 +69,17 @@ export function spaceRefusal(state: RaftState, data: Uint8Array): RejectReason |
   return isLow ? "transferring" : "tooManyUnapplied";
 }
 
-/** Whether this member has paused replication: it is low on space, and the quorum does not need it or its reserve is used up. */
+/**
+ * Whether this member has paused replication. A non-leader that is low on space pauses if the quorum does not need it, or if its reserve is
+ * used up.
+ */
 export function isPaused({ role, reserveBytes, needed }: RaftState): boolean {
   return reserveBytes !== undefined && role !== "leader" && (needed === false || reserveBytes <= 0);
 }
 
 /**
- * Follower only: whether to accept new entries. A paused member keeps accepting them for one election timeout after its last proposal, so
- * that its clients get the results of their in-flight writes.
+ * Follower only: whether to accept new entries. A member that the quorum does not need still accepts entries for one election timeout after
+ * its last proposal, so that its clients get the results of their in-flight writes.
  */
 export function acceptsEntries(state: RaftState): boolean {
   const { reserveBytes, needed, tickCount, proposedAtTick, config } = state;
@@ -80,14 +87,17 @@ export function acceptsEntries(state: RaftState): boolean {
   return reserveBytes > 0 && (needed === true || tickCount - proposedAtTick < config.electionTicks);
 }
 
-/** Follower only: charges entries to the reserve and the allowance, which only the next measurement refills. */
+/** Follower only: subtracts the size of `entries` from the reserve and the allowance. Only the next measurement refills these budgets. */
 export function spendSpace(state: RaftState, entries: readonly Entry[]): void {
   const bytes = entries.reduce((sum, { data }) => sum + data.length, 0);
   state.allowanceBytes -= bytes;
   if (state.reserveBytes !== undefined) state.reserveBytes -= bytes;
 }
 
-/** Follower only: records from a heartbeat whether the quorum needs this member. An older leader omits this and may need every voter. */
+/**
+ * Follower only: records from a heartbeat whether the quorum needs this member. A leader that runs an older version omits `space`, and this
+ * member then assumes that it is needed.
+ */
 export function learnQuorumSpace(state: RaftState, space: QuorumSpace | undefined): void {
   if (space !== "unknown") state.needed = space !== "enough";
 }

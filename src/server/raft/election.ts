@@ -1,4 +1,7 @@
-/** Leader election: timeouts, PreVote, voting, CheckQuorum and the peer-down hint. Thesis 3.4, 4.2.3, 9.6. */
+/**
+ * Leader election: timeouts, PreVote, voting, CheckQuorum, and failover when the leader's process is known to be down. See the Raft thesis,
+ * sections 3.4, 4.2.3 and 9.6.
+ */
 import { majority, tally } from "./membership.js";
 import { commitTo } from "./replication.js";
 import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } from "./roles.js";
@@ -15,7 +18,7 @@ export function campaign(state: RaftState): void {
   else requestVotes(state, { forced: false });
 }
 
-/** Starts an election for a leadership transfer. Skips PreVote, and voters respond even if they have a live leader. */
+/** Starts an election for a leadership transfer. The election skips PreVote, and voters respond even if they have a live leader. */
 export function campaignForTransfer(state: RaftState): void {
   requestVotes(state, { forced: true });
 }
@@ -40,8 +43,8 @@ export function forgetLeader(state: RaftState): void {
 }
 
 /**
- * CheckQuorum: the leader steps down unless a majority has responded within the last election timeout, so that the clients of a partitioned
- * leader do not wait forever. Thesis 6.2.
+ * CheckQuorum: the leader steps down unless a majority has responded within the last election timeout. This keeps the clients of a
+ * partitioned leader from waiting forever. See the Raft thesis, section 6.2.
  */
 export function checkQuorum(state: RaftState): void {
   let active = 0;
@@ -52,7 +55,9 @@ export function checkQuorum(state: RaftState): void {
   if (active < majority(state.membership.voters.length)) becomeFollower(state, state.term, undefined);
 }
 
-/** Leader stickiness: a member with a live leader ignores vote requests and does not adopt their term. Thesis 4.2.3. */
+/**
+ * Leader stickiness: a member with a live leader ignores vote requests and does not adopt their term. See the Raft thesis, section 4.2.3.
+ */
 export function isSticky(state: RaftState): boolean {
   return state.leader !== undefined && state.electionElapsed < state.config.electionTicks;
 }
@@ -90,9 +95,9 @@ function committed(state: RaftState): CommittedEntry {
 }
 
 /**
- * Advances the commit index from a vote request or reply. The member with the longest log may believe that it is not a voter. It then never
- * campaigns, and its log prevents the others from winning. Exchanging commit positions breaks this deadlock: the remaining members learn
- * that they do not need a removed member's vote, and a learner learns that it was promoted.
+ * Advances the commit index to the committed entry named in a vote request or reply. This prevents a deadlock. The member with the longest
+ * log may believe that it is not a voter. That member then never campaigns, and its longer log prevents the others from winning. With the
+ * newer commit index, the remaining members learn that they do not need a removed member's vote, and a learner learns that it was promoted.
  */
 function learnCommit(state: RaftState, { committed: known }: VoteRequest | VoteReply): void {
   if (known === undefined || state.role === "leader" || state.log.term(known.index) !== known.term) return;
@@ -135,9 +140,9 @@ function requestPreVotes(state: RaftState): void {
 }
 
 /**
- * Vote requests, like our own vote, wait until the hard state and log are durable. Otherwise a candidate could lose its term or its last
- * entries in a crash and campaign again in the same term. A delayed vote for its earlier, longer log could then elect it with the shorter
- * log.
+ * Becomes a candidate and requests votes. The requests, like our own vote, wait until the hard state and log are durable. Otherwise a
+ * candidate could lose its term or its last entries in a crash and campaign again in the same term. A delayed vote for its earlier, longer
+ * log could then elect it with the shorter log.
  */
 function requestVotes(state: RaftState, { forced }: { readonly forced: boolean }): void {
   becomeCandidate(state);
@@ -159,7 +164,10 @@ function mayVoteFor(state: RaftState, request: VoteRequest): boolean {
   return state.vote === undefined && state.leader === undefined;
 }
 
-/** Whether the candidate's last entry has a later term than ours, or the same term and at least our last index. Thesis 3.6.1. */
+/**
+ * Whether the candidate's log is at least as up to date as ours: its last entry has a later term, or the same term and an index that is at
+ * least as high. See the Raft thesis, section 3.6.1.
+ */
 function isUpToDate(state: RaftState, request: VoteRequest): boolean {
   if (request.lastTerm !== state.log.lastTerm) return request.lastTerm > state.log.lastTerm;
   return request.lastIndex >= state.log.lastIndex;

@@ -1,4 +1,7 @@
-/** Invariants that are checked after every step, and the event trace for diagnosing a violation. The checks are always enabled. */
+/**
+ * Invariant checks that run after every event that the Raft core processes, and a trace of recent events for diagnosing a violation. The
+ * checks are always enabled.
+ */
 import { InvariantError, invariant } from "../../base/invariant.js";
 import type { RaftState } from "./state.js";
 import type { RaftConfig, RaftEvent, RestoredState } from "./types.js";
@@ -16,7 +19,10 @@ export class StepCheck {
     this.check(state);
   }
 
-  /** Checks that terms and indexes are ordered, at most one membership change is uncommitted, and role, vote and leader agree. */
+  /**
+   * Checks that terms and indexes are in the right order, that at most one membership change is uncommitted, and that the role, the vote
+   * and the leader are consistent with each other.
+   */
   check(state: RaftState): void {
     const { log, role, leader, id } = state;
     const sound =
@@ -131,7 +137,7 @@ interface TraceSlot {
   term: number;
   /** The index, id or round that the event refers to. */
   index: number;
-  /** Number of entries in an append, or bytes in a proposal or in the disk reserve (-1 if the disk is not low on space). */
+  /** The number of entries in an append, the size of a proposal in bytes, or the `reserveBytes` of a disk measurement (-1 if undefined). */
   size: number;
 }
 

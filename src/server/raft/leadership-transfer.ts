@@ -1,7 +1,10 @@
 /**
- * Leadership transfer, on request or after the leader is removed, and the release of removed members. A removed member is released only
- * once a majority of the remaining voters has persisted the commit of its removal. Before that, a crash could make every member forget the
- * commit, and the old configuration might need the removed member's vote.
+ * Leadership transfer, on request or after the leader is removed, and the release of removed members. A removed member that has been
+ * released may stop.
+ *
+ * A removed member is released only once a majority of the remaining voters has persisted a commit index that covers the removal. Before
+ * that point, a crash could make every member forget that the removal was committed. The old configuration might then need the removed
+ * member's vote.
  */
 import { campaignForTransfer, canCampaign } from "./election.js";
 import { majority } from "./membership.js";
@@ -12,8 +15,8 @@ import type { PendingRemoval, RaftState } from "./state.js";
 import type { MemberId, Message } from "./types.js";
 
 /**
- * Releases removed members once a majority has persisted the removal. Runs on the leader at the end of each Ready iteration. If no peer
- * responds, CheckQuorum ends the wait.
+ * Releases removed members once a majority has persisted the commit of the removal. Runs on the leader at the end of each iteration of the
+ * Raft driver's loop. If no peer responds, CheckQuorum ends the wait by making the leader step down.
  */
 export function flushRemoval(state: RaftState): void {
   const { removal, membership } = state;
@@ -26,14 +29,20 @@ export function flushRemoval(state: RaftState): void {
   else stepDown(state, removal, informed);
 }
 
-/** Whether a peer has the removal entry but was not yet sent its commit. Clients should not have to wait for the next heartbeat. */
+/**
+ * Whether some peer has the removal entry but has not been sent a commit index that covers it. The leader then sends heartbeats
+ * immediately, so that clients do not wait for the next regular heartbeat.
+ */
 function hasPeerToNotify({ peers }: RaftState, removal: PendingRemoval): boolean {
   for (const { match, removalSentRound } of peers.values())
     if (removalSentRound === undefined && match >= removal.index) return true;
   return false;
 }
 
-/** Whether the voter has persisted the commit of the removal. A peer replies to the heartbeat that carried it only after doing so. */
+/**
+ * Whether the voter has persisted a commit index that covers the removal. A peer replies to a heartbeat with such a commit index only after
+ * persisting that index, so the reply is the proof.
+ */
 function isInformed(state: RaftState, removal: PendingRemoval, voter: MemberId): boolean {
   if (voter === state.id) return state.durableCommit >= removal.index;
   const peer = state.peers.get(voter);
@@ -52,8 +61,8 @@ function notifyRemovedPeers(state: RaftState): void {
 }
 
 /**
- * Makes a removed leader transfer leadership to the most up-to-date voter in `informed`. Waits up to one election timeout for such a voter
- * to have the whole log.
+ * Makes a removed leader transfer leadership to the most up-to-date voter in `informed`. The leader waits up to one election timeout for
+ * that voter to have the whole log.
  */
 function stepDown(state: RaftState, removal: PendingRemoval, informed: readonly MemberId[]): void {
   const target = mostCaughtUp(state, informed);
@@ -65,7 +74,10 @@ function stepDown(state: RaftState, removal: PendingRemoval, informed: readonly 
   becomeFollower(state, state.term, undefined);
 }
 
-/** Starts a leadership transfer to another voter, during which nothing is appended. Ignored unless this member leads. Thesis 3.10. */
+/**
+ * Starts a leadership transfer to another voter. No entries are appended during the transfer. Does nothing unless this member is the
+ * leader. See the Raft thesis, section 3.10.
+ */
 export function onTransfer(state: RaftState, to: MemberId): void {
   if (state.role !== "leader" || to === state.id || !state.isVoter) return;
   if (state.transfer?.to === to || !state.membership.voters.includes(to)) return;
@@ -77,7 +89,7 @@ export function onTimeoutNow(state: RaftState, message: Extract<Message, { kind:
   if (state.role === "follower" && message.from === state.leader && canCampaign(state)) campaignForTransfer(state);
 }
 
-/** Aborts a transfer after one election timeout, because it blocks writes. */
+/** Aborts a transfer after one election timeout, because writes are blocked during the transfer. */
 export function tickTransfer(state: RaftState): void {
   const { transfer, removal } = state;
   if (removal !== undefined) removal.elapsedTicks += 1;
@@ -86,7 +98,7 @@ export function tickTransfer(state: RaftState): void {
   if (transfer.elapsedTicks >= state.config.electionTicks) state.transfer = undefined;
 }
 
-/** Sends TimeoutNow once the target has the whole log. Runs on the leader at the end of each Ready iteration. */
+/** Sends TimeoutNow once the target has the whole log. Runs on the leader at the end of each iteration of the Raft driver's loop. */
 export function flushTransfer(state: RaftState): void {
   const { transfer } = state;
   if (transfer?.due !== true || state.peers.get(transfer.to)?.match !== state.log.lastIndex) return;
@@ -94,7 +106,7 @@ export function flushTransfer(state: RaftState): void {
   sendTimeoutNow(state, transfer.to);
 }
 
-/** Returns the voter with the highest match index, excluding this member. The first one wins a tie. */
+/** Returns the member of `voters` with the highest match index, excluding this member. In a tie, returns the earliest one in the list. */
 export function mostCaughtUp(state: RaftState, voters: readonly MemberId[]): MemberId | undefined {
   let best: MemberId | undefined;
   let bestMatch = -1;

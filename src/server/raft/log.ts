@@ -1,13 +1,17 @@
 /**
- * The in-memory tail of the Raft log, with its stable, commit and applied indexes.
+ * The in-memory tail of the Raft log, with its stable (locally durable), commit and applied indexes. This class does no I/O: the Raft
+ * driver writes the entries to disk and applies them.
  *
- * Invariants: firstIndex - 1 <= applied <= min(commit, stable), commit <= lastIndex, stable <= lastIndex. While a snapshot is being
- * installed, applied still refers to the old state and is below firstIndex - 1.
+ * Invariants: firstIndex - 1 <= applied <= min(commit, stable), commit <= lastIndex, stable <= lastIndex. The exception is a snapshot
+ * install, during which applied still refers to the old state and is below firstIndex - 1.
  */
 import { InvariantError, invariant } from "../../base/invariant.js";
 import type { Apply, Entry, RaftLimits, RestoredState, SnapshotMeta } from "./types.js";
 
-/** An in-flight write. `upTo` is the last index of the *current* log that it makes durable, so truncation can lower it. */
+/**
+ * A disk write in flight. `upTo` is the last index of the *current* log that the write makes durable. If the log is truncated while the
+ * write is in flight, `upTo` is lowered.
+ */
 interface Write {
   readonly id: number;
   upTo: number;
@@ -34,7 +38,7 @@ export const noEntries: readonly Entry[] = [];
 
 export class RaftLog {
   readonly #entries: Entry[] = [];
-  /** Cumulative payload size through each entry, so that the size of any range takes one subtraction. */
+  /** The cumulative payload size up to and including each entry, so that the size of any range can be computed with one subtraction. */
   readonly #bytesThrough: number[] = [];
   #bytesBefore = 0;
   #firstIndex: number;
@@ -53,7 +57,7 @@ export class RaftLog {
   /** A snapshot not yet handed to the driver for writing. */
   #install: SnapshotMeta | undefined;
   #installsInflight = 0;
-  /** Whether the apply in flight targets a state that a snapshot has since replaced. */
+  /** Whether the entries that are being applied go to a state that a snapshot has since replaced. */
   #overtaken = false;
 
   constructor(restored: RestoredState) {
@@ -129,7 +133,7 @@ export class RaftLog {
     return this.#bytesAt(through) - this.#bytesAt(after);
   }
 
-  /** Returns the entries in `range`, limited to `bytesMax` but at least one. The range must be in the log. */
+  /** Returns the entries in `range` that fit in `bytesMax`, and always at least one entry. The range must be in the log. */
   slice(range: IndexRange, bytesMax: number): readonly Entry[] {
     this.#must(range.from >= this.#firstIndex, "the requested entries are compacted", range.from);
     this.#must(range.to <= this.lastIndex, "the requested entries are beyond the last log index", range.to);
@@ -142,7 +146,10 @@ export class RaftLog {
     return this.#entries.slice(range.from - this.#firstIndex, to - this.#firstIndex + 1);
   }
 
-  /** Returns the last index <= `position.index` whose term is <= `position.term`, like etcd's findConflictByTerm. Thesis 3.3. */
+  /**
+   * Returns the last index <= `position.index` whose term is <= `position.term`, like etcd's findConflictByTerm. See the Raft thesis,
+   * section 3.3.
+   */
   findConflictByTerm(position: { readonly index: number; readonly term: number }): number {
     let index = Math.min(position.index, this.lastIndex);
     while (index >= this.#firstIndex - 1) {
@@ -166,7 +173,10 @@ export class RaftLog {
     return count === entries.length ? entries : entries.slice(0, count);
   }
 
-  /** Appends the leader's entries on a follower, truncating any conflicting suffix. The preceding entry must be known to match. */
+  /**
+   * Appends the leader's entries on a follower, truncating any conflicting suffix. The caller must have checked that the entry before
+   * `entries` matches the leader's log.
+   */
   merge(entries: readonly Entry[]): void {
     let position = this.#heldCount(entries);
     const first = entries[position];
@@ -189,7 +199,7 @@ export class RaftLog {
     return this.#install !== undefined || this.#unwritten <= this.lastIndex;
   }
 
-  /** Assigns all unwritten changes to write `id`. {@link completeWrite} must be called in the same order. */
+  /** Assigns all unwritten changes to the write with this `id`. {@link completeWrite} must be called for the writes in the same order. */
   beginWrite(id: number): LogWrite {
     if (this.#install !== undefined) return this.#beginInstall(id, this.#install);
     const lastIndex = this.lastIndex;
@@ -259,7 +269,7 @@ export class RaftLog {
 
   /**
    * Replaces the whole log with a snapshot that is ahead of our commit index. The old log stays on disk until the install is durable. Until
-   * then, only the committed part of what is written or in flight counts as stable.
+   * then, the stable index cannot exceed the old commit index, even when writes that are in flight complete.
    */
   install(snapshot: SnapshotMeta): void {
     this.#must(snapshot.index > this.#commit, "a snapshot must be ahead of the commit index", snapshot.index);

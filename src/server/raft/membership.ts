@@ -4,7 +4,7 @@ import type { Entry, MemberId, Membership, MembershipChange } from "./types.js";
 
 /**
  * Returns the configuration after the change, or undefined if the change is invalid. An added member must be new, a promoted member must be
- * a learner, a removed or updated member must exist, and at least one voter must remain. `update` returns the same object.
+ * a learner, a removed or updated member must exist, and at least one voter must remain. For an `update`, returns `membership` itself.
  */
 export function nextMembership(membership: Membership, { op, member }: MembershipChange): Membership | undefined {
   const { voters, learners } = membership;
@@ -56,8 +56,8 @@ export interface DecodedChange {
 }
 
 /**
- * Encodes a `change` entry: one byte for the operation and eight for the member id (big-endian), which the core reads, followed by the
- * command for the state machine.
+ * Encodes a `change` entry. The first byte is the operation, and the next eight bytes are the member id (big-endian). The Raft core reads
+ * only these nine bytes. The rest is the command for the state machine.
  */
 export function encodeChange(change: MembershipChange, command: Uint8Array): Uint8Array {
   const data = new Uint8Array(headBytes + command.length);
@@ -83,7 +83,7 @@ export function majority(voterCount: number): number {
 
 /**
  * Returns the highest value that a majority has reached, or 0 if there are no voters. `reached` has one value per voter (0 if unknown) and
- * is sorted in place. Thesis 3.5.
+ * is sorted in place. See the Raft thesis, section 3.5.
  */
 export function quorumReached(reached: number[]): number {
   reached.sort((a, b) => b - a);

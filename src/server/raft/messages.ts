@@ -1,6 +1,6 @@
 /**
- * Inputs of the Raft core: peer messages, whose term is checked here before any handler runs, and proposals, which a leader appends and a
- * follower forwards.
+ * Handles peer messages and proposals in the Raft core. The term of each message is checked here before its handler runs. A leader appends
+ * proposals to its log, and a follower forwards them to the leader.
  */
 
 import { spaceRefusal } from "./disk-space.js";
@@ -23,7 +23,10 @@ export function onMessage(state: RaftState, message: Message): void {
   handle(state, message);
 }
 
-/** Ignores a message from an older term, unless its sender needs a reply to make progress: a stale leader or pre-candidate. */
+/**
+ * Handles a message from an older term. A stale leader or pre-candidate gets a reply, because it needs the current term to make progress.
+ * All other messages are ignored.
+ */
 function handleOlderTerm(state: RaftState, message: Message): void {
   if (message.kind === "append" || message.kind === "heartbeat") replyToStaleLeader(state, message.from);
   else if (message.kind === "preVote") {
@@ -31,12 +34,15 @@ function handleOlderTerm(state: RaftState, message: Message): void {
   }
 }
 
-/** A removed member may still reply to earlier messages. Its higher term must not make the leader step down. */
+/** Whether the message is a late reply from a removed member. A higher term in such a reply must not make the leader step down. */
 function isReplyFromNonMember(state: RaftState, { kind, from }: Message): boolean {
   return state.role === "leader" && (kind === "appendReply" || kind === "heartbeatReply") && !state.peers.has(from);
 }
 
-/** Adopts the sender's higher term, unless it is only the prospective term of a pre-vote. Returns whether to handle the message. */
+/**
+ * Adopts the sender's higher term, and returns whether the message should be handled. The term of a pre-vote, or of a granted pre-vote
+ * reply, is not adopted, because that term has not started yet.
+ */
 function enterNewerTerm(state: RaftState, message: Message): boolean {
   switch (message.kind) {
     case "preVote":
@@ -110,7 +116,10 @@ type ProposeForward = Extract<Message, { kind: "proposeForward" }>;
 type ProposeChange = Extract<RaftEvent, { kind: "proposeChange" }>;
 type ProposeRejected = Extract<Message, { kind: "proposeRejected" }>;
 
-/** Handles a local proposal. Unless it is rejected, it may or may not commit. Only applying its entry confirms the outcome. */
+/**
+ * Handles a local proposal. A proposal that is not rejected may still fail to commit. The proposer knows that it committed only when the
+ * entry is applied.
+ */
 export function onPropose(state: RaftState, requestId: number, data: Uint8Array): void {
   state.proposedAtTick = state.tickCount;
   if (state.role === "leader") {
@@ -127,7 +136,7 @@ export function onPropose(state: RaftState, requestId: number, data: Uint8Array)
   }
 }
 
-/** Handles a local membership change. The replica has just run all other checks, in the same synchronous call. */
+/** Handles a local membership change. The replica has already run all other checks on the change, in the same synchronous call. */
 export function onProposeChange(state: RaftState, { requestId, change, data }: ProposeChange): void {
   const reason = changeRefusal(state, change) ?? checkBackpressure(state, data.length);
   if (reason === undefined) append(state, "change", encodeChange(change, data));
@@ -135,8 +144,9 @@ export function onProposeChange(state: RaftState, { requestId, change, data }: P
 }
 
 /**
- * Only one membership change may be pending. A new leader's log may contain a change, and until its no-op entry commits, it may be unaware
- * of a competing change from an earlier term (Ongaro's note of 2015). So a leader also waits until its no-op entry is applied.
+ * Whether a new membership change has to wait. Only one change may be pending at a time. A new leader must also wait until its no-op entry
+ * is applied. Until that entry commits, the leader may be unaware of a competing change from an earlier term (see Ongaro's 2015 note on
+ * single-server changes).
  */
 export function isChangePending(state: RaftState): boolean {
   const { log } = state;
@@ -151,9 +161,9 @@ function changeRefusal(state: RaftState, change: MembershipChange): RejectReason
 }
 
 /**
- * Handles a proposal forwarded by a follower. Each member's sequence numbers increase, so a proposal that is not newer than the last one is
- * a duplicate or was reordered. It is dropped without a reply, so that a rejection always means "not appended". A non-leader does not reply
- * either, because it cannot know what it appended before a restart.
+ * Handles a proposal forwarded by a follower. Each member's sequence numbers increase, so a proposal that is not newer than the member's
+ * previous proposal is a duplicate or was reordered. Such a proposal is dropped without a reply, so that a rejection always means "not
+ * appended". A non-leader does not reply either, because it cannot know whether it appended the proposal before a restart.
  */
 function onProposeForward(state: RaftState, message: ProposeForward): void {
   if (state.role !== "leader" || !isNew(state, message)) return;
@@ -179,8 +189,8 @@ function append(state: RaftState, kind: EntryKind, data: Uint8Array): void {
 }
 
 /**
- * Backpressure: returns the reason to reject a proposal if the leader is not committing or applying fast enough. When nothing is
- * uncommitted, one proposal may exceed the limit on uncommitted bytes.
+ * Backpressure: returns the reason to reject a proposal if the leader is not committing or applying fast enough. If all entries are
+ * committed, a single proposal may exceed the limit on uncommitted bytes.
  */
 function checkBackpressure(state: RaftState, bytes: number): RejectReason | undefined {
   if (state.handingOver) return "transferring";

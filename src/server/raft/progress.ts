@@ -3,9 +3,11 @@ import { invariant } from "../../base/invariant.js";
 import type { RaftLimits } from "./types.js";
 
 /**
- * - `probe`: the match point is unknown, so the leader sends one append at a time.
+ * The replication states of a peer:
+ * - `probe`: the leader does not know where the peer's log matches its own, so it sends one append at a time.
  * - `replicate`: appends are pipelined, so `next` runs ahead of the acks.
- * - `snapshot`: the entries that the peer needs are compacted. No appends are sent until it acknowledges an entry that is still in the log.
+ * - `snapshot`: the entries that the peer needs are compacted. No appends are sent until the peer acknowledges an entry that is still in
+ *   the leader's log.
  */
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
@@ -74,25 +76,25 @@ export class Progress {
   /** In the `probe` state: whether the probe is in flight. */
   probing = false;
   /**
-   * Whether the next heartbeat reply may trigger a retransmission. Set once per heartbeat interval, so that the extra heartbeats for reads
-   * do not cause more retransmissions.
+   * Whether the next heartbeat reply may trigger a retransmission. The flag is set once per heartbeat interval, so that the extra
+   * heartbeats for ReadIndex do not cause extra retransmissions.
    */
   repairDue = false;
   /** Set when a lagging peer replies to a heartbeat. The leader then sends an append, which reveals any lost entries. */
   nudged = false;
   /** Highest commit index sent to the peer. */
   sentCommit = 0;
-  /** Highest read round that the peer acknowledged. */
+  /** Highest heartbeat round (see read-index.ts) that the peer has acknowledged. */
   readRound = 0;
   /** The leader's tick count at the peer's last response. */
   lastResponseTick = 0;
-  /** While a removal is pending: the first heartbeat round that carried its commit to the peer. */
+  /** While the removal of a member is pending: the first heartbeat round that sent this peer a commit index covering the removal. */
   removalSentRound: number | undefined;
   /** Disk state from the peer's last heartbeat reply. A `paused` peer is sent only heartbeats. */
   disk: "unknown" | "enough" | "low" | "paused" = "unknown";
   /** Whether the peer needed a snapshot and has not returned to `replicate` since. */
   behindLog = false;
-  /** Whether the driver was asked to send a snapshot and has not reported the result yet. Independent of `state`. */
+  /** Whether the Raft driver was asked to send a snapshot and has not reported the result yet. This flag is independent of `state`. */
   sending = false;
   /** In the `snapshot` state: whether the snapshot was delivered. `#awaitedTicks` counts the ticks spent waiting for its ack. */
   #delivered = false;
@@ -136,8 +138,8 @@ export class Progress {
   }
 
   /**
-   * Handles the result of a snapshot transfer. After a failure, probing resumes at the next heartbeat reply, no earlier than the leader's
-   * `firstIndex`.
+   * Handles the result of a snapshot transfer. After a failure, probing resumes when the next heartbeat reply arrives. The probe starts at
+   * the leader's `firstIndex` or later.
    */
   snapshotSent(outcome: "delivered" | "failed", firstIndex: number): void {
     this.sending = false;
@@ -151,7 +153,10 @@ export class Progress {
     }
   }
 
-  /** Probes a peer that has not acknowledged a delivered snapshot within an election timeout. It may have lost it in a crash. */
+  /**
+   * Probes a peer that has not acknowledged a delivered snapshot within an election timeout. The peer may have lost the snapshot in a
+   * crash.
+   */
   tick(electionTicks: number): void {
     if (this.state !== "snapshot" || !this.#delivered) return;
     this.#awaitedTicks += 1;
@@ -178,14 +183,14 @@ export class Progress {
     if (this.state === "probe" || (this.state === "snapshot" && this.match >= firstIndex - 1)) {
       this.#enter("replicate", this.match + 1);
     } else if (this.#delivered && moved) {
-      // The peer has the snapshot, but the entries after it were compacted in the meantime.
+      // The peer has the snapshot, but the leader has compacted the entries after the snapshot in the meantime.
       this.probe(this.match + 1);
     }
   }
 
   /**
-   * Handles the rejection of an append whose previous index was `index`. `retry` is the last index at which the logs may match. If that is
-   * compacted (`firstIndex` is the leader's), the peer needs a snapshot. Stale rejections are ignored.
+   * Handles the rejection of an append whose previous index was `index`. `retry` is the last index at which the two logs may match. If the
+   * entry after `retry` is before the leader's `firstIndex`, the peer needs a snapshot. Stale rejections are ignored.
    */
   rejected(index: number, retry: number, firstIndex: number): void {
     if (this.state === "snapshot" || index <= this.match) return;

@@ -1,6 +1,7 @@
 /**
- * Linearizable reads with ReadIndex (thesis 6.4). One round of heartbeats to a majority confirms all reads that arrived before it. Reads
- * never depend on a clock: a leader lease would save the round trip, but is unsafe when a process pauses or clocks drift.
+ * Linearizable reads with ReadIndex (Raft thesis, section 6.4). The leader numbers its rounds of heartbeats. Once a majority has
+ * acknowledged a round, all reads that arrived before that round are confirmed. Reads never depend on a clock. A leader lease would save
+ * the round trip, but is unsafe when a process pauses or clocks drift.
  */
 
 import { quorumSpace } from "./disk-space.js";
@@ -33,12 +34,12 @@ export class ReadQueue {
   roundCount = 0;
   /** Follower only: local reads that have not been forwarded yet. */
   toForward: number[] = [];
-  /** Follower only: batches forwarded to the leader, by an id that is never reused. */
+  /** Follower only: the batches of reads that were forwarded to the leader, keyed by an id that is never reused. */
   readonly forwardedBatches = new Map<number, ForwardedReads>();
   forwardedBatchCount = 0;
 }
 
-/** Handles a local read. It is rejected if there is no leader, and the caller may retry with a new id. */
+/** Handles a local read. If there is no leader, the read is rejected, and the caller may retry with a new id. */
 export function onRead(state: RaftState, requestId: number): void {
   const { reads, outbox } = state;
   if (state.role === "leader") {
@@ -51,7 +52,7 @@ export function onRead(state: RaftState, requestId: number): void {
   }
 }
 
-/** Handles a read forwarded by a follower. A non-leader ignores it, since the follower will learn about the new leader. */
+/** Handles a read forwarded by a follower. A non-leader ignores the read, because the follower will learn about the new leader anyway. */
 export function onReadForward(state: RaftState, message: Extract<Message, { kind: "readForward" }>): void {
   if (state.role !== "leader") return;
   state.reads.waiting.push({ requestId: message.requestId, from: message.from, boot: message.boot });
@@ -65,13 +66,19 @@ export function onReadReply(state: RaftState, message: Extract<Message, { kind: 
   for (const requestId of forwarded.requestIds) state.outbox.confirm(requestId, message.index);
 }
 
-/** At the end of a Ready iteration, starts the next round or forwards all new reads to the leader in one message. */
+/**
+ * Runs at the end of each iteration of the Raft driver's loop. A leader starts the next round. A follower forwards all new reads to the
+ * leader in one message.
+ */
 export function flushReads(state: RaftState): void {
   if (state.role === "leader") startRound(state);
   else forwardReads(state);
 }
 
-/** Completes the current round once a majority, including this member, has acknowledged it. The round began after its reads arrived. */
+/**
+ * Completes the current round once a majority, including this member, has acknowledged it. This confirms the round's reads, because they
+ * all arrived before the round began.
+ */
 export function confirmReads(state: RaftState): void {
   const { round } = state.reads;
   if (round === undefined) return;
@@ -143,17 +150,18 @@ function completeRead(state: RaftState, read: PendingRead, index: number): void 
   else state.outbox.send({ kind: "readReply", from: state.id, to, term: state.term, boot, requestId, index });
 }
 
-/** Sends every peer a heartbeat with the latest read round. The commit index in it is capped at the peer's match index. */
+/** Sends every peer a heartbeat with the latest round number. The commit index in each heartbeat is capped at that peer's match index. */
 export function sendHeartbeats(state: RaftState): void {
   const { id: from, term, log, removal, reads } = state;
-  // While a removal is pending, each broadcast gets a new round, so that a reply proves which commit index the peer received.
+  // While a member's removal is pending, each broadcast gets a new round number. A reply then proves which commit index the peer received.
   if (removal !== undefined) reads.roundCount += 1;
   const readRound = reads.roundCount;
   const spaceOfVoters = quorumSpace(state);
   for (const [to, peer] of state.peers) {
     const commit = Math.min(peer.match, log.commit);
     if (removal !== undefined && commit >= removal.index) peer.removalSentRound ??= readRound;
-    // A quorum never needs a learner. The leader has to decide this, because a paused learner would not see its own promotion.
+    // A quorum never needs a learner, so a learner always gets "enough" and may pause when its disk is low. The leader has to make this
+    // decision, because a paused learner would not see its own promotion.
     const space = state.membership.learners.includes(to) ? "enough" : spaceOfVoters;
     state.outbox.send({ kind: "heartbeat", from, to, term, commit, readRound, space });
   }

@@ -1,6 +1,6 @@
 /**
  * Log replication: sending and handling appends and heartbeats, advancing the commit index, and snapshots for peers that need compacted
- * entries. Thesis 3.5, 3.6.
+ * entries. See the Raft thesis, sections 3.5 and 3.6.
  */
 import { invariant } from "../../base/invariant.js";
 import { acceptsEntries, learnQuorumSpace, spendSpace } from "./disk-space.js";
@@ -43,7 +43,7 @@ export function onHeartbeatReply(state: RaftState, response: HeartbeatReply): vo
   const peer = state.peers.get(response.from);
   if (state.role !== "leader" || peer === undefined) return;
   peer.markActive(state.tickCount);
-  // Appends that were in flight when the peer paused are lost.
+  // A peer that paused for lack of disk space has dropped the appends that were in flight, so fall back to probing.
   if (response.disk === "paused" && peer.state === "replicate") peer.probe(peer.match + 1);
   peer.disk = response.disk ?? "enough";
   peer.heartbeatAcked(state.log.lastIndex);
@@ -51,7 +51,7 @@ export function onHeartbeatReply(state: RaftState, response: HeartbeatReply): vo
   confirmReads(state);
 }
 
-/** Messages to the peer were dropped, so its in-flight appends are probably lost. Falls back to probing. */
+/** Falls back to probing after messages to the peer were dropped, because the in-flight appends are probably lost. */
 export function onPeerUnreachable(state: RaftState, id: MemberId): void {
   const peer = state.peers.get(id);
   if (peer?.state === "replicate") peer.probe(peer.match + 1);
@@ -59,8 +59,8 @@ export function onPeerUnreachable(state: RaftState, id: MemberId): void {
 
 /**
  * Commits the highest index that is durable on a majority, if that entry is from the current term. An entry from an older term can be on a
- * majority and still be overwritten, so it is only committed indirectly (thesis 3.6.2). The leader counts its own stable index only while
- * it is a voter.
+ * majority and still be overwritten, so it is committed only together with a later entry (Raft thesis, section 3.6.2). The leader counts
+ * its own stable index only while it is a voter.
  */
 export function advanceCommit(state: RaftState): void {
   const { log } = state;
@@ -75,7 +75,10 @@ export function advanceCommit(state: RaftState): void {
   }
 }
 
-/** Sends each peer its missing entries, as far as flow control allows. Runs on the leader at the end of each Ready iteration. */
+/**
+ * Sends each peer its missing entries, as far as flow control allows. Runs on the leader at the end of each iteration of the Raft driver's
+ * loop.
+ */
 export function sendAppends(state: RaftState): void {
   for (const [id, peer] of state.peers) sendTo(state, id, peer);
 }
@@ -83,7 +86,8 @@ export function sendAppends(state: RaftState): void {
 function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
   const { log } = state;
   if (peer.state === "snapshot" || peer.disk === "paused") return;
-  // The next entry is compacted, but the peer may already have it. Probe from our first entry before falling back to a snapshot.
+  // The peer's next entry is compacted here, but the peer may already have that entry. Probe from our first entry before falling back to a
+  // snapshot.
   if (peer.next < log.firstIndex) peer.probe(log.firstIndex);
   if (peer.state === "probe") {
     if (peer.open) sendAppend(state, id, peer);
@@ -94,7 +98,10 @@ function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
   else if (peer.open && needsCommitUpdate(state, peer)) sendCommitUpdate(state, id, peer);
 }
 
-/** Whether the peer can commit more than it was last sent. Its clients should not have to wait for the next heartbeat. */
+/**
+ * Whether a new commit index would let the peer commit more entries. The leader then sends the index immediately, so that the peer's
+ * clients do not wait for the next heartbeat.
+ */
 function needsCommitUpdate(state: RaftState, peer: Progress): boolean {
   return Math.min(state.log.commit, peer.next - 1) > peer.sentCommit;
 }
@@ -104,8 +111,8 @@ function sendAppend(state: RaftState, to: MemberId, peer: Progress): void {
 }
 
 /**
- * Sends the commit index in an append that needs no ack. The peer has already acknowledged the entries, and these acks would be half of all
- * messages for a put.
+ * Sends the commit index in an append that needs no ack, because the peer acknowledges the entries separately. Acks for commit updates
+ * would make up half of all messages for a put.
  */
 function sendCommitUpdate(state: RaftState, to: MemberId, peer: Progress): void {
   state.outbox.send({ ...nextAppend(state, to, peer), quiet: true });
@@ -151,7 +158,7 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
     // Only the entries that this message covers are known to match the leader's log.
     commitTo(state, Math.min(request.commit, last));
     if (state.ownRemovalIndex !== undefined && request.commit >= state.ownRemovalIndex) state.removed = true;
-    // If entries were skipped, treat the append as lost. An ack would only make the leader send more.
+    // If some entries were not accepted, send no ack, as if the append had been lost. An ack would only make the leader send more.
     if (taken === entries) accept(last);
   } else {
     reply(state, request.from, { index: previousIndex, rejectedTerm: previousTerm });
@@ -167,14 +174,15 @@ export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
   const plain: HeartbeatReply = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
   const disk = acceptsEntries(state) ? "low" : "paused";
   const echo: HeartbeatReply = state.reserveBytes === undefined ? plain : { ...plain, disk };
-  // A removed leader stops once a majority has acknowledged its removal, so that commit must be durable before we reply.
+  // A removed leader stops once a majority has acknowledged the commit of its removal. So if a membership change was committed, reply only
+  // after the commit index is durable.
   if (state.changeUnsaved) state.outbox.promise(echo);
   else state.outbox.send(echo);
 }
 
 /**
- * Replies to a leader from an older term. Members that still follow that leader ignore our vote requests, so this reply is its only way to
- * learn about the new term.
+ * Replies to a leader from an older term, so that it learns the current term. The stale leader has no other way to learn the term, because
+ * it and its followers ignore our vote requests.
  */
 export function replyToStaleLeader(state: RaftState, to: MemberId): void {
   acceptThrough(state, to, 0);
@@ -197,8 +205,9 @@ function follow(state: RaftState, leader: MemberId): void {
 
 /**
  * Whether the state machine lags so far that unapplied entries, which cannot be compacted, are piling up. The follower then accepts no more
- * entries until it catches up, but still replies to heartbeats. To the leader this looks like a lossy link, so it sends one probe per
- * heartbeat. Uncommitted entries do not count, or nothing could ever commit. The leader limits those.
+ * entries until it catches up, but still replies to heartbeats. To the leader this looks like a lossy link, so the leader sends one probe
+ * per heartbeat. Uncommitted entries are not counted, because refusing them could block all commits. The leader has its own limit on
+ * uncommitted entries.
  */
 function lagsTooFar({ log, config: { limits } }: RaftState): boolean {
   const count = log.commit - Math.max(log.applied, log.firstIndex - 1);
@@ -206,14 +215,14 @@ function lagsTooFar({ log, config: { limits } }: RaftState): boolean {
   return bytes > (limits.followerLagBytesMax ?? Infinity);
 }
 
-/** A joining member has no configuration until it receives a snapshot, and cannot use entries before that. */
+/** Whether this member has a configuration. A joining member gets its configuration from a snapshot, and cannot use entries before then. */
 function isConfigured(state: RaftState): boolean {
   return state.membership.voters.length > 0;
 }
 
 /**
- * Acknowledges through `index`, or rejects the append after `index`. A rejection carries a hint: our last entry whose term is not above the
- * rejected term. The leader then needs at most one probe per term.
+ * Acknowledges the entries through `index`, or rejects the append whose previous index is `index`. A rejection carries a hint: our last
+ * entry whose term is at most `rejectedTerm`. With this hint, the leader needs at most one probe per term.
  */
 function reply(
   state: RaftState,
@@ -248,7 +257,10 @@ export function commitTo(state: RaftState, index: number): boolean {
   return true;
 }
 
-/** Discards entries that the state file holds. Records the configuration as of `index`, to be persisted with the compaction. */
+/**
+ * Discards the entries through `index`, which the state file already holds. Records the configuration as of `index`, so that it is
+ * persisted with the compaction.
+ */
 export function compact(state: RaftState, index: number): void {
   if (index < state.log.firstIndex) return;
   const base = state.membershipAt(index);
@@ -266,7 +278,10 @@ function enterMembership(state: RaftState, membership: Membership, index: number
   if (someoneLeaves) announceRemoval(state, index);
 }
 
-/** A new peer starts as active. Otherwise the leader of a growing single-member cluster would fail CheckQuorum. */
+/**
+ * Starts replicating to new members. A new peer counts as active at first. Otherwise the leader of a single-member cluster would fail
+ * CheckQuorum right after adding a voter.
+ */
 function addPeers(state: RaftState): void {
   const { voters, learners } = state.membership;
   for (const members of [voters, learners]) {
@@ -294,19 +309,22 @@ function removePeers(state: RaftState): boolean {
   return removed;
 }
 
-/** Broadcasts the commit of the removal at `index` and starts tracking which voters have persisted it. */
+/** Broadcasts the commit of the removal at `index`, and starts tracking which voters have persisted that commit. */
 function announceRemoval(state: RaftState, index: number): void {
   state.removal = { index, elapsedTicks: 0 };
   for (const peer of state.peers.values()) peer.removalSentRound = undefined;
   sendHeartbeats(state);
 }
 
-/** Handles the driver's result for a snapshot requested through `needSnapshot`. */
+/** Handles the Raft driver's report on a snapshot transfer that was requested through `needSnapshot`. */
 export function onSnapshotSent(state: RaftState, id: MemberId, ok: boolean): void {
   if (state.role === "leader") state.peers.get(id)?.snapshotSent(ok ? "delivered" : "failed", state.log.firstIndex);
 }
 
-/** Asks the driver, once per peer, to send the snapshots that are needed. Skips inactive and paused peers. */
+/**
+ * Asks the Raft driver to send a snapshot to each peer that needs one, once per peer. Skips inactive peers and peers that have paused for
+ * lack of disk space.
+ */
 export function requestSnapshots(state: RaftState): void {
   for (const [id, peer] of state.peers) {
     if (!peer.needsSnapshot || !peer.active || peer.disk === "paused") continue;
@@ -315,7 +333,10 @@ export function requestSnapshots(state: RaftState): void {
   }
 }
 
-/** Handles a snapshot from the leader of `term`. It is installed only if its last entry is neither committed here nor in our log. */
+/**
+ * Handles a snapshot from the leader of `term`. The snapshot is installed only if its last entry is above our commit index and is not in
+ * our log.
+ */
 export function onSnapshotReceived(state: RaftState, { from, term, snapshot }: SnapshotReceived): void {
   if (term < state.term) {
     replyToStaleLeader(state, from);

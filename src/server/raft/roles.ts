@@ -1,4 +1,4 @@
-/** Transitions between the four roles: follower, pre-candidate, candidate and leader. Thesis 3.4, figure 3.3. */
+/** Transitions between the four roles: follower, pre-candidate, candidate and leader. See the Raft thesis, section 3.4 and figure 3.3. */
 import { invariant } from "../../base/invariant.js";
 import { abandonReads } from "./read-index.js";
 import type { RaftState } from "./state.js";
@@ -12,12 +12,12 @@ export function becomeFollower(state: RaftState, term: number, leader: MemberId 
   enterRole(state, "follower", leader);
 }
 
-/** Enters the PreVote phase, which changes no persistent state. Thesis 9.6. */
+/** Enters the PreVote phase, which changes no persistent state. See the Raft thesis, section 9.6. */
 export function becomePreCandidate(state: RaftState): void {
   enterRole(state, "preCandidate", undefined);
 }
 
-/** Becomes a candidate in the next term. Its vote for itself counts once it is durable. */
+/** Becomes a candidate in the next term. The candidate's vote for itself counts only once that vote is durable. */
 export function becomeCandidate(state: RaftState): void {
   enterTerm(state, state.term + 1);
   enterRole(state, "candidate", undefined);
@@ -25,8 +25,8 @@ export function becomeCandidate(state: RaftState): void {
 }
 
 /**
- * Becomes the leader and appends a no-op entry. Once a majority has stored the no-op durably, it commits all earlier entries (thesis 3.6.2)
- * and enables reads (6.4).
+ * Becomes the leader and appends a no-op entry. Once the no-op is durable on a majority, all earlier entries are committed with it, and the
+ * leader can serve reads. See the Raft thesis, sections 3.6.2 and 6.4.
  */
 export function becomeLeader(state: RaftState): void {
   invariant(state.role === "candidate", "only a candidate can become leader", { role: state.role });

@@ -1,4 +1,4 @@
-/** The mutable state of the Raft core, which the other files in this folder operate on, plus its outbox and PRNG. */
+/** The mutable state of the Raft core, on which the other files in this folder operate. This file also has the core's outbox and PRNG. */
 import { RaftLog } from "./log.js";
 import { isMember, membershipAfter } from "./membership.js";
 import { Progress } from "./progress.js";
@@ -23,7 +23,7 @@ interface Transfer {
   due: boolean;
 }
 
-/** A committed removal that a majority of the remaining voters has not persisted yet. */
+/** The removal of a member that is committed, but whose commit a majority of the remaining voters has not persisted yet. */
 export interface PendingRemoval {
   /** Index of the latest removal. */
   readonly index: number;
@@ -54,7 +54,7 @@ export class RaftState {
   /** Ticks since the last message from the leader or the last vote. On a leader, ticks since the last CheckQuorum. */
   electionElapsed = 0;
   heartbeatElapsed = 0;
-  /** Randomized in [E, 2E) on every change of role or term. */
+  /** Election timeout in ticks. On every change of role or term, it is set to a random value in [electionTicks, 2 * electionTicks). */
   electionTimeout: number;
 
   /** Candidate and pre-candidate only: the votes received. */
@@ -76,17 +76,19 @@ export class RaftState {
   durableCommit: number;
   /** Index of the change that removed this member. */
   ownRemovalIndex: number | undefined;
-  /** Whether this member was removed and the others have persisted that, so that they no longer need its vote. */
+  /** Whether this member was removed and the other members have persisted the removal, so that they no longer need this member's vote. */
   removed = false;
 
   /** Follower only: number of proposals forwarded since startup. */
   forwardCount = 0;
 
-  /** Bytes of entries that may still be written while the disk is low on space. Undefined if it has enough space. */
+  /** Bytes of entries that may still be written while the disk is low on space. Undefined if the disk has enough space. */
   reserveBytes: number | undefined;
-  /** Bytes of entries that may still be written until the next measurement of a disk with enough space. */
+  /** While the disk has enough space: the bytes of entries that may still be written until the free space is measured again. */
   allowanceBytes = Number.POSITIVE_INFINITY;
-  /** Whether the quorum needs this member even if it is low on space. Undefined until a leader has reported it. */
+  /**
+   * Whether the quorum needs this member to keep replicating even if its disk is low on space. Undefined until a leader has reported it.
+   */
   needed: boolean | undefined;
   /** The tick count at this member's last local proposal. */
   proposedAtTick = Number.NEGATIVE_INFINITY;
@@ -124,7 +126,7 @@ export class RaftState {
     return this.#isVoter;
   }
 
-  /** Whether this member is the only voter, so that its own disk is the quorum. */
+  /** Whether this member is the only voter, so that an entry is committed once it is durable locally. */
   get isAlone(): boolean {
     return this.#isAlone;
   }
@@ -136,7 +138,7 @@ export class RaftState {
     this.changeIndex = index;
   }
 
-  /** Whether leadership is being transferred. The target needs the whole log, so nothing is appended. */
+  /** Whether leadership is being transferred. No entries are appended during a transfer, because the target needs the whole log. */
   get handingOver(): boolean {
     return this.transfer !== undefined || (this.role === "leader" && !this.#isVoter);
   }
@@ -151,12 +153,15 @@ export class RaftState {
     return this.log.changes(0, index).reduce(membershipAfter, this.base);
   }
 
-  /** Returns a random election timeout, uniform in [E, 2E) ticks. Thesis 3.4. */
+  /** Returns a random election timeout, uniform in [electionTicks, 2 * electionTicks). See the Raft thesis, section 3.4. */
   drawTimeout(): number {
     return this.config.electionTicks + this.prng.below(this.config.electionTicks);
   }
 
-  /** Whether an entry of the current term is committed. If so, the commit index is at least that of every earlier leader. Thesis 6.4. */
+  /**
+   * Whether an entry of the current term is committed. If so, the commit index is at least as high as that of every earlier leader. See the
+   * Raft thesis, section 6.4.
+   */
   get committedInTerm(): boolean {
     return this.log.term(this.log.commit) === this.term;
   }
@@ -178,11 +183,17 @@ export class RaftState {
   }
 }
 
-/** Buffers the output of one Ready iteration: messages, promises (messages that wait for the disk), confirmed reads and rejections. */
+/**
+ * Buffers the core's output during one iteration of the Raft driver's loop: messages, promises, confirmed reads and rejections. A promise
+ * is a message that may be sent only after a disk write; it is not a JavaScript Promise.
+ */
 class Outbox {
   #send: Message[] = [];
   #promises: Message[] = [];
-  /** Number of leading promises that depend on the pending snapshot install. The rest depend on entries appended after it. */
+  /**
+   * Number of promises at the front of the queue that wait for the pending snapshot install. The other promises wait for entries appended
+   * after the snapshot.
+   */
   #installPromiseCount = 0;
   #reads: ConfirmedRead[] = [];
   #rejected: Rejected[] = [];
@@ -289,7 +300,7 @@ export class Prng {
     return Math.floor((mix(this.#state) / TWO_POW_32) * bound);
   }
 
-  /** The internal state, which is included in the dump of an invariant violation. */
+  /** The internal state of the PRNG, which is included in the report of an invariant violation. */
   get state(): number {
     return this.#state;
   }

@@ -1,6 +1,6 @@
 /**
- * Input and output types of the Raft core: entries, messages, events and effects. Indexes and terms are safe integers, and member ids are
- * unsigned 64-bit integers.
+ * Input and output types of the Raft core: entries, messages, events and effects. The driver (replica/raft-driver.ts) passes events to the
+ * core and performs the effects that the core returns. Indexes and terms are safe integers, and member ids are unsigned 64-bit integers.
  */
 
 /** An unsigned 64-bit member id. */
@@ -32,15 +32,15 @@ export interface Membership {
 }
 
 /**
- * A single-server membership change. Consecutive configurations differ by at most one voter, so their majorities overlap. `update` changes
- * neither voters nor learners. It exists so that URL changes are ordered with all other membership changes.
+ * A single-server membership change. Consecutive configurations differ by at most one voter, so their majorities overlap. The `update`
+ * operation changes neither voters nor learners. It exists so that URL changes are ordered with all other membership changes.
  */
 export interface MembershipChange {
   readonly op: "addVoter" | "addLearner" | "promote" | "remove" | "update";
   readonly member: MemberId;
 }
 
-/** A snapshot that replaces the log through `index`. `file` is the driver's name for it and is opaque to the core. */
+/** A snapshot that replaces the log through `index`. `file` is the driver's name for the snapshot file; the core does not interpret it. */
 export interface SnapshotMeta {
   readonly index: number;
   readonly term: number;
@@ -51,12 +51,15 @@ export interface SnapshotMeta {
 
 export interface RaftConfig {
   readonly id: MemberId;
-  /** Election timeout in ticks (E). The randomized timeout is in [E, 2E). Thesis 3.4. */
+  /**
+   * Minimum election timeout, in ticks. The actual timeout is random, in [electionTicks, 2 * electionTicks). See the Raft thesis, section
+   * 3.4.
+   */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
   readonly preVote: boolean;
   readonly limits: RaftLimits;
-  /** Whether a command grows the state. Must be pure. Only called while disk space is low. */
+  /** Returns whether a command grows the state. The function must be pure. It is called only while disk space is low. */
   readonly grows?: (data: Uint8Array) => boolean;
 }
 
@@ -69,11 +72,16 @@ export interface RaftLimits {
   readonly inflightBytesMax: number;
   readonly uncommittedBytesMax: number;
   readonly appliedLagEntriesMax: number;
-  /** Committed but unapplied bytes above which proposals are rejected. Default: 32 MiB. */
+  /** Proposals are rejected while the committed but unapplied entries exceed this size. Default: 32 MiB. */
   readonly appliedLagBytesMax?: number;
-  /** Committed but unapplied bytes, including per-entry overhead, above which a follower accepts no more entries. Default: no limit. */
+  /**
+   * A follower accepts no more entries while its committed but unapplied entries exceed this size, including per-entry overhead. Default:
+   * no limit.
+   */
   readonly followerLagBytesMax?: number;
-  /** Maximum `append` effects that are not durable yet. At the limit, new entries are batched into one write. Default: 1. */
+  /**
+   * Maximum number of `append` effects that are not durable yet. At the limit, new entries are batched into one later write. Default: 1.
+   */
   readonly appendsInflightMax?: number;
   /** Maximum entries in one `apply` effect. */
   readonly applyEntriesMax: number;
@@ -97,13 +105,13 @@ export interface RestoredState {
   readonly bootCount?: number;
 }
 
-/** An input from the driver. A request id identifies one proposal or read within this boot. A retry must use a new id. */
+/** An input from the driver. A request id identifies one proposal or read until the process restarts. A retry must use a new id. */
 export type RaftEvent =
   | { readonly kind: "tick" }
   | { readonly kind: "message"; readonly message: Message }
   /** Starts an election immediately, as a sole voter does at startup. Ignored by a leader or a learner. */
   | { readonly kind: "campaign" }
-  /** The core takes ownership of `data` and retains it in the log, so it must not be a view into a larger buffer. */
+  /** The core takes ownership of `data` and retains it in the log, so `data` must not be a view into a larger buffer. */
   | { readonly kind: "propose"; readonly requestId: number; readonly data: Uint8Array }
   /**
    * Proposes a membership change on the leader. It is rejected, and definitely not appended, if an earlier change is not applied yet
@@ -135,9 +143,10 @@ export type RaftEvent =
   /** Allows the core to discard entries through `index`, because the state file holds them durably. */
   | { readonly kind: "compact"; readonly index: number }
   /**
-   * A disk space measurement. If space is low, `reserveBytes` is the size of the entries that a follower may write until the next
-   * measurement if the quorum needs it. Otherwise `reserveBytes` is undefined, and `allowanceBytes` is the equivalent limit. That limit
-   * also applies to a leader, and undefined means no limit.
+   * A disk space measurement. It limits the bytes of entries that may be written until the next measurement.
+   * - If space is low, `reserveBytes` is the limit for a follower that the quorum needs.
+   * - Otherwise `reserveBytes` is undefined, and `allowanceBytes` is the limit for both followers and the leader. An undefined
+   *   `allowanceBytes` means no limit.
    */
   | {
       readonly kind: "diskSpace";
@@ -147,12 +156,12 @@ export type RaftEvent =
   /** Messages to this peer were dropped. */
   | { readonly kind: "peerUnreachable"; readonly peer: MemberId }
   /**
-   * The leader's host is up but its process is down. The core forgets the leader, so that it grants pre-votes. The driver then steps
-   * `campaign` after a random 0 to 50 ms, and repeats that with jitter while no leader is known.
+   * The leader's host is up but its process is down. The core forgets the leader, so that this member grants pre-votes. The driver then
+   * sends a `campaign` event after a random delay of 0 to 50 ms, and repeats the event with jitter while no leader is known.
    */
   | { readonly kind: "leaderUnreachable" };
 
-/** The work for the driver in one Ready iteration. See core.ts for the driver's contract. */
+/** The work to perform in one iteration of the Raft driver's loop. See core.ts for the driver's contract. */
 export interface Effects {
   /** Messages that may be sent at any time, in any order, and may be lost. */
   readonly send: readonly Message[];
@@ -169,8 +178,8 @@ export interface Effects {
 }
 
 /**
- * One durable write. The driver performs writes atomically in `id` order and steps `durable(id)` after each. A write may contain only
- * `sendAfter`. It then needs no disk I/O, but must still wait for all earlier writes.
+ * One durable write. The driver performs each write atomically, in `id` order, and then sends the core a `durable` event with that id. A
+ * write may contain only `sendAfter`. Such a write needs no disk I/O, but must still wait for all earlier writes.
  */
 export interface Append {
   readonly id: number;
@@ -178,15 +187,15 @@ export interface Append {
   /** Drop entries from this index on before writing `entries`. */
   readonly truncateFrom: number | undefined;
   readonly entries: readonly Entry[];
-  /**
-   * Drop entries up to and including `to`. `membership` is the configuration as of that entry, to be stored with it.
-   */
+  /** Drop entries up to and including `to`. `membership` is the configuration as of entry `to`, and must be stored in the same write. */
   readonly compact: LogCompaction | undefined;
   /**
-   * Replaces the log and the state with this snapshot, in one transaction that switches the state file pointer. The snapshot file is
-   * already complete and durable. The write contains nothing else except `hardState` and `sendAfter`, and no `apply` is emitted until it is
-   * durable. `durable(id)` also means that the new state is open, so the next `apply` starts after the snapshot. An `apply` in flight on
-   * the old state may be reported before or after that.
+   * Replaces the log and the state with this snapshot, in one transaction that makes the snapshot file the current state file. The snapshot
+   * file is already complete and durable. The write contains nothing else except `hardState` and `sendAfter`. No `apply` effect is emitted
+   * until the write is durable.
+   *
+   * The `durable` event for this write also means that the new state is open, so the next `apply` starts after the snapshot. An `apply`
+   * that is in flight on the old state may be reported before or after that event.
    */
   readonly install: SnapshotMeta | undefined;
   /** Messages that may be sent only after the write is durable. */
@@ -236,8 +245,9 @@ export interface RoleChange {
 }
 
 /**
- * The last entry that the sender knows to be committed. A receiver with the same entry commits it too, which activates any membership
- * changes that it missed. Without them it might request votes from the wrong members forever, or never campaign.
+ * The last entry that the sender knows to be committed. A receiver that has the same entry commits it too, which activates any membership
+ * changes that the receiver missed. Without those changes, the receiver might request votes from the wrong members forever, or never
+ * campaign.
  */
 export interface CommittedEntry {
   readonly index: number;
@@ -279,7 +289,7 @@ export type Message = MessageHead &
     | {
         readonly kind: "appendReply";
         readonly rejected: boolean;
-        /** Accepted: the last index known to match. Rejected: the probed previous index. */
+        /** For an accepted append, the last index that is known to match. For a rejected append, its `previousIndex`. */
         readonly index: number;
         readonly hintIndex: number;
         readonly hintTerm: number;
@@ -288,13 +298,13 @@ export type Message = MessageHead &
         readonly kind: "heartbeat";
         readonly commit: number;
         readonly readRound: number;
-        /** Absent if the leader runs an older version. */
+        /** Whether a quorum has disk space. Absent if the leader runs an older version. */
         readonly space?: QuorumSpace;
       }
     | {
         readonly kind: "heartbeatReply";
         readonly readRound: number;
-        /** Absent if the sender has enough space. `paused` means that it accepts no entries. */
+        /** Absent if the sender has enough disk space. `paused` means that the sender accepts no entries. */
         readonly disk?: "low" | "paused";
       }
     | { readonly kind: "readForward"; readonly boot: number; readonly requestId: number }

@@ -1,7 +1,7 @@
 /**
- * Free disk space thresholds, and the ballast: a file that only reserves disk space. On a full disk every SQLite write fails, even a
- * delete. The ballast is therefore removed when the disk is almost full or a write has failed, which frees enough space to restart, delete
- * keys and compact.
+ * Free disk space thresholds, and the ballast: a file whose only purpose is to reserve disk space. On a full disk every SQLite write fails,
+ * even a delete. The ballast is therefore removed when the disk is almost full or a write has failed. Removing it frees enough space to
+ * restart, delete keys and compact.
  */
 import { randomFillSync } from "node:crypto";
 import { rmSync, statSync } from "node:fs";
@@ -17,7 +17,7 @@ export interface DiskSpace {
 
 const gibibyte = 1024 ** 3;
 const workBytesMax = 64 * 1024 ** 2;
-/** On a small disk, both `freeBytesMin` and `workBytes` are this fraction of the disk. */
+/** On a small disk, both `freeBytesMin` and `workBytes` are this fraction of the total disk size. */
 const reservedShare = 0.05;
 
 export async function diskSpace(dir: string): Promise<DiskSpace> {
@@ -26,21 +26,25 @@ export async function diskSpace(dir: string): Promise<DiskSpace> {
 }
 
 /**
- * Returns the free space below which a member accepts no more data: 1 GiB, or 5% of a disk smaller than 20 GiB. Deletes, compaction and the
- * WALs need the remainder. The threshold is low because etcd has none, and operators usually know that a disk is nearly full.
+ * Returns the free space below which a member accepts no more data: 1 GiB, or 5% of a disk smaller than 20 GiB. The remaining space is
+ * needed for deletes, compaction and the WALs. The threshold is low because etcd has no such threshold, and operators usually know when a
+ * disk is nearly full.
  */
 export function freeBytesMin({ totalBytes }: Pick<DiskSpace, "totalBytes">): number {
   return Math.min(gibibyte, totalBytes * reservedShare);
 }
 
-/** Returns the working space that lets a member run for a while: 64 MiB, or 5% of a disk smaller than 1.25 GiB. */
+/**
+ * Returns the free space that a member needs to keep running for a while: 64 MiB, or 5% of a disk smaller than 1.25 GiB. This is also the
+ * size of the ballast.
+ */
 export function workBytes({ totalBytes }: Pick<DiskSpace, "totalBytes">): number {
   return Math.floor(Math.min(workBytesMax, totalBytes * reservedShare));
 }
 
 /**
- * Returns the free space at which a member that was low on space resumes normal operation. The margin prevents flapping, and is larger than
- * the space that removing the ballast can free.
+ * Returns the free space at which a member that was low on space resumes normal operation. The margin above `freeBytesMin` prevents
+ * flapping. It is larger than the space that removing the ballast can free.
  */
 export function resumeBytes(space: Pick<DiskSpace, "totalBytes">): number {
   return Math.ceil(freeBytesMin(space) * 1.25);
@@ -51,15 +55,15 @@ export function needsBallastSpace(space: DiskSpace): boolean {
   return space.freeBytes < workBytes(space) / 4;
 }
 
-/** An entry is written to the log and the state, and to the WAL of each. */
+/** Each entry is written four times: to the Raft log, to the state file, and to the WAL of each database. */
 const copiesOfAnEntry = 4;
 
-/** Returns the bytes of entries that fit on the disk, leaving some space for votes. */
+/** Returns how many bytes of log entries still fit on the disk, leaving some space for recording votes. */
 export function reserveBytes(space: DiskSpace): number {
   return Math.max(0, Math.floor((space.freeBytes - workBytes(space) / 8) / copiesOfAnEntry));
 }
 
-/** The ballast is written and synced in small steps, because one large fsync would delay the log's fsyncs. */
+/** The ballast is written and synced in steps of this size, because one large fsync would delay the fsyncs of the Raft log. */
 const stepBytes = 1024 * 1024;
 const fileMode = 0o600;
 

@@ -1,23 +1,31 @@
 /**
- * Decides whether to trust the leader's wall clock after it jumps backwards. The clock is either wrong now or was ahead before, and the
- * state cannot recover earlier timestamps once it has discarded them. So the clock is suspect until it catches up again or has stayed on
- * its new time for a while.
+ * Decides whether the leader may use its wall clock for revision timestamps after the clock has jumped backwards.
+ *
+ * A backward jump has two possible causes: the clock is wrong now, or it was ahead before and has been corrected. Accepting a wrong time is
+ * costly, because the state machine may then mark correct timestamps as unreliable, which cannot be undone. The clock is therefore
+ * "suspect" after a backward jump, and the leader records no time while it is.
+ *
+ * The clock is trusted again in three cases: it catches up with the latest trusted time, the jump only undoes an earlier forward jump, or
+ * five minutes have passed.
  */
 import { driftSecondsMax } from "../state/timestamp-recorder.js";
 
-/** After this long, a backward jump is accepted as a correction. */
+/** Maximum time for which the clock is suspect, in ms. After this long, a backward jump is accepted as a correction. */
 const probationMs = 5 * 60_000;
 const stepMsMin = driftSecondsMax * 1000;
 
 export class ClockCheck {
   /** The latest trusted time, in Unix seconds. */
   private latestSeconds = 0;
-  /** Wall clock minus monotonic clock, which changes only when the wall clock is set. */
+  /** Wall clock minus monotonic clock at the last check. This difference changes only when the wall clock is set. */
   private offsetMs: number | undefined;
   private offsetBeforeJumpMs: number | undefined;
   private suspectSinceMs: number | undefined;
 
-  /** Called at the start of a term. `seconds` is the latest reliable time in the state. */
+  /**
+   * Sets the latest trusted time when this member starts to record timestamps as the leader. `seconds` is the latest reliable timestamp in
+   * the state.
+   */
   startFrom(seconds: number): void {
     this.latestSeconds = this.suspectSinceMs === undefined ? seconds : Math.max(seconds, this.latestSeconds);
   }
@@ -28,7 +36,8 @@ export class ClockCheck {
     const stepMs = offsetMs - (this.offsetMs ?? offsetMs);
     if (this.suspectSinceMs === undefined) {
       if (stepMs > stepMsMin) this.offsetBeforeJumpMs = this.offsetMs;
-      // An idle cluster has no recent timestamp that would reveal the jump.
+      // After a backward jump, treat the time just before the jump as trusted. An idle cluster has no recent timestamp that would reveal
+      // the jump.
       if (stepMs < -stepMsMin) this.latestSeconds = Math.max(this.latestSeconds, Math.floor((wallMs - stepMs) / 1000));
     }
     this.offsetMs = offsetMs;

@@ -1,6 +1,10 @@
 /**
- * Automatic compaction. The leader compacts the MVCC history, retaining either a time span (periodic mode) or a number of revisions
- * (revision mode). Every member compacts its own Raft log.
+ * Decides when to compact. There are two unrelated kinds of compaction here:
+ * - Auto-compaction of the MVCC history. The leader proposes it, retaining either a time span (periodic mode) or a number of revisions
+ *   (revision mode). Periodic mode samples the current revision over time to find the revision to compact to.
+ * - Compaction of the Raft log, which every member does for its own log.
+ *
+ * The compacted MVCC rows are deleted in batches by maintenance.ts.
  */
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
@@ -26,12 +30,12 @@ export interface AutoCompactorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly rule: AutoCompactionRule;
-  /** Persists samples across restarts. If undefined, the retention period starts over on each start. */
+  /** Persists the revision samples across restarts. If undefined, the retention period starts over on each start. */
   readonly revisionHistory?: RevisionHistory | undefined;
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
 }
 
-/** Minimum retention for which samples are persisted. A shorter period can simply start over after a restart. */
+/** Revision samples are persisted only if the retention period is at least this long. A shorter period can start over after a restart. */
 const persistedRetentionMsMin = 10 * 60_000;
 
 /** Proposes automatic compactions while this member is the leader. */
@@ -80,7 +84,7 @@ const hourMs = 3_600_000;
 const revisionIntervalMs = 5 * 60_000;
 const samplesPerInterval = 10;
 
-/** The current revision at a point in monotonic time. */
+/** The store's revision at a point in monotonic time. */
 export interface RevisionSample {
   readonly atMs: number;
   readonly revision: number;
@@ -95,7 +99,10 @@ export interface AutoCompaction {
   readonly samples: readonly RevisionSample[];
 }
 
-/** `samples` are from before a restart, oldest first, converted to the current monotonic clock. */
+/**
+ * Creates the compaction schedule for a rule. `samples` are the samples from before a restart, oldest first, converted to this process's
+ * monotonic clock.
+ */
 export function createAutoCompaction(
   rule: AutoCompactionRule,
   startedMs: number,
@@ -112,8 +119,8 @@ export function createAutoCompaction(
 }
 
 /**
- * Samples the revision ten times per interval, and compacts to the newest sample that is at least as old as the retention period. A failed
- * compaction is retried at the next sample.
+ * Periodic mode. Compacts once per retention period, or once per hour if the period is longer. Samples the revision ten times per interval,
+ * and compacts to the newest sample that is at least as old as the retention period. A failed compaction is retried at the next sample.
  */
 class PeriodicCompaction implements AutoCompaction {
   samples: readonly RevisionSample[];
@@ -171,11 +178,14 @@ class RevisionCompaction implements AutoCompaction {
 type Clocks = Pick<Clock, "monotonicMs" | "wallMs">;
 
 /**
- * Persists revision samples across restarts. Without it, a member that restarts more than once per retention period would never compact.
- * Samples are stored with wall-clock times, since only the wall clock advances while the process is down.
+ * Persists revision samples across restarts. Otherwise a member that restarts more than once per retention period would never compact.
+ * Samples are stored with wall-clock times, because the monotonic clock starts over with each process.
  */
 export interface RevisionHistory {
-  /** Returns the samples on this process's monotonic clock, oldest first. Omits those in the future or beyond revision `newest`. */
+  /**
+   * Returns the samples, oldest first, converted to this process's monotonic clock. Omits samples whose time is in the future or whose
+   * revision is above `newest`.
+   */
   read(clock: Clocks, newest: number): readonly RevisionSample[];
   /** Writes asynchronously and without fsync. Losing the samples only delays compaction. */
   write(clock: Clocks, samples: readonly RevisionSample[]): void;
@@ -183,7 +193,7 @@ export interface RevisionHistory {
 
 const fileName = "revision-history.json";
 const fileMode = 0o600;
-/** Above this many samples, only every nth is stored, because a retention period can be years long. */
+/** Maximum number of samples to store. A retention period can be years long, so longer lists are thinned out evenly. */
 const samplesMax = 1000;
 
 /** Stores the samples in a small JSON file in the data directory. */
@@ -223,7 +233,9 @@ export class RevisionHistoryFile implements RevisionHistory {
       return Array.isArray(found) ? found.filter(isSample) : [];
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") {
-        this.logger.warn("failed to read the revision history; restarting the retention period", { error });
+        this.logger.warn("failed to read the revision history for auto-compaction; the retention period starts over", {
+          error,
+        });
       }
       return [];
     }
@@ -234,7 +246,7 @@ export class RevisionHistoryFile implements RevisionHistory {
       await writeFile(`${this.path}.tmp`, text, { mode: fileMode });
       await rename(`${this.path}.tmp`, this.path);
     } catch (error) {
-      this.logger.warn("failed to write the revision history", { error });
+      this.logger.warn("failed to write the revision history for auto-compaction", { error });
     }
   }
 }
@@ -247,19 +259,24 @@ interface LogCompactorOptions {
   readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "logBytes">;
   readonly state: Pick<StateRunner, "makeDurable">;
   readonly limits: Pick<ReplicaLimits, "catchUpEntries" | "logSlackEntries" | "logBytesMax">;
-  /** Returns the index after which entries must be retained for a snapshot in flight, or undefined if there is none. */
+  /**
+   * Returns the index after which entries must be retained for a snapshot transfer or a defragmentation, or undefined if neither needs any.
+   */
   readonly pinned: () => number | undefined;
   readonly step: (event: RaftEvent) => void;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly observer: Pick<ReplicaObserver, "madeDurable"> | undefined;
 }
 
-/** Above this multiple of its size limit, the log is compacted despite a snapshot in flight. The receiver then needs another one. */
+/**
+ * Once the log exceeds this multiple of its size limit, it is compacted even if a snapshot transfer still needs the entries. The receiving
+ * member then needs another snapshot.
+ */
 const pinnedBytesFactor = 4;
 
 /**
- * Compacts the Raft log. Retains a tail for lagging members, entries that the state file does not hold durably yet, and entries that the
- * receiver of a snapshot in flight will need.
+ * Compacts the Raft log. Three kinds of entries are retained: the most recent entries, for lagging members; entries that are not yet
+ * durable in the state file; and entries that a member will need after the snapshot that it is receiving.
  */
 export class LogCompactor {
   private readonly options: LogCompactorOptions;

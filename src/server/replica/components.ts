@@ -30,9 +30,12 @@ interface ReplicaHooks {
   readonly pauseApplying: () => Promise<() => void>;
 }
 
-/** Maximum size of the commands buffered while there is no leader or the window is full. */
+/** Maximum total size of the commands that are buffered while there is no leader or the flow control window is full. */
 const heldBytesMax = 128 * 1024 * 1024;
-/** Half of a bulk lane's queue (peer/link.ts), and small enough that the windows of several members stay within the leader's limits. */
+/**
+ * The flow control window: maximum bytes of large commands that are proposed but not yet applied. It is half the size of the bulk send
+ * queue in peer/link.ts. It is also small enough that the windows of several members together stay within the leader's limits.
+ */
 const windowBytes = 8 * 1024 * 1024;
 
 export type Components = ReturnType<typeof createComponents>;
@@ -43,7 +46,8 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
   const { limits, identity } = options;
   const lowDisk = new LowDisk({ ...options, ...hooks, ...common });
   const files = createFileComponents(options, hooks, lowDisk);
-  // Members compare the stored data, because compaction hashes are lost on restart and older versions have none.
+  // Members compare hashes of the stored data, not the hashes cached at compaction. Those cached hashes are lost on restart, and older
+  // versions have none.
   const hashKv = (revision: number) => files.maintenance.hashStored(revision);
   const shared = { ...options, ...hooks, ...common, state, memberId: identity.memberId, ...limits, hashKv };
   const leases = new ReplicaLeases({ ...shared, checkpoint: options.leaseCheckpoint });
@@ -78,7 +82,7 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
   };
 }
 
-/** Creates the components in which requests wait: for a proposal, a read index, the leader or an applied index. */
+/** Creates the components that hold waiting requests. A request can wait for a proposal, a read index, the leader or an applied index. */
 function createCommon(options: ReplicaOptions, { step }: ReplicaHooks) {
   const { core, peers, clock, identity, limits } = options;
   const proposals = new Proposals({
@@ -140,7 +144,7 @@ export interface ReplicaCounts {
   readonly slowReads: number;
   readonly failedReads: number;
   readonly leaderChanges: number;
-  /** Read transactions that are open for snapshots and hashes. */
+  /** Number of read transactions that are open for snapshots and hashes. */
   readonly longReads: number;
   /** Whether a defragmentation is running. */
   readonly defragmenting: boolean;
@@ -194,7 +198,7 @@ export function getRaftStatus(core: RaftCore, memberId: MemberId): RaftStatus {
   };
 }
 
-/** Only the leader tracks progress. */
+/** Returns this member's own progress, or undefined if it is not the leader. Only the leader tracks progress. */
 function ownProgress({ role, stableIndex, lastIndex }: RaftCore): ProgressStatus | undefined {
   return role === "leader" ? { match: stableIndex, next: lastIndex + 1, state: "replicate" } : undefined;
 }
@@ -203,7 +207,7 @@ function hex(id: MemberId | undefined): string {
   return (id ?? 0n).toString(16);
 }
 
-/** `preCandidate` -> `StatePreCandidate`. */
+/** Converts a state name to etcd's form, for example `preCandidate` to `StatePreCandidate`. */
 function toEtcdStateName(state: string): string {
   return `State${state.charAt(0).toUpperCase()}${state.slice(1)}`;
 }

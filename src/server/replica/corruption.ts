@@ -1,7 +1,9 @@
 /**
- * Corruption detection. Each member scrubs its own data, and the leader compares hashes across members. Corruption that a member detects
- * locally stops only that member. A hash mismatch raises the CORRUPT alarm, which, as in etcd, rejects all writes until an operator
- * intervenes.
+ * Corruption detection. Each member verifies (scrubs) its own data in the background, and the leader compares hashes across members. If a
+ * member finds corruption in its own data, only that member stops. A hash mismatch raises the CORRUPT alarm. As in etcd, all writes are
+ * then rejected until an operator intervenes.
+ *
+ * Each member keeps a rolling hash of all changes that it has applied. A "mark" is the value of that hash at a particular log index.
  */
 
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../../proto/gen/etcd/rpc.js";
@@ -29,8 +31,8 @@ interface DivergenceOptions extends HashCheckOptions {
 type Groups = ReadonlyMap<number, readonly MemberId[]>;
 
 /**
- * Checks on the leader that members at the same applied index have the same state. Compares rolling hashes of the applied changes and, if
- * configured, hashes of the stored data. Raises the CORRUPT alarm for members that differ.
+ * Checks on the leader that members at the same applied index have the same state. Compares the rolling hashes and, if configured, hashes
+ * of the stored data. Raises the CORRUPT alarm for members that differ.
  */
 export class DivergenceChecker {
   private readonly options: DivergenceOptions;
@@ -56,7 +58,7 @@ export class DivergenceChecker {
     return this.hashes.checkInitially();
   }
 
-  /** Ignores the responses still in flight, because the state can no longer be read. */
+  /** Makes the checker ignore responses that are still in flight, because the state can no longer be read. */
   close(): void {
     this.closed = true;
   }
@@ -78,7 +80,7 @@ export class DivergenceChecker {
     );
     this.inFlight = false;
     if (this.closed) return;
-    // If a member did not respond, repeat the check in the next round.
+    // If a member did not respond, leave `lastIndex` unchanged, so that the next interval repeats the check.
     if (responses.every(({ marks }) => marks !== undefined)) this.lastIndex = newest;
     const known = responses.filter((reply): reply is MemberMarks => reply.marks !== undefined);
     const members = [{ id: memberId, marks: state.stateMarks() }, ...known];
@@ -133,8 +135,8 @@ interface Difference {
 }
 
 /**
- * Returns the members whose hash differs from the majority's at some index. Returns member 0 if hashes differ but no index with a mismatch
- * has a majority.
+ * Returns the members whose hash differs from the majority's hash at some index. If hashes differ but no majority exists at any of the
+ * differing indexes, returns member 0 (unknown).
  */
 export function findDivergent(members: readonly MemberMarks[]): readonly Difference[] {
   const blamed = new Map<MemberId, Difference>();
@@ -160,14 +162,14 @@ function groupsByIndex(members: readonly MemberMarks[]): ReadonlyMap<number, Gro
   return byIndex;
 }
 
-/** Returns undefined if no hash has a majority. */
+/** Returns the members outside the majority, or undefined if no hash has a majority. */
 function findMinority(groups: Groups): readonly MemberId[] | undefined {
   const all = [...groups.values()].flat();
   const majority = [...groups.values()].find((ids) => ids.length * 2 > all.length);
   return majority === undefined ? undefined : all.filter((id) => !majority.includes(id));
 }
 
-/** Long, because the peer reads its whole store to compute the hash. */
+/** Timeout for fetching a peer's hash. It is long because the peer reads its whole store to compute the hash. */
 const hashTimeoutMs = 60_000;
 
 interface HashCheckOptions {
@@ -177,9 +179,9 @@ interface HashCheckOptions {
   readonly logger: Logger;
   /** Interval between comparisons of the stored data. 0 disables them. */
   readonly hashIntervalMs: number;
-  /** Interval between checks for a new compaction to compare at. 0 disables them. */
+  /** Interval between checks for a new compaction. Members are compared at each new compaction revision. 0 disables these checks. */
   readonly compactHashIntervalMs: number;
-  /** Rejects with a WireError. */
+  /** Hashes this member's stored data at a revision (0 for the current revision). Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
 }
 
@@ -194,7 +196,10 @@ type PeerHash =
   | { readonly id: MemberId; readonly hash: number; readonly compactRevision: number }
   | { readonly id: MemberId; readonly failure: string };
 
-/** This member's data differs from its peers', so it must not serve clients. The process exits with code 1, as etcd does. */
+/**
+ * Thrown if this member's data differs from its peers' data, so that it must not serve clients. The process exits with code 1, as etcd
+ * does.
+ */
 class DataInconsistent extends Error {
   override readonly name = "DataInconsistent";
   readonly reason = "dataInconsistent";
@@ -271,14 +276,17 @@ class HashChecks {
       });
   }
 
-  /** Skips members that are behind or have a different compact revision. */
+  /** Compares the members at the current revision. Skips members that are behind or have a different compact revision. */
   private async checkNewest(): Promise<void> {
     const own = await this.options.hashKv(0);
     const checked = await this.checkAt(own, "same compact revision then hashes must match");
     this.options.logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
   }
 
-  /** All members compact at the same revisions, so the data that remains must be identical. */
+  /**
+   * Compares the members at the latest compaction revision. All members compact at the same revisions, so the remaining data must be
+   * identical.
+   */
   private async checkCompaction(): Promise<void> {
     const { state, hashKv, logger, memberId } = this.options;
     const revision = state.compactRevision();
@@ -291,7 +299,7 @@ class HashChecks {
     logger.info("finished compaction hash check", { "number-of-hashes-checked": checked });
   }
 
-  /** Returns the number of peers that could be compared. */
+  /** Compares `own` with each peer's hash at the same revision. Returns the number of peers that could be compared. */
   private async checkAt(own: HashResult, problem: string): Promise<number> {
     const responses = await this.peerHashes(own.hashRevision);
     const comparable = responses.flatMap((peer) =>
@@ -337,15 +345,18 @@ function initialFailure(failure: string): string {
 
 /** Number of compaction hashes to retain, the same as in etcd. */
 const cachedHashesMax = 10;
-/** A larger state is not hashed at compactions, because a full scan takes about 4 s of CPU per GB. This is etcd's default quota. */
+/**
+ * A state larger than this is not hashed at compactions, because a full scan takes about 4 s of CPU time per GB. The limit equals etcd's
+ * default storage quota.
+ */
 const hashedStateBytesMax = 2 * 1024 ** 3;
 
 type HashCallback = (hash: HashResult | undefined) => void;
 
 /**
  * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
- * member stops. After a restart, or for a large state, there is no such hash and HashKV hashes the data that remains. Members therefore do
- * not use these hashes to compare their states.
+ * member stops. After a restart, or for a large state, no hash is cached, and HashKV hashes the remaining data instead. Members therefore
+ * do not use the cached hashes to compare their states.
  */
 export class CompactionHashes {
   private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
@@ -358,7 +369,7 @@ export class CompactionHashes {
     this.state = state;
   }
 
-  /** Queues an applied compaction. Its rows must not be deleted until it is hashed. */
+  /** Queues an applied compaction for hashing. The compacted rows must not be deleted until the hash has been computed. */
   expect(compaction: Compaction): void {
     this.due.push(compaction);
   }
@@ -401,7 +412,7 @@ const stepRowsMax = 200;
 const bytesPerSecondMax = 20_000_000;
 /** The pause after a step is this multiple of the step's duration. */
 const restFactor = 9;
-/** Delays the first pass, because startup has more urgent work. */
+/** Delay before the first scrub pass, because startup has more urgent work. */
 const firstDelayMs = 10_000;
 
 interface ScrubberOptions {
@@ -415,8 +426,8 @@ interface ScrubberOptions {
 }
 
 /**
- * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps with
- * pauses in proportion to their duration, so it backs off when the machine is busy.
+ * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps. The pause
+ * after a step is proportional to the step's duration, so the scrubber slows down when the machine is busy.
  */
 export class Scrubber {
   private readonly options: ScrubberOptions;
@@ -439,7 +450,7 @@ export class Scrubber {
   }
 
   private after(delayMs: number, work: () => void): void {
-    // A timer longer than `timerMsMax` would never fire.
+    // Split a long delay into several timers, because a timer longer than `timerMsMax` would never fire.
     const next = delayMs > timerMsMax ? (): void => this.after(delayMs - timerMsMax, work) : work;
     if (!this.closed)
       this.cancel = this.options.clock.after(Math.min(delayMs, timerMsMax), () => this.closed || next());

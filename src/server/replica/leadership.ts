@@ -1,6 +1,8 @@
 /**
- * Leadership handling outside the core: transfers (on request, before shutdown, and when the leader's own work stalls), warnings about late
- * heartbeats, and fast failover when the leader's process is down.
+ * Leadership handling outside the Raft core:
+ * - Leadership transfers: on request, before shutdown, and when the leader's disk or state machine stalls.
+ * - Warnings about late heartbeats.
+ * - Fast failover when the leader's process is down.
  */
 import { status, WireError } from "../../../proto/status.js";
 import type { RaftCore } from "../raft/core.js";
@@ -23,9 +25,12 @@ export interface LeadershipTransferOptions {
   readonly step: (event: RaftEvent) => void;
 }
 
-/** Maximum wait for a transfer, in election timeouts. The core aborts after one, and learning of the new leader takes extra time. */
+/**
+ * Maximum wait for a transfer, in election timeouts. The Raft core aborts a transfer after one election timeout, and this member needs
+ * extra time to learn who the new leader is.
+ */
 const waitElections = 2;
-/** Poll interval for detecting that the target has exited, as happens when a whole cluster is stopped at once. */
+/** Poll interval for detecting that the transfer target has exited, as happens when a whole cluster is stopped at once. */
 const targetPollMs = 20;
 
 interface WaitLimits {
@@ -43,8 +48,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Resolves when this member sees `target` as the leader. Rejects with NotLeader, BadLeaderTransferee (not a voter, or paused for lack of
-   * disk space) or, after at most two election timeouts, LeaderTransferTimeout.
+   * Transfers leadership to `target`, and resolves when this member sees `target` as the leader. Rejects with NotLeader, with
+   * BadLeaderTransferee if the target is not a voter or is low on disk space, or with LeaderTransferTimeout after two election timeouts.
    */
   async to(target: MemberId, { signal }: WaitOptions): Promise<void> {
     const { core, state, clock, electionMs } = this.options;
@@ -63,7 +68,7 @@ export class LeadershipTransfer {
   }
 
   /**
-   * If this member is the leader, transfers leadership to the best voter, or to the next best if that one disconnects. Takes at most one
+   * If this member is the leader, transfers leadership to the best voter. If that voter disconnects, tries the next best. Takes at most one
    * election timeout.
    */
   async transferToBestVoter(): Promise<void> {
@@ -95,7 +100,10 @@ export class LeadershipTransfer {
     return candidates.toSorted((a, b) => a.sinceMs - b.sinceMs).at(0)?.id;
   }
 
-  /** Whether the voter is low on disk space while a quorum is not. As the leader, it would transfer leadership again immediately. */
+  /**
+   * Whether the voter is low on disk space while a quorum has enough. If such a voter became the leader, it would immediately transfer
+   * leadership again.
+   */
   private lacksDiskSpace(id: MemberId): boolean {
     const { core } = this.options;
     return core.peer(id)?.diskLow === true && core.quorumSpace === "enough";
@@ -160,7 +168,10 @@ export class HeartbeatMonitor {
 
 /** Maximum delay before the first attempt to campaign. */
 const firstWithinMs = 50;
-/** Delay between attempts: long enough for the previous replies, and jittered so that two members do not collide again. */
+/**
+ * The delay between attempts is `nextAfterMs` plus jitter. It is long enough for the replies to the previous attempt to arrive. The jitter
+ * keeps two members from campaigning at the same time again.
+ */
 const nextAfterMs = 50;
 const nextJitterMs = 100;
 
@@ -173,8 +184,8 @@ export interface PeerDownOptions {
 }
 
 /**
- * Starts an election without waiting for the election timeout when the leader's host refuses connections, which indicates that its process
- * is down. This is safe because PreVote still needs a majority and reads do not rely on a leader lease.
+ * Starts an election without waiting for the election timeout when the leader's host refuses connections, which indicates that the leader's
+ * process is down. This is safe because PreVote still needs a majority and reads do not rely on a leader lease.
  */
 export class PeerDown {
   private readonly options: PeerDownOptions;
@@ -212,8 +223,8 @@ export class PeerDown {
     const { core, clock, random, step } = this.options;
     this.cancel = undefined;
     if (core.leader !== undefined || clock.monotonicMs() >= this.untilMs) return;
-    // A new term means that an election is in progress, either ours or one that we voted in. Skip this attempt: campaigning now would void
-    // those votes, or depose a new leader whose first message has not arrived yet.
+    // A new term means that an election is in progress, either our own or one in which we voted. Skip this attempt. Campaigning now would
+    // invalidate the votes already cast, or depose a new leader whose first message has not arrived yet.
     const electionInProgress = core.term !== this.lastTerm;
     this.lastTerm = core.term;
     if (!electionInProgress) step({ kind: "campaign" });
@@ -229,19 +240,20 @@ export interface SlowLeaderOptions {
   readonly transfer: (to: MemberId) => void;
 }
 
-/** Election timeouts without progress after which work counts as stalled. */
+/** Work counts as stalled after this many election timeouts without progress. */
 const stalledElections = 2;
 
 /**
- * Transfers leadership when the leader's disk or store thread stalls. Heartbeats would continue, so no follower would campaign, while
- * requests time out and leases expire. Time is counted in ticks, so that a suspended process is not mistaken for a slow disk.
+ * Transfers leadership when the leader's disk or state machine stalls. Such a leader still sends heartbeats, so no follower would campaign,
+ * but requests would time out and leases would expire. Time is counted in ticks, so that a suspended process is not mistaken for a slow
+ * disk.
  */
 export class SlowLeader {
   private readonly options: SlowLeaderOptions;
   private appliedIndex = 0;
-  /** Ticks without apply progress while committed entries were waiting. */
+  /** Number of ticks in which committed entries were waiting but none was applied. */
   private applyTicks = 0;
-  /** Ticks until the next attempt, so that writes can proceed if no follower can take over. */
+  /** Ticks until the next transfer attempt. An attempt blocks writes, so the pause lets writes proceed if no follower can take over. */
   private cooldownTicks = 0;
 
   constructor(options: SlowLeaderOptions) {

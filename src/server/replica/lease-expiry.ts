@@ -1,6 +1,8 @@
 /**
- * Lease expiry on the leader: a heap of deadlines on a clock that stops while the process is suspended. The leader revokes an expired lease
- * by proposing a command. Followers never expire leases.
+ * Lease expiry on the leader. Deadlines are stored in a heap and use a clock that stops while the process is suspended. The leader revokes
+ * an expired lease by proposing a command. Followers never expire leases.
+ *
+ * A checkpoint is a log entry that records the remaining time of a lease, so that a new leader does not restart the full TTL.
  */
 import TinyQueue from "tinyqueue";
 import { status, WireError } from "../../../proto/status.js";
@@ -9,7 +11,10 @@ import type { Lease, LeaseChange } from "../state/types.js";
 /** Maximum leases expired per scan, and maximum revocations in flight, as in etcd. */
 const expiredPerScanMax = 500;
 const revocationsInFlightMax = 16;
-/** As in etcd, a new leader with at least `spreadLeasesMin` leases spreads their expiry to at most `expiriesPerSecondMax` per second. */
+/**
+ * As in etcd, a new leader with at least `spreadLeasesMin` leases postpones their deadlines, so that at most `expiriesPerSecondMax` leases
+ * expire per second.
+ */
 const spreadLeasesMin = 1000;
 const expiriesPerSecondMax = 750;
 
@@ -28,10 +33,13 @@ interface TrackedLease {
   deadlineMs: number;
   /** The time of this lease's heap entry. Never later than `deadlineMs`. */
   queuedMs: number;
-  /** Number of checkpoints proposed, including a stored one, and how many of them a later entry has cleared. */
+  /**
+   * `checkpoints` counts the checkpoints proposed for this lease, plus one if the state already had a checkpoint when this member became
+   * the leader. `clearedCheckpoints` counts how many of those checkpoints a renewal has cleared.
+   */
   checkpoints: number;
   clearedCheckpoints: number;
-  /** Number of renewals that arrived in time and are waiting for confirmation of leadership. */
+  /** Number of renewals that arrived before the deadline and are waiting for a quorum to confirm this member's leadership. */
   pendingRenewals: number;
   /** Renewals that are waiting for the expired lease to be revoked. */
   readonly waiters: Waiter[];
@@ -64,8 +72,8 @@ export class LeaseExpiry {
   }
 
   /**
-   * Called once this member is the leader and has applied all entries of earlier terms. Restarts every lease with its checkpointed
-   * remaining time, or else its full TTL, plus one election timeout.
+   * Called once this member is the leader and has applied all entries of earlier terms. Gives every lease a new deadline: its checkpointed
+   * remaining time, or its full TTL if it has no checkpoint. One election timeout is added in both cases.
    */
   promote(leases: readonly Lease[]): void {
     this.demote();
@@ -100,14 +108,14 @@ export class LeaseExpiry {
           this.forget(change.id);
           break;
         case "checkpointed":
-        // Already counted when it was proposed.
+        // The checkpoint was already counted when it was proposed.
       }
     }
   }
 
   /**
-   * Registers a renewal that is waiting for confirmation of leadership. The lease does not expire until the returned function is called, so
-   * that a slow server does not cost the client its lease. Does nothing if the lease has already expired.
+   * Registers a renewal that is waiting for a quorum to confirm this member's leadership. The lease does not expire until the returned
+   * function is called, so that a client does not lose its lease because the server is slow. Does nothing if the lease has already expired.
    */
   beginRenewal(id: bigint): () => void {
     const lease = this.running.get(id);
@@ -119,8 +127,8 @@ export class LeaseExpiry {
   }
 
   /**
-   * Renews a lease and returns its TTL in seconds, or undefined if it is unknown. For an expired lease, resolves to 0 once it is revoked,
-   * or rejects with NotPrimaryLessor if this member loses leadership first.
+   * Renews a lease and returns its TTL in seconds, or undefined if the lease is unknown. For an expired lease, returns a promise that
+   * resolves to 0 once the lease is revoked. The promise rejects with NotPrimaryLessor if this member loses leadership first.
    */
   renew(id: bigint): Promise<number> | number | undefined {
     const lease = this.running.get(id);
@@ -133,7 +141,7 @@ export class LeaseExpiry {
     const lease = this.running.get(id);
     if (lease === undefined || this.isExpired(lease)) return undefined;
     lease.deadlineMs = this.options.nowMs() + lease.ttlSeconds * 1000;
-    // The deadline that a new leader assigned can be later than the renewed one.
+    // A renewal can move the deadline earlier, because a new leader extends all deadlines. The lease then needs an earlier heap entry.
     if (lease.deadlineMs < lease.queuedMs) this.queue(id, lease, lease.deadlineMs);
     return lease.ttlSeconds;
   }
@@ -145,14 +153,18 @@ export class LeaseExpiry {
   }
 
   ordered(): readonly bigint[] {
-    // Sort indexes by a typed array. That is several times faster than sorting the entries, and this call blocks the event loop.
+    // Sort array positions by deadlines stored in a typed array. That is several times faster than sorting the leases themselves, which
+    // matters because this call blocks the event loop.
     const ids = [...this.running.keys()];
     const deadlines = new Float64Array([...this.running.values()].map(({ deadlineMs }) => deadlineMs));
     const positions = ids.map((_, at) => at).toSorted((a, b) => (deadlines[a] ?? 0) - (deadlines[b] ?? 0));
     return positions.map((at) => ids[at] ?? 0n);
   }
 
-  /** Returns the leases with more than `moreThanSeconds` left, with that time rounded up, and counts a checkpoint for each. */
+  /**
+   * Returns the leases that have more than `moreThanSeconds` left, with their remaining time rounded up. Increments the checkpoint count of
+   * each returned lease.
+   */
   checkpoint(moreThanSeconds: number): readonly { readonly id: bigint; readonly remainingSeconds: number }[] {
     const nowMs = this.options.nowMs();
     const long = [...this.running.entries()].filter(([, lease]) => lease.deadlineMs - nowMs > moreThanSeconds * 1000);
@@ -163,14 +175,15 @@ export class LeaseExpiry {
   }
 
   /**
-   * Returns the lease's checkpoint count if a checkpoint is in effect. A renewal must clear it, or the next leader would shorten the lease.
+   * Returns the lease's checkpoint count if a checkpoint is in effect, otherwise undefined. A renewal must clear the checkpoint, or the
+   * next leader would shorten the lease.
    */
   activeCheckpoints(id: bigint): number | undefined {
     const lease = this.running.get(id);
     return lease === undefined || lease.clearedCheckpoints >= lease.checkpoints ? undefined : lease.checkpoints;
   }
 
-  /** Records that an entry clearing the lease's first `checkpoints` checkpoints was applied. */
+  /** Records that the first `checkpoints` checkpoints of the lease are cleared. Called once the entry that clears them is applied. */
   checkpointsCleared(id: bigint, checkpoints: number): void {
     const lease = this.running.get(id);
     if (lease !== undefined) lease.clearedCheckpoints = Math.max(lease.clearedCheckpoints, checkpoints);
@@ -251,7 +264,7 @@ function leftSeconds({ ttlSeconds, remainingSeconds }: Lease): number {
   return remainingSeconds > 0 ? remainingSeconds : ttlSeconds;
 }
 
-/** Postpones deadlines, never advancing one, so that at most `expiriesPerSecondMax` leases expire in any second. */
+/** Postpones deadlines so that at most `expiriesPerSecondMax` leases expire in any second. No deadline is moved earlier. */
 function spread<T extends { readonly atMs: number }>(deadlines: readonly T[]): readonly T[] {
   if (deadlines.length < spreadLeasesMin) return deadlines;
   const ordered: T[] = [];

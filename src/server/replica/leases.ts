@@ -1,6 +1,6 @@
 /**
- * Lease renewal, remaining TTLs and id generation. The leader serves requests from its expiry heap after confirming its leadership. Other
- * members forward them to the leader.
+ * Lease renewal, remaining TTLs and lease id generation. The leader confirms its leadership and then serves these requests from the expiry
+ * heap, which holds the lease deadlines (see lease-expiry.ts). Other members forward the requests to the leader.
  */
 import { status, WireError } from "../../../proto/status.js";
 import type { RaftCore } from "../raft/core.js";
@@ -21,7 +21,7 @@ export interface ReplicaLeasesOptions {
   readonly electionMs: number;
   readonly heartbeatMs: number;
   readonly state: StateReader;
-  /** Whether long leases are checkpointed. */
+  /** Whether the remaining time of long leases is periodically written to the log (checkpointed). */
   readonly checkpoint: boolean;
   readonly calls: LeaderCalls;
   /** Proposes only while this member is the leader, and only in its current term. */
@@ -34,7 +34,10 @@ export interface ReplicaLeasesOptions {
 const idCounterBits = 8n;
 const idTimeBits = 40n;
 const idMemberShift = idCounterBits + idTimeBits;
-/** A gap of more than this many heartbeat intervals between ticks is a stall. Leadership is then confirmed before any revocation. */
+/**
+ * A gap of more than this many heartbeat intervals between ticks is a stall. After a stall, the leader confirms its leadership before it
+ * revokes any lease.
+ */
 const stallHeartbeats = 3;
 /** As in etcd: every 5 minutes, checkpoint the leases with more than 5 minutes left, at most 1000 per entry. */
 const checkpointIntervalMs = 5 * 60_000;
@@ -102,7 +105,8 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /**
-   * Renews a lease on the leader. Resolves to its TTL in seconds, or 0 if it does not exist. Rejects with NotPrimaryLessor on a non-leader.
+   * Renews a lease on the leader. Resolves to the TTL in seconds, or to 0 if the lease does not exist. Rejects with NotPrimaryLessor on a
+   * non-leader.
    */
   async renewAsLeader(id: bigint): Promise<number> {
     const release = this.expiry.beginRenewal(id);
@@ -119,7 +123,10 @@ export class ReplicaLeases implements LeaseClock {
     }
   }
 
-  /** Returns a lease's remaining time on the leader, or -1 if it does not exist. Rejects with NotPrimaryLessor on a non-leader. */
+  /**
+   * Returns a lease's remaining time on the leader. `remainingSeconds` is -1 if the lease does not exist. Rejects with NotPrimaryLessor on
+   * a non-leader.
+   */
   async timeToLiveAsLeader(id: bigint): Promise<LeaseTime> {
     await this.confirmPrimary();
     const remainingSeconds = this.expiry.remainingSeconds(id);
@@ -132,7 +139,10 @@ export class ReplicaLeases implements LeaseClock {
     return this.expiry.ordered();
   }
 
-  /** Returns a positive int63 built as in etcd: the low 16 bits of the member id, the low 40 bits of the time in ms, an 8-bit counter. */
+  /**
+   * Returns a positive 63-bit lease id. As in etcd, the id consists of the low 16 bits of the member id, the low 40 bits of the time in ms,
+   * and an 8-bit counter.
+   */
   nextId(): bigint {
     this.idCounter = (this.idCounter + 1n) & ((1n << idCounterBits) - 1n);
     const member = (this.options.memberId & 0xffffn) << idMemberShift;
@@ -165,7 +175,10 @@ export class ReplicaLeases implements LeaseClock {
     this.lastTickMs = nowMs;
   }
 
-  /** Called twice a second. After a stall another member may have become the leader, so leadership is confirmed before any revocation. */
+  /**
+   * Revokes expired leases and proposes checkpoints. Called twice a second. After a stall, first confirms leadership, because another
+   * member may have become the leader.
+   */
   scan(): void {
     if (!this.expiry.primary) return;
     switch (this.leadershipCheck) {
@@ -189,8 +202,9 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /**
-   * Whether the expiry heap reflects every change that a client can have seen. That requires a single-member cluster, because any other
-   * member, even a learner, can apply a change first. Also, reads see a state commit before its result reaches the heap.
+   * Whether the expiry heap reflects every change that a client can have seen. This requires a single-member cluster, because any other
+   * member, even a learner, can apply a change first. The state must also not be ahead of the Raft core, because reads see a SQLite commit
+   * before its result reaches the heap.
    */
   private get isHeapCurrent(): boolean {
     const { core, state, memberId } = this.options;
@@ -201,7 +215,7 @@ export class ReplicaLeases implements LeaseClock {
 
   /**
    * Resolves when a quorum has confirmed this member's leadership and the expiry heap reflects every change that a client can have seen.
-   * ReadIndex alone is not enough, because a sole voter applies entries before the core commits them.
+   * ReadIndex alone is not enough, because the only voter of a cluster applies entries before the Raft core marks them as committed.
    */
   private async confirmPrimary(): Promise<void> {
     const { core, state, appliedWait } = this.options;
@@ -254,7 +268,7 @@ export class ReplicaLeases implements LeaseClock {
 
 /**
  * A clock that excludes the time for which this process was suspended. It follows the monotonic clock, but advances by at most two tick
- * intervals per tick, so that a long pause does not expire all leases at once.
+ * intervals between two ticks. A long pause therefore does not expire all leases at once.
  */
 export class ActiveClock {
   private readonly clock: Pick<Clock, "monotonicMs">;

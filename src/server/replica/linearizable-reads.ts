@@ -1,6 +1,9 @@
 /**
- * Batches linearizable reads: one ReadIndex round serves every read that arrived before the round started. A retry always uses a new
- * request id, so that a late response cannot be mistaken for the response to a later request.
+ * Batches linearizable reads. The reads that arrived before a ReadIndex request was sent form a round and share its result.
+ *
+ * An unconfirmed round is retried with a new request id, because the Raft core requires one for every attempt. A response to any attempt
+ * confirms the round, since all attempts were sent after the round's reads arrived. Ids are never reused, so a late response cannot confirm
+ * a later round.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { WaitOptions } from "./types.js";
@@ -15,7 +18,7 @@ interface Reader {
   readonly reject: (error: WireError) => void;
 }
 
-/** Readers that share one read index. `index` is set once the leader has confirmed it. */
+/** The reads that share one read index. `index` is set once the leader has confirmed the round. */
 interface Round {
   readers: readonly Reader[];
   readonly requestIds: number[];
@@ -48,7 +51,7 @@ export class LinearizableReads {
     });
   }
 
-  /** Starts one round for all readers that have arrived. Called once per Ready iteration. */
+  /** Starts one round for all reads that have arrived since the last round. Called once per iteration of the Raft driver's loop. */
   startRound(nowMs: number): void {
     if (this.arriving.length === 0) return;
     const round: Round = { readers: this.arriving, requestIds: [], requestedMs: nowMs, index: undefined };
@@ -74,7 +77,10 @@ export class LinearizableReads {
     this.rounds = waiting;
   }
 
-  /** Fails the round whose request was interrupted by a leader change. A round that found no leader waits for its retry instead. */
+  /**
+   * Fails the round whose request was interrupted by a leader change. This is not called for a request that found no leader; that round is
+   * retried instead.
+   */
   leaderChanged(requestId: number): void {
     const round = this.rounds.find((candidate) => candidate.requestIds.includes(requestId));
     if (round !== undefined) this.fail(round, status.LeaderChanged);

@@ -1,6 +1,6 @@
 /**
- * Low disk space handling outside the core (see raft/disk-space.ts). A leader that is low on space transfers leadership, a paused member fails
- * the requests that it cannot complete, and both log the effect on clients.
+ * Low disk space handling outside the Raft core (see also raft/disk-space.ts). A leader that is low on space transfers leadership. A member
+ * that has paused replication fails the requests that it cannot complete. Each change is logged with its effect on clients.
  */
 import { status } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -21,7 +21,10 @@ const attemptElections = 2;
 export class LowDisk {
   /** The result of the last measurement. Undefined if every disk has enough space. */
   measured: DiskShortage | undefined;
-  /** Set if the last snapshot did not fit. The core is not paused for this, so the leader offers another, which may be smaller. */
+  /**
+   * Set if the last incoming snapshot did not fit on the disk. The Raft core does not pause in this case, so the leader sends another
+   * snapshot, which may be smaller.
+   */
   private refused: { readonly shortage: DiskShortage; readonly appliedIndex: number } | undefined;
   private readonly options: LowDiskOptions;
   private paused = false;
@@ -47,7 +50,8 @@ export class LowDisk {
 
   /** Called on every Raft tick. */
   tick(): void {
-    // If the applied index advanced, no snapshot is needed: a new leader may still have had the entries.
+    // If the applied index has advanced, the refused snapshot is not needed any more. This happens if a new leader still has the missing
+    // entries.
     if (this.options.core.appliedIndex !== this.refused?.appliedIndex) this.refused = undefined;
     this.handOver();
     this.updatePaused();

@@ -1,6 +1,7 @@
 /**
- * Maintenance of the state file: incremental physical compaction, snapshots, hashes and defragmentation. The runners do the work, so
- * nothing here blocks the event loop, and copying does not block applying.
+ * Maintenance of the state file: physical compaction (deleting compacted rows in paced batches), defragmentation, hashes and backup
+ * snapshots. This file only schedules the work. The state runner and the log runner perform it, so nothing here blocks the event loop, and
+ * copying the state does not block applying entries.
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -32,10 +33,13 @@ export interface MaintenanceOptions {
   readonly observer: ReplicaObserver | undefined;
 }
 
-/** Maximum wait for a quorum before a snapshot. */
+/** Maximum wait for a quorum to confirm that this member is up to date before it takes a snapshot, in ms. */
 const catchUpBeforeSnapshotMs = 2000;
 
-/** Target duration of a compaction step, which blocks puts. The row count adapts, since rows are more scattered in a large store. */
+/**
+ * Target duration of one compaction step, in ms. A step blocks puts. The number of rows per step adapts to this target, because rows are
+ * more scattered, and so slower to delete, in a large store.
+ */
 const stepMs = 5;
 const stepRowsMin = 20;
 
@@ -69,7 +73,7 @@ export class Maintenance implements ReplicaMaintenance {
     this.compact();
   }
 
-  /** Called after a snapshot install. The sender's physical compaction may have been unfinished. */
+  /** Called after a snapshot install. Resumes physical compaction, which the sender of the snapshot may not have finished. */
   stateReplaced(): void {
     this.compactRevision = this.options.state.reader.compactRevision();
     this.compact();
@@ -90,14 +94,14 @@ export class Maintenance implements ReplicaMaintenance {
 
   async defragment(): Promise<void> {
     await this.options.defragmentation.run();
-    // The new file has the compaction cursor from the time of the copy, so resume from there.
+    // The new file records how far compaction had progressed when the copy was made, so resume compaction from that point.
     this.compact();
   }
 
   async openSnapshot(options: WaitOptions): Promise<SnapshotStream> {
     const { source, state, logger } = this.options;
     if (!(await this.catchUp())) {
-      // A backup must work without a quorum: it is the first step of a recovery.
+      // Continue anyway. A backup must work without a quorum, because it is the first step of a recovery.
       const revision = state.reader.revision();
       logger.warn("taking a snapshot without confirmation by a quorum; it may lack the latest writes", { revision });
     }
@@ -150,7 +154,7 @@ export class Maintenance implements ReplicaMaintenance {
     this.options.reports.close();
   }
 
-  /** Runs `work` and counts it as a long read. On success, passes its duration to `report`. */
+  /** Runs `work` and counts it in `longReads`. On success, passes the duration of `work` to `report`. */
   private async measured<T>(work: () => Promise<T>, report: (durationMs: number) => void): Promise<T> {
     const { clock } = this.options;
     const startedMs = clock.monotonicMs();
@@ -215,17 +219,23 @@ export interface DefragmentationOptions {
   readonly dataDir: string;
   readonly files: Pick<SnapshotFiles, "remove">;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
-  /** Held from the start of the copy to the end, so that no snapshot is installed in between. */
+  /** Held for the whole defragmentation, so that no snapshot is installed in the meantime. */
   readonly lock: FileLock;
   readonly reports: Reports;
-  /** Pauses applying. Resolves, once no apply is in flight, to a function that resumes it. */
+  /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. */
   readonly pauseApply: () => Promise<() => void>;
   readonly observer: Pick<ReplicaObserver, "defragmented"> | undefined;
 }
 
-/** The copy catches up without pausing applies until at most this many entries are missing, or the gap stops shrinking. */
+/**
+ * The copy first catches up while the member keeps applying entries. That phase ends when at most this many entries are missing from the
+ * copy, or when the gap stops shrinking.
+ */
 const missingEntriesNear = 50;
-/** Maximum time spent catching up while applies are paused. After that, applying resumes and the copy tries again later. */
+/**
+ * Maximum time for which applying is paused so that the copy can catch up, in ms. If the copy is still behind, applying resumes and the
+ * catch-up is repeated.
+ */
 const catchUpMsMax = 40;
 
 const mebibyte = 1024 * 1024;
@@ -237,10 +247,11 @@ const steps = {
 } as const;
 
 /**
- * Online defragmentation: rewrites the state file without its free pages. A copy is written, catches up with the entries applied in the
- * meantime, and replaces the old file during a short pause. The pointer in raft.db decides which file is valid after a crash, so nothing
- * has changed until the pointer is switched. The copy catches up by applying log entries. Applying is deterministic, so the new file has
- * the same contents as the old one.
+ * Online defragmentation: rewrites the state file without its free pages. The member writes a copy of the state, applies to the copy the
+ * log entries that were applied in the meantime, and switches to the copy during a short pause. Applying is deterministic, so the new file
+ * has the same contents as the old file.
+ *
+ * A pointer in raft.db names the state file that is valid after a crash. The defragmentation has no effect until that pointer is switched.
  */
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
@@ -279,24 +290,28 @@ export class Defragmentation {
     }
   }
 
-  /** A copy that fills the disk would stop the member, which could no longer write its log. */
+  /**
+   * Throws unless the disk has space for the copy. A copy that filled the disk would stop the member, because the member could not write
+   * its log.
+   */
   private async assertSpace(): Promise<void> {
     const { state, diskSpace } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
     const { inUseBytes } = state.reader.size();
-    // The margin is for writes during the copy. It is smaller for a small store, so that the store can reclaim a disk that it once filled.
+    // The margin is for writes during the copy. A small store gets a smaller margin, so that it can still be defragmented on a disk that
+    // its old file has nearly filled.
     const neededBytes = inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
     if (space.freeBytes >= neededBytes) return;
-    const sizes = `it needs ${Math.ceil(neededBytes / mebibyte)} MiB in addition to the old file, but ${Math.floor(space.freeBytes / mebibyte)} MiB are free`;
+    const sizes = `the new file needs ${Math.ceil(neededBytes / mebibyte)} MiB in addition to the old file, but only ${Math.floor(space.freeBytes / mebibyte)} MiB are free`;
     throw new WireError({ code: Code.UNAVAILABLE, message: `not enough disk space to defragment: ${sizes}` });
   }
 
-  /** Returns the duration of the final pause in applying, in ms. */
+  /** Writes the copy to `file` and switches to it. Returns the duration of the final pause in applying, in ms. */
   private async rewrite(file: string): Promise<number> {
     const { files, clock, reports } = this.options;
     if (reports.closed) throw new WireError(status.Stopped);
-    // Remove any leftover from an earlier attempt. The pointer does not refer to it.
+    // Remove any file left by an earlier attempt. That is safe, because the pointer in raft.db does not refer to this file.
     files.remove(file);
     let resume: () => void;
     let pausedMs: number;
@@ -341,7 +356,7 @@ export class Defragmentation {
         while (last < core.appliedIndex && clock.monotonicMs() - pausedMs < catchUpMsMax) {
           last = await this.step(file, last, "paused");
         }
-        // The copy must be durable before the switch: the log may have discarded entries that only the old file holds durably.
+        // The copy must be durable before the switch, because the log may have discarded entries that are durable only in the old file.
         if (last === core.appliedIndex) await this.sync();
         if (reports.closed) throw new WireError(status.Stopped);
       } catch (error) {
@@ -392,7 +407,10 @@ export class Defragmentation {
     await reports.wait<void>((done) => state.open(file, () => done()));
   }
 
-  /** If the member is stopping, the copy is left behind. The next start deletes state files that the pointer does not refer to. */
+  /**
+   * Deletes the copy after a failure. If the member is stopping, the copy is left behind; the next start deletes every state file that the
+   * pointer in raft.db does not refer to.
+   */
   private async discard(file: string): Promise<void> {
     const { state, files, reports } = this.options;
     if (reports.closed) return;
@@ -404,7 +422,8 @@ export class Defragmentation {
 const tooMuchWritten = {
   code: Code.UNAVAILABLE,
   message:
-    "too many writes during defragmentation: the log no longer has the entries it needs; retry under a lower write load",
+    "too many writes during defragmentation: the Raft log no longer has the entries that the new file needs; " +
+    "retry under a lower write load",
 } as const;
 
 function toWireError({ message }: ExportFailed): WireError {

@@ -1,6 +1,6 @@
 /**
- * Validation of membership changes, in etcd's order and with etcd's errors. These are pure functions. The leader calls them only while no
- * earlier change is pending, so a change that passes is still valid when it is applied.
+ * Validation of membership changes. The checks run in the same order as in etcd and fail with the same errors. They are pure functions. The
+ * leader calls them only while no earlier change is pending, so a change that passes is still valid when it is applied.
  */
 import { createHash } from "node:crypto";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
@@ -51,7 +51,10 @@ export interface PeerProgress {
 const healthyMs = 5000;
 /** The fraction of the log that a learner must have before it can be promoted, as in etcd. */
 const promotionMatch = 0.9;
-/** Stricter than etcd: a new voter that is far behind or unresponsive could delay the next commit. */
+/**
+ * Two more limits for promoting a learner, which etcd does not have. A new voter that is far behind or unresponsive could delay the next
+ * commit.
+ */
 const promotionLagEntriesMax = 1000;
 const promotionSilentMsMax = 5000;
 
@@ -132,7 +135,7 @@ function checkAdd({ learner }: Extract<ChangeRequest, { kind: "add" }>, facts: C
   const voters = getVoters(facts);
   const started = startedCount(voters);
   const quorum = majority(voters.length + 1);
-  // A single-member cluster may always add a second voter, which cannot have started yet.
+  // A single-member cluster may always add a second voter, although that voter is needed for the quorum and has not started yet.
   const second = voters.length === 1 && started === 1;
   if (!learner && started < quorum && !second) fail(status.MemberNotEnoughStarted);
   if (voters.length >= 2 && activeCount(voters, facts) < quorum) fail(status.Unhealthy);
@@ -157,7 +160,7 @@ function getVoters({ members }: ClusterFacts): readonly Member[] {
   return members.filter(({ learner }) => !learner);
 }
 
-/** Counts the members that have started, that is, published their name. */
+/** Counts the members that have started. A member has started once it has published its name. */
 function startedCount(members: readonly Member[]): number {
   return members.filter(({ name }) => name !== "").length;
 }
@@ -178,7 +181,7 @@ function refuseUsedUrls(members: readonly Member[], peerUrls: readonly string[])
   if (peerUrls.some((url) => used.has(url))) fail(status.PeerURLExist);
 }
 
-/** Returns the first eight bytes of the SHA-1 of the sorted URLs and the time, as in etcd. */
+/** Returns the id for a new member. As in etcd, the id is the first eight bytes of a SHA-1 hash over the sorted URLs and the time. */
 function newMemberId(peerUrls: readonly string[], nowSeconds: number): bigint {
   const text = `${peerUrls.toSorted().join("")}${nowSeconds}`;
   return createHash("sha1").update(text).digest().readBigUInt64BE(0);

@@ -1,9 +1,9 @@
 /**
- * Membership changes, the peer links that follow from them, and the shutdown of a removed member.
+ * Membership changes, updating the peer links after a change, and the shutdown of a removed member.
  *
- * The leader validates and proposes one change at a time, in one synchronous step and only while no earlier change is pending, so that the
- * core and the state machine agree that it is valid. Other members forward the request to the leader and respond once they have applied the
- * change themselves. A request that may have reached the leader is never retried.
+ * The leader validates and proposes one change at a time. It does both in one synchronous step, and only while no earlier change is
+ * pending. The Raft core and the state machine therefore agree that the change is valid. Other members forward the request to the leader,
+ * and respond once they have applied the change themselves. A request that may have reached the leader is never retried.
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -58,7 +58,7 @@ type ChangeOutcome =
   | { readonly kind: "rejected"; readonly reason: RejectReason }
   | { readonly kind: "stopped" };
 
-/** Interval at which a removed leader checks whether the others have persisted its removal. */
+/** Interval at which a removed leader checks whether the other members have persisted its removal. */
 const removalPollMs = 10;
 
 export class MembershipChanges implements MembershipControl {
@@ -98,8 +98,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * Validates and proposes a change, and waits until it is applied locally. A leader that removes itself also waits until the others have
-   * persisted the removal. Rejects with NotLeader if this member is not the leader, in which case nothing was proposed.
+   * Validates and proposes a change, and waits until it is applied locally. A leader that removes itself also waits until the other members
+   * have persisted the removal. Rejects with NotLeader if this member is not the leader; in that case nothing was proposed.
    */
   async decide(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange> {
     if (request.kind !== "promote") return this.decideChange(request, signal);
@@ -130,7 +130,7 @@ export class MembershipChanges implements MembershipControl {
     }
   }
 
-  /** Resolves the change whose entry was applied. Returns false if no change with this number is waiting. */
+  /** Resolves the change whose entry was applied. Returns false if no change with this sequence number is waiting. */
   settle(sequence: number, applied: Applied): boolean {
     return this.end(sequence, { kind: "applied", applied });
   }
@@ -158,7 +158,7 @@ export class MembershipChanges implements MembershipControl {
           ? this.decideAsLeader(request, signal)
           : this.forwardToLeader(leader, request, signal));
         if (outcome !== undefined) {
-          // A removed member may never apply its own removal.
+          // A removed member may never apply its own removal, so do not wait in that case.
           const applies = request.kind !== "remove" || request.id !== memberId;
           if (applies) await orAborted(applied.reached(outcome.index), signal);
           return outcome;
@@ -169,8 +169,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * Called while there is no leader. As in etcd, a promotion waits up to the request timeout, and other changes wait until the caller
-   * cancels.
+   * Called while there is no leader. Throws if the change should fail instead of waiting. As in etcd, a promotion waits up to the request
+   * timeout, and other changes wait until the caller cancels.
    */
   private waitOrRefuse(request: ChangeRequest, startedMs: number): void {
     const { clock, requestTimeoutMs } = this.options;
@@ -189,7 +189,7 @@ export class MembershipChanges implements MembershipControl {
     }
   }
 
-  /** Forwards the change to the leader. Returns undefined if that member is not the leader, in which case a retry is safe. */
+  /** Forwards the change to `leader`. Returns undefined if that member turns out not to be the leader; a retry is then safe. */
   private async forwardToLeader(
     leader: bigint,
     request: ChangeRequest,
@@ -208,8 +208,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * A leader that is being removed may close the link before its response arrives. This member has applied the removal by then, so the
-   * result is "applied".
+   * Sends the request to the leader. A leader that is being removed may close the link before its response arrives. If this member has
+   * applied the removal by then, the result is "applied".
    */
   private async callLeader(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<Answer | "applied"> {
     const { peers, state, requestTimeoutMs } = this.options;
@@ -227,7 +227,8 @@ export class MembershipChanges implements MembershipControl {
 
   /**
    * Waits until a majority of the remaining voters has persisted this leader's removal, because the client may destroy this machine as soon
-   * as it gets the response. Also returns if this member loses its quorum or the request timeout passes. The change is applied in any case.
+   * as it gets the response. Also returns if this member loses its quorum or the request timeout passes. The change stays applied in any
+   * case.
    */
   private async waitForRemovalPersisted(signal: AbortSignal): Promise<void> {
     const { core, clock, requestTimeoutMs } = this.options;
@@ -248,7 +249,7 @@ export class MembershipChanges implements MembershipControl {
     }
   }
 
-  /** Steps the core synchronously. The core rejects the change if another one was appended first. */
+  /** Passes the change to the Raft core synchronously. The core rejects the change if another change was appended first. */
   private async propose({ change, body }: PreparedChange, signal: AbortSignal): Promise<ChangeOutcome> {
     const requestId = this.options.proposeChange(change, body);
     const outcome = new Promise<ChangeOutcome>((resolve) => this.proposed.set(requestId, resolve));
@@ -303,7 +304,7 @@ function unwrapOutcome(outcome: ChangeOutcome): Applied | undefined {
   switch (outcome.reason) {
     case "changePending":
     case "transferring":
-    // The checks used an older configuration than the core's, so run them again.
+    // The validation used an older configuration than the Raft core has, so validate again.
     case "changeInvalid":
       return undefined;
     case "noLeader":
@@ -365,9 +366,9 @@ interface RemovedPeer extends PeerAddress {
 }
 
 /**
- * Configures which peers the transport connects to. Links to a removed member stay open for a while, so that it learns of its removal and a
- * removed leader receives the acks that it waits for. They close early if the member is disconnected and another member has taken its
- * address.
+ * Configures which peers the transport connects to. Links to a removed member stay open for a while, so that the member learns of its
+ * removal and a removed leader receives the acks that it waits for. The links close early if the removed member is disconnected and another
+ * member has taken its address.
  */
 export class PeerLinks {
   private readonly options: PeerLinksOptions;
@@ -383,7 +384,7 @@ export class PeerLinks {
     const { memberId, state, firstPeers, clock } = this.options;
     const members = state.members();
     const before = this.others;
-    // A joining member has no member list until its first snapshot, but has to reply to the leader that sends it.
+    // A joining member has no member list until its first snapshot, but has to reply to the leader that sends the snapshot.
     this.others = members.length === 0 ? firstPeers : members.filter(({ id }) => id !== memberId);
     const untilMs = clock.monotonicMs() + removedLinksMs;
     const gone = before.filter(({ id }) => state.isRemoved(id)).map((address) => ({ ...address, untilMs }));
@@ -415,9 +416,12 @@ export class PeerLinks {
   }
 }
 
-/** Time for in-flight requests to finish and for the last messages to be sent. */
+/** Delay between a confirmed removal and the shutdown. It lets in-flight requests finish and the last messages be sent. */
 const graceMs = 1000;
-/** Delay after a single peer reports the removal. It gives the core time to confirm that a majority has persisted it. */
+/**
+ * Delay before the shutdown if only a peer has reported the removal. It gives the Raft core time to confirm that a majority has persisted
+ * the removal.
+ */
 const unconfirmedMs = 2000;
 
 interface RemovalNoticeOptions {
@@ -429,8 +433,8 @@ interface RemovalNoticeOptions {
 }
 
 /**
- * Detects that this member was removed from the cluster and calls `onRemoved` once. Applying the removal is not sufficient: until the
- * others have persisted it, they may need this member's vote and entries.
+ * Detects that this member was removed from the cluster and calls `onRemoved` once. Having applied the removal is not sufficient: until the
+ * other members have persisted the removal, they may need this member's vote and entries.
  */
 export class RemovalNotice {
   private readonly options: RemovalNoticeOptions;

@@ -16,9 +16,9 @@ export interface ReplicaLimits {
   readonly requestBytesMax: number;
   /** Applied entries retained in the log for lagging members. */
   readonly catchUpEntries: number;
-  /** Entries that accumulate beyond `catchUpEntries` before they are discarded in one batch. */
+  /** Number of entries that accumulate beyond `catchUpEntries` before the excess is discarded in one batch. */
   readonly logSlackEntries: number;
-  /** Maximum size of the in-memory log. Above it, half of the applied entries are discarded, regardless of `catchUpEntries`. */
+  /** Maximum size of the in-memory log. Above this size, half of the applied entries are discarded, regardless of `catchUpEntries`. */
   readonly logBytesMax: number;
   /** Maximum rows scanned in one step of a physical compaction, and the pause between steps. */
   readonly compactionRowsMax: number;
@@ -44,7 +44,9 @@ export interface ReplicaOptions {
   /** Calls `work` once, after the I/O events that are currently ready have been handled. */
   readonly schedule: (work: () => void) => void;
   readonly peers: Peers;
-  /** The peers of a joining member, which has no membership yet but has to reply to the leader that sends its snapshot. */
+  /**
+   * The initial peers of a joining member. Such a member has no member list yet, but has to reply to the leader that sends it a snapshot.
+   */
   readonly firstPeers: readonly PeerAddress[];
   readonly logger: Logger;
   readonly limits: ReplicaLimits;
@@ -52,17 +54,17 @@ export interface ReplicaOptions {
   /** Whether to write the remaining time of long leases to the log every few minutes, so that a new leader does not reset their TTL. */
   readonly leaseCheckpoint: boolean;
   readonly autoCompaction: AutoCompactionRule;
-  /** Persists the samples for periodic compaction across restarts. */
+  /** Persists the revision samples that periodic auto-compaction uses, so that they survive a restart. */
   readonly revisionHistory?: RevisionHistory | undefined;
   /** Interval between comparisons of the members' stored data. 0 disables them. */
   readonly corruptCheckIntervalMs: number;
-  /** Interval between checks for a new compaction at which to compare the members. Disabled if 0 or undefined. */
+  /** Interval between checks for a new compaction. Members are compared at each new compaction revision. Disabled if 0 or undefined. */
   readonly compactHashCheckIntervalMs?: number | undefined;
-  /** Interval between scrubber passes. Disabled if 0 or undefined. */
+  /** Interval between passes of the scrubber, which verifies the stored data in the background. Disabled if 0 or undefined. */
   readonly scrubIntervalMs?: number | undefined;
   readonly dataDir: string;
   readonly files: SnapshotFiles;
-  /** Measures the disk of the data directory. Undefined if that is not possible. */
+  /** Measures the free space on the disk of the data directory. Undefined if the space cannot be measured. */
   readonly diskSpace?: (() => Promise<DiskSpace>) | undefined;
   readonly onApplied: AppliedListener;
   /** Called after a snapshot has replaced the state. Watchers continue from their current revision. */

@@ -20,7 +20,7 @@ interface PeerRequestHandlerOptions {
   readonly state: StateReader;
   readonly leases: ReplicaLeases;
   readonly membership: MembershipChanges;
-  /** Rejects with a WireError. */
+  /** Hashes this member's stored data at a revision. Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -36,7 +36,10 @@ export class PeerRequestHandler {
     this.options = options;
   }
 
-  /** Never rejects. `from` is undefined for a non-member, which may only request the cluster view. */
+  /**
+   * Handles one request. Never rejects. `from` is undefined for a non-member, which may request only the cluster view (the cluster id,
+   * members and versions).
+   */
   async reply(from: bigint | undefined, { kind: request }: Question): Promise<Answer> {
     try {
       if (request === undefined) throw new WireError(status.UnknownMethod);
@@ -116,7 +119,7 @@ function toMemberRecord({ id, name, peerUrls, clientUrls, learner }: Member): Me
   return { id, name, peerUrls: [...peerUrls], clientUrls: [...clientUrls], learner };
 }
 
-/** As in etcd. */
+/** Delay before retrying a call to the leader, in ms. etcd uses the same delay. */
 const retryAfterMs = 50;
 
 interface LeaderCallsOptions {
@@ -138,8 +141,8 @@ interface LeaderCall<T> {
 }
 
 /**
- * Runs idempotent calls that only the leader can serve, locally or by forwarding them. Retries up to the request timeout while there is no
- * leader or it is unreachable.
+ * Runs idempotent calls that only the leader can serve. The leader runs them locally, and other members forward them. While there is no
+ * leader or the leader is unreachable, a call is retried until the request timeout.
  */
 export class LeaderCalls {
   private readonly options: LeaderCallsOptions;

@@ -1,16 +1,16 @@
 /**
- * Pending proposals: calls that wait for their command to be applied. Each has a sequence number and a deadline, and settles exactly once.
- * There is no timer or abort listener per call. Instead, the replica expires overdue calls on every tick.
+ * Pending proposals: calls that wait for their command to be applied. Each call has a sequence number and a deadline, and settles exactly
+ * once. There is no timer or abort listener per call. Instead, the replica expires overdue calls on every tick.
  *
- * A command that was definitely not appended is buffered and proposed again once a leader is known, whereas etcd returns "raft proposal
- * dropped". A command that may have been appended is never retried.
+ * A command that was definitely not appended is buffered and proposed again once a leader is known. (etcd returns "raft proposal dropped"
+ * instead.) A command that may have been appended is never retried.
  *
  * After a leader fails, the outcome of a command is known as soon as the first entry of a later term is applied. Only the leader of the
- * term in which the command was proposed can have appended it, because other leaders drop it based on its term. So a command that was not
- * applied before that first entry can never commit, and is proposed again.
+ * term in which the command was proposed can have appended the command, because leaders of other terms drop it. If the command was not
+ * applied before that first entry, it can never commit, so it is proposed again.
  *
- * Large commands are flow-controlled: a window limits the bytes that are proposed but not yet applied, and the rest wait in a queue.
- * Otherwise a burst would overflow the link to the leader and the leader's own limits, and cause log writes that take seconds.
+ * Large commands are flow-controlled. A window limits the bytes that are proposed but not yet applied, and further large commands wait in a
+ * queue. Otherwise a burst would overflow the link to the leader, exceed the leader's own limits, and cause log writes that take seconds.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { Applied } from "../state/types.js";
@@ -22,28 +22,30 @@ interface WaitingCall extends Submission {
   deadlineMs: number;
   /** The request id of the latest attempt. */
   attempt: number;
-  /** The term in which the command was proposed. Undefined if an installed snapshot may already include it. */
+  /** The term in which the command was proposed. Undefined if an installed snapshot may already include the command. */
   term: number | undefined;
   readonly resolve: (outcome: Outcome) => void;
   readonly reject: (error: WireError) => void;
 }
 
 export interface Submission {
-  /** The encoded command, which contains `sequence`. */
+  /** The encoded command, which contains the call's sequence number. */
   readonly data: Uint8Array;
   readonly startedMs: number;
   readonly options: Partial<WaitOptions>;
-  /** With `here`, only this member may append the command, in its current term as the leader. Such a call is never retried. */
+  /** With `here`, only this member may append the command, and only in its current term as the leader. Such a call is never retried. */
   readonly where: "anywhere" | "here";
 }
 
-/** The inputs for choosing among etcd's timeout errors. Times are monotonic, in ms. */
+/** The information needed to choose among etcd's timeout errors. Times are monotonic, in ms. */
 export interface TimeoutFacts {
   readonly nowMs: number;
   readonly electionTimeoutMs: number;
   /** The time at which this member learned of the latest leader. Undefined if there has been none. */
   readonly leaderElectedMs: number | undefined;
-  /** Whether the connection to the leader, or on the leader to a quorum, was down at any time since `startedMs`. */
+  /**
+   * Whether the connection to the leader was down at any time since `startedMs`. On the leader, this refers to its connections to a quorum.
+   */
   readonly connectionLost: (startedMs: number) => boolean;
 }
 
@@ -51,7 +53,7 @@ export interface ProposalsOptions {
   readonly timeoutMs: number;
   /** Maximum size of the commands buffered while there is no leader or the window is full. Further commands are rejected. */
   readonly heldBytesMax: number;
-  /** Bytes of large commands in flight at which further large commands are queued. */
+  /** Size of the window. While this many bytes of large commands are in flight, further large commands are queued. */
   readonly windowBytes: number;
   /** Returns the current term. */
   readonly term: () => number;
@@ -59,12 +61,12 @@ export interface ProposalsOptions {
   readonly give: (requestId: number, data: Uint8Array) => void;
 }
 
-/** Smaller commands bypass the window, so that locks and leases never wait behind a bulk load. */
+/** Commands smaller than this bypass the window, so that locks and leases never wait behind a bulk load. */
 const largeBytes = 4 * 1024;
-/** Election timeouts without progress after which the window is reset. */
+/** The window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;
 
-/** A leader-only command is never queued, because leadership could change in the meantime. */
+/** Whether a command is subject to flow control. A leader-only command never is, because leadership could change while it is queued. */
 function usesWindow({ data, where }: Submission): boolean {
   return data.byteLength >= largeBytes && where === "anywhere";
 }
@@ -75,7 +77,7 @@ export class Proposals {
   private readonly waiting = new Map<number, WaitingCall>();
   /** Maps the request id of a retry to its call's sequence number. The first attempt uses the sequence number itself. */
   private readonly retries = new Map<number, number>();
-  /** Calls that are not proposed: `held` calls wait for a leader, and `queued` calls wait for the window. */
+  /** Calls that are not currently proposed. `held` calls wait for a leader, and `queued` calls wait for space in the window. */
   private readonly held = new Set<number>();
   private readonly queued = new Set<WaitingCall>();
   /** Total size of the held and queued commands. */
@@ -83,7 +85,7 @@ export class Proposals {
   /** Calls in the window. */
   private readonly inflight = new Set<WaitingCall>();
   private inflightBytes = 0;
-  /** When a tick first found the window unchanged. */
+  /** The time of the first tick after a call last left the window. Used to detect that the window has stalled. */
   private stalledSinceMs: number | undefined;
   private lastTickMs = -Infinity;
   private sequence = 0;
@@ -97,7 +99,7 @@ export class Proposals {
     return this.waiting.size;
   }
 
-  /** Returns an id for a call, an attempt or a read that is unique within this boot. */
+  /** Returns a new id for a call, a retry or a read. The id is unique until the process restarts. */
   nextSequence(): number {
     this.sequence += 1;
     return this.sequence;
@@ -109,7 +111,7 @@ export class Proposals {
       const { data, startedMs, options, where } = submission;
       const deadlineMs = startedMs + this.options.timeoutMs;
       const term = this.options.term();
-      // Copy field by field: a spread would cost as much as all the other work here for a put.
+      // Copy field by field, because an object spread would cost as much as everything else that a put does here.
       const call = { data, startedMs, options, where, sequence, deadlineMs, attempt: sequence, term, resolve, reject };
       this.waiting.set(sequence, call);
       if (leaderKnown) this.proposeOrQueue(call);
@@ -137,7 +139,10 @@ export class Proposals {
     return true;
   }
 
-  /** Called when the first entry of a term is applied. Commands from earlier terms that are still pending can never commit. */
+  /**
+   * Called when the first entry of a term is applied. Pending commands from earlier terms can never commit, so they are treated as not
+   * appended.
+   */
   termBegan(term: number): void {
     for (const call of this.waiting.values()) {
       const lost = call.term !== undefined && call.term < term && this.wasProposed(call);
@@ -145,7 +150,9 @@ export class Proposals {
     }
   }
 
-  /** Called after a snapshot install. The snapshot may include any command that was already proposed. */
+  /**
+   * Called after a snapshot install. The snapshot may include any command that was already proposed, so those commands must not be retried.
+   */
   stateReplaced(): void {
     for (const call of this.waiting.values()) if (this.wasProposed(call)) call.term = undefined;
   }
@@ -168,15 +175,15 @@ export class Proposals {
       this.retries.delete(call.attempt);
       call.attempt = this.nextSequence();
       this.retries.set(call.attempt, sequence);
-      // A held call is older than the queued calls.
+      // A held call is older than the queued calls, so it goes ahead of them.
       this.proposeOrQueue(call, "overtake");
     }
     this.proposeQueued();
   }
 
   /**
-   * Proposes queued calls in order until the window is full. Their timeout restarts, up to twice its length in total. Otherwise a call that
-   * left the queue just before its deadline would time out and then be applied.
+   * Proposes queued calls in order until the window is full. A call's timeout restarts when it leaves the queue, but its total wait is at
+   * most twice the timeout. Without the restart, a call that left the queue just before its deadline would time out and then be applied.
    */
   proposeQueued(): void {
     const { timeoutMs } = this.options;
@@ -205,7 +212,8 @@ export class Proposals {
       if (abortFailure !== undefined) this.failWith(call.sequence, abortFailure);
       else if (call.deadlineMs <= facts.nowMs) this.fail(call.sequence, this.timeoutStatus(call, facts));
     }
-    // Commands that were lost in transit or are included in a snapshot are never applied here, and must not block the queue.
+    // Empty the window if it has stalled. A command that was lost in transit or is included in a snapshot is never applied here, and must
+    // not block the queue.
     this.stalledSinceMs ??= facts.nowMs;
     const isStalled = facts.nowMs - this.stalledSinceMs >= stalledElections * facts.electionTimeoutMs;
     if (isStalled) for (const call of this.inflight) this.leaveWindow(call);

@@ -1,6 +1,7 @@
 /**
- * The Raft driver, which runs the Ready loop. Once per event-loop iteration it takes the core's effects and performs them in the required
- * order (see raft/core.ts). Incoming work only steps the core and calls {@link RaftDriver.schedule}.
+ * The Raft driver, which performs all I/O for the Raft core, like the Ready loop in etcd. At most once per event-loop iteration, the driver
+ * runs one iteration of its own loop: it takes the core's effects and performs them in the required order (see raft/core.ts). Incoming work
+ * only passes events to the core and calls {@link RaftDriver.schedule}.
  */
 import type { RaftCore } from "../raft/core.js";
 import type {
@@ -23,7 +24,7 @@ export interface RaftDriverOptions {
   readonly state: StateRunner;
   readonly schedule: (work: () => void) => void;
   readonly send: (messages: readonly Message[]) => void;
-  /** Called at the start of each iteration, as the last chance to add work to its batch. */
+  /** Called at the start of each iteration of the driver's loop. This is the last chance to add work to that iteration. */
   readonly onIteration: () => void;
   /** Called after each applied batch. `changed` is true if the batch contained a membership change. */
   readonly onApplied: (batch: readonly Applied[], changed: boolean) => void;
@@ -93,7 +94,7 @@ export class RaftDriver {
     return this.writes[0]?.ticks ?? 0;
   }
 
-  /** Pauses applying. Resolves, once no apply is in flight, to a function that resumes it. Pauses must not overlap. */
+  /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. Pauses must not overlap. */
   async pauseApplying(): Promise<() => void> {
     this.held ??= [];
     if (this.applying > 0) await new Promise<void>((resolve) => this.whenIdle.push(resolve));
@@ -141,8 +142,8 @@ export class RaftDriver {
   }
 
   /**
-   * Submits entries that will be committed as soon as they are durable. This is safe because the state runner starts work only after all
-   * earlier log writes have finished. The results are then ready when the core emits the `apply` effect.
+   * Submits entries to the state machine early if they will be committed as soon as they are durable. This is safe because the state runner
+   * starts work only after all earlier log writes have finished. The results are then ready when the core emits the `apply` effect.
    */
   private applyEarly(): void {
     const { core } = this.options;
@@ -158,7 +159,10 @@ export class RaftDriver {
     }
   }
 
-  /** The pointer already refers to the new file. The state switches to it after all entries submitted earlier are applied. */
+  /**
+   * Opens the snapshot as the new state. raft.db already names the snapshot file as the current state file. The state runner switches files
+   * after it has applied all entries that were submitted earlier.
+   */
   private install(snapshot: SnapshotMeta, write: Write): void {
     this.options.state.open(snapshot.file, () => {
       if (this.stopped) return;
@@ -168,7 +172,10 @@ export class RaftDriver {
     });
   }
 
-  /** Reports writes to the core in order, so a write that follows an install waits until the state has switched. */
+  /**
+   * Marks a write as done. Writes are reported to the core in order, so a write that follows a snapshot install waits until the new state
+   * is open.
+   */
   private finished(write: Write): void {
     write.done = true;
     for (let first = this.writes[0]; first?.done === true; first = this.writes[0]) {
@@ -212,7 +219,8 @@ export class RaftDriver {
   private applied(entries: readonly Entry[], batch: readonly Applied[]): void {
     this.step({ kind: "applied", index: entries.at(-1)?.index ?? 0 });
     if (!this.stopped) this.guard(() => this.options.onApplied(batch, entries.some(isChange)));
-    // Do this even if the member is stopping, because a caller of `pauseApplying` holds the file lock while it waits.
+    // Wake the callers of `pauseApplying` even if the member is stopping, because they hold the lock on the next state file while they
+    // wait.
     this.applying -= entries.length;
     if (this.applying > 0) return;
     const waiting = this.whenIdle;

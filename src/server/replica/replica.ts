@@ -37,7 +37,7 @@ export class LocalReplica implements Replica {
   private readonly driver: RaftDriver;
   private readonly components: Components;
   private leaderElectedMs: number | undefined;
-  /** Undefined while a leader is known; -Infinity before the first one. */
+  /** The time at which the leader was lost. Undefined while a leader is known, and -Infinity until the first leader is known. */
   private leaderLostMs: number | undefined = -Infinity;
   private leaderChanges = 0;
   private lastScanMs = 0;
@@ -73,14 +73,14 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Campaigns if no leader is known. For a caller that sees a quorum without a leader, as after startup. PreVote runs first, so there is no
-   * need to wait for the election timeout.
+   * Starts an election if no leader is known. Call this when a quorum is reachable but has no leader, as after startup. Skipping the
+   * election timeout is safe because PreVote runs first.
    */
   campaign(): void {
     if (!this.closed && this.options.core.leader === undefined) this.driver.step({ kind: "campaign" });
   }
 
-  /** Transfers leadership to another voter, if this member is the leader and there is one. Used during graceful shutdown. */
+  /** If this member is the leader, transfers leadership to another voter, if any exists. Used during graceful shutdown. */
   async handOver(): Promise<void> {
     if (!this.closed) await this.components.transfer.transferToBestVoter();
   }
@@ -110,8 +110,8 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Records a disk space measurement. The bytes of entries that may be written until the next measurement are `reserveBytes` if a disk is
-   * low on space, and `allowanceBytes` otherwise.
+   * Records a disk space measurement, which limits the bytes of entries that may be written until the next measurement. The limit is
+   * `reserveBytes` if a disk is low on space, and `allowanceBytes` otherwise.
    */
   diskMeasured(
     low: { readonly shortage: DiskShortage; readonly reserveBytes: number } | undefined,
@@ -126,21 +126,26 @@ export class LocalReplica implements Replica {
     return this.options.core.quorumSpace === "short";
   }
 
-  /** Whether the transport should refuse member `id`, because it was removed and has had a few seconds to learn of that. */
+  /**
+   * Whether the transport should refuse member `id`. A removed member is refused after it has had a few seconds to learn of its removal.
+   */
   isRemoved(id: bigint): boolean {
     return this.components.links.isCutOff(id);
   }
 
-  /** Whether a leader is known and this member is not paused. */
+  /** Whether a leader is known and this member has not paused replication for lack of disk space. */
   hasLeader(): boolean {
     return this.options.core.leader !== undefined && !this.components.lowDisk.isPaused;
   }
 
-  /** Whether this member lost its leader less than an election timeout ago, and will follow the next one. */
+  /**
+   * Whether an election is probably in progress: this member lost its leader less than an election timeout ago. Always false while
+   * replication is paused.
+   */
   isElecting(): boolean {
     const { core, clock, limits } = this.options;
     if (core.leader !== undefined || this.components.lowDisk.isPaused) return false;
-    // The core reports the loss with its next effects.
+    // `leaderLostMs` is still undefined if the Raft core has lost the leader but has not reported the loss yet.
     return this.leaderLostMs === undefined || clock.monotonicMs() - this.leaderLostMs < limits.electionMs;
   }
 
@@ -194,14 +199,16 @@ export class LocalReplica implements Replica {
     return this.components.reads.wait(this.options.clock.monotonicMs(), options);
   }
 
-  /** Steps the core synchronously, so that a leader-only command cannot be proposed after leadership is lost. */
+  /**
+   * Proposes a command. The Raft core receives it synchronously, so that a leader-only command cannot be proposed after leadership is lost.
+   */
   private submit(
     body: CommandBody,
     where: "anywhere" | "here",
     options: Partial<ProposeOptions> = {},
   ): Promise<Outcome> {
     if (this.closed) throw new WireError(status.Stopped);
-    // The other members would apply the command, but this member would never see its result.
+    // Refuse while replication is paused: the other members would apply the command, but this member would never see the result.
     if (this.components.lowDisk.isPaused) throw new WireError(status.NoLeader);
     const { proposals } = this.components;
     const sequence = proposals.nextSequence();
@@ -291,7 +298,7 @@ export class LocalReplica implements Replica {
     if (core.leader !== undefined && !core.transferring) proposals.proposeHeld();
   }
 
-  /** Settles the call that is waiting for this entry, if this member proposed it in the current boot. */
+  /** Settles the call that is waiting for this entry, if this member has proposed the entry since it last started. */
   private settle(entry: Applied): void {
     const { identity, bootCount } = this.options;
     const { request } = entry;
@@ -301,7 +308,10 @@ export class LocalReplica implements Replica {
     if (!proposals.settle(request.sequence, entry)) members.settle(request.sequence, entry);
   }
 
-  /** Called after a snapshot install. A snapshot has no results, so calls whose entries it includes wait until their deadline. */
+  /**
+   * Called after a snapshot install. A snapshot contains no command results, so a call whose entry is in the snapshot waits until its
+   * deadline.
+   */
   private installed(snapshot: SnapshotMeta): void {
     const { receiver, links, appliedWait, reads, proposals } = this.components;
     proposals.stateReplaced();
@@ -347,7 +357,7 @@ export class LocalReplica implements Replica {
       case "transferring":
       case "changePending":
       case "changeInvalid":
-        // A read without a leader waits for its retry.
+        // A read needs no action here, because `LinearizableReads` retries it.
         proposals.notAppended(requestId);
     }
   }
@@ -357,7 +367,8 @@ export class LocalReplica implements Replica {
     const { clock, limits, schedule } = this.options;
     this.cancelTick = clock.after(limits.heartbeatMs, () => {
       this.scheduleTick();
-      // After a stall, handle the heartbeats that have already arrived before the tick, which could otherwise trigger an election.
+      // Defer the tick, so that heartbeats that have already arrived are handled first. After a stall, the tick could otherwise trigger an
+      // election.
       schedule(() => this.tick());
     });
   }
@@ -397,7 +408,10 @@ export class LocalReplica implements Replica {
     });
   }
 
-  /** Whether a leader is known, and the connection to it (on the leader, to a quorum) was down at any time since `sinceMs`. */
+  /**
+   * Whether the connection to the leader was down at any time since `sinceMs`. On the leader, checks the connections to a quorum instead.
+   * Returns false if no leader is known.
+   */
   private connectionLost(sinceMs: number): boolean {
     const { core, peers, identity } = this.options;
     if (core.leader === undefined) return false;
@@ -413,7 +427,7 @@ export class LocalReplica implements Replica {
     this.options.onFatal(error);
   }
 
-  /** Fails every waiting call with "server stopped". Nothing is stepped or applied afterwards. */
+  /** Fails every waiting call with "server stopped". Afterwards the Raft core gets no more events, and no more entries are applied. */
   private stop(): void {
     const { proposals, reads, leases, calls, members, appliedWait, peerDown, removal, divergence } = this.components;
     this.closed = true;

@@ -9,8 +9,8 @@ import { removeDatabase } from "../sqlite/files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
 
 /**
- * A mutex for writing the next state file. Incoming snapshots and defragmentation use the same file name, and both end by switching the
- * state file pointer.
+ * A mutex for writing the next state file, which will replace the current one. Incoming snapshots and defragmentation use the same name for
+ * that file, and both end by making it the current state file.
  */
 export class FileLock {
   private taken = false;
@@ -29,7 +29,7 @@ export class FileLock {
     return () => this.release();
   }
 
-  /** Passes the lock directly to the next waiter, so that it is never free in between. */
+  /** Passes the lock directly to the next waiter, so that no other caller can take it in between. */
   private release(): void {
     const next = this.waiting.shift();
     if (next === undefined) this.taken = false;
@@ -39,18 +39,18 @@ export class FileLock {
 
 const fileMode = 0o600;
 /**
- * Bytes per write and fsync. Syncing a gigabyte only at the end could hold it all in memory, and would block every other fsync on the
- * machine for about 200 ms.
+ * Bytes per write and fsync. If a gigabyte were synced only at the end, the OS could hold all of it in memory. That one fsync would also
+ * block every other fsync on the machine for about 200 ms.
  */
 const writeBytes = 4 * 1024 * 1024;
 const removedName = /^removed-\d+\.tmp$/;
 
 interface LocalSnapshotFiles extends SnapshotFiles {
-  /** Resolves when all background deletions have finished or failed. The next start retries the failed ones. */
+  /** Resolves when all background deletions have finished or failed. Failed deletions are retried at the next start. */
   settled(): Promise<void>;
 }
 
-/** Returns the snapshot files in a local directory. Resumes deletions that an earlier process did not finish. */
+/** Returns access to the snapshot files in a local directory. Also resumes deletions that an earlier process did not finish. */
 export function snapshotFilesIn(dir: string, logger: Pick<Logger, "warn">): LocalSnapshotFiles {
   const removals = new Removals(dir, logger);
   const remove = (name: string): void => removals.remove(name);
@@ -72,7 +72,8 @@ function createReader(file: FileHandle): FileReader {
     read: async (target, position) => {
       for (let at = 0; at < target.length; ) {
         const { bytesRead } = await file.read(target, at, target.length - at, position + at);
-        if (bytesRead === 0) throw new Error(`unexpected end of the state copy after ${position + at} bytes`);
+        if (bytesRead === 0)
+          throw new Error(`the snapshot copy of the state file ended unexpectedly after ${position + at} bytes`);
         at += bytesRead;
       }
     },
@@ -81,8 +82,8 @@ function createReader(file: FileHandle): FileReader {
 }
 
 /**
- * Deletes a file in two steps: renames it immediately, then unlinks it in the background. Freeing a gigabyte takes a file system about 250
- * ms, which would block heartbeats.
+ * Deletes a file in two steps: renames it immediately, then unlinks it in the background. A file system needs about 250 ms to free a
+ * gigabyte, so a synchronous delete would block heartbeats.
  */
 class Removals {
   private readonly dir: string;
@@ -99,7 +100,7 @@ class Removals {
     }
   }
 
-  /** Also removes the WAL in the background, since it can be as large as the database. */
+  /** Deletes a database. Its WAL is also deleted in the background, because the WAL can be as large as the database. */
   remove(name: string): void {
     for (const doomed of [name, `${name}-wal`]) this.moveAway(join(this.dir, doomed));
     removeDatabase(join(this.dir, name));
@@ -177,7 +178,7 @@ class LocalFileWriter implements FileWriter {
   }
 
   async discard(): Promise<void> {
-    // The result of the pending write is irrelevant.
+    // Wait for the pending write, but ignore its result, because the file is being deleted.
     await Promise.allSettled([this.written]);
     await this.file.close();
     this.options.remove(this.options.name);
@@ -199,12 +200,15 @@ class LocalFileWriter implements FileWriter {
       const { bytesWritten } = await this.file.write(bytes, from);
       from += bytesWritten;
     }
-    // `finish` syncs the last, partial buffer.
+    // Sync only full buffers. `finish` syncs the last, partial buffer.
     if (bytes.byteLength === writeBytes) await this.file.datasync();
   }
 }
 
-/** Wraps runner callbacks in promises, and rejects them when the member stops, since a failed runner never calls back. */
+/**
+ * Wraps the callbacks of the log runner and the state runner in promises. The promises are rejected when the member stops, because a runner
+ * that has failed never calls back.
+ */
 export class Reports {
   private readonly stops = new Set<() => void>();
   private stopped = false;

@@ -1,6 +1,6 @@
 /**
- * Receives snapshots from the leader, one at a time. A snapshot is written as the next state file, verified, and passed to the core, which
- * decides whether to install it. A failed snapshot leaves no file behind.
+ * Receives snapshots from the leader, one at a time. A snapshot is written to a new state file, verified, and passed to the Raft core,
+ * which decides whether to install it. A failed snapshot leaves no file behind.
  */
 import { join } from "node:path";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -60,7 +60,9 @@ export class SnapshotReceiver {
     if (head.senderTerm < core.term)
       throw new SnapshotRefused(`the sender's term ${head.senderTerm} is older than the current term ${core.term}`);
     if (head.index <= core.commitIndex)
-      throw new SnapshotRefused(`index ${head.index} is already committed on this member`);
+      throw new SnapshotRefused(
+        `the snapshot is not needed: its index ${head.index} is already committed on this member`,
+      );
     const incoming = new IncomingSnapshot({
       ...this.options,
       head,
@@ -86,14 +88,17 @@ export class SnapshotReceiver {
     this.installing.delete(file);
   }
 
-  /** Resolves when no file is being written. Refuses a snapshot that is waiting for a runner, which may never respond. */
+  /**
+   * Stops receiving, and resolves when no file is being written. A snapshot that is waiting for the state runner is refused, because the
+   * runner may never respond.
+   */
   async close(): Promise<void> {
     this.stop();
     this.incoming?.abort(new SnapshotRefused("this member is stopping"));
     await this.settled;
   }
 
-  /** Acquires the lock on the next state file. An older snapshot that is still being received is aborted in favor of this one. */
+  /** Acquires the lock on the next state file. If an older snapshot is still being received, it is aborted in favor of the new snapshot. */
   private fileLock(head: SnapshotHead): Promise<() => void> {
     const { lock } = this.options;
     const free = lock.tryTake();
@@ -103,7 +108,7 @@ export class SnapshotReceiver {
       incoming.abort(new SnapshotRefused("superseded by a newer snapshot"));
       if (incoming.aborted) return lock.take();
     }
-    throw new SnapshotRefused("another state file is being written");
+    throw new SnapshotRefused("another state file is being written, for a snapshot or a defragmentation");
   }
 
   /** Resolves to true once the snapshot is installed, or to false if the core does not need it. */
@@ -194,7 +199,10 @@ class IncomingSnapshot implements SnapshotSink {
     void this.discard();
   }
 
-  /** Chooses the name only after acquiring the lock, because the previous holder may have switched to another state file. */
+  /**
+   * Creates the file. Its name is chosen only after the lock is acquired, because the previous lock holder may have switched to another
+   * state file.
+   */
   private async open(): Promise<IncomingFile> {
     const { files, state } = this.options;
     await this.assertSpace();
@@ -202,7 +210,10 @@ class IncomingSnapshot implements SnapshotSink {
     return { name, writer: await files.create(name) };
   }
 
-  /** A snapshot that fills the disk would stop the member, which could no longer write its log. */
+  /**
+   * Throws unless the disk has space for the snapshot. A snapshot that filled the disk would stop the member, because the member could not
+   * write its log.
+   */
   private async assertSpace(): Promise<void> {
     const { diskSpace, dataDir, head, onSpaceChecked } = this.options;
     const space = await diskSpace?.();
@@ -213,7 +224,7 @@ class IncomingSnapshot implements SnapshotSink {
     if (fits) return;
     const [needed, free] = [Math.ceil(neededBytes / mebibyte), Math.floor(space.freeBytes / mebibyte)];
     throw new SnapshotRefused(
-      `not enough disk space: it needs ${needed} MiB in ${dataDir}, which has ${free} MiB free`,
+      `not enough disk space: the snapshot needs ${needed} MiB in ${dataDir}, which has ${free} MiB free`,
     );
   }
 
@@ -232,7 +243,7 @@ class IncomingSnapshot implements SnapshotSink {
   }
 
   private async discard(): Promise<void> {
-    // If the file was never opened, `abort` has logged why.
+    // If the file was never opened, there is nothing to delete, and `abort` has already logged the reason.
     const [opening] = await Promise.allSettled([this.opened]);
     try {
       if (opening.status === "fulfilled") await opening.value.writer.discard();

@@ -1,4 +1,7 @@
-/** Sends snapshots to peers that need compacted entries, and retains the log that those peers need afterwards. */
+/**
+ * Schedules and retries snapshot transfers to peers that need compacted entries. Also pins the Raft log, which means preventing compaction
+ * of the entries that those peers need after the snapshot. The snapshot data itself is chunked and sent by peer/snapshot-transfer.ts.
+ */
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
@@ -7,7 +10,7 @@ import { SnapshotCancelled, type SnapshotSource } from "./snapshot-source.js";
 import type { Peers } from "./types.js";
 import { pause } from "./waiting.js";
 
-/** After a transfer, the log that follows the snapshot is retained until the receiver has caught up, or for this long. */
+/** After a transfer, the entries that follow the snapshot are retained until the receiver has caught up, but at most for this long. */
 const pinnedAfterMs = 30_000;
 /** The backoff doubles with each consecutive failure, up to this multiple of `retryMs`. */
 const backoffFactorMax = 8;
@@ -19,15 +22,15 @@ interface SnapshotSenderOptions {
   readonly peers: Pick<Peers, "sendSnapshot">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Backoff after the first failure before the core may request another snapshot, in ms. */
+  /** Delay after the first failure before the Raft core may request another snapshot, in ms. */
   readonly retryMs: number;
   readonly step: (event: RaftEvent) => void;
 }
 
-/** Retains the log after `index` for a peer. */
+/** Prevents compaction of the entries after `index`, which a peer needs. */
 interface Pin {
   readonly index: number;
-  /** Undefined during the transfer. */
+  /** The time at which the transfer finished. Undefined during the transfer. */
   readonly sentMs?: number;
 }
 
@@ -50,7 +53,7 @@ export class SnapshotSender {
     }
   }
 
-  /** Returns the index of the oldest snapshot that a peer may still continue from. The log after it must be retained. */
+  /** Returns the lowest pinned index, or undefined if nothing is pinned. The entries after that index must be retained. */
   pinned(): number | undefined {
     return this.pins.size === 0 ? undefined : Math.min(...[...this.pins.values()].map(({ index }) => index));
   }

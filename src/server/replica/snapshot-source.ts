@@ -1,8 +1,10 @@
 /**
- * Opens the snapshots that are streamed to clients and peers. A snapshot is read from the live state file at a read point (an open read
- * transaction), so it needs no disk space of its own. However, the WAL cannot be reset until the read point is released. Transfers are
- * therefore cancelled when they stall or the WAL would fill the disk. While older members need an older schema, a converted copy is
- * streamed instead.
+ * Opens the snapshots that are streamed to clients and peers. A snapshot is read from the live state file at a read point, which is an open
+ * SQLite read transaction. The snapshot therefore needs no disk space of its own. However, the WAL cannot be reset until the read point is
+ * released. To limit the WAL's growth, a transfer is cancelled if it stalls or if the WAL would fill the disk.
+ *
+ * While members of an older version need an older schema, the snapshot is instead a copy that is converted to that schema. An "image" is
+ * the data of one snapshot, whether it comes from a read point or from a converted copy.
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -30,25 +32,31 @@ export interface SnapshotSourceOptions {
 }
 
 const mebibyte = 1024 * 1024;
-/** Poll interval for stalls, for disk space, and for starting a queued transfer. */
+/** Poll interval for detecting stalled transfers, checking the disk space, and starting a queued transfer. */
 const checkMs = 50;
-/** Maximum time without a read. It is counted in polls, so that a pause of this process is not blamed on the reader. */
+/**
+ * Maximum time for which a transfer may go without a read. The time is counted in polls, so that a pause of this process does not count as
+ * a stalled reader.
+ */
 export const stallMs = 60_000;
 const queuedMsMax = 5 * 60_000;
-/** Above this WAL size, new transfers wait for the open ones, because overlapping read points would prevent a WAL reset forever. */
+/**
+ * Above this WAL size, new transfers wait for the open transfers to finish. Otherwise overlapping read points could prevent a WAL reset
+ * forever.
+ */
 export const longWalBytes = 256 * mebibyte;
 
-/** Matches converted copies, and copies left by earlier releases. */
+/** Matches the file names of converted copies, and of snapshot copies left by earlier releases. */
 const copyName = /^(snapshot|outgoing)-\d+\.db\.tmp(-journal|-wal|-shm)?$/;
 
-/** A transfer was cancelled or refused. The status code keeps clients from retrying automatically. */
+/** Thrown when a transfer is cancelled or refused. Its status code, FAILED_PRECONDITION, keeps clients from retrying automatically. */
 export class SnapshotCancelled extends WireError {
   constructor(message: string) {
     super({ code: Code.FAILED_PRECONDITION, message });
   }
 }
 
-/** An image and the transfers that read it. It is closed when the last transfer ends. */
+/** An image and the transfers that read it. The image is closed when the last transfer ends. */
 interface SharedImage {
   readonly image: StateImage;
   readonly isLive: boolean;
@@ -60,7 +68,7 @@ export class SnapshotSource {
   private readonly images = new Set<SharedImage>();
   /** Images that are being closed. Closing the last read point includes resetting the WAL. */
   private readonly closing = new Map<SharedImage, Promise<void>>();
-  /** The sizes before the oldest of the overlapping read points was opened. */
+  /** The sizes of the WAL and the state just before the oldest of the overlapping read points was opened. */
   private baseline = { walBytes: 0, stateBytes: 0 };
   private isOpening = false;
   private copyNumber = 0;
@@ -91,7 +99,10 @@ export class SnapshotSource {
     throw new WireError(status.TooManyRequests);
   }
 
-  /** Cancels all transfers and waits until the copies are closed. Read points are released when the state closes, even after a failure. */
+  /**
+   * Cancels all transfers and waits until the converted copies are closed. It does not wait for read points, because they are released when
+   * the state closes, even after a failure.
+   */
   async close(): Promise<void> {
     this.options.reports.close();
     for (const shared of this.images) cancel(shared, new WireError(status.Stopped));
@@ -194,7 +205,7 @@ export class SnapshotSource {
     if (this.liveImages().length === 0) return;
     diskSpace?.().then(
       (space) => this.checkSpace(space),
-      // Without a measurement, nothing limits the growth of the WAL.
+      // Cancel the transfers, because nothing limits the growth of the WAL if the free space is unknown.
       (error: unknown) => this.cancelLive(`cannot measure the free disk space (${String(error)})`),
     );
   }
@@ -203,12 +214,13 @@ export class SnapshotSource {
     if (this.liveImages().length === 0) return;
     const { state, dataDir } = this.options;
     const walGrowth = Math.max(0, state.walBytes() - this.baseline.walBytes);
-    // New pages take space a second time when the checkpoint after the transfer moves them into the state file.
+    // New pages take space twice: in the WAL now, and in the state file once the checkpoint after the transfer copies them there.
     const stateGrowth = Math.max(0, state.reader.size().allocatedBytes - this.baseline.stateBytes);
     if (walGrowth + stateGrowth <= growthBytesMax({ ...space, freeBytes: space.freeBytes + walGrowth })) return;
     this.cancelLive(
       `writes during the transfer would fill the disk (the write-ahead log grew by ${Math.ceil(walGrowth / mebibyte)} MiB, ` +
-        `${dataDir} has ${Math.floor(space.freeBytes / mebibyte)} MiB free); free some space, read faster or write less`,
+        `${dataDir} has ${Math.floor(space.freeBytes / mebibyte)} MiB free); free some space, ` +
+        "download the snapshot faster or reduce the write load",
     );
   }
 
@@ -220,9 +232,9 @@ export class SnapshotSource {
 }
 
 /**
- * Returns the disk space that writes may use during transfers, given the space that would be free otherwise. That is most of the space
- * above the member's reserve. Near or below the reserve a small share is still allowed, since that is when the data has to be moved
- * elsewhere.
+ * Returns how much disk space writes may use during transfers. `space` is the space that would be free without those writes. The result is
+ * three quarters of the free space above `freeBytesMin`. Near or below that threshold a small amount is still allowed, because an operator
+ * then needs a snapshot to move the data elsewhere.
  */
 function growthBytesMax(space: DiskSpace): number {
   const reserveBytes = freeBytesMin(space);
@@ -263,7 +275,7 @@ class Transfer implements SnapshotStream {
     await this.image.read(buffer.subarray(0, bytes), this.position);
     this.signal.throwIfAborted();
     this.position += bytes;
-    // The receiver may take long to verify the snapshot, and the read point is not needed for that.
+    // Release the read point as soon as everything is read, because the receiver may take a long time to verify the snapshot.
     if (this.position === this.sizeBytes) this.release();
     return bytes;
   }

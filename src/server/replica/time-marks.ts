@@ -1,9 +1,10 @@
 /**
- * Writes the leader's clock into the log as time marks, from which the state derives revision timestamps. A mark precedes the first command
- * of each millisecond. Under sustained load one mark covers 20 ms, so marks add almost no cost per write. An idle cluster writes none.
+ * Writes time marks: log entries that record the leader's clock. The state machine derives revision timestamps from these marks. A mark
+ * precedes the first command of each millisecond. Under sustained load one mark covers 20 ms, so marks add almost no cost per write. An
+ * idle cluster writes no marks.
  *
- * An older litecd stops at an entry that it does not recognize. So marks are written only once the cluster version shows that all members
- * support them, and never while a change of the cluster version is proposed but not yet applied.
+ * An older litecd stops at an entry that it does not recognize. Marks are therefore written only once the cluster version shows that all
+ * members support them. They are also suspended while a change of the cluster version is proposed but not yet applied.
  */
 import type { RaftEvent } from "../raft/types.js";
 import { encodeTimeMark } from "../state/command.js";
@@ -12,7 +13,7 @@ import { supportsTimeMarks } from "../state/timestamp-recorder.js";
 import { ClockCheck } from "./clock-check.js";
 import type { ReplicaOptions } from "./options.js";
 
-/** A token bucket: on average one mark per `intervalMs`, and `burst` marks in a row. */
+/** Token bucket that limits the rate of marks: on average one mark per `intervalMs`, with bursts of up to `burst` marks. */
 const rate = { intervalMs: 20, burst: 25 } as const;
 
 export interface TimeMarksOptions extends Pick<ReplicaOptions, "core" | "clock" | "state" | "identity" | "bootCount"> {
@@ -30,7 +31,7 @@ export class TimeMarks {
   private fullAtMs = 0;
   private readonly clockCheck = new ClockCheck();
   private newest: number | undefined;
-  /** The pending change of the cluster version. No mark may follow it in the log until its result is known. */
+  /** The pending change of the cluster version. No mark may follow this change in the log until its result is known. */
   private version: { readonly requestId: number; readonly term: number } | undefined;
 
   constructor(options: TimeMarksOptions) {
@@ -39,7 +40,8 @@ export class TimeMarks {
 
   /** Called once this member is the leader and has applied all entries of earlier terms. */
   termBegan(): void {
-    // By now, a request from an earlier term has been applied or never will be.
+    // Resume marks unless a version change from this term is pending. A change from an earlier term has been applied by now, or never will
+    // be.
     if (this.version?.term !== this.options.core.term) this.begin();
   }
 
@@ -49,7 +51,8 @@ export class TimeMarks {
     this.term = core.role === "leader" && supportsTimeMarks(state.reader.clusterVersion()) ? core.term : undefined;
     this.span = undefined;
     this.clockCheck.startFrom(state.reader.reliableSeconds());
-    // Writes since the last mark get their timestamp from the next mark, so write it without waiting for a command.
+    // Write a mark now instead of waiting for a command, because revisions written since the last mark get their timestamp from the next
+    // mark.
     this.beforeCommand();
   }
 
@@ -69,9 +72,9 @@ export class TimeMarks {
     const bucketMs = rate.burst * rate.intervalMs;
     this.fullAtMs = Math.min(Math.max(this.fullAtMs, monotonicMs) + rate.intervalMs, monotonicMs + bucketMs);
     const isEmpty = this.fullAtMs - monotonicMs > bucketMs - rate.intervalMs;
-    // A span never crosses a second boundary.
+    // A span never extends into the next second.
     this.span = { startMs: wallMs, spanMs: isEmpty ? Math.min(rate.intervalMs, 1000 - (wallMs % 1000)) : 1 };
-    // The state treats 0 as an unknown time.
+    // If the clock has jumped backwards and is suspect, record 0, which the state machine treats as an unknown time.
     const seconds = this.clockCheck.isSuspect({ wallMs, monotonicMs }) ? 0 : Math.floor(wallMs / 1000);
     const sequence = nextRequestId();
     this.newest = sequence;

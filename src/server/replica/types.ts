@@ -7,7 +7,10 @@ import type { Applied, CommandBody, CommandResponse, HashResult, Member, StateRe
 
 export interface WaitOptions {
   readonly signal: AbortSignal;
-  /** Whether `signal` is aborted. Reading this avoids creating the signal, which most calls never need. If absent, use the signal. */
+  /**
+   * Whether `signal` is aborted. Reading this field avoids creating the signal, which most calls never need. If the field is absent, check
+   * the signal.
+   */
   readonly isAborted?: boolean;
 }
 
@@ -47,8 +50,8 @@ export interface Replica {
    */
   propose<K extends CommandResponse["kind"]>(body: CommandBody, options: ProposeOptions): Promise<Outcome<K>>;
   /**
-   * Proposes a leader-only command on behalf of the server itself. This member appends it in its current term or not at all, and never
-   * forwards it. Rejects with NotLeader if this member is not the leader, and otherwise like `propose`.
+   * Proposes a leader-only command on behalf of the server itself. This member appends the command in its current term or not at all, and
+   * never forwards it. Rejects with NotLeader if this member is not the leader. Other failures are the same as for `propose`.
    */
   proposeAsLeader<K extends CommandResponse["kind"]>(body: CommandBody, options: WaitOptions): Promise<Outcome<K>>;
   /** Resolves when the local state includes every write that was acknowledged before the call (ReadIndex). */
@@ -93,9 +96,12 @@ export interface FileReader {
 
 /** The bytes of a snapshot, in order. */
 export interface SnapshotContent {
-  /** Fills `buffer` unless the snapshot ends first. Resolves to the number of bytes, 0 at the end. One call at a time. */
+  /**
+   * Fills `buffer`, or as much of it as the rest of the snapshot allows. Resolves to the number of bytes read, which is 0 at the end. Calls
+   * must not overlap.
+   */
   read(buffer: Uint8Array): Promise<number>;
-  /** Aborts with a WireError when the member cancels the transfer; `read` then rejects with it. */
+  /** Aborts with a WireError when the member cancels the transfer. `read` then rejects with the same error. */
   readonly signal: AbortSignal;
 }
 
@@ -122,13 +128,18 @@ export interface LeaseClock {
    * or a timeout.
    */
   renew(id: bigint, options: WaitOptions): Promise<number>;
-  /** Synchronous fast path of {@link renew} for when no other member is involved. Returns undefined if `renew` must be used. */
+  /**
+   * Synchronous fast path of {@link renew} for a single-member cluster. Returns the TTL in seconds, or undefined if `renew` must be used.
+   */
   renewAtOnce(id: bigint): number | undefined;
-  /** Resolves to the remaining time according to the leader, never an estimate, or to undefined if the lease does not exist. */
+  /**
+   * Resolves to the lease's remaining time, or to undefined if the lease does not exist. The time comes from the leader and is never a
+   * local estimate.
+   */
   timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined>;
   /** Leases ordered by remaining time. */
   ordered(): readonly bigint[];
-  /** Minimum TTL in seconds: ceil(3 x election ticks / 2 x heartbeat). */
+  /** Minimum TTL in seconds: 1.5 election timeouts, rounded up. */
   readonly ttlSecondsMin: number;
   /** Returns a new, positive lease id. */
   nextId(): bigint;
@@ -146,8 +157,8 @@ export interface ReplicaMaintenance {
   /** Opens a snapshot. If a quorum is reachable, it includes every write acknowledged before the call. The caller must close it. */
   openSnapshot(options: WaitOptions): Promise<SnapshotStream>;
   /**
-   * etcd's HashKV for this member at a revision (0 for the current one). At the revision of a compaction since startup, returns the hash
-   * from before that compaction. Rejects with FutureRev, Compacted or Stopped.
+   * Computes etcd's HashKV for this member at a revision (0 for the current revision). If this member has compacted at that revision since
+   * it started, returns the hash from before the compaction. Rejects with FutureRev, Compacted or Stopped.
    */
   hashKv(revision: number): Promise<HashResult>;
   /** Hashes this member's whole state. The result is comparable only between litecd members. */
@@ -178,8 +189,8 @@ export interface Peers {
   /** Returns the monotonic time since which traffic has flowed in both directions, or undefined if the peer is disconnected. */
   connectedSinceMs(id: MemberId): number | undefined;
   /**
-   * Returns the monotonic time since which the peer has been active, or undefined if it is inactive. A peer is active while its connection
-   * is unbroken and it has not been silent for 5 s.
+   * Returns the monotonic time since which the peer has been active, or undefined if it is inactive. A peer becomes inactive when its
+   * connection breaks or it has been silent for 5 s.
    */
   activeSinceMs(id: MemberId): number | undefined;
 }
@@ -216,11 +227,11 @@ export interface PeerListener {
   refused(id: MemberId): void;
   /** A peer reported that this member was removed from the cluster. May be called more than once. */
   removed(): void;
-  /** Starts receiving a snapshot. Throws to refuse it, and the error message is sent to the peer. */
+  /** Starts receiving a snapshot. To refuse the snapshot, throw an error; its message is sent to the peer. */
   receiveSnapshot(head: SnapshotHead): SnapshotSink;
   /**
-   * Handles a unary RPC. Never rejects: failures are returned as responses. `from` is undefined for a non-member, which may only request
-   * the cluster view.
+   * Handles a unary RPC. Never rejects: failures are returned as responses. `from` is undefined for a non-member, which may request only
+   * the cluster view (the cluster id, members and versions).
    */
   handleRequest(from: MemberId | undefined, request: Question): Promise<Answer>;
 }

@@ -5,7 +5,10 @@ import type { Clock } from "../runtime/clock.js";
 import type { Caller } from "../state/auth-types.js";
 import type { ProposeOptions, WaitOptions } from "./types.js";
 
-/** Returns the error for an aborted call: the abort reason if it is a WireError, or else a WireError with status `otherwise`. */
+/**
+ * Returns the error for an aborted call. That is the abort reason if the reason is a WireError, and otherwise a new WireError with the
+ * status `otherwise`.
+ */
 export function abortErrorOr(signal: AbortSignal, otherwise: WireStatus): WireError {
   return signal.reason instanceof WireError ? signal.reason : new WireError(otherwise, { cause: signal.reason });
 }
@@ -21,7 +24,7 @@ export function errorIfAborted(options: Partial<WaitOptions>): WireError | undef
   return isAborted === true && options.signal !== undefined ? abortError(options.signal) : undefined;
 }
 
-/** Settles like `work`, or rejects as soon as the signal aborts. The outcome of `work` is then ignored. */
+/** Settles like `work`, unless the signal aborts first. In that case it rejects immediately and ignores the outcome of `work`. */
 export function orAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
@@ -69,7 +72,7 @@ export function yieldToEventLoop(clock: Clock): Promise<void> {
   return new Promise((resolve) => clock.after(0, resolve));
 }
 
-/** Wakes one waiter. If there is no waiter, the wake-up is saved for the next one. */
+/** Wakes one waiter. If nothing is waiting, the wake-up is saved for the next call of `wait`. */
 export class WakeUp {
   private waiter: (() => void) | undefined;
   private woken = false;

@@ -3,7 +3,7 @@ import { randomBytes, randomInt } from "node:crypto";
 import { after } from "../../base/timers.js";
 
 export interface Clock {
-  /** Wall-clock time in ms since the Unix epoch. Only for ids, log lines and revision timestamps, never for deadlines. */
+  /** Wall-clock time in ms since the Unix epoch. Use it only for ids, log lines and revision timestamps, never for deadlines. */
   wallMs(): number;
   /** Monotonic time in ms, used for all deadlines. */
   monotonicMs(): number;

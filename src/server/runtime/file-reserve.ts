@@ -5,15 +5,15 @@
 import type { Socket } from "node:net";
 import { openFilesMax } from "./process.js";
 
-/** The decision about a new connection. "short-lived" allows only a short-lived connection, such as a health check. */
+/** The decision about a new connection. "short-lived" accepts the connection only for a few seconds, which is enough for a health check. */
 export type AcceptDecision = "normal" | "short-lived" | "refused";
 
 export interface FileReserveOptions {
   /** The open file limit. If undefined, no connection is refused. */
   readonly openFilesMax: number | undefined;
-  /** Called for each connection that is refused or limited to a short visit. */
+  /** Called for each excess connection, which is a connection that is refused or accepted only as short-lived. */
   readonly onExcess: () => void;
-  /** Called when the limit is first reached, and again only after a minute without excess connections. */
+  /** Called when the connection limit is first reached. It is called again only after a minute without excess connections. */
   readonly onFull: (limits: { readonly openFilesMax: number; readonly reserved: number }) => void;
   readonly nowMs?: () => number;
 }
@@ -21,13 +21,16 @@ export interface FileReserveOptions {
 /** Size of the reserve: 150 descriptors as in etcd, but at most a third of the limit, so that some clients can always connect. */
 const reservedMax = 150;
 const reservedShare = 1 / 3;
-/** Share of the reserve that short-lived connections may use. They are counted, because the member's own usage varies. */
+/**
+ * Share of the reserve that short-lived connections may use. These connections are counted separately, because the number of descriptors
+ * that the member itself uses varies.
+ */
 const shortLivedShare = 1 / 5;
 /** Shares of the reserve that must remain free after accepting a short-lived connection and a peer connection, respectively. */
 const afterShortLivedShare = 1 / 2;
 const afterPeersShare = 1 / 3;
 
-/** After this long without an excess connection, the next one is reported again. */
+/** After this long without an excess connection, `onFull` is called again for the next excess connection. */
 const quietMs = 60_000;
 
 export class FileReserve {
@@ -59,7 +62,7 @@ export class FileReserve {
     return this.entry(socket, { normal: left, "short-lived": left });
   }
 
-  /** `left` is the number of descriptors that must remain free for each outcome. */
+  /** Decides from the socket's descriptor number. `left` is the number of descriptors that must remain free for each decision. */
   private entry(socket: Socket, left: Readonly<Record<"normal" | "short-lived", number>>): AcceptDecision {
     const number = fileDescriptor(socket);
     if (number < this.filesMax - left.normal) return "normal";
@@ -82,9 +85,9 @@ export function fileReserve(options: Omit<FileReserveOptions, "openFilesMax">): 
 }
 
 /**
- * Returns a socket's file descriptor. The OS assigns the lowest free descriptor, so the number shows how many are in use without counting
- * them. Returns 0 if Node does not expose the descriptor. Node exposes it on every system that has file descriptors, and the tests of the
- * connection limit fail if that changes.
+ * Returns a socket's file descriptor. The OS assigns the lowest free descriptor, so its number shows how many descriptors are in use
+ * without counting them. Returns 0 if Node does not expose the descriptor. Node exposes it on every system that has file descriptors, and
+ * the connection limit tests fail if that changes.
  */
 function fileDescriptor(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, "_handle");

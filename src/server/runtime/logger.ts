@@ -7,7 +7,7 @@ export type LogFields = Readonly<Record<string, unknown>>;
 
 /** A structured logger. */
 export interface Logger {
-  /** Logs at debug level. Pass a function for fields that are expensive to compute: it is called only if the line is written. */
+  /** Logs at debug level. If the fields are expensive to compute, pass a function, which is called only if the line is written. */
   debug(message: string, fields?: LogFields | (() => LogFields)): void;
   /** Logs a normal event. */
   info(message: string, fields?: LogFields): void;

@@ -11,8 +11,8 @@ const notifyArguments = {
 
 /**
  * Notifies systemd that the member is ready or stopping, if the unit has `Type=notify`. Node cannot write to Unix datagram sockets, so this
- * runs `systemd-notify`, which requires `NotifyAccess=all`. The log line mentions that setting, because systemd does not report an ignored
- * notification. Never rejects; failures are logged.
+ * function runs `systemd-notify`. That requires `NotifyAccess=all` in the unit. The log message mentions the setting, because systemd
+ * silently ignores the notification without it. Never rejects; failures are logged.
  */
 export function notifySystemd(
   news: keyof typeof notifyArguments,
@@ -67,7 +67,10 @@ function defaultInterface(): string | undefined {
   }
 }
 
-/** Whether the log and the state run on worker threads or inline. Declared here so that the public types do not depend on the database. */
+/**
+ * Whether the Raft log and the state machine run on worker threads or on the main thread. The type is declared here so that the public
+ * types do not depend on the database code.
+ */
 export type DurableMode = "threads" | "inline";
 
 /** `process.stdout`, `process.stderr`, or a test double. */
@@ -78,9 +81,9 @@ export interface StandardOutput {
 }
 
 /**
- * Returns a signal that aborts on a broken pipe (`litecd 2>&1 | head`). Other programs are killed by SIGPIPE in that case, but Node ignores
- * it. Any other write error, such as a full disk with `2>log`, only loses the output. Such errors are caught here, since an unhandled error
- * event would crash the process.
+ * Returns an AbortSignal that aborts on a broken pipe (`litecd 2>&1 | head`). Other programs are killed by SIGPIPE in that case, but Node
+ * ignores SIGPIPE. Any other write error, such as a full disk with `2>log`, is ignored and only loses the output. Without the listener
+ * added here, such an error would crash the process.
  */
 export function brokenPipeSignal(outputs: readonly StandardOutput[]): AbortSignal {
   const gone = new AbortController();
@@ -93,8 +96,8 @@ export function brokenPipeSignal(outputs: readonly StandardOutput[]): AbortSigna
 }
 
 /**
- * Changes to the root directory if the working directory has been deleted, for example by an upgrade: Node cannot start threads without
- * one. Call this before starting a thread. Paths that are used afterwards must be absolute.
+ * Changes to the root directory if the working directory has been deleted, for example by an upgrade. Node cannot start threads without a
+ * working directory, so call this before starting a thread. Paths that are used afterwards must be absolute.
  */
 export function ensureWorkingDirectory(): void {
   try {

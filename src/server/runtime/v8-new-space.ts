@@ -1,6 +1,6 @@
 /**
- * Limits the size of V8's young generation (new space). Node 24 lets it grow to 128 MB, which does not fit in a CPU cache, so a loaded
- * server runs slower and retains the memory. The limit here is the one that Node 20 uses.
+ * Limits the size of V8's young generation (new space). Node 24 lets new space grow to 128 MB, which does not fit in a CPU cache. A loaded
+ * server then runs slower and retains the memory. This file applies the limit that Node 20 uses.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
@@ -13,7 +13,7 @@ const newSpaceBytesMax = 32 * 1024 * 1024;
  */
 export function boundNewSpace(): void {
   if (process.versions["bun"] !== undefined) return;
-  // The maximum size can be set only at process start, but V8 reads the growth factor each time it grows the space.
+  // The maximum size can be set only at process start. Set the growth factor to 1 instead, which V8 reads each time it grows the space.
   const observer = new PerformanceObserver(() => {
     if (newSpaceBytes() < newSpaceBytesMax) return;
     setFlagsFromString("--semi-space-growth-factor=1");

@@ -1,14 +1,14 @@
 /**
- * Makes V8's full garbage collections less frequent. V8 derives the threshold from the size of the JavaScript heap, but also counts new
- * buffers against it. A member has a small heap and, during large writes, about 100 MB of buffers, so V8 would collect several times a
- * second.
+ * Makes V8's full garbage collections less frequent. V8 derives the collection threshold from the size of the JavaScript heap, but also
+ * counts newly allocated buffers against that threshold. A member has a small heap and, during large writes, about 100 MB of buffers. By
+ * default, V8 would then collect several times a second.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 
-/** With less buffer memory than this, V8's default applies. */
+/** With less buffer memory than this, V8's default threshold applies. */
 const bufferBytesMin = 24 * 1024 * 1024;
-/** V8 always collects after this many bytes of new buffers. */
+/** The heap growth to allow. V8 always collects after this many bytes of new buffers, regardless of the threshold. */
 const growthBytes = 64 * 1024 * 1024;
 
 /**

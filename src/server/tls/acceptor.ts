@@ -14,7 +14,7 @@ import { checkNameRule, getCommonName, walkChain } from "./names.js";
 import type { Credentials, LoadedCredentials } from "./open.js";
 import type { RevocationList } from "./revocation.js";
 
-/** Timeout from the first byte to the end of verification. etcd uses the same limit. */
+/** Timeout for the handshake and the verification of the client, counted from the first byte. etcd uses the same limit. */
 const handshakeTimeoutMsDefault = 10_000;
 
 /** The policy for admitting clients. */
@@ -79,12 +79,13 @@ export class TlsAcceptor {
       secureContext: loaded.context,
       ALPNProtocols: [...protocols],
       requestCert: admission.requireCertificate,
-      // On this kind of socket, Node only rejects handshakes that have no certificate. Bun would also validate the certificates.
+      // For a TLSSocket that is created directly, Node rejects only handshakes that have no certificate; `verifyClient` validates the rest.
+      // Bun would also validate the certificates itself, so the option is off there.
       rejectUnauthorized: admission.requireCertificate && process.versions["bun"] === undefined,
     });
     const handshake = this.begin(plain, loaded);
     plain.once("close", handshake.cancelTimeout);
-    // The TLS socket reports the error.
+    // Only close the socket here. The error listener of the TLS socket logs the error.
     plain.on("error", () => plain.destroy());
     socket.on("error", (error) => {
       this.logRefusal(handshake, describeHandshakeError(error));
@@ -109,7 +110,7 @@ export class TlsAcceptor {
     return handshake;
   }
 
-  /** Verifies the client after the handshake, which has proven that it holds the certificate's private key. */
+  /** Verifies the client's certificate. The handshake has already proven that the client holds the certificate's private key. */
   private async verifyClient(socket: TLSSocket, handshake: Handshake): Promise<void> {
     const { credentials, requireCertificate } = this.options.admission;
     const chain = requireCertificate ? getPresentedChain(socket, handshake.loaded) : [];
@@ -166,8 +167,8 @@ export class TlsAcceptor {
 }
 
 /**
- * Returns the certificate chain that the client presented in this handshake or, for a resumed session, in the original one. The chain is
- * empty if the original handshake was rejected.
+ * Returns the certificate chain that the client presented. For a resumed session, returns the chain from the original handshake, or an
+ * empty chain if the original handshake was rejected.
  */
 function getPresentedChain(socket: TLSSocket, { presentedChains }: LoadedCredentials): readonly X509Certificate[] {
   const certificate = socket.getPeerX509Certificate();
@@ -207,8 +208,8 @@ const windowMs = 10_000;
 const linesPerWindowMax = 10;
 
 /**
- * Logs rejected connections, rate-limited so that clients cannot flood the log. Each window allows one line per host and reason, up to
- * `linesPerWindowMax` in total. The next line that is logged includes the number of suppressed lines.
+ * Logs rejected connections, with a rate limit so that clients cannot flood the log. Each 10-second window allows one line per host and
+ * reason, up to `linesPerWindowMax` lines in total. The next line that is logged includes the number of suppressed lines.
  */
 export class RefusalLog {
   private readonly logger: Logger;
@@ -247,8 +248,8 @@ export class RefusalLog {
 }
 
 /**
- * Returns OpenSSL's verification error code for the client certificate, or undefined if it is valid. Uses an internal method that Node
- * calls only in its own TLS server. The acceptor's tests fail on a Node version that lacks the method.
+ * Returns OpenSSL's verification error code for the client certificate, or undefined if the certificate is valid. Uses an internal method
+ * that Node calls only in its own TLS server. The tests for this file fail on a Node version that lacks the method.
  */
 export function getVerifyError(secured: TLSSocket): string | undefined {
   const ssl = Reflect.get(secured, "ssl") as { verifyError(): (Error & { readonly code: string }) | undefined };
@@ -256,8 +257,8 @@ export function getVerifyError(secured: TLSSocket): string | undefined {
 }
 
 /**
- * Call after the handshake. Marks the socket as connected and makes it emit errors normally, using the same internals as Node's own TLS
- * server. The acceptor's tests fail on a Node version where this does not work.
+ * Marks the socket as connected and makes it emit errors normally. Must be called after the handshake. Uses the same internals as Node's
+ * own TLS server. The tests for this file fail on a Node version where this does not work.
  */
 export function releaseControl(secured: TLSSocket): void {
   Reflect.set(secured, "secureConnecting", false);

@@ -21,7 +21,7 @@ export const systemNames: NameService = {
 
 /** Delay before starting the next lookup while the previous one is still pending. */
 const staggerMs = 100;
-/** Maximum entries in `lastMatch`, far more than any cluster has addresses. */
+/** Maximum number of entries in `lastMatch`. No real cluster has this many addresses. */
 const rememberedMax = 256;
 
 interface Lookup {
@@ -32,9 +32,10 @@ interface Lookup {
 }
 
 /**
- * Succeeds on the first matching lookup. Lookups cannot be cancelled, and each one blocks one of the process's few resolver threads while
- * DNS is unresponsive. They are therefore staggered, starting with the last one that matched, and shared between concurrent handshakes.
- * Results are not cached, so a DNS change takes effect immediately.
+ * Checks a peer's address, and succeeds on the first DNS lookup that matches. Lookups cannot be cancelled, and while DNS is unresponsive
+ * each lookup blocks one of the process's few resolver threads. Lookups therefore start one after another with a short delay, beginning
+ * with the lookup that matched last time. Concurrent handshakes share identical lookups. Results are not cached, so a DNS change takes
+ * effect immediately.
  */
 export class AddressCheck {
   private readonly names: NameService;
@@ -49,8 +50,8 @@ export class AddressCheck {
   }
 
   /**
-   * Returns an error message unless the certificate lists the peer's IP address or a name that resolves to it. As in etcd, a certificate
-   * without subject alternative names is valid from any address.
+   * Returns an error message unless the certificate lists the peer's IP address or a name that resolves to that address. As in etcd, a
+   * certificate without subject alternative names is valid from any address.
    */
   async problem(certificate: X509Certificate, remote: string): Promise<string | undefined> {
     const address = plainAddress(remote);
@@ -108,7 +109,9 @@ export class AddressCheck {
   }
 }
 
-/** Returns a forward lookup for each name, followed by the reverse lookup, which is the only way to match a wildcard. */
+/**
+ * Returns a forward lookup for each name, followed by a reverse lookup of the address. Only the reverse lookup can match a wildcard name.
+ */
 function lookupsFor(address: string, dnsNames: readonly string[]): readonly Lookup[] {
   if (dnsNames.length === 0) return [];
   const hosts = dnsNames.map((name) => name.toLowerCase());

@@ -1,6 +1,6 @@
 /**
- * Client-side TLS for peer connections: presents this member's certificate and verifies the peer's. The files are reloaded for every
- * connection.
+ * Client-side TLS for peer connections: presents this member's certificate and verifies the peer's certificate. The certificate, key and CA
+ * files are reloaded for every connection.
  */
 import { isIP, type Socket } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
@@ -11,7 +11,10 @@ import type { Credentials } from "./open.js";
 import type { RevocationList } from "./revocation.js";
 
 export interface DialerOptions {
-  /** Called lazily for each connection, because Node's root certificates are slow to load and most members do not need them. */
+  /**
+   * Returns the credentials. It is called for each connection instead of at startup, because Node's root certificates are slow to load and
+   * most members do not need them.
+   */
   readonly credentials: () => Credentials;
   /** "ca" verifies the peer against the CA. "none" skips verification, for members with self-signed certificates. */
   readonly verify: "ca" | "none";
@@ -37,7 +40,7 @@ export class TlsDialer {
       ...manualVerification,
       socket,
       host,
-      // An IP address must not be sent as SNI (RFC 6066), but it is still verified.
+      // An IP address must not be sent as SNI (RFC 6066). The certificate is still verified against the address.
       ...(isIP(host) === 0 ? { servername: host } : {}),
       secureContext: context,
       ALPNProtocols: [protocol],
@@ -51,8 +54,8 @@ export class TlsDialer {
   }
 
   /**
-   * Applies the name rule and revocation list to outgoing connections too. A certificate that merely covers a member's address does not
-   * prove that its holder is a member.
+   * Checks the peer's certificate against the allowed names and the revocation list, as for incoming connections. A certificate that merely
+   * covers a member's address does not prove that its holder is a member.
    */
   private checkPeer(secured: TLSSocket): Error | undefined {
     const { rule, revocation } = this.options;

@@ -1,6 +1,6 @@
 /**
- * The server's TLS settings and the loading of the PEM files they refer to. A file is either loaded completely or rejected with a one-line
- * error.
+ * The server's TLS settings, and the reading and parsing of the PEM files that they refer to. A file is either loaded completely or
+ * rejected with a one-line error. Reloading at runtime is in open.ts.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -95,7 +95,7 @@ export interface NamedKeyPair {
   readonly key: NamedFile;
 }
 
-/** Makes the path absolute, because the file is reloaded at runtime and the working directory may change. */
+/** Pairs a path with its flag. The path is made absolute, because the file is reloaded at runtime and the working directory may change. */
 function named(flag: string, file: string): NamedFile {
   return { flag, path: resolve(file) };
 }
@@ -122,13 +122,13 @@ export function readNamed({ flag, path }: NamedFile): Buffer {
   }
 }
 
-/** Parses all certificates in a file. Throws {@link TlsRefused} if there are none or the file is only partly written. */
+/** Parses all certificates in a file. Throws {@link TlsRefused} if the file has no certificates or is only partly written. */
 export function parseCertificates({ flag, path }: NamedFile, bytes: Buffer): readonly X509Certificate[] {
   const text = bytes.toString("latin1");
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   const begun = text.split("-----BEGIN ").length - 1;
   if (blocks.length === 0) throw new TlsRefused(`${flag}=${path} contains no PEM certificate`);
-  // Otherwise a partly written bundle would be accepted as complete.
+  // Reject an unterminated PEM block. Otherwise a partly written bundle would be accepted as complete.
   if (text.split("-----END ").length - 1 !== begun)
     throw new TlsRefused(`${flag}=${path} is truncated in the middle of a PEM block`);
   try {

@@ -4,7 +4,7 @@ import { isIP, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { NameRule } from "./files.js";
 
-/** Returns the Common Name, or undefined if there is none. Like Go, uses the last one if there are several. */
+/** Returns the Common Name, or undefined if there is none. If there are several Common Names, returns the last, as Go does. */
 export function getCommonName(certificate: X509Certificate): string | undefined {
   const { CN } = certificate.toLegacyObject().subject as { readonly CN?: string | readonly string[] };
   const last = typeof CN === "string" ? CN : CN?.at(-1);
@@ -56,7 +56,7 @@ export interface AlternativeNames {
   readonly addresses: readonly string[];
 }
 
-/** Returns the subject alternative names. Node quotes names that contain a comma, so one name cannot be read as two. */
+/** Returns the subject alternative names. Node quotes any name that contains a comma, so such a name cannot be mistaken for two names. */
 export function getAlternativeNames({ subjectAltName = "" }: X509Certificate): AlternativeNames {
   const found = subjectAltName.matchAll(/(?:^|, )([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,]*)/g);
   const names = Array.from(found, ([, kind = "", name = ""]) => ({ kind, name: unquoted(name) }));

@@ -1,9 +1,10 @@
 /**
- * Builds the TLS acceptor policy and the peer dialer from a server's TLS settings.
+ * Loads and reloads TLS certificates, keys and CA bundles. From a server's TLS settings, builds the policy for accepting clients and the
+ * dialer for peers.
  *
  * All files, including the CA bundle, are reloaded for every handshake so that they can be rotated at runtime. If the new files are
- * incomplete, unreadable or mismatched, the previous credentials stay in use and the reason is logged. At startup, such files are an error
- * that is raised before anything else is opened.
+ * incomplete, unreadable or mismatched, the previous credentials stay in use and the reason is logged. At startup, unusable files cause an
+ * error before anything else is opened.
  */
 import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
@@ -94,14 +95,14 @@ export interface CredentialSources {
   readonly protocol: TlsProtocol;
 }
 
-/** A snapshot of the credentials. The same object is used until they change. */
+/** The credentials as loaded at one point in time. The same object is used until the files change. */
 export interface LoadedCredentials {
   readonly context: SecureContext;
   /** The trusted CA certificates in PEM, or undefined for Node's built-in roots. */
   readonly ca: Buffer | undefined;
   /**
-   * Certificate chains that clients have presented, keyed by leaf fingerprint. A resumed session includes only the leaf, so it is verified
-   * against the stored chain. Sessions do not outlive the credentials.
+   * Certificate chains that clients have presented, keyed by the fingerprint of the leaf certificate. A resumed TLS session includes only
+   * the leaf, so the session is verified against the stored chain. A session cannot be resumed after the credentials are reloaded.
    */
   readonly presentedChains: Map<string, readonly X509Certificate[]>;
 }
@@ -153,7 +154,10 @@ export class Credentials {
     return this.loaded;
   }
 
-  /** Stores a client's chain. At the limit, reloads the credentials to invalidate all sessions, so that none resumes without a chain. */
+  /**
+   * Stores a client's certificate chain for session resumption. When `presentedChainsMax` is reached, reloads the credentials. The reload
+   * discards the chains and invalidates all sessions, so that no session resumes without its chain.
+   */
   remember({ presentedChains }: LoadedCredentials, chain: readonly X509Certificate[]): void {
     const [first] = chain;
     if (first !== undefined) presentedChains.set(first.fingerprint256, chain);
@@ -186,7 +190,10 @@ export class Credentials {
     }
   }
 
-  /** Warns if the certificate is outside its validity period. As in etcd, it is still used, since not every client verifies it. */
+  /**
+   * Warns if the certificate is outside its validity period. As in etcd, the certificate is still used, because not every client verifies
+   * it.
+   */
   private warnIfOutsideValidity({ flag, path }: NamedFile, validFrom: string, validTo: string): void {
     const now = this.now();
     if (Date.parse(validFrom) <= now && now <= Date.parse(validTo)) return;
@@ -203,7 +210,9 @@ export class Credentials {
   }
 }
 
-/** Converts to UTF-8 without a byte order mark. OpenSSL cannot read UTF-16 or find a PEM block after the mark. */
+/**
+ * Converts to UTF-8 without a byte order mark. OpenSSL cannot read UTF-16, and does not find a PEM block that follows a byte order mark.
+ */
 function toUtf8(bytes: Buffer | undefined): Buffer | undefined {
   return bytes === undefined ? undefined : Buffer.from(decodeText(bytes));
 }
@@ -224,11 +233,15 @@ function isSame(one: Buffer | undefined, other: Buffer | undefined): boolean {
   return one === undefined || other === undefined ? one === other : one.equals(other);
 }
 
-/** All TLS 1.3 suites are secure. In etcd, the cipher suite flag does not affect them, because Go cannot configure them. */
+/**
+ * The default TLS 1.3 suites, all of which are secure. In etcd, the cipher suite flag does not affect TLS 1.3, because Go cannot configure
+ * its suites.
+ */
 const suites13 = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
 /**
- * The default TLS 1.2 suites: ECDHE with AEAD, since the others are broken or weak. Flags can enable older ciphers, but not RC4 or 3DES.
+ * The default TLS 1.2 suites: ECDHE with AEAD, because the other suites are broken or weak. Flags can enable older ciphers, but not RC4 or
+ * 3DES.
  */
 const suites12 = ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305"].flatMap((cipher) => [
   `ECDHE-ECDSA-${cipher}`,

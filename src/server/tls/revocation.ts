@@ -1,7 +1,7 @@
 /**
- * Certificate revocation lists (CRLs), reloaded for every handshake and checked against every presented certificate. As in etcd, revocation
- * is by serial number alone and the list's signature is not verified; that is the operator's responsibility. If the file becomes
- * unreadable, the previous list stays in effect, whereas etcd rejects every connection.
+ * Certificate revocation lists (CRLs). The list is reloaded for every handshake, and every presented certificate is checked against it. As
+ * in etcd, certificates are matched by serial number alone, and the list's signature is not verified. Supplying an authentic list is the
+ * operator's responsibility. If the file becomes unreadable, the previous list stays in effect, whereas etcd rejects every connection.
  */
 import type { X509Certificate } from "node:crypto";
 import { decodeText } from "../../base/text-encoding.js";
@@ -101,7 +101,10 @@ export function revokedSerials(list: Uint8Array): ReadonlySet<bigint> {
 
 const emptySequence: DerValue = { tag: tags.sequence, content: new Uint8Array() };
 
-/** Returns the revokedCertificates field. It follows version?, signature, issuer, thisUpdate and nextUpdate?, and is omitted if empty. */
+/**
+ * Returns the revokedCertificates field, which is omitted if the list is empty. The fields before it are version (optional), signature,
+ * issuer, thisUpdate and nextUpdate (optional).
+ */
 function findRevokedCertificates(fields: readonly DerValue[]): DerValue {
   const begin = fields[0]?.tag === tags.integer ? 1 : 0;
   if (fields[begin]?.tag !== tags.sequence || fields[begin + 1]?.tag !== tags.sequence || !isTime(fields[begin + 2])) {

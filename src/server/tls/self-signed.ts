@@ -19,10 +19,13 @@ export interface SelfSignedOptions {
 }
 
 const yearMs = 365 * 24 * 60 * 60 * 1000;
-/** Certificates are backdated so that clients with slow clocks accept them. */
+/** Certificates are backdated by this much, so that clients whose clocks are behind accept them. */
 const backdateMs = 60 * 60 * 1000;
 
-/** Returns the key pair in `directory`, generating a new one if it is missing or expired. Throws {@link TlsRefused}. */
+/**
+ * Returns the key pair in `directory`. Generates a new pair if the files are missing or the certificate has expired. Throws
+ * {@link TlsRefused}.
+ */
 export async function selfSignedPair(options: SelfSignedOptions): Promise<KeyPairFiles> {
   const { directory, logger } = options;
   const files = { certFile: join(directory, "cert.pem"), keyFile: join(directory, "key.pem") };
@@ -59,8 +62,8 @@ function replaceFile(path: string, text: string): void {
 }
 
 /**
- * Generates a self-signed CA certificate with P-256, which every client supports. etcd uses P-521, which BoringSSL (and therefore Chrome
- * and most gRPC libraries) rejects.
+ * Generates a self-signed CA certificate with the curve P-256, which every client supports. etcd uses P-521, which BoringSSL rejects, and
+ * with it Chrome and most gRPC libraries.
  */
 async function makePair({ hosts, validityYears }: SelfSignedOptions) {
   const x509 = certificateLibrary();
@@ -94,7 +97,7 @@ async function makePair({ hosts, validityYears }: SelfSignedOptions) {
 export function certificateLibrary(): typeof import("@peculiar/x509") {
   const load = createRequire(import.meta.url);
   try {
-    load("reflect-metadata"); // required but not loaded by the library
+    load("reflect-metadata"); // the x509 library needs this package but does not load it
     return load("@peculiar/x509") as typeof import("@peculiar/x509");
   } catch (error) {
     throw new Error(`install the packages @peculiar/x509 and reflect-metadata (${errorReason(error)})`, {
