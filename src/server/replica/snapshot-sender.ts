@@ -1,6 +1,6 @@
 /**
  * Schedules and retries snapshot transfers to peers that need compacted entries. Also pins the Raft log, which means preventing compaction
- * of the entries that those peers need after the snapshot. The snapshot data itself is chunked and sent by peer/snapshot-transfer.ts.
+ * of the entries that those peers need after the snapshot. The snapshot data itself is chunked and sent by peer/snapshot-chunk-transfer.ts.
  */
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";

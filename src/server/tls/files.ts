@@ -1,6 +1,6 @@
 /**
  * The server's TLS settings, and the reading and parsing of the PEM files that they refer to. A file is either loaded completely or
- * rejected with a one-line error. Reloading at runtime is in open.ts.
+ * rejected with a one-line error. Reloading at runtime is in certificate-reload.ts.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
