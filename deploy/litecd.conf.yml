@@ -11,7 +11,7 @@
 #name: "default"  # Name of this member, as used in --initial-cluster.
 #data-dir: "default.etcd"  # Path of the data directory.
 #wal-dir: ""  # Separate directory for the Raft log, for example on a dedicated disk.
-#snapshot-count: 10000  # Applied entries, beyond --snapshot-catchup-entries, that trigger a Raft log compaction.
+#snapshot-count: 10000  # Compact the Raft log when it holds this many applied entries in addition to --snapshot-catchup-entries.
 #snapshot-catchup-entries: 5000  # Applied entries kept after a Raft log compaction, so that slow followers can catch up.
 #heartbeat-interval: 100  # Interval between heartbeats, in milliseconds.
 #election-timeout: 1000  # Time without contact from a leader before an election, in milliseconds.
@@ -113,7 +113,7 @@
 #log-level: "info"  # Minimum log level: debug, info, warn, error, panic or fatal.
 #log-format: "json"  # Log format: "json" or "console". Defaults to "console" on a terminal.
 #enable-log-rotation: false  # Rotate the log file. Requires exactly one file in --log-outputs.
-#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # Log rotation settings: maxsize in MiB, maxage in days and maxbackups in files (0 means no limit for these two), localtime for file names in local time, and compress for gzip.
+#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # Log rotation settings: maxsize in MiB, maxage in days (0 means no limit), maxbackups in files (0 means no limit), localtime to use local time in file names, and compress to use gzip.
 
 # ---- Maintenance ----
 #corrupt-check-time: 0  # Interval between corruption checks that compare the members' data; 0 disables them.

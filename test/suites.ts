@@ -49,17 +49,20 @@ const quickOnBoth = [
 const quickOnLitecd = [
   take("end-to-end sim/smoke http2 lint"),
   take(
-    "raft raft-log sqlite watch grpc/calls grpc/parts grpc/slow-readers peer/codec peer/host peer/send-queue",
+    "raft raft-log sqlite watch grpc/calls grpc/parts grpc/slow-readers peer/codec peer/peer-server peer/send-queue",
     "test/server",
   ),
   take(
-    "auth compact consistency durability hash key-value lease machine members power-loss range restore txn write",
+    "auth-store compaction-step consistency durability hash key-value-codec lease state-machine membership-commands power-loss range restore-and-import txn put-and-delete",
     "test/server/state",
   ),
-  take("cluster linearizable-reads membership power-loss proposals replica snapshot-transfer", "test/server/replica"),
+  take(
+    "cluster linearizable-reads membership-changes power-loss proposals replica snapshot-transfer",
+    "test/server/replica",
+  ),
   take("codec values namespace retry routing lease-renewals watch-resume-position", "test/client"),
   take(
-    "commands/txn commands/watch command-line/parse command-line/environment output/formats output/table output/help",
+    "commands/txn commands/watch command-line/parse-flags command-line/environment output/formats output/table output/help",
     "test/cli",
   ),
 ].flat();

@@ -11,8 +11,8 @@ const separateChunks = new RegExp(
   [
     "^(?:inquirer|yaml)$",
     "/(?:console/host|health|offline)/",
-    "/(?:program|session|shell|explain|table|load|top-lines|snapshot-agent|write-counter)[.]js$",
-    "/(?:change-lines|comparison|copy-and-move|dry-run|revision-at-time|performance-check|readable-keys|http-pages)[.]js$",
+    "/(?:program|session|shell|explain-failure|table|load-sampler|top-lines|snapshot-agent|write-counter)[.]js$",
+    "/(?:change-lines|compare-keys|copy-and-move|dry-run|revision-at-time|performance-check|readable-keys|http-pages)[.]js$",
     "/(?:keys/(?:revert|search|tree)|transfer/(?:export|import|mirror))[.]js$",
   ].join("|"),
 );

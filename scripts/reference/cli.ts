@@ -1,5 +1,5 @@
 /** The reference page for litectl's commands. */
-import { type CommandClass, childrenOf, type TreeNode, titles } from "../../src/cli/command-line/command-nodes.js";
+import { type CommandClass, getChildren, type TreeNode, titles } from "../../src/cli/command-line/command-nodes.js";
 import { contextFlags, type FlagTable, globalFlags } from "../../src/cli/command-line/flags.js";
 import { commandTree } from "../../src/cli/command-tree.js";
 import { commandOptions, nodeSummary, type Option, tableOptions } from "../man/options.js";
@@ -38,7 +38,7 @@ export function flagTable(flags: FlagTable): string {
 async function section(path: readonly string[], node: TreeNode): Promise<string> {
   const heading = `${path.length === 1 ? "###" : "####"} litectl ${path.join(" ")}`;
   if (node.kind === "command") return blocks(heading, commandSection((await node.load()).default));
-  const below = Object.entries(childrenOf(node)).map(([name, child]) => section([...path, name], child));
+  const below = Object.entries(getChildren(node)).map(([name, child]) => section([...path, name], child));
   const summary = node.kind === "root" ? "" : `${text(await nodeSummary(node))}.`;
   const flags = flagTable(node.flags ?? {});
   return blocks(heading, summary, flags && "Flags of all subcommands:", flags, ...(await Promise.all(below)));

@@ -12,7 +12,7 @@ export const canceledText = "context canceled";
 export function errorText(error: unknown): string {
   if (!isEtcdError(error)) return error instanceof Error ? error.message : String(error);
   if (error.code === "Aborted" || error.code === "ClientClosed") return canceledText;
-  if (known.has(error.serverMessage)) return error.serverMessage;
+  if (recognizedMessages.has(error.serverMessage)) return error.serverMessage;
   if (error.grpcStatus === Code.DEADLINE_EXCEEDED || error.code === "TimedOut" || error.code === "ConnectFailed") {
     return deadlineText;
   }
@@ -56,12 +56,12 @@ const codeNames: Readonly<Record<number, string>> = {
 };
 
 /** Messages that start with "etcdserver: " but are missing from etcd's error table, so Go's client does not recognize them. */
-const outsideTable: readonly string[] = [status.LeaderTransferTimeout.message, status.UnknownMethod.message];
+const unrecognizedMessages: readonly string[] = [status.LeaderTransferTimeout.message, status.UnknownMethod.message];
 /** Messages that etcdctl prints alone, without the gRPC code. */
-const known = new Set<string>(
+const recognizedMessages = new Set<string>(
   Object.values(status)
     .map(({ message }) => message)
-    .filter((message) => message.startsWith("etcdserver: ") && !outsideTable.includes(message)),
+    .filter((message) => message.startsWith("etcdserver: ") && !unrecognizedMessages.includes(message)),
 );
 
 /** Rewrites Node's "message larger than max" error in the wording of Go's gRPC library. No other message differs between the two. */
@@ -79,11 +79,11 @@ function transportText(error: Error): string {
 
 /** Replaces SDK option names in a client message with the corresponding flags. */
 export function withFlagNames(text: string): string {
-  return flagsFor.reduce((message, [option, flag]) => message.replace(option, flag), text);
+  return flagReplacements.reduce((message, [option, flag]) => message.replace(option, flag), text);
 }
 
 /** Patterns that match SDK option names in client messages, and their replacements for the command line. */
-const flagsFor: readonly (readonly [option: RegExp, flag: string])[] = [
+const flagReplacements: readonly (readonly [option: RegExp, flag: string])[] = [
   [/Node's root certificates \(tls\.ca is not set\)/g, "Node's root certificates (--cacert is not set)"],
   [/: set tls\.cert and tls\.key\b/g, ""],
   [/ \(tls\.cert, tls\.key\)/g, ""],

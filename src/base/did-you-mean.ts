@@ -14,9 +14,9 @@ export function suggestions(typed: string, known: readonly string[]): readonly s
  */
 export function closestMatch(typed: string, known: readonly string[]): string | undefined {
   const lower = typed.toLowerCase();
-  const near = known.map((word) => ({ word, edits: editDistance(lower, word.toLowerCase()) }));
+  const candidates = known.map((word) => ({ word, edits: editDistance(lower, word.toLowerCase()) }));
   // If more than half of a short word differs, it is a different word and not a typo.
-  const typos = near.filter(({ word, edits }) => edits <= 2 && edits <= Math.max(lower.length, word.length) / 2);
+  const typos = candidates.filter(({ word, edits }) => edits <= 2 && edits <= Math.max(lower.length, word.length) / 2);
   const [best] = typos.toSorted((left, right) => left.edits - right.edits);
   if (best !== undefined) return best.word;
   const prefixMatches = known.filter((word) => lower !== "" && word.toLowerCase().startsWith(lower));

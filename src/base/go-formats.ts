@@ -125,19 +125,19 @@ const escapePattern = /^(?:([0-7]{3})|x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9
 /** Decodes the body of an interpreted literal. Returns undefined for an invalid escape, an unescaped quote or a newline. */
 function decodeEscapes(body: string): string | undefined {
   const parts: Uint8Array[] = [];
-  let rest = body;
-  while (rest !== "") {
-    const plain = /^[^\\"\n]+/.exec(rest)?.[0];
+  let remaining = body;
+  while (remaining !== "") {
+    const plain = /^[^\\"\n]+/.exec(remaining)?.[0];
     if (plain !== undefined) {
       parts.push(byteTextToBytes(plain));
-      rest = rest.slice(plain.length);
+      remaining = remaining.slice(plain.length);
       continue;
     }
-    const escape = rest.startsWith("\\") ? escapePattern.exec(rest.slice(1)) : null;
+    const escape = remaining.startsWith("\\") ? escapePattern.exec(remaining.slice(1)) : null;
     const bytes = escape === null ? undefined : escapedBytes(escape);
     if (escape === null || bytes === undefined) return undefined;
     parts.push(bytes);
-    rest = rest.slice(1 + escape[0].length);
+    remaining = remaining.slice(1 + escape[0].length);
   }
   return byteText(Buffer.concat(parts));
 }
@@ -229,21 +229,21 @@ const booleans: ReadonlyMap<string, boolean> = new Map([
 export function parseDuration(text: string, { days = false }: { readonly days?: boolean } = {}): bigint {
   const [, sign = "", body = ""] = /^([+-]?)(.*)$/su.exec(text) ?? [];
   if (body === "0") return 0n;
-  if (body === "") throw invalid(text);
+  if (body === "") throw invalidDurationError(text);
   let total = 0n;
-  let rest = body;
-  while (rest !== "") {
-    const term = /^(\d*)(?:\.(\d*))?([^\d.]*)(.*)$/su.exec(rest);
+  let remaining = body;
+  while (remaining !== "") {
+    const term = /^(\d*)(?:\.(\d*))?([^\d.]*)(.*)$/su.exec(remaining);
     const [, whole = "", fraction = "", unitName = "", tail = ""] = term ?? [];
-    if (whole === "" && fraction === "") throw invalid(text);
+    if (whole === "" && fraction === "") throw invalidDurationError(text);
     if (unitName === "") throw new InputError(`time: missing unit in duration ${goQuote(text)}`);
     const unit = days && unitName === "d" ? 86_400_000_000_000n : units.get(unitName);
     if (unit === undefined)
       throw new InputError(`time: unknown unit ${goQuote(unitName)} in duration ${goQuote(text)}`);
     total += BigInt(whole === "" ? 0 : whole) * unit + (BigInt(`0${fraction}`) * unit) / 10n ** BigInt(fraction.length);
-    rest = tail;
+    remaining = tail;
   }
-  if (total > (sign === "-" ? durationMax + 1n : durationMax)) throw invalid(text);
+  if (total > (sign === "-" ? durationMax + 1n : durationMax)) throw invalidDurationError(text);
   return sign === "-" ? -total : total;
 }
 
@@ -259,7 +259,7 @@ const units: ReadonlyMap<string, bigint> = new Map([
 ]);
 const durationMax = 2n ** 63n - 1n;
 
-function invalid(text: string): InputError {
+function invalidDurationError(text: string): InputError {
   return new InputError(`time: invalid duration ${goQuote(text)}`);
 }
 

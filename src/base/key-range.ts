@@ -13,7 +13,7 @@ interface RangeFields<Key> {
 }
 
 const fieldNames: ReadonlySet<string> = new Set(["all", "prefix", "from", "to"]);
-const forms = "a range must be a key, { prefix }, { from, to } or { all: true }";
+const expectedFormsMessage = "a range must be a key, { prefix }, { from, to } or { all: true }";
 
 /**
  * Returns the intersection of a range's fields, which may be empty. Throws a TypeError if the object is not a range or has an unknown
@@ -34,10 +34,10 @@ export function rangeObjectInterval<Key>(range: RangeFields<Key>, toBytes: (key:
 }
 
 function checkFields(range: object): void {
-  if (types.isPromise(range)) throw new TypeError(`${forms}, not a Promise`);
+  if (types.isPromise(range)) throw new TypeError(`${expectedFormsMessage}, not a Promise`);
   // `{ all: false }` must not select everything.
   const isRange = "all" in range ? range.all === true : "prefix" in range || "from" in range;
-  if (!isRange) throw new TypeError(`${forms}, but the object has none of these fields`);
+  if (!isRange) throw new TypeError(`${expectedFormsMessage}, but the object has none of these fields`);
   for (const [name, value] of Object.entries(range)) {
     if (value === undefined || fieldNames.has(name)) continue;
     throw new TypeError(

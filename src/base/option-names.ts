@@ -3,8 +3,9 @@
  * never expire or a wait might never time out. A name that resembles a valid option is an error. Any other unknown name only causes one
  * warning, because applications often pass whole configuration objects.
  */
+
+import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./foreign-write-options.js";
 import { refuseRangeOption } from "./key-range.js";
-import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./write-options.js";
 
 /** The client's `log` callback. */
 type WarningLog = (entry: { readonly level: "warn"; readonly message: string }) => void;
@@ -111,7 +112,9 @@ export class OptionNames<T extends object> {
 
   private intendedOption(name: string): string | undefined {
     if (this.meant.has(name)) return this.meant.get(name);
-    const meant = [...this.names].find((known) => foreignNames[known]?.includes(name) === true || isClose(name, known));
+    const meant = [...this.names].find(
+      (known) => foreignNames[known]?.includes(name) === true || isSimilarName(name, known),
+    );
     if (this.meant.size < namesMax) this.meant.set(name, meant);
     return meant;
   }
@@ -139,7 +142,7 @@ function warnOnce(log: WarningLog, name: string, message: string): void {
 }
 
 /** Whether the names differ only in case, separators or an "ms" suffix, or by one typo: a missing, extra, wrong or transposed letter. */
-function isClose(name: string, known: string): boolean {
+function isSimilarName(name: string, known: string): boolean {
   const [one, other] = [normalizeName(name), normalizeName(known)];
   if (one === other || `${one}ms` === other) return true;
   // Short words often resemble unrelated words, and the first letter is rarely mistyped: `port` is not `sort`, and `lock` is not `clock`.

@@ -30,11 +30,11 @@ const replacement = "\ufffd";
 
 /** Reads the NUL-terminated entries of a file. */
 function readEntries(source: string): readonly Buffer[] {
-  let rest = readOrEmpty(source);
+  let remaining = readOrEmpty(source);
   const found: Buffer[] = [];
-  for (let end = rest.indexOf(0); end !== -1; end = rest.indexOf(0)) {
-    found.push(rest.subarray(0, end));
-    rest = rest.subarray(end + 1);
+  for (let end = remaining.indexOf(0); end !== -1; end = remaining.indexOf(0)) {
+    found.push(remaining.subarray(0, end));
+    remaining = remaining.subarray(end + 1);
   }
   return found;
 }

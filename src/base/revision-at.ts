@@ -48,20 +48,20 @@ export async function findRevision(
   const missing = `revision ${revision} is the last one known at ${format(time)}, but later changes may be missing: ${cause}`;
   // Find the last revision that was certainly written before the requested time. Older servers record only whole seconds and omit
   // `orderedRevision`, so use the revision of the previous second.
-  const ordered = response.orderedRevision ?? (await call({ seconds: seconds - 1n })).revision;
-  const included =
-    ordered + 1n === revision
+  const lastCertainRevision = response.orderedRevision ?? (await call({ seconds: seconds - 1n })).revision;
+  const revisionsText =
+    lastCertainRevision + 1n === revision
       ? `revision ${revision} is`
-      : `revisions ${ordered === 0n ? "up" : ordered + 1n} to ${revision} are`;
-  const closeness =
+      : `revisions ${lastCertainRevision === 0n ? "up" : lastCertainRevision + 1n} to ${revision} are`;
+  const reason =
     isWholeSecond || response.orderedRevision === undefined
       ? "within the same second"
       : "too close to that time to determine the order";
-  const unordered = `${included} included, but may be later than ${format(time)}: written ${closeness}`;
+  const unordered = `${revisionsText} included, but may be later than ${format(time)}: written ${reason}`;
   return {
     revision,
     earliest,
     missing: response.uncertain ? missing : undefined,
-    unordered: ordered < revision ? unordered : undefined,
+    unordered: lastCertainRevision < revision ? unordered : undefined,
   };
 }

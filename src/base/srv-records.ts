@@ -39,10 +39,10 @@ export function parseResolvConf(text: string, host: string): ResolverConfig {
   let searchDomains: readonly string[] = ownDomain.length === 0 ? [] : [ownDomain.join(".")];
   let dotsMin = 1;
   for (const line of text.split("\n")) {
-    const [word, ...rest] = line.trim().split(/\s+/);
-    if (word === "search") searchDomains = rest;
-    else if (word === "domain") searchDomains = rest.slice(0, 1);
-    const dots = word === "options" ? rest.findLast((option) => /^ndots:\d+$/.test(option)) : undefined;
+    const [word, ...values] = line.trim().split(/\s+/);
+    if (word === "search") searchDomains = values;
+    else if (word === "domain") searchDomains = values.slice(0, 1);
+    const dots = word === "options" ? values.findLast((option) => /^ndots:\d+$/.test(option)) : undefined;
     if (dots !== undefined) dotsMin = Math.min(15, Number(dots.slice("ndots:".length)));
   }
   const domains = searchDomains.map((domain) => domain.replace(/\.$/, "")).filter((domain) => domain !== "");

@@ -16,7 +16,7 @@ export interface CertificateFields {
 /** Extension OIDs under 2.5.29. */
 const extensions = { keyUsage: "551d0f", names: "551d11", constraints: "551d13", policies: "551d20", usages: "551d25" };
 const nameConstraints = "551d1e";
-const known: ReadonlySet<string> = new Set(Object.values(extensions));
+const knownExtensionIds: ReadonlySet<string> = new Set(Object.values(extensions));
 
 /** Parses a DER certificate. Throws {@link DerError}. */
 export function parseCertificateFields(certificate: Uint8Array): CertificateFields {
@@ -29,7 +29,7 @@ export function parseCertificateFields(certificate: Uint8Array): CertificateFiel
     usages: usages === undefined ? undefined : parseDerChildren(usages, tags.sequence).map(oidHex),
     intermediatesMax: limit === undefined ? Number.POSITIVE_INFINITY : parsePathLength(limit),
     hasUnsupportedExtensions: [...found].some(
-      ([id, { critical }]) => id === nameConstraints || (critical && !known.has(id)),
+      ([id, { critical }]) => id === nameConstraints || (critical && !knownExtensionIds.has(id)),
     ),
   };
 }
@@ -45,9 +45,9 @@ function parseExtensions(fields: readonly DerValue[]): ReadonlyMap<string, Exten
   if (wrapped === undefined) return new Map();
   return new Map(
     parseDerChildren(parseDerValues(wrapped.content)[0], tags.sequence).map((extension) => {
-      const [id, ...rest] = parseDerChildren(extension, tags.sequence);
-      const [value] = parseDerValues(rest.at(-1)?.content ?? new Uint8Array());
-      const critical = rest[0]?.tag === tags.boolean && rest[0].content[0] !== 0;
+      const [id, ...otherFields] = parseDerChildren(extension, tags.sequence);
+      const [value] = parseDerValues(otherFields.at(-1)?.content ?? new Uint8Array());
+      const critical = otherFields[0]?.tag === tags.boolean && otherFields[0].content[0] !== 0;
       return [oidHex(id), { critical, value }];
     }),
   );

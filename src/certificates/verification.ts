@@ -3,7 +3,7 @@
  * created without it and verified here, before any data is sent or read.
  */
 import { checkServerIdentity, type DetailedPeerCertificate, type TLSSocket } from "node:tls";
-import { checkPurpose, type PresentedChain, type Purpose } from "./purpose.js";
+import { checkPurpose, type PresentedChain, type Purpose } from "./key-usage-check.js";
 
 /** A certificate verification failure, with the OpenSSL or Node error code. */
 export class VerificationError extends Error {

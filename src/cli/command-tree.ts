@@ -7,7 +7,7 @@ function leaf(title: Title, load: Leaf["load"]): Leaf {
 }
 
 /** Returns the node for a command that etcdctl does not have. etcdctl's commands take precedence when an abbreviation is resolved. */
-export function extra(title: Title, load: Leaf["load"]): Leaf {
+export function extensionLeaf(title: Title, load: Leaf["load"]): Leaf {
   return { kind: "command", title, load, isExtension: true };
 }
 
@@ -17,7 +17,7 @@ function group(title: Title, summary: string, children: Record<string, Leaf["loa
 }
 
 /** The etcdutl commands, which work on files offline. */
-const offlineTool: Group = {
+const utlGroup: Group = {
   kind: "group",
   program: "etcdutl",
   inheritsNoFlags: true,
@@ -56,7 +56,7 @@ export const commandTree: Root = {
     }),
     compaction: leaf("keyValue", () => import("./commands/compaction.js")),
     completion: leaf("utility", () => import("./commands/completion.js")),
-    console: extra("cluster", () => import("./commands/console.js")),
+    console: extensionLeaf("cluster", () => import("./commands/console.js")),
     context: {
       ...group("utility", "Manage named cluster connections", {
         add: () => import("./commands/context/add.js"),
@@ -70,17 +70,17 @@ export const commandTree: Root = {
       program: "litectl context",
       isExtension: true,
     },
-    copy: extra("keyValue", () => import("./commands/copy.js")),
+    copy: extensionLeaf("keyValue", () => import("./commands/copy.js")),
     defrag: leaf("cluster", () => import("./commands/defrag.js")),
     del: leaf("keyValue", () => import("./commands/del.js")),
     diff: leaf("utility", () => import("./commands/diff.js")),
-    doctor: extra("cluster", () => import("./commands/doctor.js")),
+    doctor: extensionLeaf("cluster", () => import("./commands/doctor.js")),
     downgrade: group("cluster", "Downgrade related commands", {
       cancel: () => import("./commands/downgrade/cancel.js"),
       enable: () => import("./commands/downgrade/enable.js"),
       validate: () => import("./commands/downgrade/validate.js"),
     }),
-    edit: extra("keyValue", () => import("./commands/edit.js")),
+    edit: extensionLeaf("keyValue", () => import("./commands/edit.js")),
     elect: leaf("concurrency", () => import("./commands/elect.js")),
     endpoint: group(
       "cluster",
@@ -93,10 +93,10 @@ export const commandTree: Root = {
       endpointGroupFlags,
     ),
     export: leaf("utility", () => import("./commands/export.js")),
-    find: extra("keyValue", () => import("./commands/find.js")),
+    find: extensionLeaf("keyValue", () => import("./commands/find.js")),
     get: leaf("keyValue", () => import("./commands/get.js")),
     help: { kind: "help", title: "utility" },
-    history: extra("keyValue", () => import("./commands/history.js")),
+    history: extensionLeaf("keyValue", () => import("./commands/history.js")),
     import: leaf("utility", () => import("./commands/import.js")),
     lease: group("keyValue", "Lease related commands", {
       grant: () => import("./commands/lease/grant.js"),
@@ -107,7 +107,7 @@ export const commandTree: Root = {
     }),
     lock: leaf("concurrency", () => import("./commands/lock.js")),
     "make-mirror": leaf("utility", () => import("./commands/make-mirror.js")),
-    man: extra("utility", () => import("./commands/man.js")),
+    man: extensionLeaf("utility", () => import("./commands/man.js")),
     member: group("cluster", "Membership related commands", {
       add: () => import("./commands/member/add.js"),
       list: () => import("./commands/member/list.js"),
@@ -115,11 +115,11 @@ export const commandTree: Root = {
       remove: () => import("./commands/member/remove.js"),
       update: () => import("./commands/member/update.js"),
     }),
-    move: extra("keyValue", () => import("./commands/move.js")),
+    move: extensionLeaf("keyValue", () => import("./commands/move.js")),
     "move-leader": leaf("cluster", () => import("./commands/move-leader.js")),
     options: leaf("utility", () => import("./commands/options.js")),
     put: leaf("keyValue", () => import("./commands/put.js")),
-    revert: extra("keyValue", () => import("./commands/revert.js")),
+    revert: extensionLeaf("keyValue", () => import("./commands/revert.js")),
     role: group("auth", "Role related commands", {
       add: () => import("./commands/role/add.js"),
       delete: () => import("./commands/role/delete.js"),
@@ -128,7 +128,7 @@ export const commandTree: Root = {
       list: () => import("./commands/role/list.js"),
       "revoke-permission": () => import("./commands/role/revoke-permission.js"),
     }),
-    shell: extra("utility", () => import("./commands/shell.js")),
+    shell: extensionLeaf("utility", () => import("./commands/shell.js")),
     snapshot: group("cluster", "Save, verify and restore snapshots", {
       agent: () => import("./commands/snapshot/agent.js"),
       restore: () => import("./commands/snapshot/restore.js"),
@@ -136,8 +136,8 @@ export const commandTree: Root = {
       status: () => import("./commands/snapshot/status.js"),
       verify: () => import("./commands/snapshot/verify.js"),
     }),
-    top: extra("cluster", () => import("./commands/top.js")),
-    tree: extra("keyValue", () => import("./commands/tree.js")),
+    top: extensionLeaf("cluster", () => import("./commands/top.js")),
+    tree: extensionLeaf("keyValue", () => import("./commands/tree.js")),
     txn: leaf("keyValue", () => import("./commands/txn.js")),
     user: group("auth", "User related commands", {
       add: () => import("./commands/user/add.js"),
@@ -148,9 +148,9 @@ export const commandTree: Root = {
       passwd: () => import("./commands/user/passwd.js"),
       "revoke-role": () => import("./commands/user/revoke-role.js"),
     }),
-    utl: offlineTool,
+    utl: utlGroup,
     version: leaf("utility", () => import("./commands/version.js")),
-    wait: extra("keyValue", () => import("./commands/wait.js")),
+    wait: extensionLeaf("keyValue", () => import("./commands/wait.js")),
     watch: leaf("keyValue", () => import("./commands/watch.js")),
   },
 };

@@ -11,9 +11,9 @@ import {
   type TreeNode,
   titles,
 } from "./command-line/command-nodes.js";
-import { type Resolved, resolveCommand, UnknownCommand } from "./command-line/find-command.js";
 import { globalFlags } from "./command-line/flags.js";
-import { parseCommandLine } from "./command-line/parse.js";
+import { parseCommandLine } from "./command-line/parse-flags.js";
+import { type Resolved, resolveCommand, UnknownCommand } from "./command-line/resolve-command.js";
 import { commandTree } from "./command-tree.js";
 import { type HelpSection, helpSummary, listHelp } from "./output/help.js";
 import { isStderrInteractive, writeError, writeOut } from "./terminal/streams.js";
@@ -25,7 +25,7 @@ export async function runCommandLine(words: readonly string[]): Promise<number> 
     await run(argv);
     return ExitCode.Success;
   } catch (error) {
-    return report(error, argv);
+    return printFailure(error, argv);
   }
 }
 
@@ -115,15 +115,15 @@ function groupUsage(node: Group | Root, path: readonly string[]): string {
 }
 
 /** Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `programPath` is the path of a nested program, such as `utl`, or empty. */
-async function helpTopic(top: readonly string[], words: readonly string[]): Promise<void> {
-  const { node: around } = await resolve(top);
-  const names = around.kind === "root" || around.kind === "group" ? Object.keys(around.children) : [];
+async function helpTopic(programPath: readonly string[], words: readonly string[]): Promise<void> {
+  const { node: programNode } = await resolve(programPath);
+  const names = programNode.kind === "root" || programNode.kind === "group" ? Object.keys(programNode.children) : [];
   if (!names.some((name) => name.startsWith(words[0] ?? ""))) {
     await writeError(`Unknown help topic [${words.map((word) => `\`${word}\``).join(" ")}]`);
-    await run(top);
-    return hintUnknownCommand(words[0], [...top, "help"], names);
+    await run(programPath);
+    return hintUnknownCommand(words[0], [...programPath, "help"], names);
   }
-  const { node, path, words: rest } = await resolve([...top, ...words.filter((word) => !word.startsWith("-"))]);
+  const { node, path, words: rest } = await resolve([...programPath, ...words.filter((word) => !word.startsWith("-"))]);
   if (node.kind === "group" || node.kind === "root") return groupHelp(node, path, rest);
   if (node.kind === "help") return writeOut(await help(commandTree, path));
   return run([...path, "--help"]);
@@ -141,8 +141,8 @@ async function hintUnknownCommand(
   known: readonly string[],
 ): Promise<void> {
   if (word === undefined || !isStderrInteractive()) return;
-  const { unknownWord } = await import("./advice/known-failures.js");
-  await writeError(unknownWord(word, ["litectl", ...path].join(" "), known));
+  const { unknownCommandHint } = await import("./advice/error-hints.js");
+  await writeError(unknownCommandHint(word, ["litectl", ...path].join(" "), known));
 }
 
 async function help(node: Group | Root, path: readonly string[]): Promise<string> {
@@ -175,7 +175,7 @@ async function getSummary(node: Group | Leaf | HelpNode): Promise<string> {
 }
 
 /** Prints the error as etcdctl does, followed by hints. Returns the exit code. */
-async function report(error: unknown, argv: readonly string[]): Promise<number> {
+async function printFailure(error: unknown, argv: readonly string[]): Promise<number> {
   const exitCode = error instanceof Failure ? error.exitCode : ExitCode.Error;
   if (error instanceof Failure) {
     if (!error.isReported) await writeError(`Error: ${error.message}`);
@@ -185,7 +185,7 @@ async function report(error: unknown, argv: readonly string[]): Promise<number> 
     const { errorText } = await import("../admin/error-text.js");
     await writeError(`Error: ${errorText(error)}`);
   }
-  const { explain } = await import("./advice/explain.js");
+  const { explain } = await import("./advice/explain-failure.js");
   await explain(error, commandTree, argv);
   return exitCode;
 }

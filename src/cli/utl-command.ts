@@ -1,7 +1,7 @@
 /** The base class of the `utl` commands, which replace etcdutl. */
-import { BaseCommand } from "./command.js";
+import { BaseCommand } from "./base-command.js";
 import { duration, type FlagTable, type FlagValues, text } from "./command-line/flags.js";
-import { flagValues } from "./command-line/parse.js";
+import { flagValues } from "./command-line/parse-flags.js";
 import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
 
@@ -20,7 +20,7 @@ export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends Ba
 
   /** Returns the printer. Throws Failure (exit code 4) if the format is unknown or does not support `kind`. */
   protected async printer(kind: ResultKind): Promise<ResultPrinter> {
-    const format = parseFormat(this.common["write-out"]);
+    const format = parseFormat(this.globalValues["write-out"]);
     const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });
     printer.mustSupport(kind);
     return printer;
@@ -28,7 +28,7 @@ export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends Ba
 
   /** `--timeout` in milliseconds. */
   protected get waitMs(): number {
-    const { timeout } = this.common;
+    const { timeout } = this.globalValues;
     return timeout === 0n ? Infinity : Number(timeout / 1_000_000n);
   }
 
@@ -39,7 +39,7 @@ export abstract class UtlCommand<Table extends FlagTable = FlagTable> extends Ba
     throw await this.usageError(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
   }
 
-  private get common(): FlagValues<typeof utlGlobalFlags> {
+  private get globalValues(): FlagValues<typeof utlGlobalFlags> {
     return flagValues(utlGlobalFlags, this.given);
   }
 }

@@ -3,9 +3,9 @@ import { Permission_Type, type Permission as WirePermission } from "../../proto/
 import { refuseRangeOptions } from "../base/key-range.js";
 import type { AuthAdmin, AuthStatus, Permission, Role, RoleAdmin, User, UserAdmin, UserLogin } from "./admin-types.js";
 import { type Bytes, type Key, sameBytes } from "./bytes.js";
-import type { Calls } from "./calls/call.js";
-import { authMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
+import { authMethods } from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import { copyBytes } from "./convert.js";
 import { isEtcdError } from "./errors.js";
 import { withJson } from "./json-form.js";

@@ -4,10 +4,10 @@ import { logCallback } from "../base/option-names.js";
 import type { AuthAdmin, Cluster, Maintenance } from "./admin-types.js";
 import { AuthCalls } from "./auth.js";
 import { describeType } from "./bytes.js";
-import { Calls, type TimedResponse } from "./calls/call.js";
-import { ClientContext } from "./calls/context.js";
-import { authMethods, kvMethods } from "./calls/methods.js";
+import { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";
+import { authMethods, kvMethods } from "./calls/rpc-table.js";
+import { Calls, type TimedResponse } from "./calls/send-rpc.js";
 import { LeaderTracker } from "./calls/topology.js";
 import type { EtcdClient } from "./client-types.js";
 import { ClusterCalls, type ClusterInfo, MemberSync } from "./cluster.js";
@@ -34,8 +34,8 @@ import {
 import { rawClient } from "./raw.js";
 import type { RawClient } from "./raw-types.js";
 import { type ClientState, ConnectionTracker, type StatusEvent, StatusPublisher } from "./status-events.js";
-import { Credentials } from "./transport/credentials.js";
-import { Endpoints } from "./transport/endpoints.js";
+import { Credentials } from "./transport/auth-tokens.js";
+import { Endpoints } from "./transport/endpoint-balancer.js";
 import { grpcJsTransport, grpcTransport } from "./transport/lazy-grpc.js";
 import type { Method, Transport } from "./transport/transport.js";
 import { UpdateQueues } from "./update-queue.js";
@@ -50,12 +50,12 @@ export function createClient(options: ClientOptions): EtcdClient;
 export function createClient(...given: [options?: ClientOptions]): EtcdClient {
   const options = given.length === 0 ? { endpoints: endpointDefault } : validateOptions(given[0]);
   const settings = resolveSettings(options);
-  const board = new StatusPublisher();
-  const links = new ConnectionTracker(board, settings.log);
-  const endpoints = new Endpoints(settings, selectTransport(options), links);
+  const statusPublisher = new StatusPublisher();
+  const connectionTracker = new ConnectionTracker(statusPublisher, settings.log);
+  const endpoints = new Endpoints(settings, selectTransport(options), connectionTracker);
   const credentials = new Credentials(settings.auth, (login) => authenticate(calls, login));
-  const leader = new LeaderTracker((change) => board.publish(withJson({ type: "leader", ...change })));
-  const context = new ClientContext({ settings, endpoints, credentials, leader, board, links });
+  const leader = new LeaderTracker((change) => statusPublisher.publish(withJson({ type: "leader", ...change })));
+  const context = new ClientContext({ settings, endpoints, credentials, leader, statusPublisher, connectionTracker });
   const calls: Calls = new Calls(context);
   const { namespace = "" } = options;
   return new Client(namespace.length === 0 ? calls : new NamespacedCalls(calls, namespace));
@@ -183,7 +183,7 @@ class Client extends KvView<string> implements EtcdClient {
   }
 
   status(options: { readonly signal?: AbortSignal | undefined } = {}): AsyncIterableIterator<StatusEvent> {
-    return this.calls.context.board.subscribe(options.signal);
+    return this.calls.context.statusPublisher.subscribe(options.signal);
   }
 
   async compact(

@@ -2,13 +2,13 @@
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
 import type { Cluster, MemberInfo } from "./admin-types.js";
-import type { Calls } from "./calls/call.js";
-import { clusterMethods, memberListAs, statusAs } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
+import { clusterMethods, memberListAs, statusAs } from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import { EtcdError, isEtcdError } from "./errors.js";
 import { withJson } from "./json-form.js";
 import type { ReadOptions } from "./read-write-types.js";
-import type { Endpoint } from "./transport/endpoints.js";
+import type { Endpoint } from "./transport/endpoint-balancer.js";
 
 export class ClusterCalls implements Cluster {
   private readonly calls: Calls;
@@ -120,8 +120,8 @@ export class MemberSync {
       const { name } = endpoint;
       const reason = context.endpoints.wrongClusterError(endpoint) ?? failure;
       const memberId = status?.header?.memberId;
-      const about = { endpoint: name, memberId, version: status?.version, learner: status?.isLearner ?? false };
-      return withJson(reason instanceof Error ? { ...about, failure: reason } : about);
+      const info = { endpoint: name, memberId, version: status?.version, learner: status?.isLearner ?? false };
+      return withJson(reason instanceof Error ? { ...info, failure: reason } : info);
     });
     return withJson({
       clusterId: context.endpoints.clusterId ?? header?.clusterId ?? 0n,
@@ -140,8 +140,8 @@ export class MemberSync {
     const { endpoints } = this.calls.context;
     const { members } = await this.calls.unary(memberListAs.sync, { linearizable: true }, options);
     // A member that has not started has no name and no URLs yet.
-    const serving = members.filter(({ isLearner, name }) => !isLearner && name !== "");
-    const urls = [...new Set(serving.flatMap(({ clientURLs }) => clientURLs))];
+    const startedVoters = members.filter(({ isLearner, name }) => !isLearner && name !== "");
+    const urls = [...new Set(startedVoters.flatMap(({ clientURLs }) => clientURLs))];
     const current = endpoints.names();
     if (urls.length > 0 && urls.length === current.length && urls.every((url) => current.includes(url))) return;
     const failures = await this.unreachable(urls);

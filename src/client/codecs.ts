@@ -118,11 +118,12 @@ function validated<T>(schema: StandardSchema<T>, parsed: unknown): T {
 /** Formats an issue. Some validators quote the invalid string, which may be a secret, so that string is redacted. */
 function formatIssue({ message, path = [] }: StandardIssue, parsed: unknown): string {
   const steps = path.map((step) => (typeof step === "object" ? step.key : step));
-  const refused = steps.reduce(
+  const invalidValue = steps.reduce(
     (value, step) => (Object(value) === value ? Reflect.get(value as object, step) : undefined),
     parsed,
   );
-  const quotes = typeof refused === "string" ? [JSON.stringify(refused), `'${refused}'`, `"${refused}"`] : [];
-  const text = quotes.reduce((rest, quote) => rest.replaceAll(quote, "[redacted]"), message);
+  const quotes =
+    typeof invalidValue === "string" ? [JSON.stringify(invalidValue), `'${invalidValue}'`, `"${invalidValue}"`] : [];
+  const text = quotes.reduce((redacted, quote) => redacted.replaceAll(quote, "[redacted]"), message);
   return steps.length === 0 ? text : `${steps.map(String).join(".")}: ${text}`;
 }

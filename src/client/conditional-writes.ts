@@ -4,10 +4,10 @@ import { linkSignals, sleep } from "../base/abort.js";
 import { keyText } from "../base/keys.js";
 import { conflictBackoffMs } from "../base/timers.js";
 import { type Key, keyBytes } from "./bytes.js";
-import type { AttemptOptions } from "./calls/attempts.js";
-import type { Calls } from "./calls/call.js";
-import { txnAs } from "./calls/methods.js";
+import type { AttemptOptions } from "./calls/failover.js";
 import type { CallOptions } from "./calls/options.js";
+import { txnAs } from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import { bytes, type Codec } from "./codecs.js";
 import {
   deleteRequest,
@@ -108,7 +108,7 @@ export async function update<V>(
       const { opResponse, header } = await writeWithLeases(held, bounds(), (bound) =>
         compareAndWrite(calls, { key, revision, write, called: "update" }, bound),
       );
-      if (opResponse?.$case === "responsePut") return toKeyValue(stored(put, current, header.revision), codec);
+      if (opResponse?.$case === "responsePut") return toKeyValue(entryAfterPut(put, current, header.revision), codec);
       if (attempts >= maxAttempts) throw conflict(currentEntry(opResponse), attempts);
       await sleep(Math.min(conflictBackoffMs(attempts), leftMs()), stop.signal);
     }
@@ -119,7 +119,7 @@ export async function update<V>(
 }
 
 /** Computes the key's entry after the put. */
-function stored(put: rpc.PutRequest, before: StoredKey | undefined, revision: bigint): StoredKey {
+function entryAfterPut(put: rpc.PutRequest, before: StoredKey | undefined, revision: bigint): StoredKey {
   return {
     key: put.key,
     value: put.value,
@@ -142,9 +142,9 @@ async function compareAndWrite(
   options: CallOptions,
 ) {
   const { key, revision, write, called } = wanted;
-  const guard = revision === 0n ? cmp.absent(key) : cmp.modRevision(key).equal(revision);
+  const compare = revision === 0n ? cmp.absent(key) : cmp.modRevision(key).equal(revision);
   const request: rpc.TxnRequest = {
-    compare: wireCompares([guard]),
+    compare: wireCompares([compare]),
     success: [{ request: write }],
     failure: [{ request: { $case: "requestRange", value: rangeRequest(key, {}) } }],
   };

@@ -27,8 +27,8 @@ export const jsonReplacer: (this: unknown, key: string, value: unknown) => unkno
 
 function replace(this: unknown, key: string, value: unknown): unknown {
   // `value` has already been through `toJSON`, so get the original from the parent object.
-  const whole = typeof this === "object" && this !== null ? withoutToJson(Reflect.get(this, key)) : undefined;
-  if (whole !== undefined) return whole;
+  const original = typeof this === "object" && this !== null ? withoutToJson(Reflect.get(this, key)) : undefined;
+  if (original !== undefined) return original;
   if (typeof value === "bigint") return value.toString();
   return value instanceof Uint8Array ? Buffer.from(value).toString("base64") : value;
 }

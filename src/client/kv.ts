@@ -4,9 +4,9 @@ import { refuseNarrowedDelete } from "../base/key-range.js";
 import { logCallback } from "../base/option-names.js";
 import { type ViewInternals, viewInternals } from "../base/view-internals.js";
 import type { Key } from "./bytes.js";
-import type { Calls } from "./calls/call.js";
-import { kvMethods, putAs, rangeAs } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
+import { kvMethods, putAs, rangeAs } from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import type { Kv } from "./client-types.js";
 import type { Codec } from "./codecs.js";
 import { conditionalDelete, conditionalPut, update } from "./conditional-writes.js";
@@ -24,8 +24,8 @@ import {
 } from "./convert.js";
 import type { KeyValue, RevisionInput } from "./key-value.js";
 import { leasesInPuts, leasesInTxn, writeWithLeases } from "./lease/leased-writes.js";
+import { ttlsIn, writeWithTtls } from "./lease/put-with-ttl.js";
 import type { SpareLeases } from "./lease/spare-leases.js";
-import { ttlsIn, writeWithTtls } from "./lease/ttl.js";
 import type { Binding, Leases } from "./lease/types.js";
 import { fullKey, NamespacedCalls } from "./namespace.js";
 import { known, txnOptionNames, withoutLease } from "./option-names.js";
@@ -136,15 +136,17 @@ export class KvView<V> implements Kv<V> {
     known.put.checkArguments(options, extra);
     known.put.check(options, this);
     const request = putRequest(key, this.codec.encode(value), options);
-    const guard = expectedRevision(options);
+    const requiredRevision = expectedRevision(options);
     const { ttl } = options;
     if (ttl === undefined) {
-      return writeWithLeases(leasesInPuts([{ options }]), options, (bound) => this.write(request, guard, bound));
+      return writeWithLeases(leasesInPuts([{ options }]), options, (bound) =>
+        this.write(request, requiredRevision, bound),
+      );
     }
     const ttls = new Map([[ttl, [request.key]]]);
     const { spareLeases } = this.shared();
     return writeWithTtls(this.calls, { called: "put", ttls, options, spareLeases }, async (leaseFor, bound) => {
-      const done = await this.write({ ...request, lease: leaseFor(ttl) }, guard, bound);
+      const done = await this.write({ ...request, lease: leaseFor(ttl) }, requiredRevision, bound);
       return { done, used: ttls };
     });
   }
@@ -284,7 +286,7 @@ export class KvView<V> implements Kv<V> {
 
   private range(range: KeyRange, options: ListOptions, called: keyof typeof rangeAs): Promise<rpc.RangeResponse> {
     if (options.at !== undefined)
-      return resolveAtOption(this.calls, options).then((dated) => this.range(range, dated, called));
+      return resolveAtOption(this.calls, options).then((resolved) => this.range(range, resolved, called));
     const request = rangeRequest(range, options, called === "count" ? { countOnly: true } : undefined);
     return readRange(this.calls, request, options, called);
   }

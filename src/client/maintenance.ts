@@ -16,9 +16,9 @@ import type {
   SnapshotOptions,
 } from "./admin-types.js";
 import type { Bytes } from "./bytes.js";
-import type { Calls } from "./calls/call.js";
-import { alarmAs, maintenanceMethods, streamMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
+import { alarmAs, maintenanceMethods, streamMethods } from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import { copyBytes, toHeader, toRevision, toSafeNumber } from "./convert.js";
 import { isEtcdError, SnapshotError } from "./errors.js";
 import { withJson } from "./json-form.js";
@@ -159,17 +159,17 @@ class Download implements SnapshotDownload {
   }
 
   async save(file: string): Promise<SavedSnapshot> {
-    const facts: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" };
+    const details: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" };
     // Temporary files have unique names, so that concurrent downloads can save to the same path. The last to finish wins.
-    await writeAtomically(file, `.${randomUUID()}.part`, async (draft) => {
-      for await (const part of this.run(facts)) await draft.write(part);
+    await writeAtomically(file, `.${randomUUID()}.part`, async (pendingFile) => {
+      for await (const part of this.run(details)) await pendingFile.write(part);
     });
-    return { file, ...facts };
+    return { file, ...details };
   }
 
-  private run(facts: SnapshotMetadata): AsyncGenerator<Bytes> {
+  private run(details: SnapshotMetadata): AsyncGenerator<Bytes> {
     const responses = this.calls.serverStream(streamMethods.snapshot, {}, this.options);
-    return verifiedSnapshot(responses, facts, this.options.onProgress);
+    return verifiedSnapshot(responses, details, this.options.onProgress);
   }
 }
 
@@ -179,7 +179,7 @@ const digestBytes = 32;
 /** Yields all bytes of a snapshot, including the digest. Rejects at the end if the digest does not match. */
 export async function* verifiedSnapshot(
   responses: AsyncIterable<rpc.SnapshotResponse>,
-  facts: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" },
+  details: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" },
   onProgress?: SnapshotOptions["onProgress"],
 ): AsyncGenerator<Bytes> {
   const hash = createHash("sha256");
@@ -191,28 +191,28 @@ export async function* verifiedSnapshot(
       const split = Math.max(0, seen.length - digestBytes);
       hash.update(seen.subarray(0, split));
       tail = seen.subarray(split);
-      facts.sizeBytes += blob.length;
-      facts.version = version;
-      onProgress?.({ receivedBytes: facts.sizeBytes, remainingBytes: toSafeNumber(remainingBytes) });
+      details.sizeBytes += blob.length;
+      details.version = version;
+      onProgress?.({ receivedBytes: details.sizeBytes, remainingBytes: toSafeNumber(remainingBytes) });
       yield copyBytes(blob);
     }
   } catch (error) {
-    throw interruptedError(error, facts.sizeBytes);
+    throw interruptedError(error, details.sizeBytes);
   }
   const digest = hash.digest();
-  if (tail.length !== digestBytes || !digest.equals(tail)) throw corruptSnapshotError(facts.sizeBytes);
-  facts.sha256 = digest.toString("hex");
+  if (tail.length !== digestBytes || !digest.equals(tail)) throw corruptSnapshotError(details.sizeBytes);
+  details.sha256 = digest.toString("hex");
 }
 
 /** Wraps the error of an interrupted download in a SnapshotError. If no data was received, returns the error unchanged. */
 function interruptedError(error: unknown, receivedBytes: number): unknown {
   if (!isEtcdError(error) || receivedBytes === 0) return error;
   const { code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
-  const facts = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
+  const details = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
   return new SnapshotError(
     `the snapshot download was interrupted after ${receivedBytes} bytes: ${error.message}`,
     receivedBytes,
-    facts,
+    details,
   );
 }
 

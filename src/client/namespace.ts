@@ -7,9 +7,16 @@ import type * as wire from "../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { status } from "../../proto/status.js";
 import { type Bytes, type Key, keyBytes } from "./bytes.js";
-import { Calls, type TimedResponse } from "./calls/call.js";
-import { electionMethods, kvMethods, leaseMethods, lockMethods, streamMethods, timesMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
+import {
+  electionMethods,
+  kvMethods,
+  leaseMethods,
+  lockMethods,
+  streamMethods,
+  timesMethods,
+} from "./calls/rpc-table.js";
+import { Calls, type TimedResponse } from "./calls/send-rpc.js";
 import { EtcdError } from "./errors.js";
 import { concat, rangeInside, startsWith } from "./ranges.js";
 import type { Method } from "./transport/transport.js";

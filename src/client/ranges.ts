@@ -31,19 +31,19 @@ export interface WireRange {
   readonly rangeEnd: Bytes;
 }
 
-const none = new Uint8Array(0);
-const zero = Uint8Array.of(0);
+const emptyBytes = new Uint8Array(0);
+const zeroByte = Uint8Array.of(0);
 
 /** Converts a range to its wire form. Throws a TypeError if it is invalid. */
 export function wireRange(range: KeyRange): WireRange {
-  if (isSingleKey(range)) return { key: keyBytes(range), rangeEnd: none };
+  if (isSingleKey(range)) return { key: keyBytes(range), rangeEnd: emptyBytes };
   const interval = checkedInterval(range);
   // Servers reject an empty key, so use the smallest possible key, a zero byte.
   const start = interval.start === "" ? "\0" : interval.start;
   const { end } = interval;
   if (isEmpty({ start, end }))
-    return emptyRange("prefix" in range && range.prefix !== undefined ? keyBytes(range.prefix) : none, start);
-  return { key: keyTextToBytes(start), rangeEnd: end === undefined ? zero : keyTextToBytes(end) };
+    return emptyRange("prefix" in range && range.prefix !== undefined ? keyBytes(range.prefix) : emptyBytes, start);
+  return { key: keyTextToBytes(start), rangeEnd: end === undefined ? zeroByte : keyTextToBytes(end) };
 }
 
 /**
@@ -79,13 +79,13 @@ function checkedInterval(range: Exclude<KeyRange, Key>): Interval {
 
 /** Maps a range within a namespace to the store's key space by adding `prefix`. */
 export function rangeInside(prefix: Bytes, { key, rangeEnd }: WireRange): WireRange {
-  const end = rangeEnd.length === 0 ? none : isNoEnd(rangeEnd) ? prefixEnd(prefix) : concat(prefix, rangeEnd);
+  const end = rangeEnd.length === 0 ? emptyBytes : isNoEnd(rangeEnd) ? prefixEnd(prefix) : concat(prefix, rangeEnd);
   return { key: concat(prefix, key), rangeEnd: end };
 }
 
 /** Returns the smallest key greater than `key`. */
 export function keyAfter(key: Bytes): Bytes {
-  return concat(key, zero);
+  return concat(key, zeroByte);
 }
 
 export function startsWith(key: Bytes, prefix: Bytes): boolean {

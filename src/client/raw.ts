@@ -1,7 +1,7 @@
 /** Builds the raw client from the RPC table. It exposes every RPC with etcd's protobuf messages. */
 import { type DeepPartial, type TxnRequest, WatchCreateRequest, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
-import { adviceForOption, refuseStrayArguments } from "../base/write-options.js";
-import type { Calls } from "./calls/call.js";
+import { adviceForOption, refuseStrayArguments } from "../base/foreign-write-options.js";
+import type { CallOptions } from "./calls/options.js";
 import {
   authMethods,
   clusterMethods,
@@ -13,8 +13,8 @@ import {
   maintenanceMethods,
   streamMethods,
   timesMethods,
-} from "./calls/methods.js";
-import type { CallOptions } from "./calls/options.js";
+} from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import { withJson } from "./json-form.js";
 import { keepAliveOnce, keepAliveResponses, type Renewals } from "./lease/renewals.js";
 import { known } from "./option-names.js";

@@ -6,10 +6,10 @@ import { linkSignals } from "../base/abort.js";
 import { prefixEnd } from "../base/keys.js";
 import { after } from "../base/timers.js";
 import type { Bytes } from "./bytes.js";
-import type { Calls } from "./calls/call.js";
-import type { ClientContext } from "./calls/context.js";
-import { rangeAs, streamMethods } from "./calls/methods.js";
+import type { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";
+import { rangeAs, streamMethods } from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import type { Codec } from "./codecs.js";
 import { rangeRequest, toKeyValue } from "./convert.js";
 import { CompactedError, EtcdError, isEtcdError } from "./errors.js";
@@ -206,8 +206,8 @@ async function* streamRange(
   request: rpc.RangeRequest,
   options: ScanOptions & { readonly clusterId: bigint },
 ): AsyncGenerator<readonly wire.KeyValue[] | "all" | "too slow"> {
-  const lacking = withoutStream.get(calls.context);
-  if (lacking?.has(options.clusterId) === true) return;
+  const unsupportedClusters = withoutStream.get(calls.context);
+  if (unsupportedClusters?.has(options.clusterId) === true) return;
   const stalled = new AbortController();
   const link = linkSignals(stalled.signal, options.signal);
   const endless = { ...options, timeoutMs: Number.POSITIVE_INFINITY, signal: link.signal, retry: "none" } as const;
@@ -226,7 +226,8 @@ async function* streamRange(
       if (rangeResponse?.header !== undefined) return yield "all";
     }
   } catch (error) {
-    if (isEtcdError(error, "Unsupported")) withoutStream.set(calls.context, new Set(lacking).add(options.clusterId));
+    if (isEtcdError(error, "Unsupported"))
+      withoutStream.set(calls.context, new Set(unsupportedClusters).add(options.clusterId));
     else if (options.signal?.aborted === true || !isEtcdError(error) || error.code === "ClientClosed") throw error;
     else if (stalled.signal.aborted) yield "too slow";
   } finally {
@@ -275,8 +276,8 @@ function narrowRangeEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">
   const [first, last] = [kvs[0]?.key, kvs.at(-1)?.key];
   if (count <= countedKeysMax || first === undefined || last === undefined) return end;
   const differs = last.findIndex((byte, index) => first[index] !== byte);
-  const near = prefixEnd(differs === -1 ? last : last.subarray(0, differs));
-  return isBelowEnd(near, end) ? near : end;
+  const candidateEnd = prefixEnd(differs === -1 ? last : last.subarray(0, differs));
+  return isBelowEnd(candidateEnd, end) ? candidateEnd : end;
 }
 
 /**
@@ -284,6 +285,6 @@ function narrowRangeEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">
  * byte shorter.
  */
 function widenRangeEnd(from: Bytes, end: Bytes): Bytes {
-  const near = prefixEnd(from.subarray(0, -1));
-  return isBelowEnd(near, end) ? near : end;
+  const candidateEnd = prefixEnd(from.subarray(0, -1));
+  return isBelowEnd(candidateEnd, end) ? candidateEnd : end;
 }

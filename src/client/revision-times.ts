@@ -1,9 +1,9 @@
 /** Looks up revision timestamps and authors, which litecd records and etcd does not. */
 import type * as times from "../../proto/gen/litecd/times.js";
 import { findRevision } from "../base/revision-at.js";
-import type { Calls } from "./calls/call.js";
-import { timesMethods } from "./calls/methods.js";
 import type { CallOptions } from "./calls/options.js";
+import { timesMethods } from "./calls/rpc-table.js";
+import type { Calls } from "./calls/send-rpc.js";
 import { toRevision } from "./convert.js";
 import { isEtcdError, TimeUnknownError, UnsupportedError } from "./errors.js";
 import { withJson } from "./json-form.js";
@@ -38,16 +38,16 @@ const warnedClients = new WeakSet<Calls>();
 
 /** Replaces a read's `at` option with the `revision` for that time. */
 export async function resolveAtOption<Options extends ReadOptions>(calls: Calls, options: Options): Promise<Options> {
-  const { at, revision, ...rest } = options;
+  const { at, revision, ...otherOptions } = options;
   if (at === undefined) return options;
   if (revision !== undefined) throw new TypeError("at and revision are mutually exclusive");
   const bounds: CallOptions = {
-    signal: rest.signal,
-    timeoutMs: rest.timeoutMs,
-    target: rest.target,
-    retry: rest.retry,
+    signal: otherOptions.signal,
+    timeoutMs: otherOptions.timeoutMs,
+    target: otherOptions.target,
+    retry: otherOptions.retry,
   };
-  return { ...(rest as Options), revision: await revisionAt(calls, at, bounds) };
+  return { ...(otherOptions as Options), revision: await revisionAt(calls, at, bounds) };
 }
 
 /** Returns timestamps and authors by revision. Omits revisions that changed no key in the range or have been compacted. */
@@ -82,10 +82,10 @@ async function explainUnsupported<Response>(response: Promise<Response>): Promis
   } catch (error) {
     if (!isEtcdError(error, "Unsupported")) throw error;
     const { grpcStatus, endpoint, attempts, serverMessage } = error;
-    const facts = { grpcStatus, endpoint, attempts, serverMessage, cause: error };
+    const details = { grpcStatus, endpoint, attempts, serverMessage, cause: error };
     throw new UnsupportedError(
       error.method,
-      facts,
+      details,
       "this server does not record revision timestamps, which are a litecd feature",
     );
   }

@@ -1,6 +1,6 @@
 /** The client's status events and the connection state derived from them. */
 import { onAbort } from "../base/abort.js";
-import type { Endpoint, EndpointsListener } from "./transport/endpoints.js";
+import type { Endpoint, EndpointsListener } from "./transport/endpoint-balancer.js";
 import { type ConnectionEvent, type LogEntry, TransportError } from "./transport/transport.js";
 
 /**
@@ -124,8 +124,8 @@ class StatusFeed implements AsyncIterableIterator<StatusEvent> {
 
 /** Derives status events and the client state from connection events. An endpoint can have several connections. */
 export class ConnectionTracker implements EndpointsListener {
-  private readonly board: StatusPublisher;
-  private readonly up = new Map<Endpoint, number>();
+  private readonly statusPublisher: StatusPublisher;
+  private readonly openConnections = new Map<Endpoint, number>();
   /** Consecutive failures per endpoint. */
   private readonly failed = new WeakMap<Endpoint, number>();
   /** The last permanent error logged for each endpoint. Cleared when the endpoint connects. */
@@ -134,42 +134,43 @@ export class ConnectionTracker implements EndpointsListener {
   private attempted = false;
   private wasConnected = false;
 
-  constructor(board: StatusPublisher, log: (entry: LogEntry) => void) {
-    this.board = board;
+  constructor(statusPublisher: StatusPublisher, log: (entry: LogEntry) => void) {
+    this.statusPublisher = statusPublisher;
     this.log = log;
   }
 
   get state(): Exclude<ClientState, "closed"> {
-    if (this.up.size > 0) return "connected";
+    if (this.openConnections.size > 0) return "connected";
     return this.attempted ? "disconnected" : "idle";
   }
 
   onList(endpoints: readonly string[]): void {
-    this.board.publish({ type: "endpoints", endpoints });
+    this.statusPublisher.publish({ type: "endpoints", endpoints });
   }
 
   onConnection(endpoint: Endpoint, event: ConnectionEvent): void {
     this.attempted = true;
     const cause = event.cause === undefined ? {} : { cause: event.cause };
     const { name } = endpoint;
-    const count = this.up.get(endpoint) ?? 0;
+    const count = this.openConnections.get(endpoint) ?? 0;
     switch (event.type) {
       case "connected":
         this.wasConnected = true;
         this.loggedErrors.delete(endpoint);
         this.failed.delete(endpoint);
-        this.up.set(endpoint, count + 1);
-        if (count === 0) this.board.publish({ type: "connected", endpoint: name });
+        this.openConnections.set(endpoint, count + 1);
+        if (count === 0) this.statusPublisher.publish({ type: "connected", endpoint: name });
         return;
       case "disconnected":
-        if (count > 1) this.up.set(endpoint, count - 1);
-        else if (this.up.delete(endpoint)) this.board.publish({ type: "disconnected", endpoint: name, ...cause });
+        if (count > 1) this.openConnections.set(endpoint, count - 1);
+        else if (this.openConnections.delete(endpoint))
+          this.statusPublisher.publish({ type: "disconnected", endpoint: name, ...cause });
         return;
       case "failed": {
         const attempt = (this.failed.get(endpoint) ?? 0) + 1;
         this.failed.set(endpoint, attempt);
         const why = event.cause ?? new Error("the endpoint is unreachable");
-        this.board.publish({ type: "unhealthy", endpoint: name, cause: why, attempt });
+        this.statusPublisher.publish({ type: "unhealthy", endpoint: name, cause: why, attempt });
         if (this.wasConnected && why instanceof TransportError && why.lasting) this.logPermanentError(endpoint, why);
       }
     }

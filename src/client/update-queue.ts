@@ -5,9 +5,9 @@
  */
 import { Code } from "../../proto/status.js";
 import { after } from "../base/timers.js";
-import type { ClientContext } from "./calls/context.js";
+import { CallScope } from "./calls/call-deadline.js";
+import type { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";
-import { CallScope } from "./calls/scope.js";
 import { EtcdError, type EtcdErrorFacts } from "./errors.js";
 
 /** Maximum number of queued updates per key. */
@@ -61,8 +61,8 @@ export class UpdateQueues {
       return this.slot(key, empty);
     }
     if (queue.size >= this.waitersMax) {
-      const facts = { code: "TooManyRequests", grpcStatus: Code.RESOURCE_EXHAUSTED, retryable: true } as const;
-      throw notStarted(`${this.waitersMax} updates of this key are already queued; start fewer at once`, facts);
+      const details = { code: "TooManyRequests", grpcStatus: Code.RESOURCE_EXHAUSTED, retryable: true } as const;
+      throw notStarted(`${this.waitersMax} updates of this key are already queued; start fewer at once`, details);
     }
     const { closing, settings } = this.context;
     const signals = signal === undefined ? { closing } : { closing, caller: signal };
@@ -121,13 +121,13 @@ function waitFailure(closing: AbortSignal, { signal, timeoutMs }: CallOptions): 
   if (closing.aborted) return notStarted("the client is closed", { code: "ClientClosed", grpcStatus: Code.CANCELLED });
   const where = "while waiting for this client's earlier updates of the key";
   if (signal?.aborted === true) {
-    const facts = { code: "Aborted", grpcStatus: Code.CANCELLED, cause: signal.reason as unknown } as const;
-    return notStarted(`aborted by the caller ${where}`, facts);
+    const details = { code: "Aborted", grpcStatus: Code.CANCELLED, cause: signal.reason as unknown } as const;
+    return notStarted(`aborted by the caller ${where}`, details);
   }
-  const facts = { code: "TimedOut", grpcStatus: Code.DEADLINE_EXCEEDED, retryable: true } as const;
-  return notStarted(`timed out after ${timeoutMs} ms ${where}`, facts);
+  const details = { code: "TimedOut", grpcStatus: Code.DEADLINE_EXCEEDED, retryable: true } as const;
+  return notStarted(`timed out after ${timeoutMs} ms ${where}`, details);
 }
 
-function notStarted(reason: string, facts: Omit<EtcdErrorFacts, "outcome">): EtcdError {
-  return new EtcdError(`update: ${reason}`, { ...facts, outcome: "not-applied" });
+function notStarted(reason: string, details: Omit<EtcdErrorFacts, "outcome">): EtcdError {
+  return new EtcdError(`update: ${reason}`, { ...details, outcome: "not-applied" });
 }

@@ -168,7 +168,7 @@ export function decodeProblem(error: unknown): string {
 }
 
 /** Protocol headers, which are not metadata. */
-const reserved: ReadonlySet<string> = new Set([
+const reservedHeaders: ReadonlySet<string> = new Set([
   "content-type",
   "te",
   "grpc-timeout",
@@ -181,7 +181,7 @@ export function parseMetadata(rawHeaders: readonly string[]): ReadonlyMap<string
   const metadata = new Map<string, string[]>();
   for (let at = 0; at + 1 < rawHeaders.length; at += 2) {
     const [name = "", value = ""] = [rawHeaders[at]?.toLowerCase(), rawHeaders[at + 1]];
-    if (name.startsWith(":") || reserved.has(name)) continue;
+    if (name.startsWith(":") || reservedHeaders.has(name)) continue;
     const values = metadata.get(name);
     if (values === undefined) metadata.set(name, [value]);
     else values.push(value);

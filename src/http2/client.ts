@@ -10,7 +10,7 @@ import { Stream } from "./stream.js";
 export class ClientConnection extends Connection {
   override readonly role = "client";
   /** Requests queued until the server allows another stream. */
-  private waiting: Waiting[] = [];
+  private waiting: QueuedRequest[] = [];
   private concurrentStreamsMax = Number.POSITIVE_INFINITY;
   private nextId = 1;
 
@@ -21,13 +21,13 @@ export class ClientConnection extends Connection {
   }
 
   /** Whether a new request can be started. */
-  get takesRequests(): boolean {
+  get acceptsRequests(): boolean {
     return !this.hasEnded && !this.isDraining && this.nextId <= int31Max;
   }
 
   /** Starts a request with these header fields. Throws if the connection does not accept new requests. */
   request(fields: readonly string[]): Stream {
-    if (!this.takesRequests) throw new Error("the connection does not accept new requests");
+    if (!this.acceptsRequests) throw new Error("the connection does not accept new requests");
     const stream = new Stream(this);
     this.waiting.push({ stream, fields });
     this.openNext();
@@ -54,7 +54,7 @@ export class ClientConnection extends Connection {
 
   protected override receiveFirstHeaders({ streamId }: Headers): void {
     if (this.isIdle(streamId)) throw protocolError("HEADERS on a stream that the client did not open");
-    this.receiveLate(streamId, "headers");
+    this.receiveOnClosedStream(streamId, "headers");
   }
 
   protected override handleGoAway(last: GoAway): void {
@@ -98,7 +98,7 @@ export class ClientConnection extends Connection {
   }
 }
 
-interface Waiting {
+interface QueuedRequest {
   readonly stream: Stream;
   readonly fields: readonly string[];
 }

@@ -23,11 +23,11 @@ export class ClosedStreams {
   /** The side that reset each stream, by stream id, oldest first. */
   private readonly resets = new Map<number, ResetBy>();
   /** Streams up to this id count as reset by this side. */
-  private forgotten = 0;
+  private assumedResetUpToId = 0;
   /** Ranges of ids that the client skipped. Some clients skip an id when a call is cancelled before it starts. */
   private readonly gaps: Gap[] = [];
   /** Gaps above this stream id were not recorded, because `gaps` was full. */
-  private lastListed = Number.POSITIVE_INFINITY;
+  private gapsRecordedUpToId = Number.POSITIVE_INFINITY;
 
   /** The highest stream id opened so far. */
   get lastId(): number {
@@ -73,12 +73,12 @@ export class ClosedStreams {
   }
 
   private resetBy(id: number): ResetBy | undefined {
-    return id <= this.forgotten ? "this side" : this.resets.get(id);
+    return id <= this.assumedResetUpToId ? "this side" : this.resets.get(id);
   }
 
-  /** Whether the client skipped this stream id. If the list of gaps overflowed, any id above `lastListed` counts as skipped. */
+  /** Whether the client skipped this stream id. If the list of gaps overflowed, any id above `gapsRecordedUpToId` counts as skipped. */
   private wasSkipped(id: number): boolean {
-    return id > this.lastListed || this.gaps.some(({ from, to }) => id > from && id < to);
+    return id > this.gapsRecordedUpToId || this.gaps.some(({ from, to }) => id > from && id < to);
   }
 
   private remember(id: number, by: ResetBy): void {
@@ -86,11 +86,11 @@ export class ClosedStreams {
     if (this.resets.size <= resetsMax) return;
     const [oldest = 0] = this.resets.keys();
     this.resets.delete(oldest);
-    this.forgotten = Math.max(this.forgotten, oldest);
+    this.assumedResetUpToId = Math.max(this.assumedResetUpToId, oldest);
   }
 
   private recordGap(gap: Gap): void {
     if (this.gaps.length < gapsMax) this.gaps.push(gap);
-    else this.lastListed = Math.min(this.lastListed, gap.from);
+    else this.gapsRecordedUpToId = Math.min(this.gapsRecordedUpToId, gap.from);
   }
 }

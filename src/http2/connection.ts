@@ -11,7 +11,7 @@
  */
 import type { Duplex } from "node:stream";
 import { ClosedStreams } from "./closed-streams.js";
-import { IdleFrames, OutputSchedule, ReceiveWindow } from "./flow-control.js";
+import { ControlFrameLimiter, OutputSchedule, ReceiveWindow } from "./flow-control.js";
 import { FrameSocket } from "./frame-socket.js";
 import {
   checkPayloadLength,
@@ -27,7 +27,7 @@ import {
   validatePriority,
   windowOverflowError,
 } from "./frames.js";
-import { type HeaderBlock, HeaderBlocks, headerMemoryBytes } from "./headers.js";
+import { type HeaderBlock, HeaderBlockAssembler, headerMemoryBytes } from "./headers.js";
 import { CompressionError, HeaderDecoder } from "./hpack/decoder.js";
 import { HeaderEncoder } from "./hpack/encoder.js";
 import {
@@ -89,12 +89,12 @@ export abstract class Connection implements StreamHost {
   /** True once either side has sent GOAWAY. The connection ends with its last stream. */
   protected isDraining = false;
   private readonly socket: FrameSocket;
-  private readonly blocks = new HeaderBlocks();
+  private readonly blocks = new HeaderBlockAssembler();
   private readonly decoder: HeaderDecoder;
   private readonly encoder = new HeaderEncoder();
   private readonly schedule: OutputSchedule;
   private readonly window: ReceiveWindow;
-  private readonly idle = new IdleFrames();
+  private readonly idle = new ControlFrameLimiter();
   /** Streams with pending events for their listeners. */
   private streamsToNotify: Stream[] = [];
   private isReading = false;
@@ -226,10 +226,10 @@ export abstract class Connection implements StreamHost {
   protected applySetting([id, value]: Setting): void {
     if (id === setting.headerTableSize) this.encoder.setTableBytesMax(value);
     if (id !== setting.initialWindowSize) return;
-    const more = value - this.sendWindowBytes;
+    const incrementBytes = value - this.sendWindowBytes;
     this.sendWindowBytes = value;
     for (const stream of this.streams.values()) {
-      if (!stream.increaseSendWindow(more)) throw windowOverflowError();
+      if (!stream.increaseSendWindow(incrementBytes)) throw windowOverflowError();
     }
   }
 
@@ -252,7 +252,7 @@ export abstract class Connection implements StreamHost {
   }
 
   /** Handles headers or data for a closed stream. */
-  protected receiveLate(streamId: number, what: "headers" | "data"): void {
+  protected receiveOnClosedStream(streamId: number, what: "headers" | "data"): void {
     if (this.closedStreams.classifyLateFrame(streamId, what) === "reset")
       this.resetStream(streamId, errorCode.streamClosed);
   }
@@ -293,7 +293,7 @@ export abstract class Connection implements StreamHost {
   private receive(frame: Frame): void {
     this.isReading = true;
     if (!this.hasSettings && !isInitialSettings(frame)) throw protocolError("the first frame must be SETTINGS");
-    this.blocks.mustContinue(frame);
+    this.blocks.checkContinuation(frame);
     switch (frame.type) {
       case frameType.data:
         return this.receiveData(frame);
@@ -326,11 +326,11 @@ export abstract class Connection implements StreamHost {
     if (this.isIdle(streamId)) throw protocolError("DATA on an idle stream");
     this.window.receive(payload.length);
     const data = unpadded(frame);
-    const end = endIn(flags);
+    const end = parseEndFlag(flags);
     if (data.length === 0 && end === "more to come") this.idle.add();
     else this.idle.clear();
     const stream = this.streams.get(streamId);
-    if (stream === undefined) this.receiveLate(streamId, "data");
+    if (stream === undefined) this.receiveOnClosedStream(streamId, "data");
     else this.resetOnError(stream, stream.receiveData(data, payload.length, end));
   }
 
@@ -341,7 +341,7 @@ export abstract class Connection implements StreamHost {
     // Decode even unwanted headers, to keep the HPACK table in sync with the peer.
     const fields = this.decode(block.bytes);
     const costBytes = headerMemoryBytes(fields, block.bytes.length);
-    const headers = { streamId, fields, end: endIn(flags), dependsOnItself: dependsOn === streamId, costBytes };
+    const headers = { streamId, fields, end: parseEndFlag(flags), dependsOnItself: dependsOn === streamId, costBytes };
     const stream = this.streams.get(streamId);
     if (stream === undefined) this.receiveFirstHeaders(headers);
     else this.resetOnError(stream, this.receiveMoreHeaders(stream, headers));
@@ -358,11 +358,11 @@ export abstract class Connection implements StreamHost {
 
   private receivePriority(frame: Frame): void {
     this.idle.add();
-    const fault = validatePriority(frame);
-    if (fault === undefined) return;
+    const streamErrorCode = validatePriority(frame);
+    if (streamErrorCode === undefined) return;
     const stream = this.streams.get(frame.streamId);
-    if (stream === undefined) throw new ConnectionError(fault, "invalid PRIORITY frame");
-    this.resetOnError(stream, fault);
+    if (stream === undefined) throw new ConnectionError(streamErrorCode, "invalid PRIORITY frame");
+    this.resetOnError(stream, streamErrorCode);
   }
 
   private receiveReset(frame: Frame): void {
@@ -402,16 +402,16 @@ export abstract class Connection implements StreamHost {
   private receiveWindowUpdate(frame: Frame): void {
     const { streamId } = frame;
     if (streamId !== 0 && this.isIdle(streamId)) throw protocolError("WINDOW_UPDATE on an idle stream");
-    const more = readWindowUpdate(frame);
+    const incrementBytes = readWindowUpdate(frame);
     if (streamId === 0) {
-      if (more === 0) throw protocolError("WINDOW_UPDATE with an increment of 0");
-      if (!this.schedule.increaseWindow(more)) throw windowOverflowError();
+      if (incrementBytes === 0) throw protocolError("WINDOW_UPDATE with an increment of 0");
+      if (!this.schedule.increaseWindow(incrementBytes)) throw windowOverflowError();
       return;
     }
     const stream = this.streams.get(streamId);
     if (stream === undefined) return;
-    if (more === 0) this.resetOnError(stream, errorCode.protocolError);
-    else if (!stream.increaseSendWindow(more)) this.resetOnError(stream, errorCode.flowControlError);
+    if (incrementBytes === 0) this.resetOnError(stream, errorCode.protocolError);
+    else if (!stream.increaseSendWindow(incrementBytes)) this.resetOnError(stream, errorCode.flowControlError);
   }
 
   /** Resets the stream if `code` is defined. */
@@ -422,7 +422,7 @@ export abstract class Connection implements StreamHost {
 
 const emptyPayload = new Uint8Array();
 
-function endIn(flags: number): End {
+function parseEndFlag(flags: number): End {
   return (flags & flag.endStream) === 0 ? "more to come" : "end of stream";
 }
 

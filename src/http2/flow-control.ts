@@ -62,23 +62,23 @@ export class OutputSchedule {
 }
 
 /**
- * A peer may send at most `idleFramesMax` control or empty frames within `idleMsMin`. A frame with message data resets the count. Normal
+ * A peer may send at most `controlFramesMax` control or empty frames within `controlFramePeriodMs`. A frame with message data resets the count. Normal
  * clients send only a few such frames, plus an occasional ping.
  */
-const idleFramesMax = 1_000;
-const idleMsMin = 10_000;
+const controlFramesMax = 1_000;
+const controlFramePeriodMs = 10_000;
 
 /** Rate-limits frames that carry no message data. Such frames are cheap to send but cost CPU to process (RFC 9113 10.5). */
-export class IdleFrames {
+export class ControlFrameLimiter {
   private count = 0;
   private sinceMs = performance.now();
 
   /** Counts a frame. Throws a ConnectionError if there are too many. */
   add(): void {
     this.count += 1;
-    if (this.count <= idleFramesMax) return;
+    if (this.count <= controlFramesMax) return;
     const nowMs = performance.now();
-    if (nowMs - this.sinceMs < idleMsMin) {
+    if (nowMs - this.sinceMs < controlFramePeriodMs) {
       throw new ConnectionError(errorCode.enhanceYourCalm, "too many control or empty frames");
     }
     this.sinceMs = nowMs;

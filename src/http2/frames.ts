@@ -19,18 +19,18 @@ export interface Frame {
   readonly payload: Buffer;
 }
 
-const none = Buffer.alloc(0);
+const emptyBuffer = Buffer.alloc(0);
 
 /** Splits a byte stream into frames: call {@link push}, then {@link next}. */
 export class FrameReader {
   /** The buffer being parsed, and the offset of the next frame. */
-  private bytes: Buffer = none;
+  private bytes: Buffer = emptyBuffer;
   private at = 0;
   /** The received chunks of an incomplete frame. */
   private parts: Buffer[] = [];
   private partBytes = 0;
   /** The remaining bytes of the chunk that completed the frame in `bytes`. They are parsed next. */
-  private later: Buffer = none;
+  private unparsedBytes: Buffer = emptyBuffer;
   /**
    * Number of bytes needed before parsing can continue. Chunks are joined only when that many bytes have arrived, so that each chunk is
    * copied only once.
@@ -53,7 +53,7 @@ export class FrameReader {
     // Concatenate only the bytes that complete the frame, so that most of a long message is never copied.
     const isFirst = this.parts.length === 0;
     this.bytes = isFirst ? chunk : Buffer.concat([...this.parts, chunk.subarray(0, missingBytes)]);
-    this.later = isFirst ? none : chunk.subarray(missingBytes);
+    this.unparsedBytes = isFirst ? emptyBuffer : chunk.subarray(missingBytes);
     this.at = 0;
     this.parts = [];
     this.partBytes = 0;
@@ -62,7 +62,7 @@ export class FrameReader {
   /** Returns the next complete frame, or undefined if it has not arrived. Throws a ConnectionError if the frame is too large. */
   next(): Frame | undefined {
     const { bytes } = this;
-    if (bytes === none) return undefined;
+    if (bytes === emptyBuffer) return undefined;
     if (this.awaitsPreface && !this.takePreface()) return this.saveRemainder(bytes.length + 1);
     const { at } = this;
     if (bytes.length - at < frameHeaderBytes) return this.saveRemainder(frameHeaderBytes);
@@ -100,17 +100,17 @@ export class FrameReader {
     return !this.awaitsPreface;
   }
 
-  /** Saves the bytes of an incomplete frame. If `later` has more bytes, continues parsing with those bytes. */
+  /** Saves the bytes of an incomplete frame. If `unparsedBytes` has more bytes, continues parsing with those bytes. */
   private saveRemainder(wantedBytes: number): Frame | undefined {
-    const { later } = this;
-    const rest = this.bytes.subarray(this.at);
-    this.bytes = none;
-    this.later = none;
-    this.parts = rest.length === 0 ? [] : [rest];
-    this.partBytes = rest.length;
+    const { unparsedBytes } = this;
+    const remaining = this.bytes.subarray(this.at);
+    this.bytes = emptyBuffer;
+    this.unparsedBytes = emptyBuffer;
+    this.parts = remaining.length === 0 ? [] : [remaining];
+    this.partBytes = remaining.length;
     this.wantedBytes = wantedBytes;
-    if (later.length === 0) return undefined;
-    this.push(later);
+    if (unparsedBytes.length === 0) return undefined;
+    this.push(unparsedBytes);
     return this.next();
   }
 }
@@ -148,7 +148,7 @@ export class FrameWriter {
   private batchBytes = 0;
   private batchCallbacks: SentCallback[] = [];
   private inFlightBytes = 0;
-  private allTakenBytes = 0;
+  private flushedBytesTotal = 0;
   private isClosed = false;
 
   /** `onFlushed` is called each time a batch has been flushed to the OS. */
@@ -159,7 +159,7 @@ export class FrameWriter {
 
   /** Total bytes flushed to the OS. */
   get takenBytes(): number {
-    return this.allTakenBytes;
+    return this.flushedBytesTotal;
   }
 
   /** Bytes not yet flushed to the OS. */
@@ -197,12 +197,15 @@ export class FrameWriter {
   /** Writes a header block in as many frames as necessary. `flags` apply to the first frame. */
   headers(streamId: number, block: Uint8Array, flags: number): void {
     let type: number = frameType.headers;
-    let rest = block;
-    for (let own = flags; ; own = 0) {
-      const isLast = rest.length <= framePayloadBytes;
-      this.frame({ type, flags: isLast ? own | flag.endHeaders : own, streamId }, rest.subarray(0, framePayloadBytes));
+    let remaining = block;
+    for (let frameFlags = flags; ; frameFlags = 0) {
+      const isLast = remaining.length <= framePayloadBytes;
+      this.frame(
+        { type, flags: isLast ? frameFlags | flag.endHeaders : frameFlags, streamId },
+        remaining.subarray(0, framePayloadBytes),
+      );
       if (isLast) return;
-      rest = rest.subarray(framePayloadBytes);
+      remaining = remaining.subarray(framePayloadBytes);
       type = frameType.continuation;
     }
   }
@@ -262,18 +265,18 @@ export class FrameWriter {
     this.batchCallbacks = [];
     if (this.isClosed) return notifyAll(batchCallbacks, "dropped");
     this.inFlightBytes += batchBytes;
-    const taken = (error?: Error | null): void => {
+    const onWritten = (error?: Error | null): void => {
       this.inFlightBytes -= batchBytes;
-      this.allTakenBytes += batchBytes;
+      this.flushedBytesTotal += batchBytes;
       notifyAll(batchCallbacks, error === undefined || error === null ? "sent" : "dropped");
       this.onFlushed();
     };
     const last = chunks.pop();
     if (last === undefined) return;
-    if (chunks.length === 0) return void socket.write(last, taken);
+    if (chunks.length === 0) return void socket.write(last, onWritten);
     socket.cork();
     for (const chunk of chunks) socket.write(chunk);
-    socket.write(last, taken);
+    socket.write(last, onWritten);
     socket.uncork();
   }
 }

@@ -6,7 +6,7 @@ import { ConnectionError, errorCode, flag, frameType } from "./protocol.js";
 export type FieldMap = Readonly<Record<string, string>>;
 
 /** The parsed headers of a request or a response. */
-export interface Head {
+export interface ParsedHeaders {
   readonly headers: FieldMap;
   /** All fields in order, as alternating names and values. */
   readonly rawHeaders: readonly string[];
@@ -20,7 +20,7 @@ const nameSyntax = /^[!#$%&'*+\-.^_`|~0-9a-z]+$/;
  * accept it.
  */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern detects control characters.
-const valueFault = /[\0\r\n]/;
+const invalidValueCharacters = /[\0\r\n]/;
 /** Matches a valid response status. Status 101 (Switching Protocols) is excluded, because HTTP/2 does not support it. */
 const statusSyntax = /^(?!101)[1-5]\d\d$/;
 /** Connection-specific HTTP/1 fields, which are forbidden in HTTP/2. */
@@ -36,8 +36,8 @@ const responsePseudoFields: ReadonlySet<string> = new Set([":status"]);
 const noPseudoFields: ReadonlySet<string> = new Set();
 
 /** Parses request headers. Returns undefined if they are malformed. */
-export function requestHead(fields: readonly string[]): Head | undefined {
-  const headers = fieldMap(fields, requestPseudoFields);
+export function parseRequestHeaders(fields: readonly string[]): ParsedHeaders | undefined {
+  const headers = toFieldMap(fields, requestPseudoFields);
   if (headers === undefined || headers[":method"] === undefined) return undefined;
   const { ":method": method, ":scheme": scheme, ":path": path, ":authority": authority } = headers;
   const isValid =
@@ -48,15 +48,15 @@ export function requestHead(fields: readonly string[]): Head | undefined {
 }
 
 /** Parses response headers. Returns undefined if they are malformed. */
-export function responseHead(fields: readonly string[]): Head | undefined {
-  const headers = fieldMap(fields, responsePseudoFields);
+export function parseResponseHeaders(fields: readonly string[]): ParsedHeaders | undefined {
+  const headers = toFieldMap(fields, responsePseudoFields);
   const isValid = headers !== undefined && statusSyntax.test(headers[":status"] ?? "");
   return isValid ? { headers, rawHeaders: fields } : undefined;
 }
 
 /** Parses trailers. Returns undefined if they are malformed. */
 export function parseTrailers(fields: readonly string[]): FieldMap | undefined {
-  return fieldMap(fields, noPseudoFields);
+  return toFieldMap(fields, noPseudoFields);
 }
 
 /** Parses `content-length`. Returns undefined if it is absent, and NaN if it is invalid. */
@@ -66,18 +66,18 @@ export function parseContentLength({ "content-length": text }: FieldMap): number
 }
 
 /** Converts a field list to a map. Returns undefined if a field is invalid, or is a pseudo-header that is not in `pseudoFields`. */
-function fieldMap(fields: readonly string[], pseudoFields: ReadonlySet<string>): FieldMap | undefined {
+function toFieldMap(fields: readonly string[], pseudoFields: ReadonlySet<string>): FieldMap | undefined {
   // Use an object without a prototype, because the peer can send any field name, including `__proto__`.
   const map = Object.create(null) as Record<string, string>;
-  let pseudoMayCome = true;
+  let allowsPseudoFields = true;
   for (let at = 0; at + 1 < fields.length; at += 2) {
     const name = fields[at] ?? "";
     const value = fields[at + 1] ?? "";
-    if (valueFault.test(value)) return undefined;
+    if (invalidValueCharacters.test(value)) return undefined;
     if (name.startsWith(":")) {
-      if (!pseudoMayCome || !pseudoFields.has(name) || name in map) return undefined;
+      if (!allowsPseudoFields || !pseudoFields.has(name) || name in map) return undefined;
     } else {
-      pseudoMayCome = false;
+      allowsPseudoFields = false;
       if (!nameSyntax.test(name) || connectionFields.has(name)) return undefined;
       if (name === "te" && value.toLowerCase() !== "trailers") return undefined;
     }
@@ -106,15 +106,15 @@ const frameCostBytes = 64;
 const priorityBytes = 5;
 
 /** Assembles header blocks from HEADERS and CONTINUATION frames (RFC 9113 4.3, 6.2, 6.10). */
-export class HeaderBlocks {
-  private begun: Omit<HeaderBlock, "bytes"> | undefined;
+export class HeaderBlockAssembler {
+  private incompleteBlock: Omit<HeaderBlock, "bytes"> | undefined;
   private parts: Buffer[] = [];
   private costBytes = 0;
 
   /** Throws a ConnectionError if a header block is incomplete and `frame` is not a CONTINUATION of that block. */
-  mustContinue({ type, streamId }: Frame): void {
-    if (this.begun === undefined) return;
-    if (type === frameType.continuation && streamId === this.begun.streamId) return;
+  checkContinuation({ type, streamId }: Frame): void {
+    if (this.incompleteBlock === undefined) return;
+    if (type === frameType.continuation && streamId === this.incompleteBlock.streamId) return;
     throw new ConnectionError(errorCode.protocolError, "expected CONTINUATION of the header block");
   }
 
@@ -129,7 +129,7 @@ export class HeaderBlocks {
     const bytes = prioritized ? payload.subarray(priorityBytes) : payload;
     const head = { streamId, flags, dependsOn };
     if ((flags & flag.endHeaders) !== 0) return { ...head, bytes };
-    this.begun = head;
+    this.incompleteBlock = head;
     this.parts = [bytes];
     this.costBytes = bytes.length + frameCostBytes;
     return undefined;
@@ -137,8 +137,8 @@ export class HeaderBlocks {
 
   /** Handles a CONTINUATION frame. Returns the block if it is complete. */
   continue({ flags, payload }: Frame): HeaderBlock | undefined {
-    const { begun } = this;
-    if (begun === undefined)
+    const { incompleteBlock } = this;
+    if (incompleteBlock === undefined)
       throw new ConnectionError(errorCode.protocolError, "CONTINUATION without a preceding HEADERS frame");
     this.parts.push(payload);
     this.costBytes += payload.length + frameCostBytes;
@@ -147,9 +147,9 @@ export class HeaderBlocks {
     }
     if ((flags & flag.endHeaders) === 0) return undefined;
     const bytes = Buffer.concat(this.parts);
-    this.begun = undefined;
+    this.incompleteBlock = undefined;
     this.parts = [];
-    return { ...begun, bytes };
+    return { ...incompleteBlock, bytes };
   }
 }
 
@@ -164,18 +164,18 @@ function truncatedPriorityError({ flags, payload }: Frame): ConnectionError {
  * Memory limit for the headers of one connection. Legitimate requests use only a tenth of this limit, even at the maximum number of
  * streams.
  */
-const bytesMax = 64 * 1024 * 1024;
+const headerMemoryBytesMax = 64 * 1024 * 1024;
 /**
  * Maximum number of decoded bytes per byte on the wire. The shortest Huffman code encodes 8 bits in 5 (RFC 7541, appendix B). Strings that
  * refer to an HPACK table entry are shared, and need no extra memory.
  */
 const bytesPerWireByte = 8 / 5;
 /** Memory overhead of each name or value string. */
-const textBytes = 50;
+const stringOverheadBytes = 50;
 
 /** Returns an upper bound on the memory used by a field list that was decoded from `wireBytes` bytes. */
 export function headerMemoryBytes(fields: readonly string[] | "too large", wireBytes: number): number {
-  return fields === "too large" ? 0 : Math.ceil(bytesPerWireByte * wireBytes) + textBytes * fields.length;
+  return fields === "too large" ? 0 : Math.ceil(bytesPerWireByte * wireBytes) + stringOverheadBytes * fields.length;
 }
 
 /**
@@ -186,8 +186,8 @@ export class HeaderMemory {
   private bytes = 0;
 
   /** Reserves memory. Returns false if the reservation would exceed the limit. */
-  take(bytes: number): boolean {
-    if (this.bytes + bytes > bytesMax) return false;
+  reserve(bytes: number): boolean {
+    if (this.bytes + bytes > headerMemoryBytesMax) return false;
     this.bytes += bytes;
     return true;
   }

@@ -6,7 +6,7 @@
 
 import { framePayloadBytes } from "./protocol.js";
 
-const none = Buffer.alloc(0);
+const emptyBuffer = Buffer.alloc(0);
 /**
  * Limits preallocation. Memory for a message's announced length is allocated only if that length is at most this multiple of the bytes
  * received. Otherwise a sender could force a large allocation just by announcing a large message.
@@ -15,18 +15,18 @@ const announcedFactorMax = 8;
 
 export class ReceiveBuffer {
   /** The buffered bytes. This is a view of either the last chunk passed to `add` or `memory`. */
-  private all: Buffer = none;
+  private contents: Buffer = emptyBuffer;
   private memory: Buffer | undefined;
   /** The end offset of the contents in `memory`. */
   private end = 0;
 
   get length(): number {
-    return this.all.length;
+    return this.contents.length;
   }
 
   /** A view of the contents, valid until the next `add`. */
   get view(): Buffer {
-    return this.all;
+    return this.contents;
   }
 
   /**
@@ -34,42 +34,42 @@ export class ReceiveBuffer {
    * {@link detach}. `announcedBytes` is the total length that the sender has announced, if any.
    */
   add(bytes: Buffer, announcedBytes = 0): void {
-    if (this.all.length === 0) {
-      this.all = bytes;
+    if (this.contents.length === 0) {
+      this.contents = bytes;
       this.memory = undefined;
       return;
     }
     const memory = this.ensureCapacity(bytes.length, announcedBytes);
     memory.set(bytes, this.end);
     this.end += bytes.length;
-    this.all = memory.subarray(this.end - bytes.length - this.all.length, this.end);
+    this.contents = memory.subarray(this.end - bytes.length - this.contents.length, this.end);
   }
 
   /** Removes and returns the first `count` bytes. Later calls to `add` do not overwrite the returned bytes. */
   take(count: number): Buffer {
-    const { all } = this;
-    this.all = count < all.length ? all.subarray(count) : none;
+    const { contents } = this;
+    this.contents = count < contents.length ? contents.subarray(count) : emptyBuffer;
     // Release the memory once the buffer is empty, so that an idle stream does not retain the memory of its last large message.
-    if (count >= all.length) this.memory = undefined;
-    return count < all.length ? all.subarray(0, count) : all;
+    if (count >= contents.length) this.memory = undefined;
+    return count < contents.length ? contents.subarray(0, count) : contents;
   }
 
   /** Copies the contents out of the socket's read buffer. Call this method if the contents may stay buffered for a long time. */
   detach(): void {
-    if (this.all.length > 0 && this.memory === undefined) this.ensureCapacity(0, 0);
+    if (this.contents.length > 0 && this.memory === undefined) this.ensureCapacity(0, 0);
   }
 
   /** Makes sure that the contents are in this object's own memory, with space for `moreBytes` more bytes. Returns that memory. */
   private ensureCapacity(moreBytes: number, announcedBytes: number): Buffer {
-    const { all, memory } = this;
+    const { contents, memory } = this;
     if (memory !== undefined && this.end + moreBytes <= memory.length) return memory;
     const larger = Buffer.allocUnsafeSlow(
-      moreBytes === 0 ? all.length : capacityFor(all.length + moreBytes, announcedBytes),
+      moreBytes === 0 ? contents.length : chooseCapacity(contents.length + moreBytes, announcedBytes),
     );
-    larger.set(all);
+    larger.set(contents);
     this.memory = larger;
-    this.end = all.length;
-    this.all = larger.subarray(0, this.end);
+    this.end = contents.length;
+    this.contents = larger.subarray(0, this.end);
     return larger;
   }
 }
@@ -81,7 +81,7 @@ export class ReceiveBuffer {
  * intermediate buffers, which are costly: V8 runs a full garbage collection for every few dozen megabytes of buffers. Some extra space is
  * added, because the last frame of a message may also contain the start of the next message.
  */
-function capacityFor(neededBytes: number, announcedBytes: number): number {
-  const isNear = neededBytes <= announcedBytes && announcedBytes <= announcedFactorMax * neededBytes;
-  return isNear ? announcedBytes + Math.min(neededBytes, framePayloadBytes) : 2 * neededBytes;
+function chooseCapacity(neededBytes: number, announcedBytes: number): number {
+  const canPreallocate = neededBytes <= announcedBytes && announcedBytes <= announcedFactorMax * neededBytes;
+  return canPreallocate ? announcedBytes + Math.min(neededBytes, framePayloadBytes) : 2 * neededBytes;
 }

@@ -5,7 +5,7 @@
 import type { Duplex } from "node:stream";
 import { Connection, type ConnectionOptions, type Headers } from "./connection.js";
 import { protocolError } from "./frames.js";
-import { type Head, HeaderMemory, requestHead } from "./headers.js";
+import { HeaderMemory, type ParsedHeaders, parseRequestHeaders } from "./headers.js";
 import { errorCode, int31Max, setting } from "./protocol.js";
 import { Stream } from "./stream.js";
 
@@ -13,7 +13,7 @@ export interface ServerOptions extends ConnectionOptions {
   /** Maximum concurrent streams per connection. Further streams are refused. */
   readonly concurrentStreamsMax: number;
   /** Called for each request. The handler must attach a listener to the stream. */
-  readonly onRequest: (stream: Stream, head: Head) => void;
+  readonly onRequest: (stream: Stream, head: ParsedHeaders) => void;
 }
 
 /** Maximum wait for the client to acknowledge the first GOAWAY. */
@@ -27,13 +27,13 @@ const requestDrainMsMax = 5_000;
 export class ServerConnection extends Connection {
   override readonly role = "server";
   private readonly server: ServerOptions;
-  private newRequests: { readonly stream: Stream; readonly head: Head }[] = [];
+  private newRequests: { readonly stream: Stream; readonly head: ParsedHeaders }[] = [];
   /** Streams whose response is complete but whose request has not ended. */
   private readonly halfClosed = new Map<Stream, NodeJS.Timeout>();
   private readonly memory = new HeaderMemory();
   /** Cache of the last parsed headers. Most requests on a connection have the same fields. */
   private lastFields: readonly string[] | undefined;
-  private lastHead: Head | undefined;
+  private lastHead: ParsedHeaders | undefined;
   /** Streams with higher ids are not served. */
   private lastServedId = int31Max;
   private closeTimer: NodeJS.Timeout | undefined;
@@ -89,7 +89,7 @@ export class ServerConnection extends Connection {
   protected override receiveFirstHeaders(headers: Headers): void {
     const { streamId } = headers;
     if (streamId % 2 === 0) throw protocolError("client stream ids must be odd");
-    if (streamId <= this.closedStreams.lastId) return this.receiveLate(streamId, "headers");
+    if (streamId <= this.closedStreams.lastId) return this.receiveOnClosedStream(streamId, "headers");
     this.closedStreams.opened(streamId);
     if (streamId > this.lastServedId) return this.closedStreams.reset(streamId);
     const head = headers.fields === "too large" ? undefined : this.parseHeadCached(headers.fields);
@@ -97,14 +97,14 @@ export class ServerConnection extends Connection {
       const code = headers.fields === "too large" ? errorCode.enhanceYourCalm : errorCode.protocolError;
       return this.resetStream(streamId, code);
     }
-    if (this.streams.size >= this.server.concurrentStreamsMax || !this.memory.take(headers.costBytes)) {
+    if (this.streams.size >= this.server.concurrentStreamsMax || !this.memory.reserve(headers.costBytes)) {
       return this.resetStream(streamId, errorCode.refusedStream);
     }
     this.begin(headers, head);
   }
 
   protected override receiveMoreHeaders(stream: Stream, headers: Headers): number | undefined {
-    if (!this.memory.take(headers.costBytes)) return errorCode.enhanceYourCalm;
+    if (!this.memory.reserve(headers.costBytes)) return errorCode.enhanceYourCalm;
     stream.headerBytes += headers.costBytes;
     return super.receiveMoreHeaders(stream, headers);
   }
@@ -130,21 +130,21 @@ export class ServerConnection extends Connection {
     super.notifyListeners();
   }
 
-  private begin({ streamId, end, costBytes }: Headers, head: Head): void {
+  private begin({ streamId, end, costBytes }: Headers, head: ParsedHeaders): void {
     const stream = new Stream(this);
     stream.headerBytes = costBytes;
     stream.open(streamId, this.sendWindowBytes);
     this.streams.set(streamId, stream);
     this.newRequests.push({ stream, head });
-    stream.expect(head);
-    const fault = end === "end of stream" ? stream.receiveEnd() : undefined;
-    if (fault !== undefined) stream.reset(fault);
+    stream.recordContentLength(head);
+    const streamErrorCode = end === "end of stream" ? stream.receiveEnd() : undefined;
+    if (streamErrorCode !== undefined) stream.reset(streamErrorCode);
   }
 
-  private parseHeadCached(fields: readonly string[]): Head | undefined {
+  private parseHeadCached(fields: readonly string[]): ParsedHeaders | undefined {
     if (fields !== this.lastFields) {
       this.lastFields = fields;
-      this.lastHead = requestHead(fields);
+      this.lastHead = parseRequestHeaders(fields);
     }
     return this.lastHead;
   }

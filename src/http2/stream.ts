@@ -4,13 +4,19 @@
  */
 import { UnreadData } from "./flow-control.js";
 import type { FrameWriter, SentCallback } from "./frames.js";
-import { type FieldMap, type Head, parseContentLength, parseTrailers, responseHead } from "./headers.js";
+import {
+  type FieldMap,
+  type ParsedHeaders,
+  parseContentLength,
+  parseResponseHeaders,
+  parseTrailers,
+} from "./headers.js";
 import { errorCode, errorCodeName, framePayloadBytes, frameType, int31Max } from "./protocol.js";
 
 /** Receives the events of a stream. */
 export interface StreamListener {
   /** Called with the response headers. Client only. */
-  onResponse?(head: Head): void;
+  onResponse?(head: ParsedHeaders): void;
   /** Called with received data. Not called while the stream is paused. */
   onData(chunk: Buffer): void;
   /** Called when the peer has ended its side of the stream. */
@@ -93,7 +99,7 @@ export class Stream {
   private readBytes = 0;
   /** Bytes still expected, if the peer sent `content-length`. */
   private announcedBytes: number | undefined;
-  private response: Head | undefined;
+  private response: ParsedHeaders | undefined;
   private receivedTrailers: FieldMap | undefined;
   private hasReportedResponse = false;
   private hasReportedEnd = false;
@@ -152,7 +158,7 @@ export class Stream {
   respond(fields: readonly string[], end: End = "more to come"): void {
     if (this.isOver || this.sending !== "open") return;
     this.host.writeHeaders(this, fields, end);
-    if (end === "end of stream") this.sentAll();
+    if (end === "end of stream") this.finishSending();
   }
 
   /** Sends `bytes`, which must not be empty, and ends this side of the stream. */
@@ -219,7 +225,7 @@ export class Stream {
   }
 
   /** Records the `content-length` of the initial headers, if any. */
-  expect({ headers }: Head): void {
+  recordContentLength({ headers }: ParsedHeaders): void {
     this.announcedBytes = parseContentLength(headers);
   }
 
@@ -254,7 +260,7 @@ export class Stream {
     if (!isWhole) return bytes;
     this.chunks.shift();
     if (first.sent !== undefined) this.host.writer.whenSent(first.sent);
-    if (isLast) this.sentAll();
+    if (isLast) this.finishSending();
     else if (this.chunks.length === 0 && this.needsDrain) this.notifySoon();
     return bytes;
   }
@@ -321,7 +327,7 @@ export class Stream {
     const isResponseComplete = this.host.role === "client" && this.receiving === "ended" && code === errorCode.noError;
     if (!isResponseComplete) return this.fail(`the stream was reset with ${errorCodeName(code)}`);
     this.dropChunks();
-    this.sentAll();
+    this.finishSending();
   }
 
   /** Fails a stream that the peer will not process. */
@@ -341,7 +347,7 @@ export class Stream {
       this.hasReportedEnd = true;
     }
     this.dropChunks();
-    this.done();
+    this.markDone();
   }
 
   /** Delivers pending events to the listener. */
@@ -382,14 +388,14 @@ export class Stream {
   }
 
   private receiveResponse(fields: readonly string[], end: End): number | undefined {
-    const head = responseHead(fields);
+    const head = parseResponseHeaders(fields);
     if (head === undefined) return errorCode.protocolError;
     // Informational (1xx): the final response is still to come.
     if (head.headers[":status"]?.startsWith("1") === true) {
       return end === "end of stream" ? errorCode.protocolError : undefined;
     }
     this.response = head;
-    this.expect(head);
+    this.recordContentLength(head);
     this.notifySoon();
     return end === "end of stream" ? this.receiveEnd() : undefined;
   }
@@ -428,10 +434,10 @@ export class Stream {
   private sendEnd(): void {
     if (this.trailers === undefined) this.host.writeData(this, emptyPayload, "end of stream");
     else this.host.writeHeaders(this, this.trailers, "end of stream");
-    this.sentAll();
+    this.finishSending();
   }
 
-  private sentAll(): void {
+  private finishSending(): void {
     this.sending = "ended";
     if (this.receiving === "ended") return this.endIfDone();
     if (this.refusesRest) this.reset(errorCode.noError, "the response was complete before the request ended");
@@ -439,10 +445,10 @@ export class Stream {
   }
 
   private endIfDone(): void {
-    if (this.sending === "ended" && this.receiving === "ended" && this.state === "open") this.done();
+    if (this.sending === "ended" && this.receiving === "ended" && this.state === "open") this.markDone();
   }
 
-  private done(): void {
+  private markDone(): void {
     this.state = "done";
     this.host.onStreamDone(this);
     this.notifySoon();

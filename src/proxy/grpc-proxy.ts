@@ -14,23 +14,23 @@ import { clientListenerTls, openClientTls } from "../server/member/tls-setup.js"
 import { createMetrics, type Metrics } from "../server/metrics/definitions.js";
 import { Counter } from "../server/metrics/instruments.js";
 import { systemClock } from "../server/runtime/clock.js";
-import { fileReserve } from "../server/runtime/file-reserve.js";
+import { fileReserve } from "../server/runtime/file-descriptor-reserve.js";
 import type { Logger } from "../server/runtime/logger.js";
 import type { Admission } from "../server/tls/acceptor.js";
-import { getCommonName } from "../server/tls/names.js";
+import { getCommonName } from "../server/tls/certificate-names.js";
 import { listenFailure, parseAddress, readNamedFile, resolveTargets } from "./addresses.js";
-import { Cache } from "./cache.js";
 import { withCallLog } from "./call-log.js";
 import { type GrpcProxyValues, StartRefused } from "./flags.js";
-import type { Running } from "./gateway.js";
+import { type ProxyParts, proxyMethods } from "./grpc-methods.js";
 import { createHttpHandler } from "./http-endpoints.js";
 import { Renewals } from "./lease-renewals.js";
-import { Members } from "./members.js";
-import { type ProxyParts, proxyMethods } from "./methods.js";
+import { Members } from "./member-selection.js";
+import { Cache } from "./range-cache.js";
 import { ProxyRegistry, selfAsMember } from "./registry.js";
-import { createWatch } from "./watch.js";
-import { Feeds } from "./watch-feeds.js";
+import type { Running } from "./tcp-gateway.js";
+import { Feeds } from "./watch-coalescing.js";
 import type { WatchMemory } from "./watch-memory.js";
+import { createWatch } from "./watch-service.js";
 
 export interface ProxyEnvironment {
   readonly logger: Logger;
@@ -46,13 +46,13 @@ export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyE
   const { logger } = environment;
   const values = withoutCredentials(given);
   validateFlags(values);
-  const admission = await createAdmission(values, logger);
+  const admission = await createClientTls(values, logger);
   const settings = await createConnectionSettings(values, logger);
   const endpoints = (await resolveTargets(values, logger)).map(({ endpoint }) => endpoint);
   const syncMs = milliseconds(values["endpoints-auto-sync-interval"]);
   const members = new Members({ endpoints, settings, syncMs, logger });
   const metrics = createMetrics();
-  const parts = createParts(values, members, metrics);
+  const parts = createComponents(values, members, metrics);
   let registry: ProxyRegistry | undefined;
   const advertised = values["advertise-client-url"];
   const listed = advertised === "" ? undefined : () => registry?.members() ?? [selfAsMember(advertised)];
@@ -112,7 +112,7 @@ function validateFlags(values: GrpcProxyValues): void {
 }
 
 /** Configures TLS for clients in the same way as a member with the same flags. */
-async function createAdmission(values: GrpcProxyValues, logger: Logger): Promise<Admission | undefined> {
+async function createClientTls(values: GrpcProxyValues, logger: Logger): Promise<Admission | undefined> {
   const scheme = isSecure(values) ? "https" : "http";
   const same = ["auto-tls", "cert-file", "key-file", "client-crl-file", "trusted-ca-file", "data-dir"] as const;
   const versions = ["self-signed-cert-validity", "tls-min-version", "tls-max-version"] as const;
@@ -182,17 +182,17 @@ async function loadMemberTls(
   return { ...tls, [sharedIdentity]: identity };
 }
 
-function createParts(values: GrpcProxyValues, members: Members, metrics: Metrics) {
+function createComponents(values: GrpcProxyValues, members: Members, metrics: Metrics) {
   const namespace = Buffer.from(values.namespace);
-  const isWhole = namespace.length === 0;
-  const feeds = new Feeds(members, (response) => (isWhole ? undefined : stripEvents(response, namespace)));
+  const hasNoNamespace = namespace.length === 0;
+  const feeds = new Feeds(members, (response) => (hasNoNamespace ? undefined : stripEvents(response, namespace)));
   const [cache, renewals, sharedEvents] = [new Cache(feeds), new Renewals(members), new Counter()];
   const memoryByConnection = new Map<string, WatchMemory>();
   const watch = createWatch({
     memoryByConnection,
     feeds,
     sharedEvents,
-    enter: (request) => (isWhole ? request : prefixWatch(request, namespace)),
+    enter: (request) => (hasNoNamespace ? request : prefixWatch(request, namespace)),
   });
   // etcd exports the corresponding metrics as gauges, despite their `_total` suffix.
   const gauge = (name: string, help: string, read: () => number): void =>

@@ -14,8 +14,8 @@ import {
 } from "../server/http/handler.js";
 import type { Metric, Metrics } from "../server/metrics/definitions.js";
 import type { Logger } from "../server/runtime/logger.js";
-import { Coalescer } from "./coalescer.js";
-import type { Members } from "./members.js";
+import type { Members } from "./member-selection.js";
+import { Coalescer } from "./request-coalescer.js";
 
 export interface HttpHandlerOptions {
   readonly members: Members;
@@ -28,7 +28,7 @@ export interface HttpHandlerOptions {
 const healthMsMax = 1_000;
 const metricsMsMax = 5_000;
 const metricsType = { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" };
-const ownNames = /^(?:etcd|litecd)_grpc_proxy_/;
+const proxyMetricNames = /^(?:etcd|litecd)_grpc_proxy_/;
 
 export function createHttpHandler(options: HttpHandlerOptions): RequestListener {
   const coalescer = new Coalescer<Reply>();
@@ -56,12 +56,14 @@ async function checkHealth(members: Members): Promise<Reply> {
 }
 
 async function render(metrics: readonly Metric[]): Promise<string> {
-  const { renderMetrics } = await import("../server/metrics/text.js");
+  const { renderMetrics } = await import("../server/metrics/prometheus-text.js");
   return renderMetrics(metrics);
 }
 
 async function ownMetrics(metrics: Metrics): Promise<Reply> {
-  const own = metrics.all().filter(({ name }) => ownNames.test(name) || /^grpc_server_|_client_grpc_/.test(name));
+  const own = metrics
+    .all()
+    .filter(({ name }) => proxyMetricNames.test(name) || /^grpc_server_|_client_grpc_/.test(name));
   return textReply(await render(own), metricsType);
 }
 
@@ -82,15 +84,15 @@ async function memberMetrics({ members, tls, metrics }: HttpHandlerOptions): Pro
     (error: Error) => error,
   );
   if (page instanceof Error) return errorReply(502, `failed to read the metrics of ${endpoint}: ${page.message}`);
-  const theirs = nonEmptyLines(page.text).filter((line) => !isOwn(line));
-  const own = nonEmptyLines(await render(metrics.all())).filter(isOwn);
-  return textReply(`${[...theirs, ...own].join("\n")}\n`, metricsType);
+  const memberLines = nonEmptyLines(page.text).filter((line) => !isProxyMetricLine(line));
+  const own = nonEmptyLines(await render(metrics.all())).filter(isProxyMetricLine);
+  return textReply(`${[...memberLines, ...own].join("\n")}\n`, metricsType);
 }
 
 function nonEmptyLines(text: string): readonly string[] {
   return text.split("\n").filter((line) => line !== "");
 }
 
-function isOwn(line: string): boolean {
-  return ownNames.test(line.replace(/^# \w+ /, ""));
+function isProxyMetricLine(line: string): boolean {
+  return proxyMetricNames.test(line.replace(/^# \w+ /, ""));
 }

@@ -5,13 +5,13 @@
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcd/rpc.js";
 import { after, type Timer } from "../base/timers.js";
-import { streamMethods } from "../client/calls/methods.js";
+import { streamMethods } from "../client/calls/rpc-table.js";
 import type { Duplex } from "../client/transport/transport.js";
 import type { CallContext } from "../server/api/types.js";
-import { orAborted, WakeUp } from "../server/replica/waiting.js";
-import { type Caller, getCaller, isTransient, toWireError, unavailable } from "./callers.js";
-import { Coalescer } from "./coalescer.js";
-import type { Members } from "./members.js";
+import { orAborted, WakeUp } from "../server/replica/cancellation.js";
+import { type Caller, getCaller, isTransient, toWireError, unavailable } from "./caller-metadata.js";
+import type { Members } from "./member-selection.js";
+import { Coalescer } from "./request-coalescer.js";
 
 /** An upstream stream that receives nothing for this long is closed, since the stream is either idle or hung. */
 const idleMsMax = 10_000;
@@ -79,10 +79,10 @@ export class Renewals {
    * is also retried if the member rejected an earlier renewal on that stream.
    */
   private async renew(caller: Caller, id: bigint): Promise<LeaseKeepAliveResponse> {
-    for (let breaks = 0; ; ) {
+    for (let transientFailures = 0; ; ) {
       const outcome = await this.streamFor(caller).renew(id);
       if ("response" in outcome) return outcome.response;
-      if (isTransient(outcome.error) ? ++breaks > 1 : outcome.isFirst) throw toWireError(outcome.error);
+      if (isTransient(outcome.error) ? ++transientFailures > 1 : outcome.isFirst) throw toWireError(outcome.error);
     }
   }
 

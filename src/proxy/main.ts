@@ -1,11 +1,11 @@
 /** Entry point of `litecd gateway` and `litecd grpc-proxy`: parses the command line, and prints help or runs until a shutdown signal. */
 import { InputError } from "../base/go-formats.js";
-import { type CommandLine, flagValues, parseCommandLine } from "../cli/command-line/parse.js";
-import { ListenError } from "../server/listen/port.js";
+import { type CommandLine, flagValues, parseCommandLine } from "../cli/command-line/parse-flags.js";
+import { ListenError } from "../server/listen/multiplexed-port.js";
 import { createLogger, type Logger } from "../server/runtime/logger.js";
-import { notifySystemd, type StandardOutput } from "../server/runtime/process.js";
+import { notifySystemd, type StandardOutput } from "../server/runtime/os-integration.js";
 import { boundNewSpace } from "../server/runtime/v8-new-space.js";
-import { TlsRefused } from "../server/tls/files.js";
+import { TlsRefused } from "../server/tls/config-and-pem-parsing.js";
 import {
   gatewayFlags,
   grpcProxyFlags,
@@ -15,11 +15,11 @@ import {
   StartRefused,
   startUsage,
 } from "./flags.js";
-import type { Running } from "./gateway.js";
 import type { ProxyEnvironment } from "./grpc-proxy.js";
+import type { Running } from "./tcp-gateway.js";
 
 /** The process environment that the TCP gateway and the gRPC proxy use. */
-export interface ProxyWorld {
+export interface ProxyRuntime {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stdout: StandardOutput;
   readonly stderr: StandardOutput;
@@ -33,7 +33,7 @@ export interface ProxyWorld {
 const exitFailed = 1;
 
 /** Runs the TCP gateway or the gRPC proxy, and resolves with the exit code. */
-export async function runProxy(name: ProgramName, words: readonly string[], world: ProxyWorld): Promise<number> {
+export async function runProxy(name: ProgramName, words: readonly string[], world: ProxyRuntime): Promise<number> {
   const { stdout, stderr } = world;
   let line: CommandLine;
   try {
@@ -51,7 +51,7 @@ export async function runProxy(name: ProgramName, words: readonly string[], worl
 async function serve(
   name: ProgramName,
   { given, words }: CommandLine & { readonly words: readonly string[] },
-  world: ProxyWorld,
+  world: ProxyRuntime,
 ): Promise<number> {
   const { stderr, env } = world;
   const level = given.get("debug") === true ? "debug" : "info";
@@ -100,7 +100,7 @@ function usageError(error: InputError, name: ProgramName, words: readonly string
 
 async function start(name: ProgramName, given: CommandLine["given"], environment: ProxyEnvironment): Promise<Running> {
   if (name === "gateway") {
-    const { startGateway } = await import("./gateway.js");
+    const { startGateway } = await import("./tcp-gateway.js");
     return startGateway(flagValues(gatewayFlags, given), environment.logger);
   }
   const { startGrpcProxy } = await import("./grpc-proxy.js");

@@ -1,5 +1,5 @@
 /** Tracks and limits the memory that the watches of each client connection use in the proxy. */
-import type { Feed, Shape } from "./watch-feed.js";
+import type { Feed, Shape } from "./upstream-watch.js";
 
 export const connectionBytesMax = 64 << 20;
 

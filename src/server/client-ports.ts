@@ -13,10 +13,10 @@ import { clientRequests, openListeners } from "./listen/listen.js";
 import type { Member } from "./member/member.js";
 import { clientListenerTls } from "./member/tls-setup.js";
 import type { Metrics } from "./metrics/definitions.js";
-import type { FileReserve } from "./runtime/file-reserve.js";
+import type { FileReserve } from "./runtime/file-descriptor-reserve.js";
 import type { Logger } from "./runtime/logger.js";
 import type { Admission } from "./tls/acceptor.js";
-import { getClientCommonName } from "./tls/names.js";
+import { getClientCommonName } from "./tls/certificate-names.js";
 
 /** At shutdown, calls in flight get this long plus two election timeouts to finish. That sum equals the request timeout. */
 const drainBaseMs = 5000;

@@ -25,13 +25,13 @@ type Writer = (line: string) => void;
 /** Throws the system error if a log file cannot be opened. */
 export function openLog(config: LogConfig, standard: StandardOutputs): OpenLog {
   let { level } = config;
-  const usual = level === "debug" ? "info" : level;
+  const normalLevel = level === "debug" ? "info" : level;
   const writers = config.outputs.map((output) => createWriter(output, config, standard));
   const write = (line: string): void => writers.forEach((writer) => writer(line));
   return {
     logger: createLogger({ level: () => level, format: config.format, write, now: () => new Date() }, "main"),
     toggleDebug: () => {
-      level = level === "debug" ? usual : "debug";
+      level = level === "debug" ? normalLevel : "debug";
       return level;
     },
   };

@@ -7,10 +7,10 @@ import type { LogConfig, ServerConfig } from "./config/config.js";
 import { type DevConfig, memberEnvironment } from "./config/dev.js";
 import { type ParsedConfig, parseConfig } from "./config/parse.js";
 import { readyText, startupHint } from "./config/startup-hints.js";
-import type { DevProgram } from "./dev/run.js";
+import type { DevProgram } from "./dev/dev-cluster.js";
 import { type OpenLog, openLog } from "./log-output.js";
 import { createLogger, type Logger } from "./runtime/logger.js";
-import { brokenPipeSignal, defaultHost, notifySystemd, type StandardOutput } from "./runtime/process.js";
+import { brokenPipeSignal, defaultHost, notifySystemd, type StandardOutput } from "./runtime/os-integration.js";
 import { boundNewSpace } from "./runtime/v8-new-space.js";
 import { growOldSpaceWithBuffers } from "./runtime/v8-old-space.js";
 
@@ -196,9 +196,9 @@ async function reportFailure(
   if (allowsPlainText(world, config)) world.stderr.write(advice);
 }
 
-/** Runs the members of a development cluster (dev/run.ts). */
+/** Runs the members of a development cluster (dev/dev-cluster.ts). */
 async function runDevCluster(world: World, config: DevConfig, unread: AbortSignal): Promise<void> {
-  const { runDev } = await import("./dev/run.js");
+  const { runDev } = await import("./dev/dev-cluster.js");
   const [node = "", ...file] = world.argv.slice(0, 2);
   const { command, args } = world.program ?? { command: node, args: file };
   const signal = shutdownSignal(world, unread, () => undefined);

@@ -11,7 +11,7 @@ import { createServices } from "./api/services.js";
 import type { ApiLimits } from "./api/types.js";
 import { type ClientPorts, openClientPorts } from "./client-ports.js";
 import type { ServerConfig } from "./config/config.js";
-import { assertSocketPathFits } from "./listen/port.js";
+import { assertSocketPathFits } from "./listen/multiplexed-port.js";
 import { publish } from "./member/assemble.js";
 import { type Authentication, openAuthentication } from "./member/authentication.js";
 import { ClusterVersion, versionRefusal } from "./member/cluster-version.js";
@@ -20,16 +20,16 @@ import { SpaceMonitor } from "./member/disk-space.js";
 import { type AppliedListener, type Member, MemberRemoved, openMember, storageDirectories } from "./member/member.js";
 import { countCalls, readMetricsFrom } from "./member/metrics.js";
 import { openSecurity, type Security } from "./member/tls-setup.js";
-import { observeCalls } from "./metrics/calls.js";
+import { observeCalls } from "./metrics/call-latency.js";
 import { createMetrics, type Metrics } from "./metrics/definitions.js";
 import { observeReads } from "./metrics/replica.js";
 import { systemClock, systemRandom } from "./runtime/clock.js";
-import { type FileReserve, fileReserve } from "./runtime/file-reserve.js";
+import { type FileReserve, fileReserve } from "./runtime/file-descriptor-reserve.js";
 import type { Logger } from "./runtime/logger.js";
-import type { DurableMode } from "./runtime/process.js";
-import { openTracing } from "./tracing/open.js";
+import type { DurableMode } from "./runtime/os-integration.js";
+import { openTracing } from "./tracing/lazy-tracing.js";
 import type { Tracing } from "./tracing/tracing.js";
-import type { AppliedBatch } from "./workers/types.js";
+import type { AppliedBatch } from "./workers/runner-interfaces.js";
 
 /** Options of `startServer`. */
 export interface StartOptions {
@@ -99,7 +99,7 @@ export async function startServerWith(given: StartOptions, durable: DurableMode)
       if (config.initialCorruptCheck) await member.replica.checkInitially();
       ports.serve();
       logger.info("ready to serve client requests", { urls: ports.clientUrls });
-      return running({ member, ports, version, authentication, space, tracing });
+      return toRunningServer({ member, ports, version, authentication, space, tracing });
     } catch (error) {
       version.stop();
       await space.stop();
@@ -229,7 +229,7 @@ interface RunningParts {
   readonly tracing: Tracing | undefined;
 }
 
-function running({ member, ports, version, authentication, space, tracing }: RunningParts): RunningServer {
+function toRunningServer({ member, ports, version, authentication, space, tracing }: RunningParts): RunningServer {
   space.start(member.replica);
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {

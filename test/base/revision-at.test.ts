@@ -1,7 +1,7 @@
 /** Warnings when a revision is looked up by time. */
 import { expect, it, vi } from "vitest";
 import { findRevision } from "../../src/base/revision-at.js";
-import type { Calls } from "../../src/client/calls/call.js";
+import type { Calls } from "../../src/client/calls/send-rpc.js";
 import { silent } from "../../src/client/options.js";
 import { revisionAt } from "../../src/client/revision-times.js";
 

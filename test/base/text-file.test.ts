@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { checkCertificateFiles } from "../../src/admin/connection/certificate-files.js";
 import { decodeText } from "../../src/base/text-encoding.js";
 import { TlsIdentity } from "../../src/client/transport/tls.js";
-import { Credentials } from "../../src/server/tls/open.js";
+import { Credentials } from "../../src/server/tls/certificate-reload.js";
 import { RevocationList } from "../../src/server/tls/revocation.js";
 import { logTo, plainTls } from "../server/tls/tls-fixtures.js";
 import { type IssuedCertificate, TestCa } from "../support/certificates.js";

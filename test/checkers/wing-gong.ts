@@ -213,7 +213,7 @@ class Search {
     this.#state = stateBefore;
     this.#marks = this.#toggled(entry);
     if (isRequired(entry.operation)) this.#missing++;
-    this.#revisionOrder.giveBack(entry.operation);
+    this.#revisionOrder.releaseDescriptors(entry.operation);
     putBack(entry);
   }
 
@@ -275,7 +275,7 @@ class RevisionOrder {
     }
   }
 
-  giveBack(operation: Operation): void {
+  releaseDescriptors(operation: Operation): void {
     if (!this.#taken.delete(operation)) return;
     while (this.#lowest > 0 && !this.#taken.has(this.#sorted[this.#lowest - 1] ?? operation)) this.#lowest--;
   }

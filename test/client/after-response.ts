@@ -1,6 +1,6 @@
 /** Lets a test act between two calls that the SDK makes for one operation. */
 import { vi } from "vitest";
-import { Calls } from "../../src/client/calls/call.js";
+import { Calls } from "../../src/client/calls/send-rpc.js";
 
 /** Runs `action` once, after the next response to the RPC `name` and before its caller continues. */
 export function afterResponse(name: string, action: () => Promise<unknown>): Disposable {

@@ -2,7 +2,7 @@
 /* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 
 import { beforeEach, describe, expect, it } from "vitest";
-import { intervalIn } from "../../src/admin/keys/ranges.js";
+import { keyRangeToInterval } from "../../src/admin/keys/ranges.js";
 import { contains, keyText, rangeToInterval } from "../../src/base/keys.js";
 import { createCache } from "../../src/client/cache/index.js";
 import { stm } from "../../src/client/concurrency/index.js";
@@ -48,7 +48,7 @@ describe("a range with several fields", () => {
       expect(contains(rangeToInterval(inside.key, inside.rangeEnd), keyText(Buffer.concat([namespace, key])))).toBe(
         expected,
       );
-      expect(contains(intervalIn(range), keyText(key))).toBe(expected);
+      expect(contains(keyRangeToInterval(range), keyText(key))).toBe(expected);
     });
     fc.assert(property, { numRuns: 3_000, seed: seedOr(1) });
   });

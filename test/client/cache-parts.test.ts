@@ -2,7 +2,14 @@
 
 import { describe, expect, it } from "vitest";
 import { contains } from "../../src/base/keys.js";
-import { byteKey, covers, firstKey, rangeInterval, SortedMap, validateRange } from "../../src/client/cache/content.js";
+import {
+  covers,
+  firstKey,
+  rangeInterval,
+  SortedMap,
+  toKeyText,
+  validateRange,
+} from "../../src/client/cache/content.js";
 import type { KeyRange } from "../../src/client/index.js";
 import { fc } from "../support/fast-check.js";
 
@@ -22,7 +29,7 @@ describe("cache keys and ranges", () => {
     fc.assert(
       fc.property(key, key, (a, b) => {
         const bytes = Math.sign(Buffer.compare(Buffer.from(a), Buffer.from(b)));
-        const [one, other] = [byteKey(a), byteKey(b)];
+        const [one, other] = [toKeyText(a), toKeyText(b)];
         expect(one === other ? 0 : one < other ? -1 : 1).toBe(bytes);
       }),
     );
@@ -43,15 +50,15 @@ describe("cache keys and ranges", () => {
       fc.property(bytes, bytes, bytes, (key, start, end) => {
         const buffer = Buffer.from(key);
         const from = Buffer.compare(buffer, start) >= 0;
-        expect(contains(rangeInterval({ prefix: start }), byteKey(key))).toBe(
+        expect(contains(rangeInterval({ prefix: start }), toKeyText(key))).toBe(
           buffer.subarray(0, start.length).equals(start),
         );
-        expect(contains(rangeInterval({ from: start, to: end }), byteKey(key))).toBe(
+        expect(contains(rangeInterval({ from: start, to: end }), toKeyText(key))).toBe(
           from && Buffer.compare(buffer, end) < 0,
         );
-        expect(contains(rangeInterval({ from: start }), byteKey(key))).toBe(from);
-        expect(contains(rangeInterval(start), byteKey(key))).toBe(buffer.equals(start));
-        expect(contains(rangeInterval({ all: true }), byteKey(key))).toBe(true);
+        expect(contains(rangeInterval({ from: start }), toKeyText(key))).toBe(from);
+        expect(contains(rangeInterval(start), toKeyText(key))).toBe(buffer.equals(start));
+        expect(contains(rangeInterval({ all: true }), toKeyText(key))).toBe(true);
       }),
     );
   });

@@ -2,7 +2,7 @@
 import { inspect } from "node:util";
 import { describe, expect, it } from "vitest";
 import { EtcdError } from "../../src/client/index.js";
-import { Credentials, type PasswordLogin } from "../../src/client/transport/credentials.js";
+import { Credentials, type PasswordLogin } from "../../src/client/transport/auth-tokens.js";
 
 const password = { username: "root", password: "secret" };
 

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { gzipSync } from "node:zlib";
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
-import { kvMethods } from "../../src/client/calls/methods.js";
+import { kvMethods } from "../../src/client/calls/rpc-table.js";
 import type { ClientOptions } from "../../src/client/index.js";
 import { resolveSettings } from "../../src/client/options.js";
 import { connectGrpc } from "../../src/client/transport/grpc.js";

@@ -8,7 +8,7 @@ import {
   type Transport,
   TransportError,
 } from "../../src/client/index.js";
-import { Endpoint } from "../../src/client/transport/endpoints.js";
+import { Endpoint } from "../../src/client/transport/endpoint-balancer.js";
 import { WatchTransport } from "../support/watch-transport.js";
 import { FakeCluster } from "./fake-cluster.js";
 

@@ -6,7 +6,7 @@ import { lock, withLock } from "../../src/client/concurrency/index.js";
 import { endpoints, register } from "../../src/client/discovery/index.js";
 import { createClient, type EtcdClient, type LogEntry } from "../../src/client/index.js";
 import { mirror } from "../../src/client/mirror/index.js";
-import { wipe } from "../../src/server/testing/server.js";
+import { wipe } from "../../src/server/testing/local-server.js";
 import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { startTlsProxy } from "../support/tls-proxy.js";

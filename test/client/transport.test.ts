@@ -8,7 +8,7 @@ import { type Client, InterceptingCall, type Interceptor } from "@grpc/grpc-js";
 import { build } from "esbuild";
 import { describe, expect, it } from "vitest";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
-import { kvMethods, streamMethods } from "../../src/client/calls/methods.js";
+import { kvMethods, streamMethods } from "../../src/client/calls/rpc-table.js";
 import type { ClientOptions } from "../../src/client/index.js";
 import { resolveSettings } from "../../src/client/options.js";
 import { connectGrpcJs } from "../../src/client/transport/grpc-js.js";

@@ -2,7 +2,7 @@
 import { describe, expect, it } from "vitest";
 import { Event } from "../../proto/gen/etcd/kv.js";
 import { WatchResponse } from "../../proto/gen/etcd/rpc.js";
-import { cancellation, cancelText, refusedForToken } from "../../src/client/watch/resumable-session.js";
+import { cancellationError, cancelText, refusedForToken } from "../../src/client/watch/resumable-session.js";
 import { FragmentAssembler, ResumePosition } from "../../src/client/watch/resume-position.js";
 
 const event = (modRevision: bigint) => Event.fromPartial({ kv: { modRevision } });
@@ -150,13 +150,13 @@ describe("a cancel reason", () => {
   });
 
   it("becomes a typed error", () => {
-    expect(cancellation(compacted(9n), 4n)).toMatchObject({
+    expect(cancellationError(compacted(9n), 4n)).toMatchObject({
       code: "Compacted",
       compactRevision: 9n,
       resumeRevision: 4n,
     });
     const reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
-    const denied = cancellation(WatchResponse.fromPartial({ canceled: true, cancelReason: reason }), 4n);
+    const denied = cancellationError(WatchResponse.fromPartial({ canceled: true, cancelReason: reason }), 4n);
     expect(denied).toMatchObject({ code: "PermissionDenied", serverMessage: "etcdserver: permission denied" });
   });
 });

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { ResponseHeader, WatchCreateRequest } from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
-import type { Calls } from "../../src/client/calls/call.js";
+import type { Calls } from "../../src/client/calls/send-rpc.js";
 import { createClient, type EtcdClient, EtcdError } from "../../src/client/index.js";
 import { WatchStream, watchTimings } from "../../src/client/watch/reconnecting-stream.js";
 import { ObservedHistory } from "../../src/client/watch/restore-detection.js";

@@ -7,7 +7,7 @@ import { afterEach, describe, expect, it, onTestFailed } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
-import { failedLine, fullDisks, pausedEndpoints } from "../../src/cli/advice/diagnostics.js";
+import { diagnosePausedEndpoints, findFullDisks, parseFailedLine } from "../../src/cli/advice/failure-diagnostics.js";
 import { commandTree } from "../../src/cli/command-tree.js";
 import { createClient } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
@@ -129,10 +129,10 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const { stdout } = spawnSync(litectl.command, [...litectl.args, "--endpoints", small.endpoint, "doctor"]);
     expect(String(stdout)).toMatch(new RegExp(`${named}.* MB free in "${small.dataDir}/member"`));
     expect(String(stdout)).not.toContain("quota");
-    const line = await failedLine(commandTree, ["--endpoints", small.endpoint, "put", "k", "v"]);
-    // Poll, because `fullDisks` times out after one second.
+    const line = await parseFailedLine(commandTree, ["--endpoints", small.endpoint, "put", "k", "v"]);
+    // Poll, because `findFullDisks` times out after one second.
     await expect
-      .poll(() => fullDisks(line), soon)
+      .poll(() => findFullDisks(line), soon)
       .toEqual({
         lines: [expect.stringContaining(named)],
         isAnyPaused: false,
@@ -367,8 +367,14 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const reason = new RegExp(`member at .*${small.endpoint} is paused because its disk is nearly full: ${space}`);
     // The reason is in a log line, where quotes are escaped.
     expect(asRoot(small.endpoint, "doctor").replaceAll('\\"', '"')).toMatch(reason);
-    const line = await failedLine(commandTree, ["--endpoints", allEndpoints(), "--user=root", "endpoint", "status"]);
-    expect(await pausedEndpoints(line)).toEqual([expect.stringMatching(reason)]);
+    const line = await parseFailedLine(commandTree, [
+      "--endpoints",
+      allEndpoints(),
+      "--user=root",
+      "endpoint",
+      "status",
+    ]);
+    expect(await diagnosePausedEndpoints(line)).toEqual([expect.stringMatching(reason)]);
 
     await client.range({ key, serializable: true }, { metadata: { token } });
   });

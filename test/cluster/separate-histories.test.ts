@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
-import { restoreSnapshot } from "../../src/server/offline/restore.js";
+import { restoreSnapshot } from "../../src/server/offline/snapshot-restore.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
 import { litectl, Member } from "../support/member.js";

@@ -6,7 +6,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { verifySnapshot } from "../../src/server/offline/index.js";
-import { StateStore } from "../../src/server/state/store.js";
+import { StateStore } from "../../src/server/state/state-file-connection.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member } from "../support/member.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
@@ -106,7 +106,7 @@ describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (
     learner.launch();
     await expect
       .poll(() => member.log)
-      .toMatch(/not enough disk space: it needs \d+ MiB in .*, which has \d+ MiB free/);
+      .toMatch(/not enough disk space: the snapshot needs \d+ MiB in .*, which has \d+ MiB free/);
     disk.clear();
     await learner.ready(60_000);
     expect(await revisionAt(learner)).toBe(await revisionAt(member));

@@ -100,7 +100,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
         "1 new",
         "1 unchanged",
         '1 existing with a different value or lease, such as key "a/3"',
-        "1 skipped: outside this prefix, or with an expired lease",
+        "1 skipped, because the key is outside this prefix or its lease has expired",
       ]);
     await fixture.audit();
     await fixture.button("Import 1 key").click();

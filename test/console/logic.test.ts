@@ -1,12 +1,12 @@
 /** Unit tests of the console's logic: partially loaded tree levels, sparklines, formatting, and cluster alerts. */
 
 import { describe, expect, it } from "vitest";
-import type { MemberLoad } from "../../src/admin/members/load.js";
+import type { MemberLoad } from "../../src/admin/members/load-sampler.js";
 import { byteText } from "../../src/base/go-formats.js";
 import { buildAlerts } from "../../src/console/host/handlers/alerts.js";
 import type { KeyEvent } from "../../src/console/messages.js";
 import { duration, nameText } from "../../src/console/page/format.js";
-import { Level } from "../../src/console/page/level.js";
+import { Level } from "../../src/console/page/key-tree-level.js";
 import { toCurves } from "../../src/console/page/sparkline.js";
 import { fc } from "../support/fast-check.js";
 import { seedOr } from "../support/settings.js";
@@ -36,9 +36,9 @@ const member = (at: number, more: Partial<MemberLoad> = {}): MemberLoad =>
 describe("a tree level", () => {
   it("shows a key before the preceding keys are loaded, and has no duplicates afterwards", () => {
     const level = new Level("", undefined);
-    level.sketch({ kind: "key", name: "d" });
+    level.addProvisionalBranch({ kind: "key", name: "d" });
     expect([shown(level), level.covers("d")]).toEqual(["… d …", false]);
-    level.setIsland("d", { branches: keys("d", "e"), next: "e\0", revision: 5 });
+    level.setSelectionRun("d", { branches: keys("d", "e"), next: "e\0", revision: 5 });
     level.extend({ branches: keys("a", "b"), next: "b\0", revision: 5 });
     expect([shown(level), level.covers("c"), level.covers("e")]).toEqual(["a b … d e …", false, true]);
     level.extend({ branches: keys("c", "d"), next: "d\0", revision: 5 });

@@ -1,7 +1,7 @@
 /** The console's detection of a lost quorum. */
 import { expect, it, vi } from "vitest";
 import { createClient } from "../../src/client/index.js";
-import { Quorum } from "../../src/console/host/quorum.js";
+import { Quorum } from "../../src/console/host/quorum-fallback.js";
 import { isOutage } from "../../src/console/host/request-context.js";
 import { freePort } from "../support/free-ports.js";
 

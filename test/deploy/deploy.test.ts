@@ -16,7 +16,7 @@ import { parse, parseAllDocuments } from "yaml";
 import { createClient } from "../../src/client/index.js";
 import { bootstrapProblem } from "../../src/server/config/bootstrap-checks.js";
 import { parseConfig } from "../../src/server/config/parse.js";
-import { StorageFailure } from "../../src/server/sqlite/failure.js";
+import { StorageFailure } from "../../src/server/sqlite/storage-errors.js";
 import { isInstalled } from "../support/programs.js";
 import { startMembers } from "./loopback.js";
 

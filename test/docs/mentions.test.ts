@@ -10,7 +10,7 @@ import {
   type Leaf,
   type Root,
 } from "../../src/cli/command-line/command-nodes.js";
-import { resolveCommand } from "../../src/cli/command-line/find-command.js";
+import { resolveCommand } from "../../src/cli/command-line/resolve-command.js";
 import { commandTree } from "../../src/cli/command-tree.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));

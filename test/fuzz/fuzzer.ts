@@ -1,5 +1,5 @@
 /** The fuzzing loop: runs a target on its seeds and then on mutations of the inputs that increased coverage, until time is up. */
-import { Prng } from "../../src/server/raft/state.js";
+import { Prng } from "../../src/server/raft/core-state.js";
 import type { Coverage } from "./coverage.js";
 import { type MutationSource, mutate } from "./mutate.js";
 import type { Target } from "./target.js";

@@ -1,7 +1,7 @@
 /** Oracles for the gateway's JSON parser and protobuf mapping, implemented independently of both. */
 import type { JsonField } from "../../proto/gen/etcd/json-fields.js";
 import { JsonNumber, type JsonValue } from "../../src/server/json-gateway/json-parser.js";
-import { enumType, type MessageType, messageType } from "../../src/server/json-gateway/messages.js";
+import { enumType, type MessageType, messageType } from "../../src/server/json-gateway/protobuf-json.js";
 
 /** Returns whether `value` equals `plain`, the result of `JSON.parse` on the same text. */
 export function isSameValue(value: JsonValue | undefined, plain: unknown): boolean {

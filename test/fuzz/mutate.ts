@@ -1,5 +1,5 @@
 /** The fuzzer's mutations, chosen to reach edge cases of binary formats and small text grammars. */
-import type { Prng } from "../../src/server/raft/state.js";
+import type { Prng } from "../../src/server/raft/core-state.js";
 
 /** The inputs and dictionary that mutations draw from. */
 export interface MutationSource {

@@ -2,7 +2,7 @@
 import { constants } from "node:http2";
 import type { Duplex } from "node:stream";
 import { expect } from "vitest";
-import type { Head } from "../../src/http2/headers.js";
+import type { ParsedHeaders } from "../../src/http2/headers.js";
 import { ServerConnection, type ServerOptions } from "../../src/http2/server.js";
 import type { Stream } from "../../src/http2/stream.js";
 import { block, type Frame, flag, frame, settings, type, u32 } from "../server/attacks/frames.js";
@@ -131,7 +131,7 @@ export class Wire {
 /** A request that reached the server's handler, with its events. */
 export interface ReceivedRequest {
   readonly stream: Stream;
-  readonly head: Head;
+  readonly head: ParsedHeaders;
   readonly events: string[];
 }
 

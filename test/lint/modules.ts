@@ -55,9 +55,9 @@ const modules: readonly Module[] = [
   { prefix: "src/cli/completion/", mayImport: [...below, ...session] },
   { prefix: "src/cli/shell/", mayImport: [...below, ...session, "src/cli/completion/"] },
   { prefix: "src/cli/advice/", mayImport: [...below, ...session] },
-  ...["command", "utl-command"].map((file) => ({
+  ...["base-command", "utl-command"].map((file) => ({
     prefix: `src/cli/${file}.ts`,
-    mayImport: [...below, ...session, "src/client/transport/endpoint-urls.ts", "src/cli/command.ts"],
+    mayImport: [...below, ...session, "src/client/transport/endpoint-urls.ts", "src/cli/base-command.ts"],
   })),
   {
     prefix: "src/cli/commands/",
@@ -65,7 +65,7 @@ const modules: readonly Module[] = [
       ...below,
       ...session,
       ...cli("tasks", "transfer", "completion", "shell"),
-      ...["command", "utl-command", "version"].map((file) => `src/cli/${file}.ts`),
+      ...["base-command", "utl-command", "version"].map((file) => `src/cli/${file}.ts`),
       "src/console/host/",
     ],
   },
@@ -108,7 +108,7 @@ const modules: readonly Module[] = [
       sqlite,
       "src/server/raft-log/types.ts",
       "src/server/state/",
-      "src/server/workers/types.ts",
+      "src/server/workers/runner-interfaces.ts",
       "proto/",
     ],
   },
@@ -144,7 +144,7 @@ const modules: readonly Module[] = [
   { prefix: "src/server/listen/", mayImport: [base] },
   { prefix: "src/server/tls/", mayImport: [base, "src/certificates/", runtime] },
   // The configuration includes the TLS options, but not the TLS implementation.
-  { prefix: "src/server/config/", mayImport: [base, runtime, "src/server/tls/files.ts"] },
+  { prefix: "src/server/config/", mayImport: [base, runtime, "src/server/tls/config-and-pem-parsing.ts"] },
   {
     prefix: "src/server/discovery/",
     mayImport: [base, runtime, "src/server/config/", "src/client/index.ts", "src/client/transport/endpoint-urls.ts"],
@@ -160,7 +160,7 @@ const modules: readonly Module[] = [
       "src/server/metrics/",
       "src/server/replica/",
       "src/server/state/",
-      "src/server/workers/types.ts",
+      "src/server/workers/runner-interfaces.ts",
       "proto/",
     ],
   })),
@@ -191,7 +191,7 @@ const modules: readonly Module[] = [
       ...["grpc/", "http/", "listen/", "metrics/", "tls/", "watch/", "config/parse.ts"].map(
         (part) => `src/server/${part}`,
       ),
-      ...["api/types", "member/tls-setup", "replica/waiting"].map((file) => `src/server/${file}.ts`),
+      ...["api/types", "member/tls-setup", "replica/cancellation"].map((file) => `src/server/${file}.ts`),
     ],
   },
   { prefix: "src/standalone/", mayImport: ["src/cli/main.ts", "src/server/main.ts"] },
@@ -224,17 +224,17 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   // An optional peer dependency, needed only by litecd/otel.
   "@opentelemetry/api": ["src/client/otel/"],
   // Commands use oclif only through the base class.
-  "@oclif/core": ["src/cli/command.ts", "src/cli/command-line/command-nodes.ts", "src/cli/program.ts"],
+  "@oclif/core": ["src/cli/base-command.ts", "src/cli/command-line/command-nodes.ts", "src/cli/program.ts"],
   "@peculiar/x509": ["src/server/tls/self-signed.ts", "src/server/testing/"],
   "better-sqlite3": ["src/server/sqlite/"],
   "cli-table3": ["src/cli/output/"],
   inquirer: ["src/cli/terminal/prompts.ts"],
   // A server without JWT authentication never loads jose.
   jose: ["src/server/api/jwt-tokens.ts"],
-  "prom-client": ["src/server/metrics/text.ts"],
+  "prom-client": ["src/server/metrics/prometheus-text.ts"],
   "reflect-metadata": ["src/server/tls/self-signed.ts"],
   tinyqueue: ["src/server/replica/"],
-  ws: ["src/server/json-gateway/call.ts", "src/server/json-gateway/gateway.ts"],
+  ws: ["src/server/json-gateway/gateway-call.ts", "src/server/json-gateway/gateway.ts"],
   yaml: ["src/admin/values/syntax.ts", "src/server/config/"],
 };
 
@@ -242,7 +242,10 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
 export const pureModules: readonly string[] = ["src/server/raft/", "src/server/state/"];
 
 /** Files of pure modules that may import `node:fs`, because they manage the state files. */
-export const mayUseFs: readonly string[] = ["src/server/state/inspect.ts", "src/server/state/store.ts"];
+export const mayUseFs: readonly string[] = [
+  "src/server/state/inspect-state-file.ts",
+  "src/server/state/state-file-connection.ts",
+];
 
 /** Modules that never yield to the event loop, so no other code runs in the middle of their functions. */
 export const synchronousModules: readonly string[] = [

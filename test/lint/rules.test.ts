@@ -49,7 +49,7 @@ function lines(count: number): string {
 
 /** A valid command file, followed by `rest`. */
 function command(rest: string): string {
-  return `import { BaseCommand } from "../command.js";\nexport default class Get extends BaseCommand {}\n${rest}`;
+  return `import { BaseCommand } from "../base-command.js";\nexport default class Get extends BaseCommand {}\n${rest}`;
 }
 
 describe("the repository", () => {
@@ -86,7 +86,7 @@ describe("layering", () => {
     ["src/server/raft/core.ts", 'import { machine } from "../state/machine.js";'],
     ["src/server/raft/core.ts", 'import type { KeyValue } from "../../../proto/gen/etcd/kv.js";'],
     ["src/server/raft-log/log-store.ts", 'import { RaftCore } from "../raft/core.js";'],
-    ["src/server/state/machine.ts", 'import { systemClock } from "../runtime/clock.js";'],
+    ["src/server/state/state-machine.ts", 'import { systemClock } from "../runtime/clock.js";'],
     ["src/server/watch/hub.ts", 'import { Replica } from "../replica/replica.js";'],
     ["src/server/replica/replica.ts", 'import { Hub } from "../watch/hub.js";'],
     ["src/server/replica/replica.ts", 'export { Peers } from "../peer/peers.js";'],
@@ -94,13 +94,13 @@ describe("layering", () => {
     ["src/server/api/kv.ts", 'import { serve } from "../grpc/server.js";'],
     ["src/server/grpc/server.ts", 'import { Replica } from "../replica/replica.js";'],
     ["src/server/http/health.ts", 'const replica = await import("../replica/replica.js");'],
-    ["src/server/listen/port.ts", 'import { Logger } from "../runtime/logger.js";'],
+    ["src/server/listen/multiplexed-port.ts", 'import { Logger } from "../runtime/logger.js";'],
     ["src/client/kv.ts", 'import { startServer } from "../server/index.js";'],
     ["src/cli/commands/get.ts", 'import { kv } from "../../client/kv.js";'],
     ["src/cli/main.ts", 'import { startServer } from "../server/index.js";'],
     ["src/server/server.ts", 'import { connect } from "../client/index.js";'],
     ["proto/status.ts", 'import { invariant } from "../src/base/invariant.js";'],
-    ["src/server/workers/types.ts", 'new Worker(new URL("../api/worker.js", import.meta.url));'],
+    ["src/server/workers/runner-interfaces.ts", 'new Worker(new URL("../api/worker.js", import.meta.url));'],
     ["src/server/raft/core.ts", 'type Machine = import("../state/types.js").Machine;'],
     ["src/server/raft/core.ts", 'import "../state/machine.js";'],
     ["src/server/raft/core.ts", "const loaded = import(`../state/${name}.js`);"],
@@ -116,7 +116,7 @@ describe("layering", () => {
   it.each([
     ["src/server/raft/core.ts", 'import { invariant } from "../../base/invariant.js";'],
     ["src/server/raft-log/log-store.ts", 'import type { Entry } from "../raft/types.js";'],
-    ["src/server/state/write.ts", 'import { statuses } from "../../../proto/status.js";'],
+    ["src/server/state/put-and-delete.ts", 'import { statuses } from "../../../proto/status.js";'],
     ["src/admin/connection/connection.ts", 'import { connect } from "../client/index.js";'],
     ["src/server/server.ts", 'import { Hub } from "./watch/hub.js";'],
     ["src/server/api/kv.ts", '// import { serve } from "../grpc/server.js";'],
@@ -137,11 +137,11 @@ describe("packages", () => {
     ["src/client/kv.ts", 'import type { ServiceError } from "@grpc/grpc-js";'],
     ["src/server/grpc/server.ts", 'import { Server } from "@grpc/grpc-js";'],
     ["proto/gen/etcd/rpc.ts", 'import { Client } from "@grpc/grpc-js";'],
-    ["src/server/state/machine.ts", 'import Database from "better-sqlite3";'],
+    ["src/server/state/state-machine.ts", 'import Database from "better-sqlite3";'],
     ["src/client/index.ts", 'export { Command } from "@oclif/core";'],
     ["src/server/raft/core.ts", 'import { map } from "lodash/fp";'],
     ["src/server/http/json.ts", 'import { readFileSync } from "fs";'],
-    ["src/server/state/machine.ts", 'const Database = require("better-sqlite3");'],
+    ["src/server/state/state-machine.ts", 'const Database = require("better-sqlite3");'],
     ["src/console/page/app.tsx", 'import { parse } from "yaml"; const app = <p />;'],
   ])("rejects in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual(["package"]);
@@ -151,7 +151,7 @@ describe("packages", () => {
     ["src/client/transport/grpc-js.ts", 'import { Client } from "@grpc/grpc-js";'],
     ["src/server/grpc/server.ts", 'import { createServer } from "node:http2";'],
     ["src/server/sqlite/database.ts", 'const Database = require("better-sqlite3");'],
-    ["src/server/state/machine.ts", 'import { BinaryReader } from "@bufbuild/protobuf/wire";'],
+    ["src/server/state/state-machine.ts", 'import { BinaryReader } from "@bufbuild/protobuf/wire";'],
   ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
   });
@@ -162,15 +162,15 @@ describe("purity", () => {
     ["src/server/raft/core.ts", "const now = Date.now();"],
     ["src/server/raft/core.ts", "const now = performance.now();"],
     ["src/server/raft/core.ts", "const draw = Math.random();"],
-    ["src/server/state/machine.ts", "const id = process.pid;"],
-    ["src/server/state/machine.ts", "const started = new Date();"],
+    ["src/server/state/state-machine.ts", "const id = process.pid;"],
+    ["src/server/state/state-machine.ts", "const started = new Date();"],
     ["src/server/state/lease.ts", "const id = crypto.randomUUID();"],
     ["src/server/state/lease.ts", 'console.log("granted");'],
     ["src/server/state/range.ts", "keys.sort((a, b) => a.localeCompare(b));"],
-    ["src/server/raft/log.ts", 'import { readFileSync } from "node:fs";'],
-    ["src/server/state/machine.ts", 'import { randomBytes } from "node:crypto";'],
-    ["src/server/state/machine.ts", "const text = `at ${Date.now()}`;"],
-    ["src/server/state/machine.ts", "const page = fetch(url);"],
+    ["src/server/raft/in-memory-log.ts", 'import { readFileSync } from "node:fs";'],
+    ["src/server/state/state-machine.ts", 'import { randomBytes } from "node:crypto";'],
+    ["src/server/state/state-machine.ts", "const text = `at ${Date.now()}`;"],
+    ["src/server/state/state-machine.ts", "const page = fetch(url);"],
     ["src/server/raft/core.ts", 'const draw = Math["random"]();'],
     ["src/server/raft/core.ts", "const host = { process };"],
     ["src/server/raft/core.ts", "const clock = isReal ? Date : fake;"],
@@ -180,8 +180,8 @@ describe("purity", () => {
   });
 
   it.each([
-    ["src/server/state/machine.ts", 'import { crc32 } from "node:zlib";'],
-    ["src/server/state/store.ts", 'import { statSync } from "node:fs";'],
+    ["src/server/state/state-machine.ts", 'import { crc32 } from "node:zlib";'],
+    ["src/server/state/state-file-connection.ts", 'import { statSync } from "node:fs";'],
     ["src/server/raft/core.ts", "// Not a Date, not a process: the tick comes in as an event."],
     ["src/server/raft/core.ts", 'invariant(ok, "process the Date of performance");'],
     ["src/server/raft/core.ts", "this.process(event); const row = { process: 1 };"],
@@ -196,10 +196,10 @@ describe("synchronous modules", () => {
   it.each([
     ["src/server/raft/core.ts", "export async function campaign() {}"],
     ["src/server/raft-log/log-store.ts", "const done = new Promise((resolve) => resolve(1));"],
-    ["src/server/state/machine.ts", "const apply = async () => {};"],
+    ["src/server/state/state-machine.ts", "const apply = async () => {};"],
     ["src/server/watch/hub.ts", "await flush();"],
     ["src/server/watch/hub.ts", "flush().then(() => undefined);"],
-    ["src/server/state/store.ts", "setImmediate(() => checkpoint());"],
+    ["src/server/state/state-file-connection.ts", "setImmediate(() => checkpoint());"],
     ["src/server/watch/hub.ts", "class Hub { async flush() {} }"],
     ["src/server/watch/hub.ts", "for await (const event of events) send(event);"],
     ["src/server/watch/hub.ts", "await using stream = open();"],
@@ -289,14 +289,14 @@ describe("names and exports", () => {
     ["src/client/index.ts", 'export * from "./client.js";'],
     ["src/client/client.ts", "export default class Client {}"],
     ["src/client/client.ts", "export { Client as default };"],
-    ["src/cli/get.ts", 'export * from "./command.js";'],
+    ["src/cli/get.ts", 'export * from "./base-command.js";'],
     ["src/console/page/app.tsx", "export default () => <p />;"],
   ])("rejects in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual(["exports"]);
   });
 
   it("accepts the default export of a command", () => {
-    const imported = 'import { BaseCommand } from "../../command.js";';
+    const imported = 'import { BaseCommand } from "../../base-command.js";';
     const text = `${imported}\nexport default class Grant extends BaseCommand {}`;
     expect(broken("src/cli/commands/lease/grant.ts", text)).toEqual([]);
   });
@@ -327,7 +327,7 @@ describe("commands", () => {
 
   it.each([
     "export default class Get extends Command {}",
-    'import { Something } from "../command.js";\nexport default class Get extends BaseCommand {}',
+    'import { Something } from "../base-command.js";\nexport default class Get extends BaseCommand {}',
     "export class Get extends BaseCommand {}",
     "export const get = 1;",
     command("export default class Put extends BaseCommand {}"),

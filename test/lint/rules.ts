@@ -163,7 +163,8 @@ function command({ path, program }: Source): Finding[] {
     if (node.type !== "ImportDeclaration") return false;
     const specifier = node.specifiers.find(({ local }) => local.name === base);
     if (specifier === undefined) return false;
-    if (base === "BaseCommand" || base === "UtlCommand") return /^[./]+\/(?:utl-)?command\.js$/.test(node.source.value);
+    if (base === "BaseCommand" || base === "UtlCommand")
+      return /^[./]+\/(?:base|utl)-command\.js$/.test(node.source.value);
     return specifier.type === "ImportDefaultSpecifier" && node.source.value.startsWith(".");
   });
   if (isImported) return [];

@@ -9,11 +9,11 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { parseConfig } from "../../src/server/config/parse.js";
-import { createLayout } from "../../src/server/dev/layout.js";
+import { createLayout } from "../../src/server/dev/directories-and-ports.js";
 import { snapshotFilesIn } from "../../src/server/replica/snapshot-files.js";
 import type { Logger } from "../../src/server/runtime/logger.js";
 import { type RunningServer, startServerWith } from "../../src/server/server.js";
-import { makeCertificates } from "../../src/server/testing/server.js";
+import { makeCertificates } from "../../src/server/testing/local-server.js";
 import { litectl } from "../cli/captured.js";
 import { freePorts } from "../support/free-ports.js";
 

@@ -2,7 +2,11 @@
 import type { Mutation } from "./mutations.js";
 
 /** Removes the fsync before the state file pointer is switched, which would otherwise hide an unsynced export. */
-const noFinalSync = { file: "src/server/workers/inline.ts", find: "this.copy?.makeDurable()", replace: "undefined" };
+const noFinalSync = {
+  file: "src/server/workers/inline-runners.ts",
+  find: "this.copy?.makeDurable()",
+  replace: "undefined",
+};
 
 export const diskMutations: readonly Mutation[] = [
   {
@@ -31,7 +35,7 @@ export const diskMutations: readonly Mutation[] = [
     only: ["defrag", "power", "cutWrite"],
     patches: [
       {
-        file: "src/server/state/store.ts",
+        file: "src/server/state/state-file-connection.ts",
         find: "this.#database.writeCopy(() => syncDirectory(dirname(path)));",
         replace: "dirname(path);",
       },
@@ -47,7 +51,11 @@ export const diskMutations: readonly Mutation[] = [
     bug: "the state file pointer refers to a file whose contents were never synced",
     only: ["defrag", "power", "cutWrite"],
     patches: [
-      { file: "src/server/state/store.ts", find: "this.#database.writeCopy(() => syncFile(path));", replace: "" },
+      {
+        file: "src/server/state/state-file-connection.ts",
+        find: "this.#database.writeCopy(() => syncFile(path));",
+        replace: "",
+      },
       noFinalSync,
     ],
   },

@@ -127,7 +127,7 @@ export const mutations: readonly Mutation[] = [
     bug: "a stalled leader revokes leases that its successor has renewed (etcd 15247)",
     patches: [
       {
-        file: "src/server/state/machine.ts",
+        file: "src/server/state/state-machine.ts",
         find: "if (onlyInTerm !== 0n && onlyInTerm !== BigInt(term)) return false;",
         replace: "",
       },
@@ -178,7 +178,7 @@ export const mutations: readonly Mutation[] = [
       },
       {
         file: "src/server/watch/stream.ts",
-        find: "for (const watcher of this.watchers.values()) if (!reached(watcher, revision)) return;",
+        find: "for (const watcher of this.watchers.values()) if (!isUpToDate(watcher, revision)) return;",
         replace: "",
       },
     ],
@@ -220,7 +220,7 @@ export const mutations: readonly Mutation[] = [
     only: ["compact"],
     patches: [
       {
-        file: "src/server/state/compact.ts",
+        file: "src/server/state/compaction-step.ts",
         find: "smaller(last + 1n, revisionId(compactRevision, 0))",
         replace: "last + 1n",
       },
@@ -243,7 +243,7 @@ export const mutations: readonly Mutation[] = [
     bug: "entries applied during defragmentation are lost, or the revision differs afterwards (etcd 14685)",
     patches: [
       {
-        file: "src/server/replica/maintenance.ts",
+        file: "src/server/replica/physical-compaction-and-defrag.ts",
         find: "const resume = await pauseApply();",
         replace: "const resume = () => undefined;",
       },
@@ -258,7 +258,7 @@ export const mutations: readonly Mutation[] = [
     only: ["defrag", "crash"],
     patches: [
       {
-        file: "src/server/replica/maintenance.ts",
+        file: "src/server/replica/physical-compaction-and-defrag.ts",
         find: "return copied.appliedIndex;",
         replace: "return this.options.core.appliedIndex;",
       },
@@ -339,12 +339,12 @@ export const mutations: readonly Mutation[] = [
     only: ["learner", "replace", "delay"],
     patches: [
       {
-        file: "src/server/raft/messages.ts",
+        file: "src/server/raft/messages-and-proposals.ts",
         find: 'if (isChangePending(state)) return "changePending";',
         replace: "",
       },
       {
-        file: "src/server/raft/messages.ts",
+        file: "src/server/raft/messages-and-proposals.ts",
         find: 'return log.lastChange > log.applied || (state.role === "leader" && state.noopIndex > log.applied);',
         replace: "return log.lastChange < 0;",
       },
@@ -358,7 +358,7 @@ export const mutations: readonly Mutation[] = [
     bug: "the log is compacted up to the applied index instead of the state file's durable index",
     patches: [
       {
-        file: "src/server/replica/compaction.ts",
+        file: "src/server/replica/auto-and-log-compaction.ts",
         find: "state.makeDurable((durableIndex) => {",
         replace: "((done: (index: number) => void) => done(Number.MAX_SAFE_INTEGER))((durableIndex) => {",
       },
@@ -373,7 +373,7 @@ export const mutations: readonly Mutation[] = [
     bug: "a forwarded proposal that arrives twice is appended twice",
     patches: [
       {
-        file: "src/server/raft/messages.ts",
+        file: "src/server/raft/messages-and-proposals.ts",
         find: 'if (state.role !== "leader" || !isNew(state, message)) return;',
         replace: 'if (state.role !== "leader") return;',
       },
@@ -439,7 +439,7 @@ export const mutations: readonly Mutation[] = [
     only: ["stateRot", "pause", "crash"],
     patches: [
       {
-        file: "src/server/state/revisions.ts",
+        file: "src/server/state/revision-table.ts",
         find: "if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv)))",
         replace: "if (crc < 0)",
       },
@@ -451,7 +451,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 3,
     minutes: 2,
     bug: "a new key of a large store is dropped instead of being moved out of the staging table",
-    patches: [{ file: "src/server/state/keys.ts", find: "this.#move.run(this.#moved, last);", replace: "" }],
+    patches: [{ file: "src/server/state/key-index.ts", find: "this.#move.run(this.#moved, last);", replace: "" }],
   },
   {
     name: "gap-not-filled",
@@ -459,7 +459,7 @@ export const mutations: readonly Mutation[] = [
     seeds: 3,
     minutes: 2,
     bug: "a new key is still cached as missing at the next write",
-    patches: [{ file: "src/server/state/keys.ts", find: "this.#gaps.fill(keyText(key));", replace: "" }],
+    patches: [{ file: "src/server/state/key-index.ts", find: "this.#gaps.fill(keyText(key));", replace: "" }],
   },
   ...diskMutations,
 ];

@@ -3,7 +3,7 @@
  * recover within a time limit.
  */
 import { setImmediate } from "node:timers/promises";
-import { StorageFailure } from "../../src/server/sqlite/failure.js";
+import { StorageFailure } from "../../src/server/sqlite/storage-errors.js";
 import { LeaseValidator } from "../checkers/lease-validators.js";
 import { LockValidator } from "../checkers/lock-validator.js";
 import { HistoryChecks } from "./checks/history-checks.js";

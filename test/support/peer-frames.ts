@@ -1,5 +1,5 @@
 /** Encodes peer frames as single buffers, as a receiver sees them. */
-import { encodeFrameChunks, type FrameContent } from "../../src/server/peer/frames.js";
+import { encodeFrameChunks, type FrameContent } from "../../src/server/peer/raft-message-codec.js";
 
 /** Encodes a frame, preceded by `headroomBytes` unused bytes. */
 export function encodeFrame(content: FrameContent, headroomBytes = 0): Buffer {

@@ -27,13 +27,13 @@ export function checkCertificateFiles(files: FileFlags, given: ReadonlyMap<strin
   }
   if (cert !== "") {
     const [certText, keyText] = [read("cert", cert), read("key", key)];
-    checkPair(files, blocksIn(certText), blocksIn(keyText));
+    checkPair(files, parsePemBlocks(certText), parsePemBlocks(keyText));
   }
   if (cacert === "") return;
-  for (const { label, der } of blocksIn(read("cacert", cacert))) {
-    if (certificateIn(der) !== undefined) continue;
-    throw problem(
-      malformed(der),
+  for (const { label, der } of parsePemBlocks(read("cacert", cacert))) {
+    if (parseCertificate(der) !== undefined) continue;
+    throw certificateFailure(
+      malformedMessage(der),
       `--cacert ${cacert} contains a ${JSON.stringify(label)} block that is not a certificate.`,
     );
   }
@@ -46,7 +46,10 @@ function read(flag: keyof FileFlags, file: string): string {
     // Go can open a directory and fails only when reading it, so etcdctl reports "read" instead of "open".
     const isDirectory = error instanceof Error && "code" in error && error.code === "EISDIR";
     const text = isDirectory ? `read ${file}: ${systemErrorMessage(error)}` : openFailure(file, error);
-    throw problem(text, `--${flag} (or ETCDCTL_${flag.toUpperCase()}) must be the path of a readable PEM file.`);
+    throw certificateFailure(
+      text,
+      `--${flag} (or ETCDCTL_${flag.toUpperCase()}) must be the path of a readable PEM file.`,
+    );
   }
 }
 
@@ -57,7 +60,7 @@ interface Block {
 }
 
 /** Parses the blocks of a PEM file. Incomplete blocks are skipped, as in Go. */
-function blocksIn(text: string): readonly Block[] {
+function parsePemBlocks(text: string): readonly Block[] {
   const blocks = text.matchAll(/-----BEGIN ([^-\n]+)-----\r?\n([\s\S]*?)-----END \1-----/g);
   return Array.from(blocks, ([, label = "", body = ""]) => {
     // Headers, such as those of an encrypted key, end with an empty line.
@@ -73,21 +76,21 @@ function blocksIn(text: string): readonly Block[] {
 function checkPair({ cert, key }: FileFlags, certBlocks: readonly Block[], keyBlocks: readonly Block[]): void {
   const certificate = certBlocks.find(({ label }) => label === "CERTIFICATE");
   if (certificate === undefined)
-    throw problem(noCertificate(certBlocks), `--cert ${cert} contains no PEM certificate.`);
+    throw certificateFailure(noCertificate(certBlocks), `--cert ${cert} contains no PEM certificate.`);
   const keyBlock = keyBlocks.find(({ label }) => /(?:^| )PRIVATE KEY$/.test(label));
-  if (keyBlock === undefined) throw problem(noKey(keyBlocks), `--key ${key} contains no PEM private key.`);
-  const parsed = certificateIn(certificate.der);
+  if (keyBlock === undefined) throw certificateFailure(noKey(keyBlocks), `--key ${key} contains no PEM private key.`);
+  const parsed = parseCertificate(certificate.der);
   if (parsed === undefined)
-    throw problem(malformed(certificate.der), `The certificate in --cert ${cert} is malformed.`);
-  const privateKey = privateKeyIn(keyBlock.der);
+    throw certificateFailure(malformedMessage(certificate.der), `The certificate in --cert ${cert} is malformed.`);
+  const privateKey = parsePrivateKey(keyBlock.der);
   if (privateKey === undefined) {
     const hint = `The key in --key ${key} is malformed, encrypted, or of a type that TLS does not support.`;
-    throw problem("tls: failed to parse private key", hint);
+    throw certificateFailure("tls: failed to parse private key", hint);
   }
   if (parsed.checkPrivateKey(privateKey)) return;
   const type = parsed.publicKey.asymmetricKeyType === privateKey.asymmetricKeyType ? "" : " type";
   const text = `tls: private key${type} does not match public key${type}`;
-  throw problem(text, `--key ${key} does not match the certificate in --cert ${cert}.`);
+  throw certificateFailure(text, `--key ${key} does not match the certificate in --cert ${cert}.`);
 }
 
 function noCertificate(blocks: readonly Block[]): string {
@@ -112,7 +115,7 @@ function skipped(blocks: readonly Block[]): string {
   return `skipping PEM blocks of the following types: [${blocks.map(({ label }) => label).join(" ")}]`;
 }
 
-function certificateIn(der: Buffer): X509Certificate | undefined {
+function parseCertificate(der: Buffer): X509Certificate | undefined {
   try {
     return new X509Certificate(der);
   } catch {
@@ -120,7 +123,7 @@ function certificateIn(der: Buffer): X509Certificate | undefined {
   }
 }
 
-function privateKeyIn(der: Buffer): KeyObject | undefined {
+function parsePrivateKey(der: Buffer): KeyObject | undefined {
   for (const type of ["pkcs8", "pkcs1", "sec1"] as const) {
     try {
       return createPrivateKey({ key: der, format: "der", type });
@@ -132,7 +135,7 @@ function privateKeyIn(der: Buffer): KeyObject | undefined {
 }
 
 /** Returns Go's error text, which depends on whether the outer ASN.1 sequence or its content is malformed. */
-function malformed(der: Buffer): string {
+function malformedMessage(der: Buffer): string {
   return isCompleteSequence(der) ? "x509: malformed tbs certificate" : "x509: malformed certificate";
 }
 
@@ -145,6 +148,6 @@ function isCompleteSequence(der: Buffer): boolean {
   return size >= 1 && size <= 4 && der.length > 2 + size && der.length === 2 + size + der.readUIntBE(2, size);
 }
 
-function problem(text: string, hint: string): Failure {
+function certificateFailure(text: string, hint: string): Failure {
   return new Failure(ExitCode.BadArguments, text, { cause: new CertificateFileProblem(hint) });
 }

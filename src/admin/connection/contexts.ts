@@ -40,7 +40,7 @@ export function contextsFile(): string {
  */
 export function readContexts(): Contexts {
   const path = contextsFile();
-  return contextsIn(readPrivateFile(path), path);
+  return parseOrEmpty(readPrivateFile(path), path);
 }
 
 /**
@@ -50,10 +50,10 @@ export function readContexts(): Contexts {
 export async function changeContexts(change: (known: Contexts) => Contexts): Promise<void> {
   change(readContexts()); // fail early, before creating the directory or waiting for the lock
   const path = contextsFile();
-  await updatePrivateFile(path, (text) => `${JSON.stringify(change(contextsIn(text, path)), undefined, 2)}\n`);
+  await updatePrivateFile(path, (text) => `${JSON.stringify(change(parseOrEmpty(text, path)), undefined, 2)}\n`);
 }
 
-function contextsIn(text: string | undefined, path: string): Contexts {
+function parseOrEmpty(text: string | undefined, path: string): Contexts {
   return text === undefined ? { contexts: {} } : parseContexts(text, path);
 }
 
@@ -73,22 +73,22 @@ export function getContext(name: string, { contexts }: Contexts): Context {
  * Parses the contexts file. Throws Failure (exit code 2) if it is invalid. The message names the invalid field but never shows its value.
  */
 export function parseContexts(text: string, path: string): Contexts {
-  const wrong = (what: string): Failure => new Failure(ExitCode.BadConnection, `${path}: ${what}`);
+  const invalidFile = (what: string): Failure => new Failure(ExitCode.BadConnection, `${path}: ${what}`);
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
   } catch {
-    throw wrong("invalid JSON");
+    throw invalidFile("invalid JSON");
   }
   const top = asObject(parsed);
   const contexts = asObject(top?.["contexts"]);
-  if (top === undefined || contexts === undefined) throw wrong('expected an object with a "contexts" field');
+  if (top === undefined || contexts === undefined) throw invalidFile('expected an object with a "contexts" field');
   for (const [name, context] of Object.entries(contexts)) {
     const problem = validateContext(context);
-    if (problem !== undefined) throw wrong(`context ${JSON.stringify(name)}: ${problem}`);
+    if (problem !== undefined) throw invalidFile(`context ${JSON.stringify(name)}: ${problem}`);
   }
   const { current } = top;
-  if (current !== undefined && typeof current !== "string") throw wrong('"current" must be a string');
+  if (current !== undefined && typeof current !== "string") throw invalidFile('"current" must be a string');
   return { contexts: contexts as Contexts["contexts"], ...(current === undefined ? {} : { current }) };
 }
 
@@ -102,7 +102,7 @@ const isText = (value: unknown): boolean => typeof value === "string" && value !
 const isTexts = (value: unknown): boolean => Array.isArray(value) && value.length > 0 && value.every(isText);
 
 /** The validator and expected type of each field of a context. */
-const members: Readonly<Record<keyof Context, readonly [is: (value: unknown) => boolean, what: string]>> = {
+const fieldValidators: Readonly<Record<keyof Context, readonly [is: (value: unknown) => boolean, what: string]>> = {
   endpoints: [isTexts, "a list of endpoints"],
   cacert: [isText, "a file path"],
   cert: [isText, "a file path"],
@@ -116,8 +116,8 @@ function validateContext(context: unknown): string | undefined {
   const found = asObject(context);
   if (found?.["endpoints"] === undefined) return '"endpoints" is missing';
   for (const [name, value] of Object.entries(found)) {
-    if (!Object.hasOwn(members, name)) return `unknown field ${JSON.stringify(name)}`;
-    const [is, what] = members[name as keyof Context];
+    if (!Object.hasOwn(fieldValidators, name)) return `unknown field ${JSON.stringify(name)}`;
+    const [is, what] = fieldValidators[name as keyof Context];
     if (!is(value)) return `${JSON.stringify(name)} must be ${what}`;
   }
   return undefined;
@@ -132,16 +132,16 @@ export function mergeContext<Value>(
   context: NamedContext,
   given: ReadonlyMap<string, Value>,
 ): { readonly given: ReadonlyMap<string, Value | string | readonly string[]>; readonly context: NamedContext } {
-  const { passwordCommand: _, ...rest } = context;
+  const { passwordCommand: _, ...withoutPasswordCommand } = context;
   const { endpoints, cacert, cert, key, user } = context;
   const isGiven = (...names: readonly string[]): boolean => names.some((name) => given.has(name));
   const flags = new Map<string, Value | string | readonly string[]>([["endpoints", endpoints]]);
   if (cacert !== undefined && !isGiven("cacert")) flags.set("cacert", cacert);
   if (cert !== undefined && key !== undefined && !isGiven("cert", "key")) flags.set("cert", cert).set("key", key);
-  const isOurUser = user !== undefined && !isGiven("user", "auth-jwt-token");
-  if (isOurUser) flags.set("user", user);
+  const usesContextUser = user !== undefined && !isGiven("user", "auth-jwt-token");
+  if (usesContextUser) flags.set("user", user);
   return {
     given: new Map([...flags, ...given]),
-    context: isOurUser && !isGiven("password") ? context : rest,
+    context: usesContextUser && !isGiven("password") ? context : withoutPasswordCommand,
   };
 }

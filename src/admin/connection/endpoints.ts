@@ -104,8 +104,8 @@ export async function discoverEndpoints(
   if (domain === "") return [];
   const suffix = flags["discovery-srv-name"] === "" ? "" : `-${flags["discovery-srv-name"]}`;
   const [secure, plain] = await Promise.all([
-    lookUp("https", `_etcd-client-ssl${suffix}._tcp.${domain}`),
-    lookUp("http", `_etcd-client${suffix}._tcp.${domain}`),
+    lookUpSrv("https", `_etcd-client-ssl${suffix}._tcp.${domain}`),
+    lookUpSrv("http", `_etcd-client${suffix}._tcp.${domain}`),
   ]);
   if (secure.problem !== undefined && plain.problem !== undefined) {
     throw new Failure(ExitCode.Error, `dns lookup errors: ${secure.problem} and ${plain.problem}`);
@@ -118,13 +118,13 @@ export async function discoverEndpoints(
   return secure.urls;
 }
 
-interface LookedUp {
+interface SrvLookup {
   readonly urls: readonly string[];
   /** The error message if the lookup failed, in the wording of Go's resolver. */
   readonly problem?: string;
 }
 
-async function lookUp(scheme: "http" | "https", record: string): Promise<LookedUp> {
+async function lookUpSrv(scheme: "http" | "https", record: string): Promise<SrvLookup> {
   try {
     const targets = await systemNameService.services(record);
     return { urls: targets.map(({ host, port }) => `${scheme}://${host}:${port}`) };

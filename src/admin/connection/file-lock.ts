@@ -31,15 +31,15 @@ export async function withFileLock<T>(
   timeouts: LockTimeouts = defaultTimeouts,
 ): Promise<T> {
   const lock = `${path}.lock`;
-  const own = randomUUID();
+  const holderId = randomUUID();
   const startedMs = performance.now();
   let seen = { holder: readHolder(lock), sinceMs: startedMs };
-  while (!tryAcquire(lock, own)) {
+  while (!tryAcquire(lock, holderId)) {
     const nowMs = performance.now();
     const holder = readHolder(lock);
     if (holder !== seen.holder) seen = { holder, sinceMs: nowMs };
     else if (holder !== undefined && nowMs - seen.sinceMs >= timeouts.staleMs) {
-      await remove(lock, holder, timeouts);
+      await removeStaleLock(lock, holder, timeouts);
       continue;
     }
     if (nowMs - startedMs >= timeouts.totalMs) {
@@ -53,7 +53,7 @@ export async function withFileLock<T>(
   const unregister = onFatalSignal(() => rmSync(lock, { force: true }));
   try {
     return await work(() => {
-      if (readHolder(lock) === own) return;
+      if (readHolder(lock) === holderId) return;
       throw new Failure(
         ExitCode.BadConnection,
         `${path}: the update took too long and another process took the lock; try again`,
@@ -61,7 +61,7 @@ export async function withFileLock<T>(
     });
   } finally {
     unregister();
-    if (readHolder(lock) === own) rmSync(lock, { force: true });
+    if (readHolder(lock) === holderId) rmSync(lock, { force: true });
   }
 }
 
@@ -69,7 +69,7 @@ export async function withFileLock<T>(
  * Removes a stale lock while holding a second lock. Without the second lock, two processes could both decide to remove it, and the slower
  * process would delete the lock of the next holder.
  */
-function remove(lock: string, holder: string, timeouts: LockTimeouts): Promise<void> {
+function removeStaleLock(lock: string, holder: string, timeouts: LockTimeouts): Promise<void> {
   return withFileLock(
     lock,
     async () => {

@@ -25,10 +25,10 @@ export async function passwordFrom(command: readonly string[], limitMs = timeLim
   const unregister = onFatalSignal(() => child.kill("SIGKILL"));
   const timer = new AbortController();
   try {
-    const late = delay(limitMs, undefined, { signal: timer.signal }).then(() => {
+    const timeout = delay(limitMs, undefined, { signal: timer.signal }).then(() => {
       throw failed(`timed out after ${limitMs / 1_000} s`);
     });
-    const [line = ""] = byteText(await Promise.race([readOutput(child, failed), late])).split(/\r?\n/, 1);
+    const [line = ""] = byteText(await Promise.race([readOutput(child, failed), timeout])).split(/\r?\n/, 1);
     if (line === "") throw failed("printed no password on its first line");
     return line;
   } finally {

@@ -43,14 +43,14 @@ export function readPrivateFile(path: string): string | undefined {
     file = openSync(path, "r");
   } catch (error) {
     if (isSystemError(error) && (error.code === "ENOENT" || error.code === "ENOTDIR")) return undefined;
-    throw refused(path, systemErrorMessage(error));
+    throw fileFailure(path, systemErrorMessage(error));
   }
   try {
     assertPrivate(path, fstatSync(file), "file");
     assertPrivate(dirname(path), statSync(dirname(path)), "folder");
     return readFileSync(file, "utf8");
   } catch (error) {
-    throw error instanceof Failure ? error : refused(path, systemErrorMessage(error));
+    throw error instanceof Failure ? error : fileFailure(path, systemErrorMessage(error));
   } finally {
     closeSync(file);
   }
@@ -89,7 +89,7 @@ async function replace(path: string, work: (write: Write) => Promise<void>): Pro
       });
     });
   } catch (error) {
-    throw error instanceof Failure ? error : refused(path, systemErrorMessage(error));
+    throw error instanceof Failure ? error : fileFailure(path, systemErrorMessage(error));
   }
 }
 
@@ -98,11 +98,11 @@ const writableByOthers = 0o022;
 
 function assertPrivate(path: string, { uid, mode }: Stats, what: "file" | "folder"): void {
   if (process.getuid === undefined) return; // on Windows, user directories are already private
-  if (uid !== process.getuid()) throw refused(path, `the ${what} is owned by another user (uid ${uid})`);
+  if (uid !== process.getuid()) throw fileFailure(path, `the ${what} is owned by another user (uid ${uid})`);
   if ((mode & writableByOthers) === 0) return;
-  throw refused(path, `the ${what} is writable by other users; check its contents, then run 'chmod go-w ${path}'`);
+  throw fileFailure(path, `the ${what} is writable by other users; check its contents, then run 'chmod go-w ${path}'`);
 }
 
-function refused(path: string, why: string): Failure {
+function fileFailure(path: string, why: string): Failure {
   return new Failure(ExitCode.BadConnection, `${path}: ${why}`);
 }

@@ -27,7 +27,7 @@ interface ProtectedCluster extends Identity {
 type ProtectedClusters = Readonly<Record<string, ProtectedCluster>>;
 
 /** Parses the file. Throws Failure (exit code 2) if the file is invalid, because ignoring it would silently disable protection. */
-function clustersIn(text: string | undefined): ProtectedClusters {
+function parseClusters(text: string | undefined): ProtectedClusters {
   try {
     const { clusters = {} } = JSON.parse(text ?? "{}") as { clusters?: ProtectedClusters };
     if (Object.values(clusters).every(isCluster)) return clusters;
@@ -53,7 +53,7 @@ export async function rememberCluster(
 ): Promise<void> {
   if (context?.protected !== true && !areAnyProtected()) return;
   await updatePrivateFile(protectedClustersFile(), (text) => {
-    const { [name]: _, ...others } = clustersIn(text);
+    const { [name]: _, ...others } = parseClusters(text);
     const clusters =
       context?.protected === true ? { ...others, [name]: { endpoints: context.endpoints, ...identity } } : others;
     return serializeClusters(clusters);
@@ -63,7 +63,7 @@ export async function rememberCluster(
 export async function renameCluster(from: string, to: string): Promise<void> {
   if (!areAnyProtected()) return;
   await updatePrivateFile(protectedClustersFile(), (text) => {
-    const { [from]: cluster, ...others } = clustersIn(text);
+    const { [from]: cluster, ...others } = parseClusters(text);
     return serializeClusters(cluster === undefined ? others : { ...others, [to]: cluster });
   });
 }
@@ -74,7 +74,7 @@ function serializeClusters(clusters: ProtectedClusters): string {
 
 /** Whether the context's cluster is recorded but its identity is still unknown. */
 export function isIdentityMissing(name: string, context: Context): boolean {
-  const known = areAnyProtected() ? clustersIn(readPrivateFile(protectedClustersFile()))[name] : undefined;
+  const known = areAnyProtected() ? parseClusters(readPrivateFile(protectedClustersFile()))[name] : undefined;
   return known !== undefined && known.clusterId === undefined && isSame(known.endpoints, context.endpoints);
 }
 
@@ -96,18 +96,18 @@ export async function findProtectedContexts(
   { contexts }: Contexts,
   getIdentity: () => Promise<Identity>,
 ): Promise<readonly string[]> {
-  const clusters = Object.entries(clustersIn(readPrivateFile(protectedClustersFile()))).filter(
+  const clusters = Object.entries(parseClusters(readPrivateFile(protectedClustersFile()))).filter(
     ([name, { endpoints: known }]) => {
       const context = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
       return context?.protected === true && isSame(context.endpoints, known);
     },
   );
   if (clusters.length === 0) return [];
-  const here = new Set(endpoints.map(normalizeAddress));
-  const isHere = ({ endpoints: others }: Pick<Context, "endpoints">): boolean =>
-    others.some((one) => here.has(normalizeAddress(one)));
-  const named = clusters.filter(([, cluster]) => isHere(cluster));
-  if (named.length > 0 || Object.values(contexts).some(isHere)) return named.map(([name]) => name);
+  const targetAddresses = new Set(endpoints.map(normalizeAddress));
+  const sharesEndpoint = ({ endpoints: others }: Pick<Context, "endpoints">): boolean =>
+    others.some((one) => targetAddresses.has(normalizeAddress(one)));
+  const named = clusters.filter(([, cluster]) => sharesEndpoint(cluster));
+  if (named.length > 0 || Object.values(contexts).some(sharesEndpoint)) return named.map(([name]) => name);
   const { clusterId, clientUrls } = await getIdentity();
   const advertised = new Set(clusterAddresses({ endpoints, ...(clientUrls === undefined ? {} : { clientUrls }) }));
   return clusters

@@ -15,20 +15,20 @@ export function tlsOptions(flags: ConnectionFlags): TlsOptions {
   const { cert, key, cacert } = flags;
   const name = serverName(flags);
   return {
-    ...(cert === "" ? {} : { cert: pemIn(cert), key: pemIn(key) }),
+    ...(cert === "" ? {} : { cert: pemSource(cert), key: pemSource(key) }),
     ...(flags["insecure-skip-tls-verify"] ? { insecureSkipVerify: true } : caOptions(cacert)),
     ...(name === undefined ? {} : { serverName: name }),
   };
 }
 
 /** Returns a reference to the file. The client accepts only UTF-8 paths, so for any other path this returns the file's contents instead. */
-function pemIn(file: string): Pem {
+function pemSource(file: string): Pem {
   const name = fileName(file);
   return typeof name === "string" ? { file: name } : readFileSync(name);
 }
 
 function caOptions(cacert: string): Pick<TlsOptions, "ca"> {
-  if (cacert !== "") return { ca: pemIn(cacert) };
+  if (cacert !== "") return { ca: pemSource(cacert) };
   const system = systemRoots(process.env);
   return system === undefined ? {} : { ca: system };
 }
@@ -49,18 +49,18 @@ const bundles: readonly string[] = [
  */
 function systemRoots(env: Readonly<Record<string, string | undefined>>): string | undefined {
   const { SSL_CERT_FILE: file = "", SSL_CERT_DIR: directories = "" } = env;
-  if (file === "" && directories === "") return first(bundles);
-  const texts = [first(file === "" ? bundles : [file]) ?? ""];
+  if (file === "" && directories === "") return readFirstFile(bundles);
+  const texts = [readFirstFile(file === "" ? bundles : [file]) ?? ""];
   for (const directory of directories.split(delimiter).filter((path) => path !== "")) {
     const names = ignoringErrors(() => readdirSync(directory)) ?? [];
-    texts.push(...names.map((name) => first([join(directory, name)]) ?? ""));
+    texts.push(...names.map((name) => readFirstFile([join(directory, name)]) ?? ""));
   }
   const pem = texts.flatMap(certificates).join("\n");
   return pem === "" ? undefined : pem;
 }
 
 /** Returns the text of the first readable file. */
-function first(paths: readonly string[]): string | undefined {
+function readFirstFile(paths: readonly string[]): string | undefined {
   for (const path of paths) {
     const text = ignoringErrors(() => readFileSync(path, "latin1"));
     if (text !== undefined) return text;

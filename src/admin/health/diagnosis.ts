@@ -1,14 +1,14 @@
 /** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
 import type { ConnectedCluster } from "../connected-cluster.js";
-import { clusterChecks, hasQuorum } from "./cluster-checks.js";
-import type { Facts, Finding, SkippedCheck } from "./facts.js";
-import { gather } from "./gather.js";
-import { resourceChecks } from "./resource-checks.js";
-import { findWithoutLogin } from "./without-login.js";
+import { findWithoutLogin } from "./diagnosis-without-login.js";
+import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
+import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
+import { gather } from "./gather-facts.js";
+import { clusterChecks, hasQuorum } from "./quorum-membership-consistency-checks.js";
 
 // Re-exported so that callers need only one dynamic import. Each additional dynamically imported module enlarges the code that every
 // command loads.
-export { separateStoresProblem } from "./compare-stores.js";
+export { separateStoresProblem } from "./separate-stores.js";
 
 /** All checks. */
 export const checks = [...clusterChecks, ...resourceChecks];

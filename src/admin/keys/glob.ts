@@ -19,9 +19,9 @@ export function compileGlob(pattern: string, separator: string): Glob {
     const character = characters[at] ?? "";
     const isEscaped = character === "\\" && at + 1 < characters.length;
     if (isEscaped || !/[*?[]/.test(character)) {
-      const meant = isEscaped ? (characters[at + 1] ?? "") : character;
-      source += literal(meant);
-      if (isKey) start += meant;
+      const unescaped = isEscaped ? (characters[at + 1] ?? "") : character;
+      source += literal(unescaped);
+      if (isKey) start += unescaped;
       at += isEscaped ? 2 : 1;
       continue;
     }
@@ -36,7 +36,7 @@ export function compileGlob(pattern: string, separator: string): Glob {
 
 /** Placeholder for the path separator in a regex fragment. This character never occurs otherwise in the generated regex source. */
 const separatorMark = "\0";
-const within = `(?:(?!${separatorMark}).)`;
+const nonSeparator = `(?:(?!${separatorMark}).)`;
 
 interface RegexFragment {
   readonly source: string;
@@ -45,20 +45,20 @@ interface RegexFragment {
 }
 
 function wildcard(characters: readonly string[], at: number, separator: string): RegexFragment {
-  if (characters[at] === "?") return { source: within, end: at + 1 };
-  if (characters[at] === "[") return set(characters, at);
+  if (characters[at] === "?") return { source: nonSeparator, end: at + 1 };
+  if (characters[at] === "[") return characterClass(characters, at);
   let end = at;
   while (characters[end] === "*") end++;
-  if (end - at === 1) return { source: `${within}*`, end };
+  if (end - at === 1) return { source: `${nonSeparator}*`, end };
   // Between two separators, `**` also matches zero segments. The separator after it is then dropped too.
   const isLevel = at === 0 || characters.slice(0, at).join("").endsWith(separator);
-  const behind = end + Array.from(separator).length;
-  if (!isLevel || characters.slice(end, behind).join("") !== separator) return { source: ".*", end };
-  return { source: `(?:.*${separatorMark})?`, end: behind };
+  const afterSeparator = end + Array.from(separator).length;
+  if (!isLevel || characters.slice(end, afterSeparator).join("") !== separator) return { source: ".*", end };
+  return { source: `(?:.*${separatorMark})?`, end: afterSeparator };
 }
 
 /** Compiles a character class such as `[abc]` or `[a-z]`. A leading `!` or `^` negates it, and a leading `]` is literal. */
-function set(characters: readonly string[], at: number): RegexFragment {
+function characterClass(characters: readonly string[], at: number): RegexFragment {
   const isNegated = /[!^]/.test(characters[at + 1] ?? "");
   const first = at + (isNegated ? 2 : 1);
   const end = characters.indexOf("]", first + 1);

@@ -25,13 +25,13 @@ export function scanRange(prefix: Uint8Array): { readonly all: true } | { readon
 }
 
 /** Converts an SDK key range to an interval with a start and an exclusive end. */
-export function intervalIn(range: KeyRange): Interval {
+export function keyRangeToInterval(range: KeyRange): Interval {
   if (typeof range === "string" || range instanceof Uint8Array)
     return rangeToInterval(Buffer.from(range), new Uint8Array());
   return rangeObjectInterval(range, (key) => Buffer.from(key));
 }
 
 /** Converts an interval to an SDK key range. */
-export function intervalRange({ start, end }: Interval): KeyRange {
+export function intervalToKeyRange({ start, end }: Interval): KeyRange {
   return { from: keyBytes(start), ...(end === undefined ? {} : { to: keyBytes(end) }) };
 }

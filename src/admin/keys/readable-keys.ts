@@ -22,7 +22,7 @@ import {
 } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { ownCertificate } from "../members/certificates.js";
-import { intervalIn, intervalRange, type KeyReader } from "./ranges.js";
+import { intervalToKeyRange, type KeyReader, keyRangeToInterval } from "./ranges.js";
 
 export const everything: readonly Interval[] = [{ start: "", end: undefined }];
 
@@ -30,15 +30,17 @@ export function isEverything([first]: readonly Interval[]): boolean {
   return first?.start === "" && first.end === undefined;
 }
 
-const shown = (key: KeyText): string => byteText(keyBytes(key));
+const displayKey = (key: KeyText): string => byteText(keyBytes(key));
 
 /** Describes an interval: "under app/", "app/port", "all keys" or "from a up to but excluding b". */
 export function rangeText(interval: Interval): string {
   const { start, end } = interval;
-  if (isSingleKey(interval)) return shown(start);
+  if (isSingleKey(interval)) return displayKey(start);
   if (end === undefined && (start === "" || start === "\0")) return "all keys";
-  if (prefixInterval(start).end === end) return `under ${shown(start)}`;
-  return end === undefined ? `from ${shown(start)} onwards` : `from ${shown(start)} up to but excluding ${shown(end)}`;
+  if (prefixInterval(start).end === end) return `under ${displayKey(start)}`;
+  return end === undefined
+    ? `from ${displayKey(start)} onwards`
+    : `from ${displayKey(start)} up to but excluding ${displayKey(end)}`;
 }
 
 /**
@@ -95,11 +97,11 @@ export class ReadablePart implements KeyReader {
   }
 
   private readableRanges(range: KeyRange): readonly KeyRange[] {
-    const wanted = intervalIn(range);
+    const wanted = keyRangeToInterval(range);
     const parts = this.intervals
       .map((interval) => intersectIntervals(interval, wanted))
       .filter((part) => !isEmpty(part));
-    return parts.length === 0 ? [range] : parts.map(intervalRange);
+    return parts.length === 0 ? [range] : parts.map(intervalToKeyRange);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Decides which keys a revert must skip because of their leases. */
 import { mapConcurrently } from "../../base/map-concurrently.js";
 import { type CallOptions, type EtcdClient, formatId } from "../../client/index.js";
-import type { KeyChange } from "./key-change.js";
+import type { KeyChange } from "./compare-and-swap.js";
 
 /**
  * The reason to skip a key:
@@ -24,8 +24,8 @@ export async function skipReasons(
 ): Promise<readonly (Skipped | undefined)[]> {
   // An existing key keeps its current lease, so it does not matter whether its earlier lease has ended.
   const leases = [...new Set(changes.flatMap(({ before, lease }) => (before === undefined ? (lease ?? []) : [])))];
-  const times = await mapConcurrently(leases, (id) => client.leases.timeToLive(id, options));
-  const ended = new Set(leases.filter((_, at) => times[at] === undefined));
+  const ttls = await mapConcurrently(leases, (id) => client.leases.timeToLive(id, options));
+  const ended = new Set(leases.filter((_, at) => ttls[at] === undefined));
   return changes.map(({ key, before, after, lease }) => {
     if (before !== undefined) {
       if (before.lease === undefined) return undefined;

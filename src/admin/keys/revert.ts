@@ -16,8 +16,8 @@ import {
   op,
 } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
-import { Comparison } from "./comparison.js";
-import { type KeyChange, leaseOption } from "./key-change.js";
+import { type KeyChange, leaseOption } from "./compare-and-swap.js";
+import { Comparison } from "./compare-keys.js";
 import { type Skipped, skipReasons } from "./revert-leases.js";
 
 export interface RevertPlan {
@@ -138,10 +138,10 @@ class RevertWriter {
    * server rejected as too large.
    */
   private async *write(
-    all: readonly KeyChange[],
+    initialChanges: readonly KeyChange[],
     onConflict: "fail" | "skip",
   ): AsyncGenerator<Reverted, readonly KeyChange[]> {
-    for (let changes = all; changes.length > 0; ) {
+    for (let changes = initialChanges; changes.length > 0; ) {
       const result = await this.attempt(changes);
       if (result === "too large") return changes;
       if (typeof result === "bigint") {
@@ -213,7 +213,7 @@ function conflictFailure(conflicts: readonly KeyChange[]): Failure {
  * Describes how far a failed revert got. `done` is the number of keys that were written or deleted. Returns undefined if the revert
  * certainly changed nothing.
  */
-export function progressBefore(error: unknown, done: number): string | undefined {
+export function describePartialRevert(error: unknown, done: number): string | undefined {
   const isUnknown = isEtcdError(error) && error.outcome === "unknown";
   if (done === 0 && !isUnknown) return undefined;
   const unknown = isUnknown ? ", and the outcome of the last request is unknown" : "";

@@ -77,19 +77,19 @@ export class Search {
       found[at] = this.matchKey(kvs[at] as Candidate);
       at++;
     };
-    const matchRest = (): void => {
+    const matchRemaining = (): void => {
       while (at < kvs.length) matchOne();
     };
     while (at < kvs.length) {
       const first = at;
-      const ending = runFor(matchRest, { timeout: timeSliceMs });
+      const outcome = runWithTimeout(matchRemaining, { timeout: timeSliceMs });
       this.state.done = doneBefore + at;
-      if (ending === "done") break;
+      if (outcome === "done") break;
       await drainPendingEvents();
       if (at > first) continue;
-      const endingOfOne = runFor(matchOne, { timeout: this.plan.matchMsMax, breakOnSigint: true });
-      if (endingOfOne === "too late") throw this.timeoutFailure(kvs[at] as Candidate);
-      if (endingOfOne === "interrupted") {
+      const singleKeyOutcome = runWithTimeout(matchOne, { timeout: this.plan.matchMsMax, breakOnSigint: true });
+      if (singleKeyOutcome === "too late") throw this.timeoutFailure(kvs[at] as Candidate);
+      if (singleKeyOutcome === "interrupted") {
         await drainPendingEvents();
         throw quietFailure(interruptedCode);
       }
@@ -126,7 +126,7 @@ let script: Script | undefined;
  * interrupts `work`, and SIGINT is then sent again so that the process's signal handlers run. Use `breakOnSigint` only for slow work,
  * because Node loses a signal that arrives just as the work finishes.
  */
-function runFor(
+function runWithTimeout(
   work: () => void,
   options: { timeout: number; breakOnSigint?: true },
 ): "done" | "too late" | "interrupted" {
@@ -145,7 +145,7 @@ function runFor(
 }
 
 /** Characters of context on each side of a match. */
-const aroundMax = 60;
+const contextCharsMax = 60;
 
 /** Returns the first match in a value. Invalid UTF-8 does not prevent matches in the surrounding text. */
 export function matchIn(value: Uint8Array, expression: RegExp): Match | undefined {
@@ -159,9 +159,9 @@ export function matchIn(value: Uint8Array, expression: RegExp): Match | undefine
   const before = whole.slice(found.index === 0 ? 0 : lineStart, found.index);
   const after = whole.slice(end, lineEnd === -1 ? whole.length : lineEnd);
   return {
-    before: before.length > aroundMax ? `…${before.slice(-aroundMax)}` : before,
+    before: before.length > contextCharsMax ? `…${before.slice(-contextCharsMax)}` : before,
     text,
-    after: after.length > aroundMax ? `${after.slice(0, aroundMax)}…` : after,
+    after: after.length > contextCharsMax ? `${after.slice(0, contextCharsMax)}…` : after,
     line: whole.slice(0, found.index).split("\n").length,
   };
 }

@@ -13,7 +13,7 @@ import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
 import { type Interval, intersectIntervals, type KeyText, keyAfter, keyText, prefixInterval } from "../../base/keys.js";
 import type { KeyRange, ReadOptions, ScanPage } from "../../client/index.js";
 import { estimateHistoryBytes } from "./history-size.js";
-import { borrowed, intervalRange, type KeyReader } from "./ranges.js";
+import { borrowed, intervalToKeyRange, type KeyReader } from "./ranges.js";
 
 export type Order = "name" | "count" | "size" | "history";
 
@@ -32,7 +32,7 @@ export interface TreePlan {
   readonly within?: Interval;
 }
 
-interface Sized {
+interface SizedKey {
   readonly key: KeyText;
   /** Size of the key and its value. */
   readonly bytes: number;
@@ -47,11 +47,11 @@ export interface Branch extends KeyPart {
   readonly bytes: number;
   /** Estimated size including old values, or 0 if not requested. */
   readonly historyBytes: number;
-  readonly largest: Sized | undefined;
+  readonly largest: SizedKey | undefined;
 }
 
 /** The totals of the branches that are not listed individually because a sorted level has too many branches. */
-export interface Rest extends Pick<Branch, "keys" | "bytes" | "historyBytes"> {
+export interface OmittedBranches extends Pick<Branch, "keys" | "bytes" | "historyBytes"> {
   readonly kind: "rest";
   readonly branches: number;
   readonly below: KeyText;
@@ -72,7 +72,7 @@ class Node implements Branch {
   keys = 0;
   bytes = 0;
   historyBytes = 0;
-  largest: Sized | undefined;
+  largest: SizedKey | undefined;
   /** Whether the remaining keys of this branch have been counted. */
   isCounted = false;
   /** The children, or undefined if there were too many to buffer. */
@@ -83,7 +83,7 @@ class Node implements Branch {
     this.name = name;
   }
 
-  add(sized: Sized): void {
+  add(sized: SizedKey): void {
     this.keys++;
     this.bytes += sized.bytes;
     this.historyBytes += sized.historyBytes;
@@ -101,7 +101,7 @@ interface LevelScope {
 }
 
 /** Aggregates the keys of a level, which must be added in key order. */
-class Sums {
+class LevelAggregator {
   /** The branches that contain the most recently added key, from outermost to innermost. */
   path: readonly Node[] = [];
   last: KeyText = "";
@@ -117,7 +117,7 @@ class Sums {
   }
 
   /** Adds a key. If the key starts a new top-level branch, returns the previous top-level branch, which is now complete. */
-  add(sized: Sized): Node | undefined {
+  add(sized: SizedKey): Node | undefined {
     const [before] = this.path;
     const part = keyPartAt(sized.key, this.from, this.plan.separator);
     const isSame = before?.name === part.name && before.kind === part.kind;
@@ -162,7 +162,7 @@ export class Tree {
   }
 
   /** Yields each branch before its children. Propagates RPC errors. */
-  async *branches(): AsyncGenerator<Branch | Rest> {
+  async *branches(): AsyncGenerator<Branch | OmittedBranches> {
     const { prefix, separator, depth } = this.plan;
     const all = this.clipped(prefix, prefix);
     const { header, count } = await this.client.list(all, { ...this.options, limit: 1, keysOnly: true });
@@ -173,7 +173,7 @@ export class Tree {
     yield* this.level({ prefix, from, keys: count }, depth);
   }
 
-  private async *level(scope: LevelScope, depth: number): AsyncGenerator<Branch | Rest> {
+  private async *level(scope: LevelScope, depth: number): AsyncGenerator<Branch | OmittedBranches> {
     if (this.plan.order === "name") {
       for await (const node of this.read(scope, depth)) yield* this.emitBranch(node, depth);
       return;
@@ -183,7 +183,7 @@ export class Tree {
     if (rest.branches > 0) yield rest;
   }
 
-  private async *emitBranch(node: Node, depth: number): AsyncGenerator<Branch | Rest> {
+  private async *emitBranch(node: Node, depth: number): AsyncGenerator<Branch | OmittedBranches> {
     yield node;
     if (node.kind === "key" || depth === 1) return;
     const { name, keys, below } = node;
@@ -192,7 +192,7 @@ export class Tree {
   }
 
   /** Returns the first branches of a level in the requested order, and the totals of the remaining branches. */
-  private async ordered(scope: LevelScope, depth: number): Promise<{ nodes: readonly Node[]; rest: Rest }> {
+  private async ordered(scope: LevelScope, depth: number): Promise<{ nodes: readonly Node[]; rest: OmittedBranches }> {
     const rest = { kind: "rest" as const, branches: 0, below: scope.prefix, keys: 0, bytes: 0, historyBytes: 0 };
     const nodes: Node[] = [];
     const cut = (): void => {
@@ -212,7 +212,7 @@ export class Tree {
   /** Yields the branches of a level in key order, each as soon as it is complete. */
   private async *read({ prefix, from, keys }: LevelScope, depth: number): AsyncGenerator<Node> {
     const { compactRevision } = this.plan;
-    const sums = new Sums(this.plan, { from, depth });
+    const aggregator = new LevelAggregator(this.plan, { from, depth });
     let left = keys;
     for (let start: KeyText | undefined = prefix; start !== undefined; ) {
       const pages = this.pages(start, prefix);
@@ -221,19 +221,23 @@ export class Tree {
         for (const kv of kvs) {
           const { keyBytes: key, value } = kv;
           const history = compactRevision === undefined ? 0 : estimateHistoryBytes(kv, compactRevision);
-          const finished = sums.add({ key: keyText(key), bytes: key.length + value.length, historyBytes: history });
+          const finished = aggregator.add({
+            key: keyText(key),
+            bytes: key.length + value.length,
+            historyBytes: history,
+          });
           if (finished !== undefined) yield finished;
         }
-        const skipped = await this.skip(sums, left - kvs.length);
+        const skipped = await this.skip(aggregator, left - kvs.length);
         left -= kvs.length + skipped;
         this.state.read += kvs.length;
         this.state.done += kvs.length + skipped;
         if (skipped === 0) continue;
-        if (left > 0) start = prefixInterval(sums.path.at(-1)?.name ?? "").end;
+        if (left > 0) start = prefixInterval(aggregator.path.at(-1)?.name ?? "").end;
         break;
       }
     }
-    const [last] = sums.path;
+    const [last] = aggregator.path;
     if (last !== undefined) yield last;
   }
 
@@ -247,7 +251,7 @@ export class Tree {
    * Counts the remaining keys of the innermost branch that contains the last key read, so that the scan can skip them. Returns the number
    * of keys to skip, or 0 if reading them is cheaper.
    */
-  private async skip({ path, last }: Sums, left: number): Promise<number> {
+  private async skip({ path, last }: LevelAggregator, left: number): Promise<number> {
     const branch = path.at(-1);
     const isLarge = branch?.kind === "prefix" && branch.keys >= readBeforeCounting;
     if (this.plan.withSizes || !isLarge || branch.isCounted) return 0;
@@ -263,7 +267,7 @@ export class Tree {
   private clipped(start: KeyText, prefix: KeyText): KeyRange {
     const { within } = this.plan;
     const range = { start, end: prefixInterval(prefix).end };
-    return intervalRange(within === undefined ? range : intersectIntervals(range, within));
+    return intervalToKeyRange(within === undefined ? range : intersectIntervals(range, within));
   }
 }
 

@@ -5,7 +5,7 @@ import type { ConnectedCluster } from "../connected-cluster.js";
 import { errorText } from "../error-text.js";
 
 /** Maximum number of prefixes tracked. Writes to further prefixes share one counter. */
-const partsMax = 10_000;
+const prefixesMax = 10_000;
 
 export interface PrefixWrites {
   /** A prefix, or a key without a parent prefix. Undefined for the shared counter of all prefixes over the limit. */
@@ -46,10 +46,10 @@ export class WriteCounter implements AsyncDisposable {
     const parts = [...this.counts]
       .toSorted(([, left], [, right]) => right - left)
       .map(([prefix, writes]) => ({ prefix: Uint8Array.from(byteTextToBytes(prefix)), writes }));
-    const rest = this.others === 0 ? [] : [{ prefix: undefined, writes: this.others }];
+    const overflow = this.others === 0 ? [] : [{ prefix: undefined, writes: this.others }];
     this.counts = new Map();
     this.others = 0;
-    return [...parts, ...rest];
+    return [...parts, ...overflow];
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -85,7 +85,7 @@ export class WriteCounter implements AsyncDisposable {
 
   private add(part: string): void {
     const count = this.counts.get(part);
-    if (count === undefined && this.counts.size >= partsMax) this.others++;
+    if (count === undefined && this.counts.size >= prefixesMax) this.others++;
     else this.counts.set(part, (count ?? 0) + 1);
   }
 }

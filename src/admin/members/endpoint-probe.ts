@@ -87,25 +87,27 @@ function errorCode(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : "";
 }
 
-const silent = "ETIMEDOUT";
-const notPlain =
+const timeoutCode = "ETIMEDOUT";
+const tlsRequiredMessage =
   "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
 
 /** Diagnoses an address that accepts connections by requesting `/version`. etcd and litecd serve HTTP on their gRPC port. */
 async function diagnoseProtocol(where: RequestOptions): Promise<string | undefined> {
   let body: string;
   try {
-    body = await page({ ...where, path: "/version", timeout: timeoutMs, agent: false });
+    body = await fetchBody({ ...where, path: "/version", timeout: timeoutMs, agent: false });
   } catch (error) {
     // Any error other than a timeout suggests TLS: a TLS server treats the request as a bad handshake, and closes the connection or sends
     // an alert. Go's TLS server instead sends a plaintext HTTP error, which is matched below.
-    return errorCode(error) === silent ? "the server accepts connections but does not respond" : notPlain;
+    return errorCode(error) === timeoutCode
+      ? "the server accepts connections but does not respond"
+      : tlsRequiredMessage;
   }
-  if (/https server|use https/i.test(body)) return notPlain;
+  if (/https server|use https/i.test(body)) return tlsRequiredMessage;
   return body.includes('"etcdserver"') ? undefined : "the server is not an etcd server";
 }
 
-function page(options: RequestOptions): Promise<string> {
+function fetchBody(options: RequestOptions): Promise<string> {
   return new Promise((resolve, reject) => {
     const request = httpGet(options, (response) => {
       const parts: Buffer[] = [];
@@ -113,7 +115,7 @@ function page(options: RequestOptions): Promise<string> {
       response.once("error", reject);
       response.once("end", () => resolve(Buffer.concat(parts).toString()));
     });
-    request.once("timeout", () => request.destroy(Object.assign(new Error("timeout"), { code: silent })));
+    request.once("timeout", () => request.destroy(Object.assign(new Error("timeout"), { code: timeoutCode })));
     request.once("error", reject);
   });
 }

@@ -55,7 +55,7 @@ export class BatchWriter {
    */
   async write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     try {
-      return await this.settle(entries);
+      return await this.writeWithRetries(entries);
     } catch (error) {
       if (!isRequestTooLarge(error)) throw error;
       const [only] = entries;
@@ -69,7 +69,7 @@ export class BatchWriter {
    * Writes the entries in one transaction. Most keys are new, so the first attempt assumes that no key exists. If a compare fails, the
    * transaction returns the current keys for the next attempt.
    */
-  private async settle(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
+  private async writeWithRetries(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     let seen: readonly (KeyValue | undefined)[] = entries.map(() => undefined);
     for (let round = 0; round < attemptsMax; round++) {
       const outcomes = entries.map((entry, index) => writeOutcome(entry, seen[index], this.existing));
@@ -79,7 +79,7 @@ export class BatchWriter {
       );
       if (writes.length === 0) return outcomes;
       const request: rpc.DeepPartial<rpc.TxnRequest> = {
-        compare: writes.map(({ entry, seen: before }) => guard(entry.key, before)),
+        compare: writes.map(({ entry, seen: before }) => compareUnchanged(entry.key, before)),
         success: writes.map(({ entry }) => put(entry)),
         failure: entries.map(get),
       };
@@ -127,7 +127,7 @@ function isWrite(outcome: WriteOutcome | undefined): boolean {
   return outcome === "written" || outcome === "replaced";
 }
 
-function guard(key: Uint8Array, seen: KeyValue | undefined): rpc.DeepPartial<rpc.Compare> {
+function compareUnchanged(key: Uint8Array, seen: KeyValue | undefined): rpc.DeepPartial<rpc.Compare> {
   const result = rpc.Compare_CompareResult.EQUAL;
   const { CREATE, MOD } = rpc.Compare_CompareTarget;
   return seen === undefined

@@ -8,7 +8,7 @@ import { ExitCode, Failure } from "../failure.js";
 import { scanRange } from "../keys/ranges.js";
 import { isRequestTooLarge } from "../keys/revert.js";
 import { BatchWriter, type Entry, splitIfTooLarge, type WriteOutcome, writeOutcome } from "./batch-writer.js";
-import { LeaseImporter } from "./leases.js";
+import { LeaseImporter } from "./import-leases.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 
 export interface Relocation {
@@ -43,7 +43,7 @@ const entryBytes = 64;
 const attemptsMax = 100;
 
 /** The source cluster and the destination cluster. They differ only for a copy to another cluster. */
-export interface Ends {
+export interface ClusterPair {
   readonly cluster: ClusterCalls;
   readonly destination: ClusterCalls;
 }
@@ -52,7 +52,7 @@ export interface Ends {
  * Whether the operation could fail on a key after other keys have been written. If so, the caller must check all keys with a dry run first.
  */
 export async function needsPrecheck(
-  { cluster, destination }: Ends,
+  { cluster, destination }: ClusterPair,
   { range, move, existing }: Relocation,
 ): Promise<boolean> {
   if (range === "key") return false;
@@ -73,7 +73,7 @@ export class RelocationRun implements Disposable {
   /** Grants leases in the destination cluster. Undefined if source and destination are the same cluster. */
   private readonly leases: LeaseImporter | undefined;
 
-  constructor({ cluster, destination }: Ends, plan: Relocation) {
+  constructor({ cluster, destination }: ClusterPair, plan: Relocation) {
     this.cluster = cluster;
     this.plan = plan;
     this.writer = new BatchWriter(destination, plan.existing);
@@ -93,7 +93,7 @@ export class RelocationRun implements Disposable {
   async finish(): Promise<void> {
     for await (const taken of batches(this.cluster, this.plan, this.leases !== undefined)) {
       const batch = this.leases === undefined ? taken : await this.withLeases(taken, this.leases);
-      const outcomes = await splitIfTooLarge(batch, (part) => this.settle(part));
+      const outcomes = await splitIfTooLarge(batch, (part) => this.transferBatch(part));
       for (const [at, outcome] of outcomes.entries()) {
         if (outcome !== undefined) this.counts[outcome]++;
         if (outcome === "conflict") this.firstConflict ??= batch[at]?.key;
@@ -121,7 +121,7 @@ export class RelocationRun implements Disposable {
     return arriving;
   }
 
-  private async settle(part: readonly SourceEntry[]): Promise<readonly (Outcome | undefined)[]> {
+  private async transferBatch(part: readonly SourceEntry[]): Promise<readonly (Outcome | undefined)[]> {
     if (this.plan.mode === "dry-run") return this.writer.preview(part);
     if (this.plan.kind === "copy") return this.writer.write(part);
     try {
@@ -230,11 +230,11 @@ async function* pairs(cluster: ClusterCalls, { range, move }: Relocation): Async
   const store = cluster.client.as(bytes);
   if (range === "prefix") return yield* store.scan(scanRange(move.prefix), cluster.longDeadline());
   const pair = await store.get(move.prefix, cluster.deadline());
-  if (pair === undefined) throw await missing(cluster, move.prefix);
+  if (pair === undefined) throw await keyNotFoundFailure(cluster, move.prefix);
   yield pair;
 }
 
-async function missing(cluster: ClusterCalls, key: Uint8Array): Promise<Failure> {
+async function keyNotFoundFailure(cluster: ClusterCalls, key: Uint8Array): Promise<Failure> {
   const below = await cluster.client.count({ prefix: key }, cluster.deadline());
   const hint = below === 0 ? "" : `; use --prefix to select the ${formatCount(below, "key")} with this prefix`;
   return new Failure(ExitCode.Error, `key ${goQuote(key)} not found${hint}`);

@@ -5,7 +5,7 @@ import { isEtcdError, type KeyValue, type Moment } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { ExitCode, Failure } from "../failure.js";
 import { borrowed, type KeyReader, scanRange } from "../keys/ranges.js";
-import { type ExportRecord, formatRecord, type LeaseRecord } from "./export-file.js";
+import { type ExportRecord, formatRecord, type LeaseRecord } from "./export-format.js";
 import { readAuth } from "./users-and-roles.js";
 
 interface ExportPlan {

@@ -6,15 +6,6 @@ import { InputError } from "../../base/go-formats.js";
 import { utf8Chunks } from "../../base/text-encoding.js";
 import { ExitCode, Failure } from "../failure.js";
 import {
-  type ContentRecord,
-  type EndRecord,
-  type ExportRecord,
-  fieldName,
-  formatRecord,
-  parseFields,
-  recordFromFields,
-} from "./export-file.js";
-import {
   type Container,
   etcdKey,
   fromConsul,
@@ -22,7 +13,16 @@ import {
   isConsulKey,
   isEtcdKey,
   looksEncoded,
-} from "./foreign-formats.js";
+} from "./etcd-and-consul-json.js";
+import {
+  type ContentRecord,
+  type EndRecord,
+  type ExportRecord,
+  fieldName,
+  formatRecord,
+  parseFields,
+  recordFromFields,
+} from "./export-format.js";
 import { type Item, ItemReader, isDocument } from "./json-documents.js";
 
 /** Maximum line length. A value of 1.5 MiB, the default server limit, takes at most 3 MiB in an export. */
@@ -60,9 +60,9 @@ export interface Numbered<T> {
  */
 export async function* readExport(
   chunks: AsyncIterable<Uint8Array>,
-  { hash: checking, lineBytesMax = lineBytesMaxDefault, onEnd }: ReadOptions,
+  { hash: hashMode, lineBytesMax = lineBytesMaxDefault, onEnd }: ReadOptions,
 ): AsyncGenerator<readonly Numbered<ContentRecord>[]> {
-  const reader = new ExportReader(checking);
+  const reader = new ExportReader(hashMode);
   const text = await detectFormat(utf8Chunks(chunks));
   if (text.isDocument) yield* documentRecords(text.chunks, reader, lineBytesMax);
   else {
@@ -79,20 +79,20 @@ export async function* readExport(
 async function detectFormat(
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<{ readonly isDocument: boolean; readonly chunks: AsyncIterable<Uint8Array> }> {
-  const rest = chunks[Symbol.asyncIterator]();
+  const remaining = chunks[Symbol.asyncIterator]();
   const seen: Uint8Array[] = [];
-  let isOne: boolean | undefined;
-  while (isOne === undefined) {
-    const { done, value } = await rest.next();
+  let isJsonDocument: boolean | undefined;
+  while (isJsonDocument === undefined) {
+    const { done, value } = await remaining.next();
     if (done === true) break;
     seen.push(Uint8Array.from(value));
-    isOne = isDocument(Buffer.concat(seen).toString());
+    isJsonDocument = isDocument(Buffer.concat(seen).toString());
   }
-  async function* all(): AsyncGenerator<Uint8Array> {
+  async function* allChunks(): AsyncGenerator<Uint8Array> {
     yield* seen;
-    for (let next = await rest.next(); next.done !== true; next = await rest.next()) yield next.value;
+    for (let next = await remaining.next(); next.done !== true; next = await remaining.next()) yield next.value;
   }
-  return { isDocument: isOne === true, chunks: all() };
+  return { isDocument: isJsonDocument === true, chunks: allChunks() };
 }
 
 /**
@@ -123,16 +123,20 @@ async function* splitLines(chunks: AsyncIterable<Uint8Array>, bytesMax: number):
   let heldBytes = 0;
   for await (const chunk of chunks) {
     const lines: Buffer[] = [];
-    let rest = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength);
-    for (let end = rest.indexOf(lineFeed); end !== -1 && heldBytes + end <= bytesMax; end = rest.indexOf(lineFeed)) {
-      const line = rest.subarray(0, end + 1);
+    let remaining = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength);
+    for (
+      let end = remaining.indexOf(lineFeed);
+      end !== -1 && heldBytes + end <= bytesMax;
+      end = remaining.indexOf(lineFeed)
+    ) {
+      const line = remaining.subarray(0, end + 1);
       lines.push(heldBytes === 0 ? line : Buffer.concat([...held, line]));
       [held, heldBytes] = [[], 0];
-      rest = rest.subarray(end + 1);
+      remaining = remaining.subarray(end + 1);
     }
     if (lines.length > 0) yield lines;
-    if (rest.length > 0) held.push(rest);
-    heldBytes += rest.length;
+    if (remaining.length > 0) held.push(remaining);
+    heldBytes += remaining.length;
     if (heldBytes > bytesMax) throw invalidExport(`a line is longer than ${bytesMax} bytes`);
   }
   if (heldBytes > 0) yield [Buffer.concat(held)];
@@ -149,7 +153,7 @@ class ExportReader {
   private isAllEncoded: boolean | undefined;
   /** State of the current JSON document: its index, the line of its first key in etcd's format, and whether any such key has a value. */
   private response: { readonly document: number; line?: number; hasValue?: true } = { document: 0 };
-  private readonly checking: ReadOptions["hash"];
+  private readonly hashMode: ReadOptions["hash"];
   /**
    * Hashes the lines as formatted by `formatRecord` rather than the raw input, because an editor may have changed whitespace and line endings.
    */
@@ -160,13 +164,13 @@ class ExportReader {
   private isExport = false;
   private end: EndRecord | undefined;
   /** Whether there are records before the export's header or after its end record. */
-  private isExtended = false;
+  private hasExtraRecords = false;
   private isEmpty = true;
   private isInOrder = true;
   private lastKey: Uint8Array = new Uint8Array();
 
-  constructor(checking: ReadOptions["hash"]) {
-    this.checking = checking;
+  constructor(hashMode: ReadOptions["hash"]) {
+    this.hashMode = hashMode;
   }
 
   /** Parses the next line. Returns no record for a blank line, the header or the end record. */
@@ -187,7 +191,7 @@ class ExportReader {
       if (!isUtf8(bytes)) throw new InputError("is not valid UTF-8");
       return this.accept(this.parse(bytes.toString(), container));
     } catch (error) {
-      throw error instanceof InputError ? this.refusal(error.message) : error;
+      throw error instanceof InputError ? this.lineError(error.message) : error;
     }
   }
 
@@ -213,16 +217,16 @@ class ExportReader {
   private accept(record: ExportRecord): readonly Numbered<ContentRecord>[] {
     this.isEmpty = false;
     if (record.kind === "end") {
-      if (this.end !== undefined) throw this.refusal("ends a second export: were two files concatenated?");
+      if (this.end !== undefined) throw this.lineError("ends a second export: were two files concatenated?");
       this.end = record;
       return [];
     }
     if (record.kind === "header") {
-      if (this.isExport) throw this.refusal("starts a second export: were two files concatenated?");
+      if (this.isExport) throw this.lineError("starts a second export: were two files concatenated?");
       this.isExport = true;
     }
-    if (!this.isExport || this.end !== undefined) this.isExtended = true;
-    else if (this.checking === "check") this.hash.update(formatRecord(record));
+    if (!this.isExport || this.end !== undefined) this.hasExtraRecords = true;
+    else if (this.hashMode === "check") this.hash.update(formatRecord(record));
     if (record.kind === "header") return [];
     if (record.kind === "key") this.count(record.key);
     if (record.kind === "lease") this.found.leases++;
@@ -237,7 +241,7 @@ class ExportReader {
     }
     if (!this.isExport && this.end !== undefined) throw invalidExport("it is truncated: its first line is missing");
     this.checkValues();
-    const documentEdit = this.checking === "skip" ? undefined : this.documentEdit;
+    const documentEdit = this.hashMode === "skip" ? undefined : this.documentEdit;
     return {
       edit: this.end === undefined ? documentEdit : this.detectEdit(this.end),
       isInOrder: this.isInOrder,
@@ -267,11 +271,13 @@ class ExportReader {
   }
 
   private detectEdit({ keys, leases, sha256 }: EndRecord): string | undefined {
-    if (this.checking === "skip") return undefined;
+    if (this.hashMode === "skip") return undefined;
     const { found } = this;
     if (keys !== found.keys) return `it has ${formatCount(found.keys, "key")} instead of ${keys}`;
     if (leases !== found.leases) return `it has ${formatCount(found.leases, "lease")} instead of ${leases}`;
-    return this.isExtended || this.hash.digest("hex") !== sha256 ? "its content does not match its hash" : undefined;
+    return this.hasExtraRecords || this.hash.digest("hex") !== sha256
+      ? "its content does not match its hash"
+      : undefined;
   }
 
   private count(key: Uint8Array): void {
@@ -282,7 +288,7 @@ class ExportReader {
 
   /** Parses one line. Returns undefined for a blank line. */
   private read(bytes: Buffer): ExportRecord | undefined {
-    const isCut = this.isExport && this.end === undefined && bytes.at(-1) !== lineFeed;
+    const isTruncated = this.isExport && this.end === undefined && bytes.at(-1) !== lineFeed;
     try {
       if (!isUtf8(bytes)) throw new InputError("is not valid UTF-8");
       // `trim` also removes a byte order mark, which concatenated files can have in the middle.
@@ -290,11 +296,11 @@ class ExportReader {
       return text === "" ? undefined : this.parse(text, "line");
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      throw isCut ? invalidExport(`it is truncated in line ${this.line}`) : this.refusal(error.message);
+      throw isTruncated ? invalidExport(`it is truncated in line ${this.line}`) : this.lineError(error.message);
     }
   }
 
-  private refusal(problem: string): Failure {
+  private lineError(problem: string): Failure {
     return invalidExport(`line ${this.line} ${problem}`);
   }
 }

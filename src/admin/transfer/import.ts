@@ -4,9 +4,9 @@ import { goQuote } from "../../base/go-formats.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { ExitCode, Failure } from "../failure.js";
 import { BatchWriter, type Entry, type Existing, type WriteOutcome } from "./batch-writer.js";
-import type { ContentRecord, KeyRecord } from "./export-file.js";
+import type { ContentRecord, KeyRecord } from "./export-format.js";
+import { LeaseImporter, type LeaseTime } from "./import-leases.js";
 import { invalidExport, type Numbered } from "./import-reader.js";
-import { LeaseImporter, type LeaseTime } from "./leases.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 import { AuthImporter } from "./users-and-roles.js";
 
@@ -32,7 +32,7 @@ export interface ImportCounts extends Record<WriteOutcome, number> {
 /** Maximum batch size. It is 0.5 MiB below a server's default request size limit, as a safety margin. */
 const batchBytesMax = 1024 * 1024;
 /** A key appears three times in a transaction: in the compare, the put, and the read in the failure branch. */
-const keyTimes = 3;
+const keyOccurrences = 3;
 /** Encoding overhead of an entry, in addition to its key and value. */
 const entryBytes = 64;
 const batchesInFlightMax = 4;
@@ -54,8 +54,8 @@ export async function checkRecords({ move, leaseTime }: ImportPlan, input: Recor
       if (record.kind === "lease") leases.add(record.id);
       const key = record.kind === "key" ? destinationKey(move, record.key) : undefined;
       if (record.kind !== "key" || key === undefined) continue;
-      if (key.length === 0) throw refusal(line, emptyKey);
-      if (leaseTime !== "none" && !leases.has(record.lease)) throw refusal(line, unknownLease);
+      if (key.length === 0) throw lineError(line, emptyKey);
+      if (leaseTime !== "none" && !leases.has(record.lease)) throw lineError(line, unknownLease);
       keys++;
     }
   }
@@ -76,14 +76,14 @@ export async function rejectConflictingDuplicates({ move }: ImportPlan, input: R
       const first = seen.get(name);
       if (first === undefined) seen.set(name, { line, content });
       else if (first.content !== content) {
-        throw refusal(line, `sets ${goQuote(record.key)} to a different value than line ${first.line} (${advice})`);
+        throw lineError(line, `sets ${goQuote(record.key)} to a different value than line ${first.line} (${advice})`);
       }
     }
   }
 }
 
 /** An entry whose lease may not have been granted yet. */
-type Waiting = Omit<Entry, "lease"> & { readonly lease: bigint | Promise<bigint> };
+type PendingEntry = Omit<Entry, "lease"> & { readonly lease: bigint | Promise<bigint> };
 
 /** Writes records in batches, with a few batches in flight at a time. */
 export class Import implements Disposable {
@@ -102,11 +102,11 @@ export class Import implements Disposable {
   private readonly writer: BatchWriter;
   private readonly leases: LeaseImporter;
   private readonly auth: AuthImporter;
-  private batch: Waiting[] = [];
+  private batch: PendingEntry[] = [];
   private batchBytes = 0;
   private readonly inFlight = new Set<Promise<void>>();
   /** The keys of the current batch and of all batches in flight. */
-  private readonly unsettled = new Set<string>();
+  private readonly pendingKeys = new Set<string>();
   private failure: { readonly error: unknown } | undefined;
 
   constructor(cluster: ClusterCalls, plan: ImportPlan) {
@@ -172,20 +172,20 @@ export class Import implements Disposable {
   private async takeKey(record: KeyRecord, line: number): Promise<void> {
     const key = destinationKey(this.plan.move, record.key);
     if (key === undefined) return;
-    if (key.length === 0) throw refusal(line, emptyKey);
+    if (key.length === 0) throw lineError(line, emptyKey);
     const lease = this.leases.destinationId(record.lease);
     if (lease === "unknown") {
-      throw refusal(line, unknownLease);
+      throw lineError(line, unknownLease);
     }
     if (lease === "gone") {
       this.counts.expired++;
       return;
     }
     const name = Buffer.from(key).toString("latin1");
-    if (this.unsettled.has(name)) await this.drain(); // a repeated key must be written after its earlier line
-    this.unsettled.add(name);
+    if (this.pendingKeys.has(name)) await this.drain(); // a repeated key must be written after its earlier line
+    this.pendingKeys.add(name);
     const { value } = record;
-    const sizeBytes = key.length * keyTimes + value.length + entryBytes;
+    const sizeBytes = key.length * keyOccurrences + value.length + entryBytes;
     if (this.batch.length >= this.plan.opsMax || this.batchBytes + sizeBytes > batchBytesMax) await this.dispatch();
     this.batch.push({ key, value, lease });
     this.batchBytes += sizeBytes;
@@ -202,13 +202,13 @@ export class Import implements Disposable {
     [this.batch, this.batchBytes] = [[], 0];
     this.throwFailure();
     if (entries.length === 0) return;
-    const work = this.settle(entries).finally(() => this.inFlight.delete(work));
+    const work = this.writeBatch(entries).finally(() => this.inFlight.delete(work));
     this.inFlight.add(work);
     if (this.inFlight.size >= batchesInFlightMax) await Promise.race(this.inFlight);
   }
 
   /** Writes one batch and counts its outcomes. Never rejects: an error is stored, and the next `take` or `finish` throws it. */
-  private async settle(waiting: readonly Waiting[]): Promise<void> {
+  private async writeBatch(waiting: readonly PendingEntry[]): Promise<void> {
     try {
       const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
       const outcomes = await (this.plan.mode === "dry-run" ? this.writer.preview(entries) : this.writer.write(entries));
@@ -219,7 +219,7 @@ export class Import implements Disposable {
     } catch (error) {
       this.failure ??= { error };
     }
-    for (const { key } of waiting) this.unsettled.delete(Buffer.from(key).toString("latin1"));
+    for (const { key } of waiting) this.pendingKeys.delete(Buffer.from(key).toString("latin1"));
   }
 
   private conflict(what: string): void {
@@ -239,6 +239,6 @@ export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstCo
   return new Failure(ExitCode.Error, `${firstConflict} already exists at the destination and differs${others}`);
 }
 
-function refusal(line: number, problem: string): Failure {
+function lineError(line: number, problem: string): Failure {
   return invalidExport(`line ${line} ${problem}`);
 }

@@ -5,8 +5,8 @@
 
 import { formatCount } from "../../base/format-numbers.js";
 import { InputError } from "../../base/go-formats.js";
-import { fieldName } from "./export-file.js";
-import type { Container } from "./foreign-formats.js";
+import type { Container } from "./etcd-and-consul-json.js";
+import { fieldName } from "./export-format.js";
 
 /** An object in the document, and the line on which it ends. */
 export interface Item {
@@ -77,7 +77,7 @@ export class ItemReader {
       this.step(byte);
       if (start === -1) continue;
       if (this.heldBytes + at - start >= this.bytesMax)
-        throw this.refusal(`has an object of more than ${this.bytesMax} bytes`);
+        throw this.lineError(`has an object of more than ${this.bytesMax} bytes`);
       if (this.depth !== this.listDepth) continue;
       const bytes = Buffer.concat([...this.held, chunk.subarray(start, at + 1)]);
       const container = this.listDepth === 1 ? "array" : "kvs";
@@ -94,20 +94,20 @@ export class ItemReader {
   /** Throws if the input is incomplete. */
   finish(): void {
     if (this.depth !== 0 || this.isInText) throw new InputError(`it is truncated in line ${this.line}`);
-    if (this.missing !== undefined) throw limited();
+    if (this.missing !== undefined) throw incompleteResponseError();
   }
 
   /** Handles a byte that is not inside an object of the key list. Returns whether the byte starts such an object. */
   private beginsItem(byte: number): boolean {
     if (spaces.has(byte) && !this.isInText) return false;
     if (this.listDepth > 0 && byte !== closeBracket) {
-      if (byte !== openBrace && byte !== comma) throw this.refusal("has a list element that is not an object");
+      if (byte !== openBrace && byte !== comma) throw this.lineError("has a list element that is not an object");
       return byte === openBrace;
     }
     // Concatenated files may have a byte order mark between them.
     if (this.depth === 0 && [0xef, 0xbb, 0xbf].includes(byte)) return false;
-    if (this.depth === 0 && byte !== openBrace && byte !== openBracket) throw this.refusal("has text after the JSON");
-    if (this.envelope.push(byte) > envelopeBytesMax) throw this.refusal("has too much data outside of kvs");
+    if (this.depth === 0 && byte !== openBrace && byte !== openBracket) throw this.lineError("has text after the JSON");
+    if (this.envelope.push(byte) > envelopeBytesMax) throw this.lineError("has too much data outside of kvs");
     return false;
   }
 
@@ -141,10 +141,10 @@ export class ItemReader {
     this.document++;
     const [unknown] = Object.keys(others);
     if (unknown !== undefined)
-      throw this.refusal(`has the field ${fieldName(unknown)}, which the output of get -w json does not have`);
-    if (!Array.isArray(kvs ?? [])) throw this.refusal("has a kvs field that is not an array");
+      throw this.lineError(`has the field ${fieldName(unknown)}, which the output of get -w json does not have`);
+    if (!Array.isArray(kvs ?? [])) throw this.lineError("has a kvs field that is not an array");
     const count = Number(given ?? items);
-    if (this.missing !== undefined && count !== this.missing) throw limited();
+    if (this.missing !== undefined && count !== this.missing) throw incompleteResponseError();
     if (items === 0 && count > 0)
       throw new InputError("it has a count but no keys, like the output of get --count-only");
     this.missing = more === true ? count - items : undefined;
@@ -156,16 +156,16 @@ export class ItemReader {
       return JSON.parse(Buffer.from(this.envelope).toString()) as Record<string, unknown>;
     } catch {
       // Do not include the error from JSON.parse. It quotes the input, which may contain a secret.
-      throw this.refusal("ends a document that is not valid JSON");
+      throw this.lineError("ends a document that is not valid JSON");
     }
   }
 
-  private refusal(problem: string): InputError {
+  private lineError(problem: string): InputError {
     return new InputError(`line ${this.line} ${problem}`);
   }
 }
 
-function limited(): InputError {
+function incompleteResponseError(): InputError {
   return new InputError(
     'it contains only some of the keys ("more" is true): run get without --limit, or extract these keys with jq .kvs',
   );

@@ -10,7 +10,7 @@ import {
   permissionRecord,
   type RoleRecord,
   type UserRecord,
-} from "./export-file.js";
+} from "./export-format.js";
 
 /** The root role has all permissions, and servers refuse to change them. */
 const rootRole = "root";
@@ -57,19 +57,21 @@ export class AuthMirror {
 
   async run(): Promise<void> {
     const { destination } = this;
-    const moves = new AuthImporter(destination, { existing: "overwrite", mode: "write" });
+    const importer = new AuthImporter(destination, { existing: "overwrite", mode: "write" });
     const copied = { role: new Set<string>(), user: new Set<string>() };
     for await (const record of readAuth(this.source)) {
-      if (record.kind === "role") await moves.role(record);
-      else if ((await moves.user(record)) === "written") this.created.add(record.name);
+      if (record.kind === "role") await importer.role(record);
+      else if ((await importer.user(record)) === "written") this.created.add(record.name);
       copied[record.kind].add(record.name);
     }
     const { auth } = destination.client.raw;
     for (const name of this.copied.user) {
-      if (!copied.user.has(name)) await found(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
+      if (!copied.user.has(name))
+        await ignoreNotFound(auth.userDelete({ name }, destination.longDeadline()), "UserNotFound");
     }
     for (const role of this.copied.role) {
-      if (!copied.role.has(role)) await found(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
+      if (!copied.role.has(role))
+        await ignoreNotFound(auth.roleDelete({ role }, destination.longDeadline()), "RoleNotFound");
     }
     this.copied = copied;
   }
@@ -91,11 +93,14 @@ export class AuthImporter {
 
   async role({ name, permissions }: RoleRecord): Promise<WriteOutcome> {
     const { auth } = this.cluster.client.raw;
-    const there = await found(auth.roleGet({ role: name }, this.cluster.longDeadline()), "RoleNotFound");
+    const existingRecord = await ignoreNotFound(
+      auth.roleGet({ role: name }, this.cluster.longDeadline()),
+      "RoleNotFound",
+    );
     const wanted = name === rootRole ? [] : permissions;
-    const granted = name === rootRole ? [] : (there?.perm ?? []).map(permissionRecord);
+    const granted = name === rootRole ? [] : (existingRecord?.perm ?? []).map(permissionRecord);
     const outcome = this.decideOutcome(
-      there !== undefined,
+      existingRecord !== undefined,
       sameSet(wanted.map(permissionText), granted.map(permissionText)),
     );
     if (this.mode === "dry-run") return outcome;
@@ -114,9 +119,9 @@ export class AuthImporter {
   /** Creates or updates a user. An existing user keeps its password at the destination. */
   async user({ name, roles }: UserRecord): Promise<WriteOutcome> {
     const { auth } = this.cluster.client.raw;
-    const there = await found(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
-    const granted = there?.roles ?? [];
-    const outcome = this.decideOutcome(there !== undefined, sameSet(roles, granted));
+    const existingRecord = await ignoreNotFound(auth.userGet({ name }, this.cluster.longDeadline()), "UserNotFound");
+    const granted = existingRecord?.roles ?? [];
+    const outcome = this.decideOutcome(existingRecord !== undefined, sameSet(roles, granted));
     if (this.mode === "dry-run") return outcome;
     const password = randomBytes(passwordBytes).toString("base64url");
     if (outcome === "written") await auth.userAdd({ name, password }, this.cluster.longDeadline());
@@ -130,8 +135,8 @@ export class AuthImporter {
     return outcome;
   }
 
-  private decideOutcome(isThere: boolean, isSame: boolean): WriteOutcome {
-    if (!isThere) return "written";
+  private decideOutcome(exists: boolean, isSame: boolean): WriteOutcome {
+    if (!exists) return "written";
     return isSame ? "unchanged" : outcomeIfDifferent[this.existing];
   }
 }
@@ -151,7 +156,10 @@ function sameSet(left: readonly string[], right: readonly string[]): boolean {
 }
 
 /** Returns the response, or undefined if the role or user does not exist. */
-async function found<T>(response: Promise<T>, absent: "RoleNotFound" | "UserNotFound"): Promise<T | undefined> {
+async function ignoreNotFound<T>(
+  response: Promise<T>,
+  absent: "RoleNotFound" | "UserNotFound",
+): Promise<T | undefined> {
   try {
     return await response;
   } catch (error) {

@@ -23,7 +23,7 @@ const leadIn = 40;
 export function diffLines(before: string, after: string): string[] {
   const areEnded = before.endsWith("\n") && after.endsWith("\n");
   const splitLines = (text: string): string[] => (text === "" ? [] : (areEnded ? text.slice(0, -1) : text).split("\n"));
-  const lines = compared(splitLines(before), splitLines(after));
+  const lines = markLines(splitLines(before), splitLines(after));
   const shown: string[] = [];
   const position = { before: 1, after: 1 };
   let at = 0;
@@ -48,7 +48,7 @@ export interface Replaced {
 export function replacedLines(before: string, after: string): readonly Replaced[] {
   const found: Replaced[] = [];
   let [at, open]: [number, { from: number; to: number; lines: string[] } | undefined] = [0, undefined];
-  for (const { mark, text } of compared(before.split("\n"), after.split("\n"))) {
+  for (const { mark, text } of markLines(before.split("\n"), after.split("\n"))) {
     if (mark === " ") open = undefined;
     else if (open === undefined) found.push((open = { from: at, to: at, lines: [] }));
     if (mark !== "+") at++;
@@ -88,7 +88,7 @@ function span(first: number, group: readonly Line[], others: "-" | "+"): string 
 type Lines = readonly string[];
 
 /** Marks each line as unchanged, removed or added. Strips the common prefix and suffix first, which usually leaves little to compare. */
-function compared(before: Lines, after: Lines): readonly Line[] {
+function markLines(before: Lines, after: Lines): readonly Line[] {
   const shorter = Math.min(before.length, after.length);
   let start = 0;
   while (start < shorter && before[start] === after[start]) start++;
@@ -161,7 +161,7 @@ function backtrack(reached: readonly ReadonlyMap<number, number>[], before: Line
  * Formats lines with their markers. A long line is shortened to the part where it differs from the line that it replaces or is replaced by.
  */
 function excerpts(lines: readonly Line[]): readonly string[] {
-  const partners = partnersIn(lines);
+  const partners = pairReplacedLines(lines);
   return lines.map((line) => {
     const { mark, text } = line;
     if (text.length <= shownMax) return mark + text;
@@ -177,7 +177,7 @@ function excerpts(lines: readonly Line[]): readonly string[] {
  * Maps each removed line to its replacement, and each replacement to the removed line. Covers only blocks with equally many removed and
  * added lines.
  */
-function partnersIn(lines: readonly Line[]): ReadonlyMap<Line, Line> {
+function pairReplacedLines(lines: readonly Line[]): ReadonlyMap<Line, Line> {
   const partners = new Map<Line, Line>();
   let [removed, added]: [Line[], Line[]] = [[], []];
   for (const line of [...lines, { mark: " ", text: "" } as const]) {

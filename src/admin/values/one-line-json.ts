@@ -27,11 +27,11 @@ export interface EditedForm {
  * it is stored.
  */
 export function editedForm(stored: string): EditedForm {
-  const asItIs: EditedForm = { text: stored, stored: (typed) => typed };
+  const unchanged: EditedForm = { text: stored, stored: (typed) => typed };
   const [, body = "", end = ""] = /^([^\n]*)(\n?)$/.exec(stored) ?? [];
   const text = body === "" ? undefined : indentedJson(body);
   const style = text && styles.find((one) => inOneLine(text, one) === body);
-  if (text === undefined || !style || !text.includes("\n")) return asItIs;
+  if (text === undefined || !style || !text.includes("\n")) return unchanged;
   return {
     text: text + end,
     stored: (typed) => (indentedJson(typed) === undefined ? typed : inOneLine(typed, style) + end),

@@ -8,8 +8,8 @@ export async function detectSyntax(text: string): Promise<Syntax | undefined> {
   if (jsonProblem(text) === undefined) return /^\s*[[{]/.test(text) ? "JSON" : undefined;
   const { isCollection, parseAllDocuments } = await yamlPackage();
   const documents = [...parseAllDocuments(text, options)];
-  const areWhole = documents.every(({ contents, errors }) => errors.length === 0 && isCollection(contents));
-  return documents.length > 0 && areWhole ? "YAML" : undefined;
+  const areValidCollections = documents.every(({ contents, errors }) => errors.length === 0 && isCollection(contents));
+  return documents.length > 0 && areValidCollections ? "YAML" : undefined;
 }
 
 /** Returns the first syntax error with its line number, or undefined if the text is valid. */

@@ -1,7 +1,7 @@
 /** Node types of the command tree, and the flags that each node accepts. */
 import type { Config } from "@oclif/core";
-import type { CommandNode } from "./find-command.js";
 import type { FlagTable } from "./flags.js";
+import type { CommandNode } from "./resolve-command.js";
 
 /** Runs command lines. Every command receives a `Program`, so that commands such as `shell` can run other commands. */
 export interface Program {
@@ -75,7 +75,7 @@ export function acceptedFlags(tree: Root, path: readonly string[], CommandClass:
   return { ...inheritedFlags(tree, path), ...ownFlags(CommandClass) };
 }
 
-export function childrenOf(node: TreeNode | undefined): Readonly<Record<string, TreeNode>> {
+export function getChildren(node: TreeNode | undefined): Readonly<Record<string, TreeNode>> {
   return node?.kind === "root" || node?.kind === "group" ? node.children : {};
 }
 
@@ -83,7 +83,7 @@ function inheritedFlags(tree: Root, path: readonly string[]): FlagTable {
   let table: FlagTable = tree.flags ?? {};
   let node: TreeNode | undefined = tree;
   for (const name of path) {
-    node = childrenOf(node)[name];
+    node = getChildren(node)[name];
     table = { ...(node?.kind === "group" && node.inheritsNoFlags ? {} : table), ...node?.flags };
   }
   return table;

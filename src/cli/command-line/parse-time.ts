@@ -19,7 +19,7 @@ const clock = String.raw`(?<hour>\d\d?):(?<minute>\d\d)(?::(?<second>\d\d)(?:[.,
 const zone = String.raw`(?: ?(?<zone>(?:utc|gmt)?[+-]\d\d?(?::?\d\d)?|[a-z]{1,5}))?`;
 const weekday = "(?:(?<weekday>[a-z]+),? )?";
 const [day, month, year] = [String.raw`(?<day>\d\d?)`, "(?<month>[a-z]+)", String.raw`(?<year>\d{4})`];
-const forms = [
+const formats = [
   `(?:(?<relative>today|yesterday) )?${clock}${zone}`,
   String.raw`${year}-(?<month>\d\d)-(?<day>\d\d)(?:[t ]${clock}${zone})?`,
   // The formats of litectl, the web console, `date -R`, and `date` in many English locales.
@@ -46,19 +46,19 @@ const units = [
  * Parses a time, in the local time zone unless the text names a zone. Throws Failure (exit code 128) for a time that is invalid, ambiguous
  * or in the future.
  */
-export function parseTime(words: string, now: Date): PastTime {
-  const text = words
+export function parseTime(input: string, now: Date): PastTime {
+  const text = input
     .toLowerCase()
     .replace(/\s+/g, " ")
     .trim()
     .replace(/ \(uncertain\)$/, "");
-  const invalid = (reason: string): Error => badArguments(`invalid time ${goQuote(words)} for --at: ${reason}`);
-  const fields = forms.map((form) => form.exec(text === "yesterday" ? yesterday(now) : text)?.groups).find(Boolean);
+  const invalid = (reason: string): Error => badArguments(`invalid time ${goQuote(input)} for --at: ${reason}`);
+  const fields = formats.map((form) => form.exec(text === "yesterday" ? yesterday(now) : text)?.groups).find(Boolean);
   const past = fields === undefined ? relativeTime(text, now) : calendarTime(fields, now, invalid);
   if (past === undefined || Number.isNaN(past.time.getTime())) throw invalid(examples);
   if (past.time <= now) return past;
   const isToday = fields !== undefined && fields["day"] === undefined;
-  const advice = isToday ? `; for the day before, use 'yesterday ${words.trim().replace(/^today /i, "")}'` : "";
+  const advice = isToday ? `; for the day before, use 'yesterday ${input.trim().replace(/^today /i, "")}'` : "";
   throw invalid(`it is in the future${advice}`);
 }
 

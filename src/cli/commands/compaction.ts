@@ -2,7 +2,7 @@
 
 import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { InputError, parseInteger } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
 import { writeOut } from "../terminal/streams.js";
 

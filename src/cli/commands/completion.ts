@@ -1,5 +1,5 @@
 /** `completion`: prints the shell completion script for litectl. */
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { scriptFor } from "../completion/shell-scripts.js";
 import { writeOut } from "../terminal/streams.js";
 

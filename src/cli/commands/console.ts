@@ -4,9 +4,9 @@ import type { NamedContext } from "../../admin/connection/contexts.js";
 import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import { isSystemError } from "../../base/system-errors.js";
-import type { Clusters, ClustersOptions } from "../../console/host/clusters.js";
-import type { Console, ServeOptions } from "../../console/host/serve.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import type { Clusters, ClustersOptions } from "../../console/host/cluster-connections.js";
+import type { Console, ServeOptions } from "../../console/host/http-server.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import { printNote } from "../output/report.js";
 import type { Session } from "../session/session.js";
@@ -46,7 +46,7 @@ export default class ConsoleCommand extends BaseCommand<typeof flags> {
     const options = parseOptions(args, values);
     await using session = await this.connect("report");
     const connect = values["no-contexts"] ? undefined : (context: NamedContext) => openContextSession(context, session);
-    await show(session, { separator: values.separator, canWrite: values.write, connect }, options);
+    await runConsole(session, { separator: values.separator, canWrite: values.write, connect }, options);
   }
 }
 
@@ -83,18 +83,25 @@ function parseOptions(args: readonly string[], values: FlagValues<typeof flags>)
 }
 
 /** Opens a session for another context. Throws Failure if the login would need a password prompt, or if it fails. */
-async function openContextSession({ name, user, passwordCommand }: NamedContext, first: Session): Promise<Session> {
+async function openContextSession(
+  { name, user, passwordCommand }: NamedContext,
+  mainSession: Session,
+): Promise<Session> {
   if (user !== undefined && passwordCommand === undefined) {
     const hint = `set a --password-command for it, or run litectl --context ${name} console`;
     throw new Failure(ExitCode.BadConnection, `context ${name} needs the password of ${user}: ${hint}`);
   }
   const { openContext } = await import("../transfer/destination.js");
-  return await openContext(first, name);
+  return await openContext(mainSession, name);
 }
 
 /** Serves the console, prints its URL and opens a browser, then waits for a signal. Throws Failure if the port is in use. */
-async function show(session: Session, plan: Omit<ClustersOptions, "cluster">, options: ConsoleOptions): Promise<void> {
-  const { Clusters: ClustersClass } = await import("../../console/host/clusters.js");
+async function runConsole(
+  session: Session,
+  plan: Omit<ClustersOptions, "cluster">,
+  options: ConsoleOptions,
+): Promise<void> {
+  const { Clusters: ClustersClass } = await import("../../console/host/cluster-connections.js");
   const { startRedirectServer } = await import("../../console/host/redirect-server.js");
   await using clusters = new ClustersClass({ cluster: session, ...plan });
   await clusters.handlersFor("");
@@ -115,12 +122,14 @@ async function show(session: Session, plan: Omit<ClustersOptions, "cluster">, op
   cleanUp?.();
 }
 
-async function serve(clusters: Clusters, serving: ServeOptions): Promise<Console> {
-  const { serveConsole } = await import("../../console/host/serve.js");
+async function serve(clusters: Clusters, serveOptions: ServeOptions): Promise<Console> {
+  const { serveConsole } = await import("../../console/host/http-server.js");
   try {
-    return await serveConsole(clusters, serving);
+    return await serveConsole(clusters, serveOptions);
   } catch (error) {
     if (!isSystemError(error) || error.code !== "EADDRINUSE") throw error;
-    throw new Failure(ExitCode.Error, `port ${serving.port} is in use: choose another with --port`, { cause: error });
+    throw new Failure(ExitCode.Error, `port ${serveOptions.port} is in use: choose another with --port`, {
+      cause: error,
+    });
   }
 }

@@ -3,7 +3,7 @@
 import { badArguments } from "../../admin/failure.js";
 import type { Relocation } from "../../admin/transfer/copy-and-move.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagValues } from "../command-line/flags.js";
 import { destContextFlag, endsInName, openDestination, openDestinationForWrite } from "../transfer/destination.js";
 
@@ -54,10 +54,10 @@ export default class Copy extends BaseCommand<typeof copyFlags> {
 export function parseRelocation(
   args: readonly string[],
   flags: FlagValues<typeof relocationFlags>,
-  how: Relocation["kind"] | "elsewhere",
+  operation: Relocation["kind"] | "elsewhere",
 ): Relocation {
-  const isOtherCluster = how === "elsewhere";
-  const kind = isOtherCluster ? "copy" : how;
+  const isOtherCluster = operation === "elsewhere";
+  const kind = isOtherCluster ? "copy" : operation;
   const [from, typed = isOtherCluster ? from : undefined] = args;
   if (from === undefined || typed === undefined || args.length > 2)
     throw badArguments(`${kind} takes two keys: FROM TO`);

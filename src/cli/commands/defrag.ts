@@ -2,7 +2,7 @@
 
 import { ExitCode, quietFailure } from "../../admin/failure.js";
 import { formatDuration } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
 import { chosenEndpoints, elapsedNs } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";

@@ -4,7 +4,7 @@ import type { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { badArguments } from "../../admin/failure.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { boolean, type FlagTable, type FlagValues } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
@@ -45,7 +45,7 @@ export default class Del extends BaseCommand<typeof commandFlags> {
     }
     if (warning !== undefined) {
       await writeError(warning);
-      await sleep(pauseMs);
+      await sleep(rangeDeleteDelayMs);
     }
     await using session = await this.connect("deleteRange");
     const response = await session.raw.kv.deleteRange(request, session.deadline());
@@ -78,11 +78,11 @@ function shellWord(word: string): string {
 }
 
 /** Delay before a range deletion without `--range`, so that the user can interrupt it. */
-export const pauseMs = 2_000;
+export const rangeDeleteDelayMs = 2_000;
 
 interface Deletion {
   readonly request: DeleteRangeRequest;
-  /** Warning to print before waiting {@link pauseMs}; undefined if no delay is needed. */
+  /** Warning to print before waiting {@link rangeDeleteDelayMs}; undefined if no delay is needed. */
   readonly warning: string | undefined;
 }
 

@@ -1,13 +1,13 @@
 /** `diff`: compares the keys of two clusters, or of two revisions of one cluster. etcdctl has no such command. */
 
 import { badArguments, ExitCode, quietFailure } from "../../admin/failure.js";
-import type { Comparison, ComparisonState } from "../../admin/keys/comparison.js";
+import type { Comparison, ComparisonState } from "../../admin/keys/compare-keys.js";
 import { formatCount } from "../../base/format-numbers.js";
-import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../command.js";
+import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
 import { atFlag, boolean, integer, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
-import { Meter, ProgressLine } from "../terminal/progress-line.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import {
   createComparison,
   destinationAddress,
@@ -75,7 +75,7 @@ export default class DiffCommand extends BaseCommand<typeof flags> {
 
 /** Prints the differences as they are found, and shows progress on a terminal. */
 async function report(session: Session, diff: Comparison): Promise<void> {
-  const meter = new Meter(String);
+  const meter = new ProgressMeter(String);
   using progress = new ProgressLine(() => {
     return `comparing keys: ${meter.text({ done: comparedKeys(diff.state), total: undefined })}`;
   });

@@ -1,13 +1,13 @@
 /** `doctor`: checks a cluster for common problems. */
 
 import { badArguments, quietFailure } from "../../admin/failure.js";
-import { listed } from "../../admin/health/check.js";
+import { listed } from "../../admin/health/check-support.js";
 import type { Diagnosis, Named } from "../../admin/health/diagnosis.js";
-import type { SkippedCheck } from "../../admin/health/facts.js";
+import type { SkippedCheck } from "../../admin/health/facts-and-findings.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../command.js";
+import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
 import { maxLineWidth, wrapParagraphs } from "../output/help.js";
 import { type ResultOf } from "../output/results.js";
 import type { Session, SessionConfig } from "../session/session.js";
@@ -50,10 +50,10 @@ and "members" is 0 if the number is unknown.`;
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     if (args.length > 0) throw badArguments("doctor takes no arguments: select the cluster with --endpoints");
     const { examine, examineWithoutLogin } = await import("../../admin/health/diagnosis.js");
-    const facts = await this.sessionConfig("report");
+    const sessionConfig = await this.sessionConfig("report");
     let isExamined = false;
     try {
-      await using session = await this.connect("report", facts);
+      await using session = await this.connect("report", sessionConfig);
       const diagnosis = await ProgressLine.during(progressText, () => examine(session));
       isExamined = true;
       await this.show(session, diagnosis);
@@ -62,7 +62,7 @@ and "members" is 0 if the number is unknown.`;
       const { Session: SessionClass } = await import("../session/session.js");
       // The failure may be a login that lacked a quorum, so try again without logging in. With authentication enabled, the member list is
       // then unavailable.
-      await using session = await SessionClass.open(withoutLogin(facts));
+      await using session = await SessionClass.open(withoutLogin(sessionConfig));
       const diagnosis = await ProgressLine.during(progressText, () => examineWithoutLogin(session));
       if (diagnosis === undefined) throw error;
       await this.show(session, diagnosis);
@@ -78,9 +78,9 @@ and "members" is 0 if the number is unknown.`;
 const progressText = (): string => "checking the members";
 
 /** Returns the configuration without the user. Also removes `--member`, because resolving it needs the member list, which needs a login. */
-function withoutLogin(facts: SessionConfig): SessionConfig {
-  const given = new Map([...facts.given].filter(([name]) => name !== "member"));
-  return { ...facts, given, values: { ...facts.values, user: "" } };
+function withoutLogin(sessionConfig: SessionConfig): SessionConfig {
+  const given = new Map([...sessionConfig.given].filter(([name]) => name !== "member"));
+  return { ...sessionConfig, given, values: { ...sessionConfig.values, user: "" } };
 }
 
 /** Returns 0 if the cluster is healthy, 1 if something needs attention, and 2 if its health could not be determined. */

@@ -1,17 +1,17 @@
 /** `edit`: opens a value in the user's editor and writes it back. etcdctl has no such command. */
 
 import { badArguments, badFeature, ExitCode, Failure } from "../../admin/failure.js";
-import { apply, isSameValue, type KeyChange, type State } from "../../admin/keys/key-change.js";
+import { apply, isSameValue, type KeyChange, type State } from "../../admin/keys/compare-and-swap.js";
 import type { Merged } from "../../admin/values/merge.js";
 import { type EditedForm, editedForm } from "../../admin/values/one-line-json.js";
 import { readableText } from "../../admin/values/report-json.js";
 import type { Syntax } from "../../admin/values/syntax.js";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import type { ConflictError } from "../../client/index.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
-import { changeLines, readKeyState, report } from "../tasks/key-change.js";
+import { changeLines, readKeyState, reportChange } from "../tasks/key-change-report.js";
 import { chosenEditor, Draft } from "../terminal/editor.js";
 import { canPrompt, confirm, confirmRetry } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
@@ -75,13 +75,13 @@ export async function editKey(session: Session, key: Uint8Array, options: EditOp
   const syntax = options.syntax === "keep" ? await detectSyntax(text) : undefined;
   const form = editedForm(text);
   const draft = await Draft.create(Buffer.from(form.text), draftFileName(key, syntax));
-  const task: Task = { form, syntax, editor: options.editor, draft };
+  const task: EditTask = { form, syntax, editor: options.editor, draft };
   try {
     const typed = await editUntilValid(task);
     const after = before === undefined && typed === "" ? undefined : Buffer.from(form.stored(typed));
-    await finish(session, { key, before, after }, { ...task, mode: options.mode });
+    await writeChange(session, { key, before, after }, { ...task, mode: options.mode });
   } catch (error) {
-    throw await withDraft(session, error, task);
+    throw await withDraftPath(session, error, task);
   }
   if (options.mode === "write") return await draft.remove();
   const draftNote = await keepOrRemoveDraft(task);
@@ -98,7 +98,7 @@ function draftFileName(key: Uint8Array, syntax: Syntax | undefined): string {
   return syntax === undefined || name.includes(".") ? name : `${name}.${syntax.toLowerCase()}`;
 }
 
-interface Task {
+interface EditTask {
   /** The value as it appears in the editor. */
   readonly form: EditedForm;
   readonly syntax: Syntax | undefined;
@@ -107,12 +107,12 @@ interface Task {
 }
 
 /** Reopens the editor until the text is valid. Throws Failure (exit code 3) if the user gives up. */
-async function editUntilValid(task: Task, both?: Merged): Promise<string> {
+async function editUntilValid(task: EditTask, merged?: Merged): Promise<string> {
   const { editor, draft } = task;
   for (;;) {
     await draft.edit(editor);
     const typed = Buffer.from(await draft.read()).toString();
-    const invalid = await validateEdit(typed, task, both);
+    const invalid = await validateEdit(typed, task, merged);
     if (invalid === undefined) return typed;
     await writeError(`${invalid.message}\nThe text is in ${draft.path}`);
     if (await confirmRetry("Open the editor again?")) continue;
@@ -129,10 +129,10 @@ interface ValidationError {
 
 async function validateEdit(
   typed: string,
-  { form, syntax }: Task,
-  both?: Merged,
+  { form, syntax }: EditTask,
+  merged?: Merged,
 ): Promise<ValidationError | undefined> {
-  if (both?.marks.some((mark) => typed.includes(mark)) === true) {
+  if (merged?.marks.some((mark) => typed.includes(mark)) === true) {
     const message = "The text still contains conflict markers.";
     return { message, reason: "the conflict is unresolved", hint: "" };
   }
@@ -144,19 +144,23 @@ async function validateEdit(
   return { message, reason: `invalid ${syntax}`, hint: " (use --skip-syntax-check to write it anyway)" };
 }
 
-async function finish(session: Session, change: KeyChange, task: Task & Pick<EditOptions, "mode">): Promise<void> {
+async function writeChange(
+  session: Session,
+  change: KeyChange,
+  task: EditTask & Pick<EditOptions, "mode">,
+): Promise<void> {
   const { before, after } = change;
-  const seen = before?.modRevision ?? 0n;
-  if (isSameValue(before?.value, after)) return report(session, change, { revision: seen, mode: "done" });
-  if (task.mode === "dry-run") return report(session, change, { revision: seen, mode: "dry-run" });
+  const modRevision = before?.modRevision ?? 0n;
+  if (isSameValue(before?.value, after)) return reportChange(session, change, { revision: modRevision, mode: "done" });
+  if (task.mode === "dry-run") return reportChange(session, change, { revision: modRevision, mode: "dry-run" });
   try {
     const revision = await apply(session.store, change, session.deadline());
-    await report(session, change, { revision, mode: "done" });
+    await reportChange(session, change, { revision, mode: "done" });
   } catch (error) {
     if (!session.isError(error, "Conflict")) throw error;
     const theirs = (error as ConflictError).current;
     const next = await mergeConcurrentChange(change, theirs, task);
-    if (next !== undefined) return await finish(session, next, task);
+    if (next !== undefined) return await writeChange(session, next, task);
     const problem = `${goQuote(change.key)} was changed while you edited it, so nothing was written`;
     throw new Failure(ExitCode.Error, problem, { cause: error });
   }
@@ -172,38 +176,38 @@ async function finish(session: Session, change: KeyChange, task: Task & Pick<Edi
 async function mergeConcurrentChange(
   { key, before, after }: KeyChange,
   theirs: State,
-  task: Task,
+  task: EditTask,
 ): Promise<KeyChange | undefined> {
   const [base, ours, others] = [before?.value, after, theirs?.value].map((value) => {
     const text = value && readableText(value);
     return text === undefined ? undefined : editedForm(text).text;
   });
   if (!canPrompt() || theirs === undefined || ours === undefined || others === undefined) {
-    await showBoth({ key, before, after }, theirs);
+    await showBothChanges({ key, before, after }, theirs);
     return undefined;
   }
   const { mergeTexts } = await import("../../admin/values/merge.js");
   const { syntaxProblem } = await import("../../admin/values/syntax.js");
   const { form, syntax, draft } = task;
   const names = { ours: "yours", theirs: `theirs, revision ${theirs.modRevision}` };
-  const both = mergeTexts(base ?? "", ours, others, names);
+  const merged = mergeTexts(base ?? "", ours, others, names);
   const isCleanMerge =
-    both.conflicts === 0 && (syntax === undefined || (await syntaxProblem(syntax, both.text)) === undefined);
+    merged.conflicts === 0 && (syntax === undefined || (await syntaxProblem(syntax, merged.text)) === undefined);
   const name = goQuote(key);
   if (isCleanMerge) {
-    const next = { key, before: theirs, after: Buffer.from(form.stored(both.text)) };
+    const next = { key, before: theirs, after: Buffer.from(form.stored(merged.text)) };
     await writeError(`${name} was changed on other lines while you edited it. Merging would apply these changes:`);
     await writeError(changeLines(theirs.value, next.after).join("\n"));
     return (await confirm("Write this?")) === true ? next : undefined;
   }
-  await showBoth({ key, before, after }, theirs);
+  await showBothChanges({ key, before, after }, theirs);
   if (!(await confirmRetry("Both changes affect the same lines. Open both versions in the editor?"))) return undefined;
-  await draft.write(both.text);
-  return { key, before: theirs, after: Buffer.from(form.stored(await editUntilValid(task, both))) };
+  await draft.write(merged.text);
+  return { key, before: theirs, after: Buffer.from(form.stored(await editUntilValid(task, merged))) };
 }
 
 /** Prints the concurrent change and the user's change. */
-async function showBoth({ before, after }: KeyChange, theirs: State): Promise<void> {
+async function showBothChanges({ before, after }: KeyChange, theirs: State): Promise<void> {
   const others =
     theirs === undefined ? "Another client deleted the key:" : `Theirs, at revision ${theirs.modRevision}:`;
   const lines = [others, ...changeLines(before?.value, theirs?.value), "Yours:", ...changeLines(before?.value, after)];
@@ -214,9 +218,9 @@ async function showBoth({ before, after }: KeyChange, theirs: State): Promise<vo
  * If the draft has changes that were not written to the key, keeps the file and returns a message with its path. The file is converted to
  * the form in which the value would be stored. An unchanged draft is deleted.
  */
-async function keepOrRemoveDraft({ draft, form }: Task): Promise<string | undefined> {
-  const left = await draft.readIfExists();
-  const typed = left && Buffer.from(left).toString();
+async function keepOrRemoveDraft({ draft, form }: EditTask): Promise<string | undefined> {
+  const content = await draft.readIfExists();
+  const typed = content && Buffer.from(content).toString();
   if (typed === undefined || typed === form.text) {
     await draft.remove();
     return undefined;
@@ -226,7 +230,7 @@ async function keepOrRemoveDraft({ draft, form }: Task): Promise<string | undefi
 }
 
 /** Adds the draft's path to the error, if the draft has changes that were not written to the key. */
-async function withDraft(session: Session, error: unknown, task: Task): Promise<unknown> {
+async function withDraftPath(session: Session, error: unknown, task: EditTask): Promise<unknown> {
   const draftNote = await keepOrRemoveDraft(task);
   if (draftNote === undefined) return error;
   const { exitCode, message } = session.failure(error, ExitCode.Error);

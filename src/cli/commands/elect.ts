@@ -3,7 +3,7 @@
 import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";

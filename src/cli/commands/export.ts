@@ -5,10 +5,10 @@ import type { ExportState } from "../../admin/transfer/export.js";
 import { isStandardOutput } from "../../base/file-names.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
-import { Meter, ProgressLine } from "../terminal/progress-line.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { writeOut } from "../terminal/streams.js";
 
 const flags = {
@@ -67,7 +67,7 @@ async function run(
     { prefix: byteTextToBytes(prefix), revision: rev, withAuth: auth, withTimes: times },
     sink,
   );
-  const meter = new Meter(String);
+  const meter = new ProgressMeter(String);
   const progress = (): string => `exporting keys: ${meter.text({ done: lines.state.keys, total: lines.state.total })}`;
   await ProgressLine.during(progress, () => lines.run(), onSignal);
   return lines.state;

@@ -3,11 +3,11 @@
 import { badArguments, ExitCode, quietFailure } from "../../admin/failure.js";
 import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
 import { byteTextToBytes, InputError } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../command.js";
+import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
 import { atFlag, type FlagValues, integer, text } from "../command-line/flags.js";
 import { printNote, type ReportItem } from "../output/report.js";
 import type { Session } from "../session/session.js";
-import { Meter, ProgressLine } from "../terminal/progress-line.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 
 const flags = {
   at: atFlag,
@@ -87,7 +87,7 @@ function noMatchHint(pattern: string, { value }: FindPlan): string {
 /** Prints the matches and returns their number. */
 async function print(session: Session, search: Search, limit: number, revision: bigint): Promise<number> {
   const { printReport } = await import("../output/report.js");
-  const meter = new Meter(String);
+  const meter = new ProgressMeter(String);
   using progress = new ProgressLine(() => `searching keys: ${meter.text(search.state)}`);
   let count = 0;
   for await (const page of search.run({ ...session.longDeadline(), revision })) {

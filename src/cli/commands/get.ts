@@ -2,7 +2,7 @@
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { badArguments, badFeature } from "../../admin/failure.js";
 import { goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer, text } from "../command-line/flags.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
@@ -51,7 +51,7 @@ export default class Get extends BaseCommand<typeof ownFlags> {
     printer.mustSupport("range");
     const view = await pairView(session, decoding);
     const request = { ...baseRequest, revision: await resolveRevision(session) };
-    const { rangeParts, streamedParts } = await import("../tasks/range-parts.js"); // imported lazily, because it loads the client
+    const { rangeParts, streamedParts } = await import("../tasks/read-range-in-parts.js"); // imported lazily, because it loads the client
     const parts = flags.stream ? streamedParts(session, request) : rangeParts(session, request);
     for await (const { position, response } of parts) {
       const shown = flags["keys-only"] ? response : { ...response, kvs: response.kvs.map(view) };

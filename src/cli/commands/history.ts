@@ -2,7 +2,7 @@
 
 import { badArguments, badFeature } from "../../admin/failure.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 
@@ -33,12 +33,12 @@ export default class History extends BaseCommand<typeof flags> {
     if (diff && session.printer.format !== "simple") throw badFeature("--diff is only for `--write-out=simple`");
     const view = await pairView(session, decoding, diff ? "always" : "on-terminal");
     const { historyReport } = await import("../output/change-lines.js");
-    const { readHistory } = await import("../../admin/keys/history.js");
+    const { readHistory } = await import("../../admin/keys/key-history.js");
     const { printNote, printReport } = await import("../output/report.js");
     const plan = { key: byteTextToBytes(key), view, withDifferences: diff, isHumanReadable: session.isHumanReadable };
     let isEmpty = true;
-    for await (const past of readHistory(session.client, plan.key, session.longDeadline())) {
-      await printReport(session, [historyReport(past, plan)]);
+    for await (const entry of readHistory(session.client, plan.key, session.longDeadline())) {
+      await printReport(session, [historyReport(entry, plan)]);
       isEmpty = false;
     }
     if (isEmpty) await printNote(session, "the key has no history: it never existed, or was deleted and compacted");

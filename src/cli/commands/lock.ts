@@ -4,7 +4,7 @@ import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteText } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { integer } from "../command-line/flags.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";

@@ -4,7 +4,7 @@ import { badArguments } from "../../admin/failure.js";
 import { type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
@@ -77,7 +77,7 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
     const { Mirror } = await import("../transfer/mirror.js");
     const mirror = new Mirror({ source, destination }, plan);
     await mirror.refuseLoop();
-    await report(mirror, plan);
+    await runWithProgress(mirror, plan);
     await summarize(source, mirror);
   }
 }
@@ -131,13 +131,13 @@ function buildPlan(values: FlagValues<typeof flags>, move: PrefixMapping, revisi
  * Runs the mirror and shows progress on a terminal. Without `--until`, also prints the number of copied changes to stdout periodically, as
  * etcdctl does.
  */
-async function report(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
+async function runWithProgress(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
   if (showsProgress()) await mirror.measure();
   using progress = new ProgressLine(progressText(mirror));
   if (until !== undefined) return await mirror.run();
   const ending = new AbortController();
   try {
-    return await Promise.race([mirror.run(), totals(mirror, progress, ending.signal)]);
+    return await Promise.race([mirror.run(), printTotals(mirror, progress, ending.signal)]);
   } finally {
     ending.abort();
   }
@@ -146,7 +146,7 @@ async function report(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
 /** Interval between the totals printed to stdout. */
 const totalIntervalMs = 30_000;
 
-async function totals({ state }: Mirror, progress: ProgressLine, signal: AbortSignal): Promise<never> {
+async function printTotals({ state }: Mirror, progress: ProgressLine, signal: AbortSignal): Promise<never> {
   for (;;) {
     await delay(totalIntervalMs, undefined, { signal });
     progress.clear();

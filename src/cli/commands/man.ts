@@ -8,7 +8,7 @@ import { packageFolder } from "../../base/package-folder.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { withSignalsIgnored } from "../../base/signals.js";
 import { openFailure } from "../../base/system-errors.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { text } from "../command-line/flags.js";
 import { runCommand } from "../terminal/run-command.js";
 import { writeOut } from "../terminal/streams.js";

@@ -2,9 +2,9 @@
 
 import { badArguments } from "../../admin/failure.js";
 import { hexId } from "../../base/format-numbers.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { transfereeArgument } from "../command-line/argument-checks.js";
-import { memberId } from "../session/member-argument.js";
+import { resolveMemberId } from "../session/member-argument.js";
 import type { Session } from "../session/session.js";
 
 const flags = {} as const;
@@ -19,7 +19,7 @@ export default class MoveLeader extends BaseCommand<typeof flags> {
     const [text] = args;
     if (text === undefined || args.length !== 1) throw badArguments("move-leader command needs 1 argument");
     await using session = await this.connect("moveLeader");
-    const targetID = await memberId(session, text, transfereeArgument);
+    const targetID = await resolveMemberId(session, text, transfereeArgument);
     const remaining = session.remaining(); // one deadline for all the steps
     const leader = await findLeader(session, remaining);
     const options = session.at(leader.endpoint, remaining());

@@ -2,7 +2,7 @@
  * `move`: renames a key or a prefix. etcdctl has no such command and treats `move ID` as an abbreviation of `move-leader ID`. litectl does
  * the same when the only argument is a hex ID.
  */
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { parseRelocation, relocationFlags } from "./copy.js";
 
 export default class Move extends BaseCommand<typeof relocationFlags> {

@@ -1,5 +1,5 @@
 /** `options`: prints the global flags. */
-import { BaseCommand, oclifFlags } from "../command.js";
+import { BaseCommand, oclifFlags } from "../base-command.js";
 import { contextFlags, globalFlags } from "../command-line/flags.js";
 import { flagLines, maxLineWidth } from "../output/help.js";
 import { writeOut } from "../terminal/streams.js";

@@ -2,7 +2,7 @@
 
 import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, integer } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 
@@ -64,7 +64,7 @@ export default class Revert extends BaseCommand<typeof flags> {
       isDryRun,
       options: session.longDeadline(),
     };
-    const { revertPrefix } = await import("../tasks/key-change.js");
+    const { revertPrefix } = await import("../tasks/key-change-report.js");
     await revertPrefix(session, plan);
   }
 }
@@ -80,25 +80,26 @@ async function revertOne(
   session: Session,
   { key, revision: to, isDryRun, ignoresLeases }: RevertOptions,
 ): Promise<void> {
-  const { apply, isSameValue } = await import("../../admin/keys/key-change.js");
+  const { apply, isSameValue } = await import("../../admin/keys/compare-and-swap.js");
   const { skipReasons } = await import("../../admin/keys/revert-leases.js");
-  const { report, skipTexts, readKeyState } = await import("../tasks/key-change.js");
+  const { reportChange, skipTexts, readKeyState } = await import("../tasks/key-change-report.js");
   const [old, before] = [await readKeyState(session, key, to), await readKeyState(session, key)];
   const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
   const skipError = (reason: keyof typeof skipTexts): Failure => {
     const remedy = reason === "held" ? "use del to delete it anyway" : "use --no-leases to restore the value anyway";
     return new Failure(ExitCode.Error, `${goQuote(key)} was not reverted, because ${skipTexts[reason]}: ${remedy}`);
   };
-  const seen = before?.modRevision ?? 0n;
-  if (isSameValue(before?.value, change.after)) return await report(session, change, { revision: seen, mode: "done" });
+  const modRevision = before?.modRevision ?? 0n;
+  if (isSameValue(before?.value, change.after))
+    return await reportChange(session, change, { revision: modRevision, mode: "done" });
   const [skipped] = await skipReasons(session.client, [change], session.deadline());
   if (skipped !== undefined) throw skipError(skipped);
-  if (isDryRun) return await report(session, change, { revision: seen, mode: "dry-run" });
+  if (isDryRun) return await reportChange(session, change, { revision: modRevision, mode: "dry-run" });
   const revision = await apply(session.store, change, session.deadline()).catch((error: unknown) => {
     if (session.isError(error, "LeaseNotFound")) throw skipError("expired");
     if (!session.isError(error, "Conflict")) throw error;
     const problem = `${goQuote(key)} was changed concurrently, so nothing was written: check it and try again`;
     throw new Failure(ExitCode.Error, problem, { cause: error });
   });
-  await report(session, change, { revision, mode: "done" });
+  await reportChange(session, change, { revision, mode: "done" });
 }

@@ -1,6 +1,6 @@
 /** `shell`: an interactive shell that runs commands over one connection. etcdctl has no such command. */
 import { badArguments, quietFailure } from "../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 
 const flags = {} as const;
 

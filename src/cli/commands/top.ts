@@ -1,11 +1,11 @@
 /** `top`: a live view of a cluster's activity. */
 import { setTimeout as delay } from "node:timers/promises";
 import { badArguments, Failure } from "../../admin/failure.js";
-import type { LoadSampler } from "../../admin/members/load.js";
+import type { LoadSampler } from "../../admin/members/load-sampler.js";
 import { formatDuration, milliseconds } from "../../base/go-formats.js";
 import { aborted } from "../../base/signals.js";
 import { timerMsMax } from "../../base/timers.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, durationWithDays } from "../command-line/flags.js";
 import type { Session } from "../session/session.js";
 
@@ -51,18 +51,18 @@ interface SamplingOptions {
 export async function runTop(session: Session, { intervalMs, once }: SamplingOptions): Promise<void> {
   const [{ WriteCounter }, { LoadSampler }, { measurementReport }] = await Promise.all([
     import("../../admin/keys/write-counter.js"),
-    import("../../admin/members/load.js"),
+    import("../../admin/members/load-sampler.js"),
     import("../output/top-lines.js"),
   ]);
   await using counter = await WriteCounter.start(session, watchMsMax);
-  const measurer = await LoadSampler.start(session, counter);
+  const sampler = await LoadSampler.start(session, counter);
   if (session.isHumanReadable && !once) {
     session.muteNotices();
-    return await live(measurer, intervalMs);
+    return await runFullScreen(sampler, intervalMs);
   }
   for (;;) {
     await delay(intervalMs);
-    await session.print(measurementReport(await measurer.measure()));
+    await session.print(measurementReport(await sampler.measure()));
     if (once) return;
   }
 }
@@ -74,17 +74,17 @@ const watchMsMax = 2_000;
  * Draws samples on the full screen until the user quits. If a sample fails, shows the error and continues, because the next sample may
  * succeed.
  */
-async function live(measurer: LoadSampler, intervalMs: number): Promise<void> {
+async function runFullScreen(sampler: LoadSampler, intervalMs: number): Promise<void> {
   const { measurementLines } = await import("../output/top-lines.js");
   const { Screen } = await import("../terminal/full-screen.js");
   using screen = new Screen();
-  const left = aborted(screen.quitSignal);
+  const quit = aborted(screen.quitSignal);
   screen.show(() => ["measuring ..."]);
   for (;;) {
     // Rejects only when the user quits.
     await delay(intervalMs, undefined, { signal: screen.quitSignal }).catch(() => undefined);
     if (screen.quitSignal.aborted) return;
-    const result = await Promise.race([measurer.measure().catch(asFailure), left]);
+    const result = await Promise.race([sampler.measure().catch(asFailure), quit]);
     if (result === "interrupted") return;
     screen.show((rows) => (result instanceof Failure ? result.message.split("\n") : measurementLines(result, rows)));
   }

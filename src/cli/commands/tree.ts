@@ -1,16 +1,16 @@
 /** `tree`: shows the key hierarchy with key counts. etcdctl has no such command. */
 
 import { badArguments, badFeature } from "../../admin/failure.js";
-import { intervalRange, type KeyReader } from "../../admin/keys/ranges.js";
-import type { Branch, Order, Rest, Tree, TreePlan } from "../../admin/keys/tree.js";
+import { intervalToKeyRange, type KeyReader } from "../../admin/keys/ranges.js";
+import type { Branch, OmittedBranches, Order, Tree, TreePlan } from "../../admin/keys/tree.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { type KeyText, keyBytes, keyText, prefixInterval } from "../../base/keys.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
 import type { ReportItem, TextFormatter } from "../output/report.js";
 import type { Session } from "../session/session.js";
-import { Meter, ProgressLine } from "../terminal/progress-line.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 
 const flags = {
   at: atFlag,
@@ -44,15 +44,15 @@ export default class TreeCommand extends BaseCommand<typeof flags> {
     await using session = await this.connect("report");
     const { Tree: TreeClass } = await import("../../admin/keys/tree.js");
     const revision = await resolveRevision(session);
-    const past = revision === 0n ? {} : { revision };
+    const revisionOption = revision === 0n ? {} : { revision };
     const { readerForPrefix } = await import("../session/readable-keys.js");
     const reader = await readerForPrefix(session, keyBytes(plan.prefix));
-    const options = { ...session.longDeadline(), ...past };
+    const options = { ...session.longDeadline(), ...revisionOption };
     const withHistory = plan.order === "history";
-    const sized = withHistory
+    const fullPlan = withHistory
       ? { ...plan, compactRevision: await fetchCompactRevision(session, reader, plan.prefix) }
       : plan;
-    await print(session, new TreeClass(reader, sized, options), sized);
+    await print(session, new TreeClass(reader, fullPlan, options), fullPlan);
   }
 }
 
@@ -73,8 +73,8 @@ function parsePlan(args: readonly string[], values: FlagValues<typeof flags>): T
 }
 
 async function fetchCompactRevision(session: Session, reader: KeyReader, prefix: KeyText): Promise<bigint> {
-  const { fetchCompactRevision: compactRevisionOf } = await import("../../admin/keys/history-size.js");
-  return compactRevisionOf(reader, intervalRange(prefixInterval(prefix)), session.longDeadline());
+  const { fetchCompactRevision: fetchForRange } = await import("../../admin/keys/history-size.js");
+  return fetchForRange(reader, intervalToKeyRange(prefixInterval(prefix)), session.longDeadline());
 }
 
 /** Lines per write. On a terminal, each line is written immediately. */
@@ -82,7 +82,7 @@ const linesPerWrite = 256;
 
 async function print(session: Session, tree: Tree, plan: TreePlan): Promise<void> {
   const { printNote, printReport } = await import("../output/report.js");
-  const meter = new Meter(String);
+  const meter = new ProgressMeter(String);
   using progress = new ProgressLine(() => `scanning keys: ${meter.text(tree.state)}`);
   let lines: ReportItem[] = [];
   const flush = async (): Promise<void> => {
@@ -100,7 +100,11 @@ async function print(session: Session, tree: Tree, plan: TreePlan): Promise<void
 }
 
 /** Formats one entry: its key count, size, name and, for a prefix, its largest key. */
-function formatBranch(branch: Branch | Rest, { withSizes, compactRevision }: TreePlan, width: number): ReportItem {
+function formatBranch(
+  branch: Branch | OmittedBranches,
+  { withSizes, compactRevision }: TreePlan,
+  width: number,
+): ReportItem {
   const { keys, bytes, historyBytes } = branch;
   const withHistory = compactRevision !== undefined;
   const sizes = [...(withSizes ? [bytes] : []), ...(withHistory ? [historyBytes] : [])];
@@ -123,11 +127,11 @@ function formatBranch(branch: Branch | Rest, { withSizes, compactRevision }: Tre
     largest_key: largest && keyBytes(largest.key),
     largest_bytes: largest?.bytes,
   };
-  const note = (pen: TextFormatter): string => {
+  const largestKeyText = (pen: TextFormatter): string => {
     if (largest === undefined || branch.kind === "key") return "";
     return `  ${pen("(largest: ", "dim")}${pen(keyBytes(largest.key))}${pen(`, ${humanSize(BigInt(largest.bytes))})`, "dim")}`;
   };
-  return { text: (pen) => `${start}${nameText(pen, branch)}${note(pen)}\n`, data };
+  return { text: (pen) => `${start}${nameText(pen, branch)}${largestKeyText(pen)}\n`, data };
 }
 
 function nameText(

@@ -3,14 +3,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
-import { type CommandNode, resolveCommand } from "../command-line/find-command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagTable } from "../command-line/flags.js";
-import { type CommandLine, flagValues, parseCommandLine } from "../command-line/parse.js";
+import { type CommandLine, flagValues, parseCommandLine } from "../command-line/parse-flags.js";
+import { type CommandNode, resolveCommand } from "../command-line/resolve-command.js";
 import { splitWords } from "../command-line/split-txn-line.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
-import { deleteFlags, parseDeletion, pauseMs } from "./del.js";
+import { deleteFlags, parseDeletion, rangeDeleteDelayMs } from "./del.js";
 import { getFlags, getRequest } from "./get.js";
 import { putFlags, putRequest } from "./put.js";
 
@@ -81,7 +81,7 @@ async function parseWithWarning(line: string): Promise<RequestOp> {
   const { op, warning } = await parseRequest(line);
   if (warning !== undefined) {
     await writeError(warning);
-    await sleep(pauseMs);
+    await sleep(rangeDeleteDelayMs);
   }
   return op;
 }
@@ -91,7 +91,7 @@ export function parseCompare(line: string): Compare {
   const paren = line.indexOf("(");
   if (paren === -1) throw invalid(`malformed comparison: ${line}`);
   const target = line.slice(0, paren);
-  const { key, operator, value, isComplete } = scan(line.slice(paren + 1));
+  const { key, operator, value, isComplete } = scanCompare(line.slice(paren + 1));
   if (!isComplete) {
     throw invalid(`malformed comparison: ${line}; got ${target}(${goQuote(key)}) ${operator} ${goQuote(value)}`);
   }
@@ -110,14 +110,14 @@ const operators: ReadonlyMap<string, Compare["result"]> = new Map([
 ]);
 
 /** The parts of a compare. The first malformed part and all later parts are empty. */
-interface Scanned {
+interface CompareParts {
   readonly key: string;
   readonly operator: string;
   readonly value: string;
   readonly isComplete: boolean;
 }
 
-function scan(text: string): Scanned {
+function scanCompare(text: string): CompareParts {
   const key = leadingLiteral(text.trimStart());
   if (key === undefined) return { key: "", operator: "", value: "", isComplete: false };
   const [, operator = "", rest = ""] = /^\)\s+(\S+)(.*)$/su.exec(key.after) ?? [];
@@ -130,24 +130,24 @@ function comparison(target: string, value: string, line: string): Pick<Compare, 
   switch (target) {
     case "ver":
     case "version":
-      return { target: 0, targetUnion: { $case: "version", value: number(value, 10, line) } };
+      return { target: 0, targetUnion: { $case: "version", value: parseCompareNumber(value, 10, line) } };
     case "c":
     case "create":
-      return { target: 1, targetUnion: { $case: "createRevision", value: number(value, 10, line) } };
+      return { target: 1, targetUnion: { $case: "createRevision", value: parseCompareNumber(value, 10, line) } };
     case "m":
     case "mod":
-      return { target: 2, targetUnion: { $case: "modRevision", value: number(value, 10, line) } };
+      return { target: 2, targetUnion: { $case: "modRevision", value: parseCompareNumber(value, 10, line) } };
     case "val":
     case "value":
       return { target: 3, targetUnion: { $case: "value", value: byteTextToBytes(value) } };
     case "lease":
-      return { target: 4, targetUnion: { $case: "lease", value: number(value, 16, line) } };
+      return { target: 4, targetUnion: { $case: "lease", value: parseCompareNumber(value, 16, line) } };
     default:
       throw invalid(`malformed comparison: ${line} (unknown target ${target})`);
   }
 }
 
-function number(text: string, base: 10 | 16, line: string): bigint {
+function parseCompareNumber(text: string, base: 10 | 16, line: string): bigint {
   try {
     return parseInteger(text, { base, sign: "signed" });
   } catch (error) {

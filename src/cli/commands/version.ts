@@ -1,5 +1,5 @@
 /** `version`: prints the client and API versions without contacting a server. */
-import { BaseCommand, oclifFlags } from "../command.js";
+import { BaseCommand, oclifFlags } from "../base-command.js";
 import { writeOut } from "../terminal/streams.js";
 import { versionText } from "../version.js";
 

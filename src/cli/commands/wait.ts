@@ -4,7 +4,7 @@ import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes, formatDuration, goQuote, milliseconds } from "../../base/go-formats.js";
 import { after, timerMsMax } from "../../base/timers.js";
 import type { Delta, KeyValue, Snapshot } from "../../client/index.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { durationWithDays, text } from "../command-line/flags.js";
 import { hexBytes } from "../output/etcdctl-text.js";
 import type { Session } from "../session/session.js";

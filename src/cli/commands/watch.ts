@@ -3,14 +3,14 @@ import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import { badArguments, ExitCode, Failure, quietFailure } from "../../admin/failure.js";
-import type { Decoding } from "../../admin/values/decoded.js";
+import type { Decoding } from "../../admin/values/decode-for-display.js";
 import { byteText, goQuote, InputError } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import type { RawWatch } from "../../client/index.js";
-import { BaseCommand, type Call, oclifFlags } from "../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer } from "../command-line/flags.js";
-import { flagValues, parseCommandLine } from "../command-line/parse.js";
+import { flagValues, parseCommandLine } from "../command-line/parse-flags.js";
 import { splitWords } from "../command-line/split-txn-line.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 import { noDeadline } from "../session/each-endpoint.js";
@@ -163,10 +163,10 @@ class PrintedWatch {
   /** Prints responses until the server cancels the watch. */
   async run(): Promise<void> {
     for await (const response of this.watch) {
-      if (response.canceled) await this.ended(response);
-      else if (response.events.length > 0) await this.changed(response);
+      if (response.canceled) await this.onCanceled(response);
+      else if (response.events.length > 0) await this.onEvents(response);
       else if (response.created) this.created(response);
-      else await this.progressed(response);
+      else await this.onProgress(response);
     }
   }
 
@@ -176,7 +176,7 @@ class PrintedWatch {
     if (this.pendingProgress > 0) this.watch.requestProgress();
   }
 
-  private async changed(response: WatchResponse): Promise<void> {
+  private async onEvents(response: WatchResponse): Promise<void> {
     await this.print(response, this);
     if (this.order.command.length > 0) await runForEach(this.order.command, response);
   }
@@ -185,7 +185,7 @@ class PrintedWatch {
    * Prints a progress notification if the user requested one. The client also sends its own progress requests while it catches up, and the
    * responses to those are not printed.
    */
-  private async progressed(response: WatchResponse): Promise<void> {
+  private async onProgress(response: WatchResponse): Promise<void> {
     if (!this.order.request.progressNotify && this.pendingProgress === 0) return;
     this.pendingProgress = Math.max(0, this.pendingProgress - 1);
     if (this.pendingProgress > 0) this.watch.requestProgress();
@@ -193,15 +193,15 @@ class PrintedWatch {
     await this.session.print({ kind: "watch", response });
   }
 
-  private async ended(response: WatchResponse): Promise<void> {
+  private async onCanceled(response: WatchResponse): Promise<void> {
     this.reason = cancelReason(response);
     await writeError(`watch was canceled (${this.reason})`);
     // etcdctl prints an empty response for a watch that is rejected at creation.
-    await this.session.print({ kind: "watch", response: response.created ? refused : response });
+    await this.session.print({ kind: "watch", response: response.created ? rejectedResponse : response });
   }
 }
 
-const refused: WatchResponse = {
+const rejectedResponse: WatchResponse = {
   header: undefined,
   watchId: 0n,
   created: false,
@@ -270,11 +270,11 @@ export function parseWatchSpec(line: DashedArguments, flags: LineFlags, env: Wat
   const { keys, command } = keysAndCommand(line, env);
   if (keys.length === 0) throw badArguments("bad number of arguments");
   const request = createRequest(keys, flags);
-  if (request === undefined) throw badArguments(exclusive);
+  if (request === undefined) throw badArguments(rangeAndPrefixMessage);
   return { request, command };
 }
 
-const exclusive = "`range_end` and `--prefix` are mutually exclusive";
+const rangeAndPrefixMessage = "`range_end` and `--prefix` are mutually exclusive";
 
 function keysAndCommand({ args, argsBeforeDashes }: DashedArguments, env: WatchEnvironment) {
   const named = args.slice(0, argsBeforeDashes ?? args.length);
@@ -313,24 +313,24 @@ type WatchLine =
 /** Parses a line of `watch -i`. Throws Failure (exit code 128) for errors that end the command. */
 export function parseWatchLine(line: string, env: WatchEnvironment): WatchLine {
   const [name, ...words] = splitWords(line);
-  if (name === undefined) return wrong(`Invalid command: ${line} (watch and progress supported)`);
+  if (name === undefined) return invalidLine(`Invalid command: ${line} (watch and progress supported)`);
   if (name === "progress") return { kind: "progress" };
-  if (name !== "watch") return wrong(`Invalid command ${line} (only support watch)`);
+  if (name !== "watch") return invalidLine(`Invalid command ${line} (only support watch)`);
   if (words.length === 0 && env.key === "") {
-    return wrong(`Invalid command ${line} (command type or key is not provided)`);
+    return invalidLine(`Invalid command ${line} (command type or key is not provided)`);
   }
   const { flags, ...rest } = watchWords(words);
   const { keys, command } = keysAndCommand(rest, env);
   if (keys.length === 0) {
     if (command.length === 0) throw badArguments("bad number of arguments");
-    return wrong(`Invalid command ${line} (bad number of arguments)`);
+    return invalidLine(`Invalid command ${line} (bad number of arguments)`);
   }
   const request = createRequest(keys, flags);
-  if (request === undefined) return wrong(`Invalid command ${line} (${exclusive})`);
+  if (request === undefined) return invalidLine(`Invalid command ${line} (${rangeAndPrefixMessage})`);
   return { kind: "watch", order: { request, command }, ...(flags.at === "" ? {} : { at: flags.at }) };
 }
 
-function wrong(message: string): WatchLine {
+function invalidLine(message: string): WatchLine {
   return { kind: "wrong", message };
 }
 

@@ -14,7 +14,7 @@ import { createClient, type EtcdClient, type RawClient } from "../../client/inde
 import { keyRange } from "../command-line/argument-checks.js";
 import type { FlagValue, GlobalValues } from "../command-line/flags.js";
 import { currentShellState } from "../session/shell-state.js";
-import type { Candidate, Source } from "./word-kinds.js";
+import type { Candidate, Source } from "./argument-kinds.js";
 
 interface CandidateQuery {
   readonly source: Source;
@@ -90,7 +90,7 @@ interface Part {
  * If a range has more keys than this, it is split into several requests. That is faster, because the server counts every key in the range
  * of each request.
  */
-const countedMax = 10_000;
+const splitThresholdKeys = 10_000;
 
 /**
  * Lists the levels in a range, page by page. The keys of a single level can fill a whole page, so each request starts after the last level
@@ -104,7 +104,7 @@ async function listLevels(search: Search, { range, sharedBytes }: Part): Promise
     if (page === undefined) return { candidates, isComplete: false };
     candidates.push(...page.candidates);
     rest = page.rest;
-    if (rest === undefined || page.count <= countedMax) continue;
+    if (rest === undefined || page.count <= splitThresholdKeys) continue;
     const parts = splitRange(rest, sharedBytes).map((part) => ({ range: part, sharedBytes: sharedBytes + 1 }));
     const results = await Promise.all(parts.map((part) => listLevels(search, part)));
     candidates.push(...results.flatMap((result) => result.candidates));

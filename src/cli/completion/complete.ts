@@ -3,13 +3,13 @@
  * commands have a time limit and return no candidates on failure, so that an error never disturbs the line being typed.
  */
 import { parseDuration } from "../../base/go-formats.js";
-import { acceptedFlags, childrenOf, type Root, type TreeNode } from "../command-line/command-nodes.js";
-import { resolveCommand } from "../command-line/find-command.js";
+import { acceptedFlags, getChildren, type Root, type TreeNode } from "../command-line/command-nodes.js";
 import { type FlagTable, globalFlags } from "../command-line/flags.js";
-import { flagValues, parseCommandLine } from "../command-line/parse.js";
+import { flagValues, parseCommandLine } from "../command-line/parse-flags.js";
+import { resolveCommand } from "../command-line/resolve-command.js";
 import { helpSummary } from "../output/help.js";
-import { resolveSettings } from "../session/settings.js";
-import { argumentKind, type Candidate, type Source, valueKind, type WordKind } from "./word-kinds.js";
+import { resolveSettings } from "../session/resolve-settings.js";
+import { argumentKind, type Candidate, type Source, valueKind, type WordKind } from "./argument-kinds.js";
 
 /** Bit flags that control how the shell handles the candidates. The values match those of etcdctl's completion. */
 const Directive = {
@@ -120,7 +120,7 @@ function childrenAt(tree: Root, { before, partial }: CursorLine): Promise<Comple
 }
 
 async function children(node: TreeNode, partial: string): Promise<Completions> {
-  const entries = Object.entries(childrenOf(node));
+  const entries = Object.entries(getChildren(node));
   const candidates = entries.map(async ([word, child]) => ({ word, note: await getSummary(child) }));
   return startingWith(partial, await Promise.all(candidates));
 }
@@ -191,11 +191,15 @@ async function completeFromCluster(
   const timeoutMs = remainingMs(startedMs);
   const request = fetchCandidates({ source, partial, values, given, timeoutMs });
   // The RPC timeout does not interrupt a DNS lookup or a handshake, so race the request against a timer.
-  const found = await Promise.race([request, expiry(timeoutMs)]).catch(describeError);
+  const found = await Promise.race([request, timeoutAfter(timeoutMs)]).catch(describeError);
   if (typeof found === "string")
     return { candidates: [], directive, remark: `${values.endpoints.join(",")}: ${found}` };
-  const isOpen = found.candidates.some(({ word }) => word.endsWith("/"));
-  const completions = startingWith(partial, found.candidates, isOpen ? directive | Directive.NoSpace : directive);
+  const hasDeeperLevel = found.candidates.some(({ word }) => word.endsWith("/"));
+  const completions = startingWith(
+    partial,
+    found.candidates,
+    hasDeeperLevel ? directive | Directive.NoSpace : directive,
+  );
   return found.isComplete
     ? completions
     : { ...completions, remark: `${values.endpoints.join(",")}: timed out, so the list is incomplete` };
@@ -209,7 +213,7 @@ async function describeError(error: unknown): Promise<string> {
   return text === deadlineText ? timeoutText : text;
 }
 
-function expiry(timeoutMs: number): Promise<string> {
+function timeoutAfter(timeoutMs: number): Promise<string> {
   return new Promise((resolve) => {
     setTimeout(() => resolve(timeoutText), timeoutMs).unref();
   });

@@ -2,8 +2,9 @@
  * The scripts that `completion SHELL` prints. The scripts contain no list of commands. Each script passes the words up to the cursor to
  * `__complete` and shows the result. The words are passed literally; nothing in the line is evaluated.
  */
+
+import { shells } from "./argument-kinds.js";
 import { remarkPrefix } from "./complete.js";
-import { shells } from "./word-kinds.js";
 
 type Shell = (typeof shells)[number];
 

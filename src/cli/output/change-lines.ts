@@ -2,8 +2,8 @@
  * Human-readable output of key changes for `watch` and `history`: a line with the time and kind of change, followed by the value or a diff.
  */
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import type { ChangeKind, HistoryEntry } from "../../admin/keys/history.js";
-import { intervalRange } from "../../admin/keys/ranges.js";
+import type { ChangeKind, HistoryEntry } from "../../admin/keys/key-history.js";
+import { intervalToKeyRange } from "../../admin/keys/ranges.js";
 import { changeSummary } from "../../admin/values/change-summary.js";
 import { diffLines, diffStyles } from "../../admin/values/line-diff.js";
 import { formatUtc, leaseId } from "../../base/format-numbers.js";
@@ -11,8 +11,8 @@ import { rangeToInterval } from "../../base/keys.js";
 import { type CallOptions, type EtcdClient, isEtcdError, type Moment } from "../../client/index.js";
 import { writeStyled } from "../terminal/streams.js";
 import type { PairView } from "./decode-flag.js";
+import { shortTimeText, timeText } from "./format-time.js";
 import { createFormatter, type OutputSettings, type ReportItem, type TextFormatter } from "./report.js";
-import { shortTimeText, timeText } from "./times.js";
 
 interface KeyChange {
   readonly kind: ChangeKind;
@@ -25,11 +25,11 @@ interface KeyChange {
 const changeStyles = { created: "green", changed: "yellow", deleted: "red" } as const;
 
 /** Formats the heading of a change. Callers omit `key` if all their output is about one key. */
-function changeLine(pen: TextFormatter, { kind, revision, lease, author }: KeyChange, key?: Uint8Array): string {
-  const name = key === undefined ? "" : ` ${pen(key, "bold")}`;
-  const binding = lease === 0n ? "" : pen(`, lease ${leaseId(lease)}`, "dim");
-  const by = author === undefined ? "" : `, by ${pen(Buffer.from(author))}`;
-  return `revision ${revision}: ${pen(kind, changeStyles[kind])}${name}${by}${binding}\n`;
+function changeLine(formatter: TextFormatter, { kind, revision, lease, author }: KeyChange, key?: Uint8Array): string {
+  const name = key === undefined ? "" : ` ${formatter(key, "bold")}`;
+  const leaseText = lease === 0n ? "" : formatter(`, lease ${leaseId(lease)}`, "dim");
+  const by = author === undefined ? "" : `, by ${formatter(Buffer.from(author))}`;
+  return `revision ${revision}: ${formatter(kind, changeStyles[kind])}${name}${by}${leaseText}\n`;
 }
 
 interface Pair {
@@ -38,16 +38,20 @@ interface Pair {
 }
 
 /** Formats a line diff between two values, after decoding both for display. */
-function valueChange(pen: TextFormatter, view: PairView, { before, after }: { before: Pair; after: Pair }): string {
+function valueChange(
+  formatter: TextFormatter,
+  view: PairView,
+  { before, after }: { before: Pair; after: Pair },
+): string {
   const [old = "", next = ""] = [before, after].map((pair) => Buffer.from(view(pair).value).toString());
   const [first, ...lines] = diffLines(old, next);
   if (first === undefined) {
     const isSame = Buffer.compare(before.value, after.value) === 0;
-    return `${pen(isSame ? "(the same value)" : "(the bytes differ, but display the same)", "dim")}\n`;
+    return `${formatter(isSame ? "(the same value)" : "(the bytes differ, but display the same)", "dim")}\n`;
   }
   // Omit the first hunk header if the hunk starts at the first line.
   const shown = /^@@ -[01]\b/.test(first) ? lines : [first, ...lines];
-  return shown.map((line) => `${pen(line, diffStyles[line[0] as "-"])}\n`).join("");
+  return shown.map((line) => `${formatter(line, diffStyles[line[0] as "-"])}\n`).join("");
 }
 
 type Event = WatchResponse["events"][number];
@@ -55,7 +59,7 @@ type Event = WatchResponse["events"][number];
 /** The time and author of an event, if known. `seen` means that the server has no timestamp and `time` is the arrival time. */
 export type EventTimestamp = Moment & { readonly seen?: true };
 
-interface Watched {
+interface WatchedRange {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
   /** The store revision when the watch started. Events with a higher revision are live. */
@@ -67,10 +71,10 @@ interface Watched {
 export async function fetchEventTimestamps(
   client: EtcdClient,
   events: readonly Event[],
-  { key, rangeEnd, beganAt, options }: Watched,
+  { key, rangeEnd, beganAt, options }: WatchedRange,
 ): Promise<readonly EventTimestamp[]> {
   const revisions = events.map(({ kv }) => kv?.modRevision ?? 0n);
-  const range = rangeEnd.length === 0 ? key : intervalRange(rangeToInterval(key, rangeEnd));
+  const range = rangeEnd.length === 0 ? key : intervalToKeyRange(rangeToInterval(key, rangeEnd));
   try {
     const known = await client.moments(range, revisions, options);
     return revisions.map((revision) => known.get(revision) ?? {});
@@ -83,27 +87,35 @@ export async function fetchEventTimestamps(
 }
 
 /** Formats an event. If the event includes the previous value, shows a diff instead of the new value. */
-function eventText(pen: TextFormatter, view: PairView, { type, kv, prevKv }: Event, timestamp: EventTimestamp): string {
+function eventText(
+  formatter: TextFormatter,
+  view: PairView,
+  { type, kv, prevKv }: Event,
+  timestamp: EventTimestamp,
+): string {
   if (kv === undefined) return "";
   const { time } = timestamp;
   const clock =
     time === undefined ? "" : `${timestamp.seen ? "seen " : ""}${shortTimeText(time)}${uncertaintySuffix(timestamp)}`;
   const kind = type !== 0 ? "deleted" : kv.version === 1n ? "created" : "changed";
   const change = { kind, revision: kv.modRevision, lease: kv.lease, author: formatAuthor(timestamp) } as const;
-  const line = `${clock === "" ? "" : `${pen(clock, "dim")}  `}${changeLine(pen, change, kv.key)}`;
+  const line = `${clock === "" ? "" : `${formatter(clock, "dim")}  `}${changeLine(formatter, change, kv.key)}`;
   if (kind === "deleted") return line;
   const isDifference = prevKv !== undefined;
-  return line + (isDifference ? valueChange(pen, view, { before: prevKv, after: kv }) : pen.block(view(kv).value));
+  return (
+    line +
+    (isDifference ? valueChange(formatter, view, { before: prevKv, after: kv }) : formatter.block(view(kv).value))
+  );
 }
 
 /** Writes events in human-readable form. */
 export async function writeEvents(
-  readers: OutputSettings,
+  output: OutputSettings,
   view: PairView,
   events: readonly (readonly [event: Event, timestamp: EventTimestamp])[],
 ): Promise<void> {
-  const pen = createFormatter(readers);
-  await writeStyled(events.map(([event, timestamp]) => eventText(pen, view, event, timestamp)).join(""));
+  const formatter = createFormatter(output);
+  await writeStyled(events.map(([event, timestamp]) => eventText(formatter, view, event, timestamp)).join(""));
 }
 
 function uncertaintySuffix({ uncertain }: Moment): string {
@@ -123,47 +135,47 @@ interface HistoryView {
 }
 
 /** Builds the report for one change in the history of a key. */
-export function historyReport(past: HistoryEntry, plan: HistoryView): ReportItem {
-  const { revision, kind } = past;
-  if (past.kind === "compacted") {
+export function historyReport(entry: HistoryEntry, plan: HistoryView): ReportItem {
+  const { revision, kind } = entry;
+  if (entry.kind === "compacted") {
     const text = `compacted at revision ${revision}: earlier changes are gone`;
-    return { text: (pen) => `${pen(text, "dim")}\n`, data: { revision, change: kind } };
+    return { text: (formatter) => `${formatter(text, "dim")}\n`, data: { revision, change: kind } };
   }
-  const text = (pen: TextFormatter): string =>
-    plan.isHumanReadable ? terminalText(pen, past, plan) : plainText(pen, past, plan);
-  const { time, uncertain, user, expired } = past;
+  const text = (formatter: TextFormatter): string =>
+    plan.isHumanReadable ? terminalText(formatter, entry, plan) : plainText(formatter, entry, plan);
+  const { time, uncertain, user, expired } = entry;
   const timestamp = { time: time && formatUtc(time), uncertain, user, expired_lease: expired };
-  if (past.kind === "deleted") return { text, data: { revision, change: kind, ...timestamp } };
-  const { version, lease, value } = past;
+  if (entry.kind === "deleted") return { text, data: { revision, change: kind, ...timestamp } };
+  const { version, lease, value } = entry;
   return { text, data: { revision, change: kind, ...timestamp, version, lease, value } };
 }
 
 type PastChange = Exclude<HistoryEntry, { readonly kind: "compacted" }>;
 
 /** Formats a change for scripts. Omits the time and author, so that the output is the same for litecd and etcd. */
-function plainText(pen: TextFormatter, past: PastChange, plan: HistoryView): string {
-  const { kind, revision } = past;
-  if (past.kind === "deleted") return changeLine(pen, { kind, revision, lease: 0n });
-  return changeLine(pen, { kind, revision, lease: past.lease ?? 0n }) + valueText(pen, past, plan);
+function plainText(formatter: TextFormatter, entry: PastChange, plan: HistoryView): string {
+  const { kind, revision } = entry;
+  if (entry.kind === "deleted") return changeLine(formatter, { kind, revision, lease: 0n });
+  return changeLine(formatter, { kind, revision, lease: entry.lease ?? 0n }) + valueText(formatter, entry, plan);
 }
 
 /**
  * Formats a change for a terminal, with a one-line summary where possible: `21 December 14:02:11, ada: replicas 7 → 9`. If the change
  * cannot be summarized, the value is printed below the line.
  */
-function terminalText(pen: TextFormatter, past: PastChange, plan: HistoryView): string {
-  const { time, revision, kind } = past;
-  const when = time === undefined ? `revision ${revision}` : `${timeText(time)}${uncertaintySuffix(past)}`;
-  const author = formatAuthor(past);
-  const start = `${pen(when, "bold")}${author === undefined ? "" : `, ${pen(Buffer.from(author))}`}: `;
-  const revisionSuffix = time === undefined ? "" : pen(`, revision ${revision}`, "dim");
-  if (past.kind === "deleted") return `${start}${pen(kind, changeStyles[kind])}${revisionSuffix}\n`;
-  const { lease, before } = past;
-  const end = `${lease === undefined ? "" : pen(`, lease ${leaseId(lease)}`, "dim")}${revisionSuffix}\n`;
-  const [old, next] = [before, past.value].map((value) => value && readable(plan, value));
+function terminalText(formatter: TextFormatter, entry: PastChange, plan: HistoryView): string {
+  const { time, revision, kind } = entry;
+  const when = time === undefined ? `revision ${revision}` : `${timeText(time)}${uncertaintySuffix(entry)}`;
+  const author = formatAuthor(entry);
+  const start = `${formatter(when, "bold")}${author === undefined ? "" : `, ${formatter(Buffer.from(author))}`}: `;
+  const revisionSuffix = time === undefined ? "" : formatter(`, revision ${revision}`, "dim");
+  if (entry.kind === "deleted") return `${start}${formatter(kind, changeStyles[kind])}${revisionSuffix}\n`;
+  const { lease, before } = entry;
+  const end = `${lease === undefined ? "" : formatter(`, lease ${leaseId(lease)}`, "dim")}${revisionSuffix}\n`;
+  const [old, next] = [before, entry.value].map((value) => value && readable(plan, value));
   const summary = old === undefined || plan.withDifferences ? undefined : changeSummary(old, next ?? "");
-  if (summary !== undefined) return `${start}${pen(Buffer.from(summary))}${end}`;
-  return `${start}${pen(kind, changeStyles[kind])}${end}${valueText(pen, past, plan)}`;
+  if (summary !== undefined) return `${start}${formatter(Buffer.from(summary))}${end}`;
+  return `${start}${formatter(kind, changeStyles[kind])}${end}${valueText(formatter, entry, plan)}`;
 }
 
 function readable({ key, view }: HistoryView, value: Uint8Array): string {
@@ -171,11 +183,11 @@ function readable({ key, view }: HistoryView, value: Uint8Array): string {
 }
 
 function valueText(
-  pen: TextFormatter,
+  formatter: TextFormatter,
   { value, before }: Exclude<PastChange, { readonly kind: "deleted" }>,
   { key, view, withDifferences }: HistoryView,
 ): string {
   const after = { key, value };
-  if (!withDifferences || before === undefined) return pen.block(view(after).value);
-  return valueChange(pen, view, { before: { key, value: before }, after });
+  if (!withDifferences || before === undefined) return formatter.block(view(after).value);
+  return valueChange(formatter, view, { before: { key, value: before }, after });
 }

@@ -1,6 +1,6 @@
 /** The `--decode` flag. By default, a pipe gets raw values as from etcdctl, and a terminal gets readable values. */
 import { badFeature } from "../../admin/failure.js";
-import type { Decoding } from "../../admin/values/decoded.js";
+import type { Decoding } from "../../admin/values/decode-for-display.js";
 import { type FlagTable, text } from "../command-line/flags.js";
 import type { OutputSettings } from "./report.js";
 
@@ -41,16 +41,16 @@ export function parseDecoding(flag: string): Decoding | undefined {
  * Throws Failure (exit code 4) if a decoding is combined with an output format other than `simple`.
  */
 export async function pairView(
-  readers: OutputSettings,
+  output: OutputSettings,
   decoding: Decoding | undefined,
   readable: "always" | "on-terminal" = "on-terminal",
 ): Promise<PairView> {
-  if (decoding !== undefined && readers.printer.format !== "simple") {
+  if (decoding !== undefined && output.printer.format !== "simple") {
     throw badFeature("--decode is only for `--write-out=simple`");
   }
-  const isWanted = readable === "always" || (readers.isHumanReadable && !readers.values.hex);
+  const isWanted = readable === "always" || (output.isHumanReadable && !output.values.hex);
   const isReadable = isWanted && decoding !== "none";
   if (!isReadable && (decoding === undefined || decoding === "none")) return (pair) => pair;
-  const { shownValue } = await import("../../admin/values/decoded.js");
+  const { shownValue } = await import("../../admin/values/decode-for-display.js");
   return (pair) => ({ ...pair, value: shownValue(pair, decoding, isReadable) });
 }

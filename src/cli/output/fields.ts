@@ -8,8 +8,8 @@ import {
   type EndpointHash,
   type EndpointHealth,
   type EndpointStatus,
-  edges,
   type Printer,
+  partEdges,
   type ResultOf,
   type Style,
 } from "./results.js";
@@ -113,7 +113,7 @@ function range(response: rpc.RangeResponse, style: Style): Line[] {
 }
 
 function rangePart({ response, ...part }: Omit<ResultOf<"range">, "kind">, style: Style): Line[] {
-  const { begins, ends } = edges(part);
+  const { begins, ends } = partEdges(part);
   const totals: Line[] = [
     ["More", response.more],
     ["Count", response.count],

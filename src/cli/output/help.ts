@@ -21,7 +21,7 @@ export function commandHelp({ usage, text, examples, flags, part }: CommandHelp)
     `Usage:\n${wrapParagraphs(`  litectl ${usage}`, columns, 6)}\n`,
     examples.length === 0 || part === "usage" ? "" : `Examples:\n${examples.map((line) => `  ${line}\n`).join("")}`,
     Object.keys(flags).length === 0 ? "" : `Flags:\n${flagLines(flags, columns)}`,
-    usage.startsWith(offlineTool) ? "" : "Use 'litectl options' for the flags that every command accepts.\n",
+    usage.startsWith(utlPrefix) ? "" : "Use 'litectl options' for the flags that every command accepts.\n",
   ];
   return sections.filter((section) => section !== "").join("\n");
 }
@@ -79,21 +79,21 @@ export interface HelpSection {
 export function listHelp(head: { text: string; usage: string }, sections: readonly HelpSection[]): string {
   const columns = maxLineWidth("stdout");
   const lists = sections.map(({ title, entries }) => `${title}:\n${aligned(entries, columns)}`);
-  const isOffline = head.usage.startsWith(offlineTool);
+  const isOffline = head.usage.startsWith(utlPrefix);
   const parts = [
     `${wrapParagraphs(head.text, columns)}\n`,
     `Usage:\n  litectl ${head.usage}\n`,
     ...lists,
-    isOffline ? "Use 'litectl utl [command] --help' for more about a command.\n" : closing,
+    isOffline ? "Use 'litectl utl [command] --help' for more about a command.\n" : rootFooter,
   ];
   return parts.join("\n");
 }
 
-const closing =
+const rootFooter =
   "Use 'litectl [command] --help' for more about a command,\nand 'litectl options' for the flags that every command accepts.\n";
 
 /** Prefix of the commands that come from etcdutl. */
-const offlineTool = "utl ";
+const utlPrefix = "utl ";
 
 /** Lists flags alphabetically with their names, summary and default. Each flag takes one line unless the terminal is too narrow. */
 export function flagLines(flags: FlagTable, columns = Number.POSITIVE_INFINITY): string {

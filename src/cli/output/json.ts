@@ -17,8 +17,8 @@ import {
   type EndpointHealth,
   type EndpointStatus,
   type EventFields,
-  edges,
   type Printer,
+  partEdges,
   type ResultOf,
   type Style,
 } from "./results.js";
@@ -88,8 +88,8 @@ export const jsonPrinter: Printer = {
     ]);
   },
   event: ({ level, message, time, facts }) => {
-    const all: EventFields = { level, ts: time.toISOString(), msg: message, ...facts };
-    const members = Object.entries(all);
+    const allFields: EventFields = { level, ts: time.toISOString(), msg: message, ...facts };
+    const members = Object.entries(allFields);
     return line(members.map(([name, value]) => [name, typeof value === "number" ? `${value}` : jsonString(value)]));
   },
   report: ({ data }) => `${reportText(data)}\n`,
@@ -149,7 +149,7 @@ function rangeMembers(response: rpc.RangeResponse): JsonMember[] {
 
 /** Formats one part of a large range that is printed incrementally. The concatenated parts equal the JSON line of the whole range. */
 function rangeText({ response, ...part }: ResultOf<"range">): string {
-  const { begins, ends } = edges(part);
+  const { begins, ends } = partEdges(part);
   if (begins && ends) return line(rangeMembers(response));
   const { kvs, more, count } = response;
   const pairs = kvs.map(keyValue).join(",");

@@ -1,6 +1,6 @@
 /** The protobuf format: the bytes of the response message, with nothing between the messages of a stream. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { edges, type HeaderOnly, type Printer, type ResultOf } from "./results.js";
+import { type HeaderOnly, type Printer, partEdges, type ResultOf } from "./results.js";
 
 /** The printer of `-w protobuf`. */
 export const protobufPrinter: Printer = {
@@ -43,7 +43,7 @@ function encodeHeaderOnly({ header }: HeaderOnly): Uint8Array {
  * equal the message of the whole range.
  */
 function rangePart({ response, ...part }: ResultOf<"range">): Uint8Array {
-  const { begins, ends } = edges(part);
+  const { begins, ends } = partEdges(part);
   const { header, kvs, more, count } = response;
   const totals = ends ? { more, count } : { more: false, count: 0n };
   return rpc.RangeResponse.encode({ header: begins ? header : undefined, kvs, ...totals }).finish();

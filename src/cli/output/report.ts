@@ -21,7 +21,7 @@ export interface TextFormatter {
 /** One result, in both text and JSON form. */
 export interface ReportItem {
   /** Returns one or more lines, ending with a line feed. */
-  readonly text: (pen: TextFormatter) => string;
+  readonly text: (formatter: TextFormatter) => string;
   /** The object that `-w json` prints on its own line. */
   readonly data: ReportData;
 }
@@ -60,10 +60,10 @@ export function createFormatter({
 
 /** Prints a batch of results in a single write. */
 export async function printReport(output: OutputSettings, items: readonly ReportItem[]): Promise<void> {
-  const pen = createFormatter(output);
-  if (output.isHumanReadable) return writeStyled(items.map(({ text }) => text(pen)).join(""));
+  const formatter = createFormatter(output);
+  if (output.isHumanReadable) return writeStyled(items.map(({ text }) => text(formatter)).join(""));
   const texts = items.map(({ text, data }) => {
-    const printed = output.printer.print({ kind: "report", text: text(pen), data });
+    const printed = output.printer.print({ kind: "report", text: text(formatter), data });
     return typeof printed === "string" ? printed : byteText(printed);
   });
   return writeOut(texts.join(""));

@@ -1,7 +1,7 @@
 /** The results that commands pass to a printer, and the `Printer` type, which maps each kind of result to a formatting function. */
 
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import type { Difference } from "../../admin/keys/comparison.js";
+import type { Difference } from "../../admin/keys/compare-keys.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 
 /** Every printable result. `message` is the line that the simple format prints if the response has nothing to show. */
@@ -133,7 +133,7 @@ export interface RangePart {
 }
 
 /** Returns whether a part is the first of its range, and whether it is the last. */
-export function edges({ position = "whole" }: Partial<Pick<RangePart, "position">>): {
+export function partEdges({ position = "whole" }: Partial<Pick<RangePart, "position">>): {
   begins: boolean;
   ends: boolean;
 } {

@@ -21,7 +21,7 @@ export const simplePrinter: Printer = {
   range: ({ response, valueOnly }, style) => {
     return valueOnly ? bytesLines(response.kvs.map((kv) => shown(kv.value, style))) : pairs(response.kvs, style);
   },
-  put: ({ response }, style) => joined(["OK\n", pairs(some(response.prevKv), style)]),
+  put: ({ response }, style) => joined(["OK\n", pairs(toList(response.prevKv), style)]),
   deleteRange: ({ response }, style) => joined([`${response.deleted}\n`, pairs(response.prevKvs, style)]),
   txn: ({ response }, style) => txn(response, style),
   watch: ({ response }, style) => joined(response.events.map((event) => eventLines(event, style))),
@@ -79,7 +79,7 @@ function joined(parts: readonly (string | Uint8Array)[]): Uint8Array {
   return Buffer.concat(parts.map((part) => (typeof part === "string" ? byteTextToBytes(part) : part)));
 }
 
-function some<T>(value: T | undefined): readonly T[] {
+function toList<T>(value: T | undefined): readonly T[] {
   return value === undefined ? [] : [value];
 }
 
@@ -101,7 +101,7 @@ function opText({ response }: rpc.ResponseOp, style: Style): Uint8Array {
     case "responseRange":
       return pairs(response.value.kvs, style);
     case "responsePut":
-      return joined(["OK\n", pairs(some(response.value.prevKv), style)]);
+      return joined(["OK\n", pairs(toList(response.value.prevKv), style)]);
     case "responseDeleteRange":
       return joined([`${response.value.deleted}\n`, pairs(response.value.prevKvs, style)]);
     case "responseTxn":
@@ -112,7 +112,7 @@ function opText({ response }: rpc.ResponseOp, style: Style): Uint8Array {
 }
 
 function eventLines({ type, kv, prevKv }: rpc.WatchResponse["events"][number], style: Style): Uint8Array {
-  return joined([type === 0 ? "PUT\n" : "DELETE\n", pairs([...some(prevKv), ...some(kv)], style)]);
+  return joined([type === 0 ? "PUT\n" : "DELETE\n", pairs([...toList(prevKv), ...toList(kv)], style)]);
 }
 
 function leaseLine({ ID }: rpc.LeaseStatus): string {

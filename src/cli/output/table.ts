@@ -2,8 +2,8 @@
 import Table from "cli-table3";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
+import { cellWidth, cutToWidth } from "../terminal/display-width.js";
 import { isAtTerminal } from "../terminal/streams.js";
-import { cellWidth, cutToWidth } from "../terminal/width.js";
 import {
   endpointHashColumns,
   endpointHashRows,

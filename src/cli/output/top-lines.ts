@@ -1,18 +1,18 @@
 /** Formats a measurement of `litectl top` as text, JSON or a table. */
 
 import type { PrefixWrites } from "../../admin/keys/write-counter.js";
-import type { Measurement, MemberLoad } from "../../admin/members/load.js";
+import type { Measurement, MemberLoad } from "../../admin/members/load-sampler.js";
 import { memberName } from "../../admin/members/member-name.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
-import { cellWidth } from "../terminal/width.js";
+import { cellWidth } from "../terminal/display-width.js";
 import { type ResultOf } from "./results.js";
 
 const memberColumns = ["MEMBER", "ROLE", "CALLS/S", "READ", "FSYNC", "SIZE", "IN USE", "QUOTA"];
 
 /** Formats the cluster summary, the members, and at most `prefixesMax` key prefixes. */
-export function measurementLines(measurement: Measurement, partsMax: number): readonly string[] {
+export function measurementLines(measurement: Measurement, prefixesMax: number): readonly string[] {
   const { members } = measurement;
   return [
     headline(measurement),
@@ -20,15 +20,15 @@ export function measurementLines(measurement: Measurement, partsMax: number): re
     ...aligned([memberColumns, ...members.map(memberCells)], ["left", "left"]),
     ...members.flatMap((member) => (member.problem === undefined ? [] : [`${memberName(member)}: ${member.problem}`])),
     "",
-    ...partLines(measurement, partsMax),
+    ...prefixLines(measurement, prefixesMax),
   ];
 }
 
-function partLines({ parts, partsProblem, seconds }: Measurement, partsMax: number): readonly string[] {
+function prefixLines({ parts, partsProblem, seconds }: Measurement, prefixesMax: number): readonly string[] {
   if (partsProblem !== undefined) return [`Cannot count writes per prefix: ${partsProblem}`];
   if (parts.length === 0) return ["No keys were written."];
   return aligned(
-    [["WRITES/S", "KEYS"], ...parts.slice(0, partsMax).map((part) => partCells(part, seconds))],
+    [["WRITES/S", "KEYS"], ...parts.slice(0, prefixesMax).map((part) => prefixCells(part, seconds))],
     ["right", "left"],
   );
 }
@@ -56,7 +56,7 @@ function memberCells(member: MemberLoad): readonly string[] {
   ];
 }
 
-function partCells({ prefix, writes }: PrefixWrites, seconds: number): readonly string[] {
+function prefixCells({ prefix, writes }: PrefixWrites, seconds: number): readonly string[] {
   return [rate(writes / seconds), prefix === undefined ? "(others)" : escapeToOneLine(prefix)];
 }
 
@@ -88,7 +88,7 @@ function aligned(rows: readonly (readonly string[])[], sides: readonly ("left" |
 }
 
 /** Maximum number of key prefixes printed outside full-screen mode. */
-const printedPartsMax = 10;
+const printedPrefixesMax = 10;
 
 export function measurementReport(measurement: Measurement): ResultOf<"report"> {
   const { time, seconds, revision, revisionsPerSecond, members, parts, partsProblem } = measurement;
@@ -98,14 +98,14 @@ export function measurementReport(measurement: Measurement): ResultOf<"report"> 
     revision,
     revisions_per_second: rounded(revisionsPerSecond),
     members: members.map(memberData),
-    keys: parts.slice(0, printedPartsMax).map(({ prefix, writes }) => {
+    keys: parts.slice(0, printedPrefixesMax).map(({ prefix, writes }) => {
       return { prefix, writes_per_second: rounded(writes / seconds) };
     }),
     keys_error: partsProblem,
   };
   return {
     kind: "report",
-    text: `${measurementLines(measurement, printedPartsMax).join("\n")}\n`,
+    text: `${measurementLines(measurement, printedPrefixesMax).join("\n")}\n`,
     data,
     table: { columns: memberColumns, rows: members.map(memberCells) },
   };

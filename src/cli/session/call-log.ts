@@ -11,7 +11,7 @@ export function logCalls(): Disposable {
     observe("litecd:connection", ({ type, endpoint, durationMs, cause }) => {
       log(type === "failed" ? "could not connect" : type, { endpoint, durationMs, error: cause });
     }),
-    observe("litecd:call:attempt", ({ call, ...facts }) => log(call.path, facts)),
+    observe("litecd:call:attempt", ({ call, ...fields }) => log(call.path, fields)),
   ];
   return {
     [Symbol.dispose]: () => {

@@ -12,7 +12,11 @@ const idDigitsMin = 12;
  * Resolves `text` to a member ID. `parseId` parses an ID, and throws Failure (exit code 128) with etcdctl's message if the ID is invalid.
  * That error is rethrown only if no member is named `text`.
  */
-export async function memberId(session: Session, text: string, parseId: (text: string) => bigint): Promise<bigint> {
+export async function resolveMemberId(
+  session: Session,
+  text: string,
+  parseId: (text: string) => bigint,
+): Promise<bigint> {
   const id = tryParseId(text, parseId);
   if (typeof id === "bigint" && text.length >= idDigitsMin) return id;
   const { members } = await session.raw.cluster

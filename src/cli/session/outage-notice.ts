@@ -4,7 +4,7 @@ import type { UserInteraction } from "../../admin/connection/connection.js";
 import { withFlagNames } from "../../admin/error-text.js";
 import type { EtcdClient, StatusEvent } from "../../client/index.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
-import { askPassword } from "../terminal/passwords.js";
+import { promptForPassword } from "../terminal/passwords.js";
 import { isStderrInteractive, writeError, writeLog, writeStyled } from "../terminal/streams.js";
 
 /**
@@ -14,7 +14,7 @@ import { isStderrInteractive, writeError, writeLog, writeStyled } from "../termi
 export function createPrompter(passwordCommand: readonly string[] | undefined): UserInteraction {
   return {
     passwordCommand,
-    askPassword: () => askPassword("Password: "),
+    askPassword: () => promptForPassword("Password: "),
     notify: writeError,
     noteWaiting: (client) => new OutageNotice(client),
   };

@@ -16,7 +16,7 @@ export async function readerForPrefix(session: Session, prefix: Uint8Array): Pro
 }
 
 /** The source and destination prefixes of a comparison. */
-interface Pairing {
+interface PrefixPair {
   readonly prefix: Uint8Array;
   readonly destPrefix: Uint8Array;
 }
@@ -28,22 +28,22 @@ interface Pairing {
 export async function comparisonReaders(
   here: Session,
   there: Session,
-  { prefix, destPrefix }: Pairing,
+  { prefix, destPrefix }: PrefixPair,
 ): Promise<{ readonly here: KeyReader; readonly there: KeyReader }> {
   const [from, to] = [keyText(prefix), keyText(destPrefix)];
   const ours = await readableIntervals(here, prefixInterval(from));
   const theirs = here === there && from === to ? ours : await readableIntervals(there, prefixInterval(to));
   if (isEverything(ours) && isEverything(theirs)) return { here: here.client, there: there.client };
-  const both = ours
+  const sharedIntervals = ours
     .map((interval) => remapInterval(interval, from, to))
     .flatMap((one) => theirs.map((other) => intersectIntervals(one, other)))
     .filter((interval) => !isEmpty(interval));
   return {
     here: createReader(
       here,
-      both.map((interval) => remapInterval(interval, to, from)),
+      sharedIntervals.map((interval) => remapInterval(interval, to, from)),
     ),
-    there: createReader(there, both),
+    there: createReader(there, sharedIntervals),
   };
 }
 

@@ -3,7 +3,7 @@
 import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { findRevision, type PastTime } from "../../base/revision-at.js";
 import { parseTime } from "../command-line/parse-time.js";
-import { exactTimeText, timeText } from "../output/times.js";
+import { exactTimeText, timeText } from "../output/format-time.js";
 import { writeError } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 

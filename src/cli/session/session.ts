@@ -19,7 +19,7 @@ import {
   type RawClient,
 } from "../../client/index.js";
 import type { FlagTable, FlagValue, FlagValues, GlobalValues } from "../command-line/flags.js";
-import { flagValues } from "../command-line/parse.js";
+import { flagValues } from "../command-line/parse-flags.js";
 import type { ResultPrinter } from "../output/formats.js";
 import type { Result } from "../output/results.js";
 import { isAtTerminal, writeBytes, writeOut } from "../terminal/streams.js";
@@ -52,35 +52,35 @@ export class Session implements AsyncDisposable, ConnectedCluster {
   readonly given: ReadonlyMap<string, FlagValue>;
   /** The `--debug` call log. */
   private readonly log: Disposable | undefined;
-  private opened: EtcdClient | undefined;
+  private openedClient: EtcdClient | undefined;
   private outage: OutageNotice | undefined;
 
-  private constructor(facts: SessionConfig, connection: Connection, log: Disposable | undefined) {
+  private constructor(config: SessionConfig, connection: Connection, log: Disposable | undefined) {
     this.log = log;
-    this.printer = facts.printer;
-    this.values = facts.values;
-    this.given = facts.given;
-    this.context = facts.context;
+    this.printer = config.printer;
+    this.values = config.values;
+    this.given = config.given;
+    this.context = config.context;
     this.connection = connection;
   }
 
   /** Connects and logs in. Throws Failure for invalid flags or files, a failed DNS lookup or a failed login. */
-  static async open(facts: SessionConfig): Promise<Session> {
-    const log = facts.values.debug ? (await import("./call-log.js")).logCalls() : undefined;
-    const member = String(facts.given.get("member") ?? "");
+  static async open(config: SessionConfig): Promise<Session> {
+    const log = config.values.debug ? (await import("./call-log.js")).logCalls() : undefined;
+    const member = String(config.given.get("member") ?? "");
     const open = async (): Promise<Connection> => {
       const connection = await openConnection(
-        facts.values,
-        facts.given,
-        createPrompter(facts.context?.passwordCommand),
+        config.values,
+        config.given,
+        createPrompter(config.context?.passwordCommand),
       );
       if (member === "") return connection;
-      const { connectionTo } = await import("../../admin/members/member-connection.js");
-      return connectionTo(member, connection, milliseconds(facts.values["command-timeout"]));
+      const { connectionTo } = await import("../../admin/members/find-member-endpoint.js");
+      return connectionTo(member, connection, milliseconds(config.values["command-timeout"]));
     };
-    const target = { ...facts.values, member };
+    const target = { ...config.values, member };
     try {
-      return new Session(facts, await (currentShellState()?.connection(target, open) ?? open()), log);
+      return new Session(config, await (currentShellState()?.connection(target, open) ?? open()), log);
     } catch (error) {
       log?.[Symbol.dispose]();
       throw error;
@@ -92,11 +92,11 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     const { endpoints, options, address } = this.connection;
     if (endpoints.length === 0) throw new Failure(ExitCode.BadConnection, "etcdclient: no available endpoints");
     const create = (): EtcdClient => createClient({ ...options, endpoints: endpoints.map(address) });
-    if (this.opened === undefined) {
-      this.opened = this.shellState?.client(this.connection, create) ?? create();
-      this.outage = new OutageNotice(this.opened);
+    if (this.openedClient === undefined) {
+      this.openedClient = this.shellState?.client(this.connection, create) ?? create();
+      this.outage = new OutageNotice(this.openedClient);
     }
-    return this.opened;
+    return this.openedClient;
   }
 
   /** Returns a new client that logs in only at this endpoint, or undefined if there is no password. The caller must close it. */
@@ -217,7 +217,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
 
   async close(): Promise<void> {
     this.muteNotices();
-    if (this.shellState === undefined) await this.opened?.close();
+    if (this.shellState === undefined) await this.openedClient?.close();
     this.log?.[Symbol.dispose]();
   }
 

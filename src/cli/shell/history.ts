@@ -6,8 +6,8 @@ import { privateFilePath, readPrivateFile, writePrivateFile } from "../../admin/
 import { Failure } from "../../admin/failure.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
 import type { Root, TreeNode } from "../command-line/command-nodes.js";
-import { resolveCommand } from "../command-line/find-command.js";
-import { splitShellWords } from "../command-line/split-line.js";
+import { resolveCommand } from "../command-line/resolve-command.js";
+import { splitShellWords } from "../command-line/split-shell-line.js";
 import { writeError } from "../terminal/streams.js";
 
 const linesMax = 1_000;

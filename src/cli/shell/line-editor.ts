@@ -24,7 +24,7 @@ interface LineOptions {
 
 const keys = { interrupt: 0x03, endOfInput: 0x04, lineFeed: 0x0a, return: 0x0d };
 /** Keys that can end the current read. */
-const stops: readonly number[] = Object.values(keys);
+const lineEndingKeys: readonly number[] = Object.values(keys);
 
 /** Readline's state for the current line. Node's types declare these fields read-only or omit them, but this class must write them. */
 interface EditedLine {
@@ -34,7 +34,7 @@ interface EditedLine {
 }
 
 export class LineEditor implements Disposable {
-  private readonly feed = new Readable({ read: () => {} });
+  private readonly readlineInput = new Readable({ read: () => {} });
   private readonly editor: Interface & EditedLine;
   private purpose: LineOptions["purpose"] = "command";
   private settle: (typed: LineResult) => void = () => {};
@@ -47,9 +47,9 @@ export class LineEditor implements Disposable {
   constructor(history: readonly string[], complete: Completer) {
     this.commandHistory = history.toReversed();
     // Readline calls `setRawMode` on its input when the process resumes after Ctrl-Z. Forward that call to the real terminal.
-    Object.assign(this.feed, { setRawMode: (isRaw: boolean) => this.isReading && resetRawMode(isRaw) });
+    Object.assign(this.readlineInput, { setRawMode: (isRaw: boolean) => this.isReading && resetRawMode(isRaw) });
     this.editor = createInterface({
-      input: this.feed,
+      input: this.readlineInput,
       output: process.stdout,
       terminal: true,
       history: [...this.commandHistory],
@@ -145,17 +145,17 @@ export class LineEditor implements Disposable {
 
   /** Passes the input to readline up to the next key that can end the line, and returns the remaining input. */
   private take(chunk: Buffer): Buffer {
-    const at = chunk.findIndex((byte) => stops.includes(byte));
+    const at = chunk.findIndex((byte) => lineEndingKeys.includes(byte));
     const key = chunk[at];
     const end = at === -1 ? chunk.length : at;
-    if (end > 0) this.feed.emit("data", chunk.subarray(0, end));
+    if (end > 0) this.readlineInput.emit("data", chunk.subarray(0, end));
     if (key === keys.interrupt) {
       this.leaveLine("^C");
       this.settle({ kind: "interrupt" });
     } else if (key === keys.endOfInput && this.editor.line === "") {
       this.leaveLine("");
       this.settle({ kind: "end" });
-    } else if (key !== undefined) this.feed.emit("data", Buffer.of(key));
+    } else if (key !== undefined) this.readlineInput.emit("data", Buffer.of(key));
     return chunk.subarray(end + 1);
   }
 

@@ -20,7 +20,7 @@ export interface ShellContext {
   readonly input: InputReader | undefined;
 }
 
-const callers = new AsyncLocalStorage<RunningCommand>();
+const currentCommand = new AsyncLocalStorage<RunningCommand>();
 
 /** Connection cache, keyed by the connection settings, including the credentials. */
 export class Connections {
@@ -95,9 +95,9 @@ export class RunningCommand implements CommandProcess, ShellState {
 
   /** Runs `work` with this command as its async context. */
   runInContext<T>(work: () => Promise<T>): Promise<T> {
-    setVirtualProcessLookup(() => callers.getStore());
-    setShellStateLookup(() => callers.getStore());
-    return callers.run(this, work);
+    setVirtualProcessLookup(() => currentCommand.getStore());
+    setShellStateLookup(() => currentCommand.getStore());
+    return currentCommand.run(this, work);
   }
 
   /**
@@ -105,7 +105,7 @@ export class RunningCommand implements CommandProcess, ShellState {
    * command.
    */
   signal(name: NodeJS.Signals): void {
-    const isHandled = callers.run(this, () => this.signals.emit(name, name));
+    const isHandled = currentCommand.run(this, () => this.signals.emit(name, name));
     if (!isHandled) this.end(name);
   }
 

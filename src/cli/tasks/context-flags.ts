@@ -7,7 +7,7 @@ import type { Context } from "../../admin/connection/contexts.js";
 import { badArguments } from "../../admin/failure.js";
 import { InputError } from "../../base/go-formats.js";
 import { boolean, type FlagValue, globalFlags, text } from "../command-line/flags.js";
-import { flagValues } from "../command-line/parse.js";
+import { flagValues } from "../command-line/parse-flags.js";
 
 export const contextOwnFlags = {
   "password-command": text("command that prints the password of --user"),
@@ -72,7 +72,7 @@ function connectionValues({ endpoints, cacert = "", cert = "", key = "" }: Conte
 
 async function commandWords(command: string): Promise<readonly string[] | undefined> {
   if (command === "") return undefined;
-  const { splitShellWords } = await import("../command-line/split-line.js");
+  const { splitShellWords } = await import("../command-line/split-shell-line.js");
   try {
     const words = splitShellWords(command, process.env["HOME"]);
     if (words.length > 0) return words;

@@ -59,14 +59,14 @@ export class DefragProgress implements Disposable {
     const passedMs = nowMs - this.startedMs;
     const size = sizes[at] === undefined ? "" : `, ${humanSize(BigInt(sizes[at]))}`;
     const start = `defragmenting ${at + 1} of ${endpoints.length} (${endpoints[at]}${size}): ${humanSeconds(passedMs / 1_000)}`;
-    const left = this.left(passedMs);
-    return left === undefined ? start : `${start}, ${left}`;
+    const timeLeftText = this.timeLeftText(passedMs);
+    return timeLeftText === undefined ? start : `${start}, ${timeLeftText}`;
   }
 
   /**
    * Formats the rate and the time left. Returns undefined until the first member has finished. Assumes that all members are equally fast.
    */
-  private left(passedMs: number): string | undefined {
+  private timeLeftText(passedMs: number): string | undefined {
     const { bytes, ms } = this.finished;
     if (bytes === 0 || ms === 0) return undefined;
     const rate = bytes / ms;

@@ -51,14 +51,14 @@ interface KeysToDelete {
 }
 
 function deletionReport(session: Session, { keys, count }: KeysToDelete): DryRunReport {
-  const named = keys.slice(0, listedKeysMax);
-  const others = Number(count) - named.length;
+  const listedKeys = keys.slice(0, listedKeysMax);
+  const others = Number(count) - listedKeys.length;
   const lines = [
     `Would delete ${formatCount(Number(count), "key")} from ${session.endpoints.join(",")}`,
-    ...named.map((key) => `  ${byteText(key)}`),
+    ...listedKeys.map((key) => `  ${byteText(key)}`),
     ...(others === 0 ? [] : [`  and ${formatCount(others, "other")}`]),
   ];
-  return { lines, data: { deleted: count, first_keys: named.map((key) => ({ key })) } };
+  return { lines, data: { deleted: count, first_keys: listedKeys.map((key) => ({ key })) } };
 }
 
 export async function dryRunPut(session: Session, request: PutRequest): Promise<void> {

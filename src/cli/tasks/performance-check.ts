@@ -13,7 +13,7 @@ import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 import { writeLog, writeOut } from "../terminal/streams.js";
 import type { CheckValues, DataLoad, PerfLoad } from "./check-workloads.js";
-import { Pace, realClock, type Summary, Writers } from "./paced-writers.js";
+import { RateLimiter, realClock, type Summary, Writers } from "./load-generator.js";
 
 const perfPair = { keyBytes: 256, valueBytes: 1024 };
 const deleteTimeoutMs = 30_000;
@@ -27,7 +27,7 @@ export async function checkPerf(session: Session, load: PerfLoad, flags: CheckVa
   await assertPrefixEmpty(session, prefix, `'etcdctl del --prefix ${prefix}'`);
   const result = await putAtRate(session, load, prefix);
   const revision = await deleteKeys(session, prefix, deleteTimeoutMs);
-  await reclaim(session, revision, flags);
+  await reclaimSpace(session, revision, flags);
   const { lines, isPassed } = perfVerdict(result, load.writesPerSecond);
   await writeOut(lines.map((line) => `${line}\n`).join(""));
   return isPassed;
@@ -35,8 +35,14 @@ export async function checkPerf(session: Session, load: PerfLoad, flags: CheckVa
 
 async function putAtRate(session: Session, load: PerfLoad, prefix: string): Promise<Summary> {
   const { writesPerSecond: perSecond, clients, durationMs } = load;
-  const pace = new Pace({ perSecond, durationMs, backlogMax: clients, clock: realClock, signal: abortOnInterrupt() });
-  const write = putter(session, prefix, perfPair);
+  const pace = new RateLimiter({
+    perSecond,
+    durationMs,
+    backlogMax: clients,
+    clock: realClock,
+    signal: abortOnInterrupt(),
+  });
+  const write = createPutFunction(session, prefix, perfPair);
   const writers = new Writers({ clients, nextSlot: () => pace.nextSlot(), write, clock: realClock });
   const startedMs = realClock.now();
   const line = (): string => {
@@ -58,7 +64,7 @@ export async function checkDatascale(session: Session, load: DataLoad, flags: Ch
   await assertPrefixEmpty(session, prefix, `etcdctl del --prefix ${prefix}`);
   const endpoint = session.endpoints[0] ?? "";
   const before = await residentBytes(session, endpoint);
-  if (before === undefined) return unreadable("before");
+  if (before === undefined) return reportUnreadableMemory("before");
   const pairBytes = datascalePair.keyBytes + datascalePair.valueBytes;
   const work = `${load.pairs} key-value pairs, ${pairBytes} bytes per key-value, ${load.clients} concurrent clients`;
   await writeOut(`Start data scale check for work load [${work}].\n`);
@@ -67,14 +73,14 @@ export async function checkDatascale(session: Session, load: DataLoad, flags: Ch
   const after = stop.aborted ? undefined : await residentBytes(session, endpoint);
   const revision = await deleteKeys(session, prefix, noDeadline.timeoutMs);
   if (stop.aborted) reraiseSignal(stop);
-  if (after === undefined) return unreadable("after");
-  await reclaim(session, revision, flags);
+  if (after === undefined) return reportUnreadableMemory("after");
+  await reclaimSpace(session, revision, flags);
   const { lines, isPassed } = dataVerdict(result, after - before);
   await writeOut(lines.map((line) => `${line}\n`).join(""));
   return isPassed;
 }
 
-async function unreadable(when: "before" | "after"): Promise<false> {
+async function reportUnreadableMemory(when: "before" | "after"): Promise<false> {
   await writeOut(`FAIL: Could not read process_resident_memory_bytes ${when} the put operations.\n`);
   return false;
 }
@@ -87,7 +93,12 @@ async function putAll(
 ): Promise<Summary> {
   let begun = 0;
   const nextSlot = (): boolean => !stop.aborted && begun++ < pairs;
-  const writers = new Writers({ clients, nextSlot, write: putter(session, prefix, datascalePair), clock: realClock });
+  const writers = new Writers({
+    clients,
+    nextSlot,
+    write: createPutFunction(session, prefix, datascalePair),
+    clock: realClock,
+  });
   const startedMs = realClock.now();
   const line = (): string => {
     const perSecond = (writers.done * 1_000) / (realClock.now() - startedMs);
@@ -113,7 +124,7 @@ async function assertPrefixEmpty(session: Session, prefix: string, advice: strin
 }
 
 /** Returns a function that puts a key-value pair of this size, with a new random key on each call. */
-function putter(session: Session, prefix: string, size: { keyBytes: number; valueBytes: number }) {
+function createPutFunction(session: Session, prefix: string, size: { keyBytes: number; valueBytes: number }) {
   const start = byteTextToBytes(prefix);
   const value = new Uint8Array(size.valueBytes);
   return async (): Promise<void> => {
@@ -131,7 +142,7 @@ async function deleteKeys(session: Session, prefix: string, timeoutMs: number): 
 }
 
 /** Compacts and defragments if the flags request it, printing each step. */
-async function reclaim(session: Session, revision: bigint, flags: CheckValues): Promise<void> {
+async function reclaimSpace(session: Session, revision: bigint, flags: CheckValues): Promise<void> {
   const options = { timeoutMs: compactTimeoutMs };
   if (flags["auto-compact"]) {
     await writeOut(`Compacting with revision ${revision}\n`);
@@ -147,12 +158,14 @@ async function reclaim(session: Session, revision: bigint, flags: CheckValues): 
 }
 
 const metricsTimeoutMs = 10_000;
-const sample = /^process_resident_memory_bytes(?:\{[^}]*\})?\s+(\S+)/m;
+const residentMemoryPattern = /^process_resident_memory_bytes(?:\{[^}]*\})?\s+(\S+)/m;
 
 /** Reads a server's resident memory in bytes from its metrics. Logs a warning and returns undefined if it is unavailable. */
 async function residentBytes(session: Session, endpoint: string): Promise<number | undefined> {
   try {
-    const value = Number(sample.exec((await readPage(session.web(endpoint), "/metrics", metricsTimeoutMs)).text)?.[1]);
+    const value = Number(
+      residentMemoryPattern.exec((await readPage(session.web(endpoint), "/metrics", metricsTimeoutMs)).text)?.[1],
+    );
     if (value > 0) return value;
     await writeLog("warn", "the endpoint's metrics do not include its memory usage", { endpoint });
   } catch (error) {

@@ -47,7 +47,7 @@ async function revokeLease(session: Session, lease: bigint): Promise<void> {
     await session.raw.lease.leaseRevoke({ ID: lease }, session.deadline());
   } catch (error) {
     if (session.isError(error, "LeaseNotFound")) return;
-    const facts = { lease: leaseId(lease), error: errorText(error) };
-    await writeLog("warn", "failed to revoke the lease; it will expire after its TTL", facts);
+    const logFields = { lease: leaseId(lease), error: errorText(error) };
+    await writeLog("warn", "failed to revoke the lease; it will expire after its TTL", logFields);
   }
 }

@@ -19,7 +19,7 @@ import { after } from "../../base/timers.js";
 import type { EventFields, SnapshotSummary } from "../output/results.js";
 import { Session, type SessionConfig } from "../session/session.js";
 import { writeOut } from "../terminal/streams.js";
-import { offline } from "./offline-files.js";
+import { withOfflineTools } from "./offline-tools.js";
 import { type Source, saveSnapshot, selectSource, snapshotFailure, staleSource } from "./save-snapshot.js";
 import { type Retention, SnapshotDirectory, selectExpired } from "./snapshot-retention.js";
 
@@ -163,7 +163,7 @@ class SnapshotAgent {
   async #attempt(signal: AbortSignal): Promise<Error | undefined> {
     const { directory, connect, report } = this.#options;
     try {
-      await directory.removeStrayParts(Date.now());
+      await directory.removePartialFiles(Date.now());
       await using session = await connect();
       const path = directory.pathAt(Date.now());
       const { file, endpoint, revision, keys, sizeBytes, tookMs } = await takeSnapshot(session, path, signal);
@@ -223,7 +223,7 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
   const { endpoint, status } = await selectSource(session, signal);
   await assertCurrent(session, { endpoint, status }, signal);
   await assertDiskSpace(path, status);
-  const idle = new IdleLimit(signal);
+  const idle = new IdleTimeout(signal);
   let facts: SnapshotSummary | undefined;
   try {
     await saveSnapshot(session, {
@@ -232,7 +232,7 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
       onProgress: () => idle.renew(),
       examine: async (part) => {
         idle.stop();
-        facts = await offline((tools) => tools.verifySnapshot(part, signal));
+        facts = await withOfflineTools((tools) => tools.verifySnapshot(part, signal));
       },
     });
   } finally {
@@ -274,7 +274,7 @@ async function assertDiskSpace(path: string, { dbSize }: StatusResponse): Promis
 }
 
 /** An idle timeout for the snapshot stream. `signal` aborts when the agent stops or the stream is idle for too long. */
-class IdleLimit {
+class IdleTimeout {
   readonly signal: AbortSignal;
   readonly #idle = new AbortController();
   readonly #timer: NodeJS.Timeout;

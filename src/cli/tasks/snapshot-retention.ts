@@ -64,7 +64,7 @@ export class SnapshotDirectory {
   }
 
   /** Removes partial snapshots left by agents that were killed. */
-  async removeStrayParts(nowMs: number): Promise<void> {
+  async removePartialFiles(nowMs: number): Promise<void> {
     for (const name of await readdir(this.path)) {
       if (namePattern.exec(name)?.[5] === undefined) continue;
       const path = join(this.path, name);

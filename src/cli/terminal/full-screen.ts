@@ -4,8 +4,8 @@
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { escapeToOneLine } from "./control-characters.js";
+import { cutToWidth } from "./display-width.js";
 import { throwIfCommandEnded } from "./prompts.js";
-import { cutToWidth } from "./width.js";
 
 /** Escape sequences: `enter` switches to the alternate screen and hides the cursor, and `leave` undoes both. */
 const enter = "\u001b[?1049h\u001b[?25l";

@@ -7,7 +7,7 @@ import { throwIfCommandEnded } from "./prompts.js";
 import { standardInput, writeOut } from "./streams.js";
 
 /** Prompts on stdout. On a terminal, echo is disabled. From a pipe, reads one line, including its spaces. */
-export async function askPassword(prompt: string): Promise<string> {
+export async function promptForPassword(prompt: string): Promise<string> {
   throwIfCommandEnded();
   const password = process.stdin.isTTY ? byteText(await hiddenLine(prompt)) : await pipedLine(prompt);
   await writeOut("\n");
@@ -15,10 +15,10 @@ export async function askPassword(prompt: string): Promise<string> {
 }
 
 /** Prompts twice for a new password. Throws Failure (exit code 128) if it is empty or the two entries differ. */
-export async function askNewPassword(user: string): Promise<string> {
-  const first = await askPassword(`Password of ${user}: `);
+export async function promptForNewPassword(user: string): Promise<string> {
+  const first = await promptForPassword(`Password of ${user}: `);
   if (first === "") throw badArguments("empty password");
-  const second = await askPassword(`Type password of ${user} again for confirmation: `);
+  const second = await promptForPassword(`Type password of ${user} again for confirmation: `);
   if (first !== second) throw badArguments("given passwords are different");
   return first;
 }

@@ -2,8 +2,8 @@
 import { humanSize } from "../../base/format-numbers.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { escapeControls } from "./control-characters.js";
+import { cutToWidth } from "./display-width.js";
 import { beforeTerminalWrite } from "./streams.js";
-import { cutToWidth } from "./width.js";
 
 const redrawMs = 1_000;
 
@@ -11,7 +11,7 @@ const redrawMs = 1_000;
  * Moves the cursor to the first column and erases to the end of the screen. Each draw leaves the cursor at the start of the progress line.
  * This sequence therefore erases the whole line, even if a resize has wrapped it.
  */
-const wipe = "\r\u001b[J";
+const eraseSequence = "\r\u001b[J";
 
 /** The effect of a signal. With "dies", the signal kills the process. With "ends-itself", the operation handles the signal and stops. */
 type OnSignal = "dies" | "ends-itself";
@@ -40,7 +40,7 @@ export class ProgressLine implements Disposable {
 
   /** Erases the line until the next redraw, so that other output can be written. */
   clear(): void {
-    if (this.isDrawn) process.stderr.write(wipe);
+    if (this.isDrawn) process.stderr.write(eraseSequence);
     this.isDrawn = false;
   }
 
@@ -70,7 +70,7 @@ export class ProgressLine implements Disposable {
     const text = escapeControls(Buffer.from(this.text()));
     // Some terminals report a width of 0.
     const width = process.stderr.columns || 80;
-    process.stderr.write(`${wipe}${cutToWidth(text, width - 1)}\r`);
+    process.stderr.write(`${eraseSequence}${cutToWidth(text, width - 1)}\r`);
     this.isDrawn = true;
   }
 }
@@ -91,7 +91,7 @@ export interface Amount {
 }
 
 /** Formats progress with the average rate since construction and, if the total is known, the time remaining. */
-export class Meter {
+export class ProgressMeter {
   private readonly startedMs = performance.now();
   private readonly format: (amount: number) => string;
 
@@ -111,8 +111,8 @@ export class Meter {
 }
 
 /** Creates a meter that formats amounts as byte sizes. */
-export function byteMeter(): Meter {
-  return new Meter((bytes) => humanSize(BigInt(Math.round(bytes))));
+export function byteMeter(): ProgressMeter {
+  return new ProgressMeter((bytes) => humanSize(BigInt(Math.round(bytes))));
 }
 
 /** Formats seconds as "12 s" or "3 min 5 s". */

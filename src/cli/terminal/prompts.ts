@@ -16,7 +16,7 @@ export function throwIfCommandEnded(): void {
 }
 
 /** Prompts on stderr for a line. Returns it trimmed, or an empty string at the end of input. */
-export async function askLine(prompt: string): Promise<string> {
+export async function promptForLine(prompt: string): Promise<string> {
   const ask = virtualProcess()?.ask;
   if (ask !== undefined) return (await ask(prompt)).trim();
   await writeError(prompt, "");

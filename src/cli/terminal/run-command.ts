@@ -19,15 +19,16 @@ export function runCommand(
   stdin: "ignore" | "inherit" = "ignore",
 ): Promise<CommandOutcome> {
   const [program = ""] = command;
-  const [starter = "", ...args] = isText(command) && isText(Object.values(env)) ? command : viaShell(command, env);
+  const [executable = "", ...args] =
+    isValidUtf8(command) && isValidUtf8(Object.values(env)) ? command : viaShell(command, env);
   return new Promise((resolve) => {
-    const child = spawn(starter, args, { env, stdio: [stdin, "inherit", "inherit"] });
+    const child = spawn(executable, args, { env, stdio: [stdin, "inherit", "inherit"] });
     child.once("error", (error) => resolve({ kind: "notStarted", text: startFailure(program, error) }));
-    child.once("close", (code, signal) => resolve(ending(code, signal)));
+    child.once("close", (code, signal) => resolve(toOutcome(code, signal)));
   });
 }
 
-function isText(words: readonly (string | undefined)[]): boolean {
+function isValidUtf8(words: readonly (string | undefined)[]): boolean {
   return words.every((word = "") => byteTextToBytes(word).length === Buffer.byteLength(word));
 }
 
@@ -36,7 +37,7 @@ function isText(words: readonly (string | undefined)[]): boolean {
  * UTF-8 to a process.
  */
 function viaShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly string[] {
-  const variables = Object.entries(env).filter(([name, value]) => /^[a-z_]\w*$/i.test(name) && !isText([value]));
+  const variables = Object.entries(env).filter(([name, value]) => /^[a-z_]\w*$/i.test(name) && !isValidUtf8([value]));
   const script = [
     ...variables.map(([name, value = ""]) => `${shellWord(value)}; ${name}=\${${shellVariable}%.}; export ${name}`),
     ...command.map((text) => `${shellWord(text)}; set -- "$@" "\${${shellVariable}%.}"`),
@@ -55,7 +56,7 @@ function shellWord(text: string): string {
   return `${shellVariable}=$(printf %b '${escapes.join("")}.')`;
 }
 
-function ending(code: number | null, signal: NodeJS.Signals | null): CommandOutcome {
+function toOutcome(code: number | null, signal: NodeJS.Signals | null): CommandOutcome {
   if (code === 0) return { kind: "success" };
   if (code !== null) return { kind: "failed", text: `exit status ${code}`, exitCode: code };
   const word = signal === null ? "unknown" : (signalWords[signal] ?? signal);

@@ -34,8 +34,8 @@ export function writeError(line: string, end = "\n"): Promise<void> {
 }
 
 /** Writes a message to stderr in the format of etcdctl's log lines. Scripts that read etcdctl's stderr already skip such lines. */
-export function writeLog(level: "info" | "warn" | "fatal", message: string, facts: Record<string, string> = {}) {
-  const members = Object.entries({ level, ts: new Date().toISOString(), msg: message, ...facts });
+export function writeLog(level: "info" | "warn" | "fatal", message: string, fields: Record<string, string> = {}) {
+  const members = Object.entries({ level, ts: new Date().toISOString(), msg: message, ...fields });
   return writeError(jsonObject(members.map(([name, value]) => [name, jsonString(value)])));
 }
 
@@ -83,14 +83,14 @@ export class InputReader {
   }
 
   /** The input that `litectl shell` provides for the current command in place of stdin, if any. */
-  private get other(): CommandInput | undefined {
+  private get shellInput(): CommandInput | undefined {
     const input = virtualProcess()?.input;
     return input === this ? undefined : input;
   }
 
   /** Returns the next line without its line feed, or undefined if the input ends before a line feed. */
   async line(): Promise<Buffer | undefined> {
-    if (this.other !== undefined) return this.other.line();
+    if (this.shellInput !== undefined) return this.shellInput.line();
     this.iterator ??= utf8Chunks(this.source());
     for (;;) {
       const end = this.buffered.indexOf(lineFeed);
@@ -99,7 +99,7 @@ export class InputReader {
         this.buffered = this.buffered.subarray(end + 1);
         return line;
       }
-      if (!(await this.more())) return undefined;
+      if (!(await this.readChunk())) return undefined;
     }
   }
 
@@ -115,8 +115,8 @@ export class InputReader {
 
   /** Reads all remaining input. */
   async rest(): Promise<Buffer> {
-    if (this.other !== undefined) return this.other.rest();
-    while (await this.more());
+    if (this.shellInput !== undefined) return this.shellInput.rest();
+    while (await this.readChunk());
     const rest = this.buffered;
     this.buffered = Buffer.alloc(0);
     return rest;
@@ -124,15 +124,15 @@ export class InputReader {
 
   /** Yields all remaining input in chunks, as they arrive. */
   async *chunks(): AsyncGenerator<Buffer> {
-    if (this.other !== undefined) return yield* this.other.chunks();
+    if (this.shellInput !== undefined) return yield* this.shellInput.chunks();
     do {
       const chunk = this.buffered;
       this.buffered = Buffer.alloc(0);
       if (chunk.length > 0) yield chunk;
-    } while (await this.more());
+    } while (await this.readChunk());
   }
 
-  private async more(): Promise<boolean> {
+  private async readChunk(): Promise<boolean> {
     this.iterator ??= this.source()[Symbol.asyncIterator]();
     const { value, done } = await this.iterator.next();
     if (done === true) return false;

@@ -1,12 +1,12 @@
 /** Runs `copy` and `move` and prints the summary. */
 
 import { ExitCode, Failure } from "../../admin/failure.js";
-import { type Ends, needsPrecheck, type Relocation, RelocationRun } from "../../admin/transfer/copy-and-move.js";
+import { type ClusterPair, needsPrecheck, type Relocation, RelocationRun } from "../../admin/transfer/copy-and-move.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
 import { onFatalSignal } from "../../base/signals.js";
 import type { Session } from "../session/session.js";
-import { Meter, ProgressLine } from "../terminal/progress-line.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
 import { warnOfUnevenPrefixes } from "./destination.js";
 
@@ -22,15 +22,15 @@ export async function relocate(session: Session, plan: Relocation, destination =
     ...(replaced === 0 ? [] : [`replaced: ${replaced}`]),
     ...(unchanged === 0 ? [] : [`unchanged: ${unchanged}`]),
   ];
-  const did = plan.mode === "dry-run" ? `Would ${plan.kind}` : plan.kind === "copy" ? "Copied" : "Moved";
-  const text = `${did} ${formatCount(total, "key")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}\n`;
+  const verb = plan.mode === "dry-run" ? `Would ${plan.kind}` : plan.kind === "copy" ? "Copied" : "Moved";
+  const text = `${verb} ${formatCount(total, "key")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}\n`;
   const data = { [word]: total, replaced, unchanged, ...(plan.mode === "dry-run" ? { dry_run: true } : {}) };
   await session.print({ kind: "report", text, data });
 }
 
-async function run(ends: Ends, plan: Relocation): Promise<RelocationRun> {
+async function run(ends: ClusterPair, plan: Relocation): Promise<RelocationRun> {
   using work = new RelocationRun(ends, plan);
-  const meter = new Meter(String);
+  const meter = new ProgressMeter(String);
   const doing = plan.mode === "dry-run" ? "comparing" : plan.kind === "copy" ? "copying" : "moving";
   const unfinished = (why: string): string => {
     if (plan.mode === "dry-run" || work.done === 0) return "";

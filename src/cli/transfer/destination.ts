@@ -5,13 +5,13 @@
 
 import { areAnyProtected } from "../../admin/connection/private-files.js";
 import { badArguments } from "../../admin/failure.js";
-import type { Comparison } from "../../admin/keys/comparison.js";
+import type { Comparison } from "../../admin/keys/compare-keys.js";
 import type { KeyReader } from "../../admin/keys/ranges.js";
 import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { boolean, type FlagValue, type FlagValues, type GlobalValues, text } from "../command-line/flags.js";
 import type { Session, SessionConfig } from "../session/session.js";
-import { askPassword } from "../terminal/passwords.js";
+import { promptForPassword } from "../terminal/passwords.js";
 import { writeError } from "../terminal/streams.js";
 
 export const moveFlags = {
@@ -59,7 +59,7 @@ export async function createComparison(
   plan: ComparisonPlan,
   readers: { readonly here: KeyReader; readonly there: KeyReader } = { here: source.client, there: destination.client },
 ): Promise<Comparison> {
-  const { Comparison: ComparisonClass } = await import("../../admin/keys/comparison.js");
+  const { Comparison: ComparisonClass } = await import("../../admin/keys/compare-keys.js");
   const { scanRange } = await import("../../admin/keys/ranges.js");
   const { prefix, destPrefix, revision = 0n, withLeases = false, since } = plan;
   const here = { client: readers.here, range: scanRange(prefix), options: { ...source.longDeadline(), revision } };
@@ -137,7 +137,7 @@ export async function openDestinationForWrite(
   const mayBeProtected = destination.context?.protected === true || areAnyProtected();
   if (!mayBeProtected) return destination;
   try {
-    const { confirmDestinationChange } = await import("../session/protection.js");
+    const { confirmDestinationChange } = await import("../session/confirm-destructive-command.js");
     await confirmDestinationChange(destination, source.given);
     return destination;
   } catch (error) {
@@ -147,20 +147,20 @@ export async function openDestinationForWrite(
 }
 
 /** Opens a session with the cluster of the named context. The caller must close the session. Throws Failure. */
-export async function openContext(beside: Session, name: string): Promise<Session> {
+export async function openContext(current: Session, name: string): Promise<Session> {
   const { Session: SessionClass } = await import("../session/session.js");
   return SessionClass.open({
-    ...(await settingsFromContext({ "dest-context": name }, beside.values)),
-    printer: beside.printer,
+    ...(await settingsFromContext({ "dest-context": name }, current.values)),
+    printer: current.printer,
   });
 }
 
 type DestinationSettings = Omit<SessionConfig, "printer">;
 
 /** Returns the global flag values with discovery, TLS and credentials reset, since those apply only to the source. */
-function withoutSourceSettings(common: GlobalValues): GlobalValues {
+function withoutSourceSettings(globals: GlobalValues): GlobalValues {
   return {
-    ...common,
+    ...globals,
     "discovery-srv": "",
     "auth-jwt-token": "",
     "insecure-transport": true,
@@ -174,7 +174,7 @@ function withoutSourceSettings(common: GlobalValues): GlobalValues {
 }
 
 /** Builds the session settings from the context that `--dest-context` names. The other `--dest-*` flags override the context's settings. */
-async function settingsFromContext(values: DestinationValues, common: GlobalValues): Promise<DestinationSettings> {
+async function settingsFromContext(values: DestinationValues, globals: GlobalValues): Promise<DestinationSettings> {
   const { getContext, readContexts, mergeContext } = await import("../../admin/connection/contexts.js");
   const name = values["dest-context"] ?? "";
   const flags = Object.entries(values).flatMap(([flag, value]): [string, FlagValue][] => {
@@ -183,20 +183,20 @@ async function settingsFromContext(values: DestinationValues, common: GlobalValu
       : [[flag.replace("dest-", ""), value]];
   });
   const { given, context } = mergeContext<FlagValue>({ name, ...getContext(name, readContexts()) }, new Map(flags));
-  return { values: { ...withoutSourceSettings(common), ...Object.fromEntries(given) }, given, context };
+  return { values: { ...withoutSourceSettings(globals), ...Object.fromEntries(given) }, given, context };
 }
 
 /** Builds the session settings from the destination's address, certificates and user. */
 async function settingsFromAddress(
   address: string,
   values: DestinationValues,
-  common: GlobalValues,
+  globals: GlobalValues,
 ): Promise<DestinationSettings> {
   const { "dest-cacert": cacert = "", "dest-cert": cert = "", "dest-key": key = "" } = values;
   const { "dest-insecure-transport": isPlain = true } = values;
   const connectionValues = { endpoints: address.split(","), cacert, cert, key, "insecure-transport": isPlain };
   return {
-    values: { ...withoutSourceSettings(common), ...connectionValues, ...(await userAndPassword(values)) },
+    values: { ...withoutSourceSettings(globals), ...connectionValues, ...(await userAndPassword(values)) },
     given: new Map(),
   };
 }
@@ -204,5 +204,5 @@ async function settingsFromAddress(
 async function userAndPassword(values: DestinationValues): Promise<{ user: string; password: string }> {
   const { "dest-user": user = "", "dest-password": password = "" } = values;
   if (user === "" || password !== "" || user.includes(":")) return { user, password };
-  return { user: `${user}:${await askPassword("Destination Password: ")}`, password: "" };
+  return { user: `${user}:${await promptForPassword("Destination Password: ")}`, password: "" };
 }

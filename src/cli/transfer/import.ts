@@ -23,7 +23,7 @@ import { byteText } from "../../base/go-formats.js";
 import { openFailure } from "../../base/system-errors.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { Session } from "../session/session.js";
-import { Meter, ProgressLine } from "../terminal/progress-line.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { standardInput, writeError } from "../terminal/streams.js";
 
 /** The input of an import, and the findings from reading it. */
@@ -45,7 +45,7 @@ export async function importFrom(
   { plan, hash }: { readonly plan: ImportPlan; readonly hash: ReadOptions["hash"] },
 ): Promise<void> {
   await using spool = new Spool();
-  const input: Input = { ...(await inputAt(path, spool)), hash };
+  const input: Input = { ...(await openInput(path, spool)), hash };
   const isPrechecked = plan.mode === "write";
   const total = isPrechecked ? await precheck(session, plan, input) : undefined;
   if (isPrechecked) await review(plan, input);
@@ -119,7 +119,7 @@ class Spool implements AsyncDisposable {
 }
 
 /** Opens the file or stdin so that it can be read more than once. Throws Failure (exit code 1) if the file cannot be opened. */
-async function inputAt(path: string | undefined, spool: Spool): Promise<Omit<Input, "hash">> {
+async function openInput(path: string | undefined, spool: Spool): Promise<Omit<Input, "hash">> {
   if (path === undefined || path === "-")
     return { name: "the input on stdin", chunks: await spool.fill(standardInput.chunks()) };
   try {
@@ -180,7 +180,7 @@ async function run(
   input: Input,
   { doing, total }: { readonly doing: string; readonly total: number | undefined },
 ): Promise<void> {
-  const meter = new Meter(String);
+  const meter = new ProgressMeter(String);
   await ProgressLine.during(
     () => `${doing} keys: ${meter.text({ done: work.done, total })}`,
     async () => {

@@ -2,14 +2,14 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "../../../proto/status.js";
 import { ExitCode, Failure } from "../../admin/failure.js";
-import type { Comparison } from "../../admin/keys/comparison.js";
+import type { Comparison } from "../../admin/keys/compare-keys.js";
 import { scanRange } from "../../admin/keys/ranges.js";
 import { destinationKey } from "../../admin/transfer/prefix-mapping.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { keyText } from "../../base/keys.js";
 import type { CallOptions, Watch } from "../../client/index.js";
 import type { Session } from "../session/session.js";
-import { Meter, ProgressLine } from "../terminal/progress-line.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { createComparison } from "./destination.js";
 import type { MirrorPlan } from "./mirror.js";
 
@@ -18,7 +18,7 @@ import type { MirrorPlan } from "./mirror.js";
  */
 export async function dryRunMirror(source: Session, destination: Session, plan: MirrorPlan): Promise<void> {
   const diff = await createComparison(source, destination, plan);
-  const meter = new Meter(String);
+  const meter = new ProgressMeter(String);
   const done = (): number => diff.state.same + diff.state.missing + diff.state.surplus + diff.state.changed;
   const deleted = await ProgressLine.during(
     () => `comparing keys: ${meter.text({ done: done(), total: undefined })}`,
@@ -56,12 +56,12 @@ async function deletedSince(source: Session, plan: MirrorPlan, since: bigint): P
   const gone = new Set<string>();
   if (since > header.revision) return gone;
   await using watch = source.client.watch(range, { from: since });
-  const over = closeAt(watch, header.revision, source.longDeadline());
-  over.catch(() => {}); // awaited below
+  const closed = closeAt(watch, header.revision, source.longDeadline());
+  closed.catch(() => {}); // awaited below
   for await (const event of watch.events()) {
     if (event.type === "delete") gone.add(keyText(destinationKey(plan, event.keyBytes) ?? event.keyBytes));
   }
-  await over;
+  await closed;
   return gone;
 }
 

@@ -4,7 +4,7 @@ import { ExitCode, Failure } from "../../admin/failure.js";
 import { hexId } from "../../base/format-numbers.js";
 import { type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
 import { noDeadline } from "../session/each-endpoint.js";
-import { untilDone } from "./mirror-writer.js";
+import { retryUntilDone } from "./mirror-writer.js";
 
 const concurrentCallsMax = 128;
 
@@ -80,7 +80,7 @@ export class LeaseMirror {
 
   private async copy(id: bigint, ttl: number): Promise<Lease> {
     try {
-      return await this.destination.leases.grant(ttl, { ...untilDone, id });
+      return await this.destination.leases.grant(ttl, { ...retryUntilDone, id });
     } catch (error) {
       if (!isEtcdError(error, "LeaseExist")) throw error;
     }
@@ -118,7 +118,7 @@ export class LeaseMirror {
   private async revoke(id: bigint, copy: Lease | undefined): Promise<void> {
     this.copies.delete(id);
     try {
-      await copy?.revoke(untilDone);
+      await copy?.revoke(retryUntilDone);
     } catch (error) {
       if (!isEtcdError(error, "LeaseNotFound")) throw error;
     }

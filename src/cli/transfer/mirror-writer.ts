@@ -18,7 +18,7 @@ export interface Change {
  * Call options that retry a write whose response is lost, so that an outage of the destination does not end the mirror. Retrying is safe
  * because only one write is in flight at a time.
  */
-export const untilDone = { ...noDeadline, retry: "idempotent" } as const;
+export const retryUntilDone = { ...noDeadline, retry: "idempotent" } as const;
 
 /** Encoding overhead of one operation. */
 const operationBytes = 32;
@@ -77,7 +77,7 @@ export class MirrorWriter {
     // Read the revision with a txn whose failure branch contains a delete. That branch never runs, but it forces the txn through the Raft
     // log, so the revision cannot come from a lagging member.
     const failure = [toRequestOp({ key, value: undefined, lease: 0n })];
-    this.trackRevision((await this.destination.kv.txn({ failure }, untilDone)).header, 0n);
+    this.trackRevision((await this.destination.kv.txn({ failure }, retryUntilDone)).header, 0n);
   }
 
   /**
@@ -114,12 +114,12 @@ export class MirrorWriter {
 
   private async send(changes: readonly Change[]): Promise<{ readonly header: ResponseHeader | undefined }> {
     try {
-      return await this.destination.kv.txn({ success: changes.map(toRequestOp) }, untilDone);
+      return await this.destination.kv.txn({ success: changes.map(toRequestOp) }, retryUntilDone);
     } catch (error) {
       const [only] = changes;
       if (changes.length > 1 || only?.value === undefined || !isRequestTooLarge(error)) throw error;
       // A transaction adds a few bytes, so a value near the size limit may fit only in a plain put.
-      return await this.destination.kv.put({ ...only, value: only.value }, untilDone);
+      return await this.destination.kv.put({ ...only, value: only.value }, retryUntilDone);
     }
   }
 }

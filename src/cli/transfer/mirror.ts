@@ -14,8 +14,8 @@ import { bytes } from "../../client/index.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { LeaseMirror } from "./mirror-leases.js";
+import { type MirrorClusters, refuseMirrorOntoItself } from "./mirror-loop-check.js";
 import { type Change, MirrorWriter } from "./mirror-writer.js";
-import { type Ends, refuseMirrorOntoItself } from "./same-cluster.js";
 
 export interface MirrorPlan extends PrefixMapping {
   /** The first revision to replicate. If set, the initial copy of existing keys is skipped. */
@@ -56,14 +56,14 @@ const leaseSyncMs = 10_000;
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
   private readonly source: ClusterCalls["client"];
-  private readonly ends: Ends;
+  private readonly ends: MirrorClusters;
   private readonly plan: MirrorPlan;
   private readonly writer: MirrorWriter;
   private readonly leases: LeaseMirror | undefined;
   private readonly auth: AuthMirror | undefined;
 
   /** Copies of leases are renewed until the destination's client is closed. */
-  constructor(ends: Ends, plan: MirrorPlan) {
+  constructor(ends: MirrorClusters, plan: MirrorPlan) {
     const [source, destination] = [ends.source.client, ends.destination.client];
     this.source = source;
     this.ends = ends;
@@ -139,7 +139,7 @@ export class Mirror {
     const { prefix, until } = this.plan;
     const request = { ...keyRange({ key: byteText(prefix), prefix: true }), startRevision: this.state.revision + 1n };
     await using watch = this.source.raw.watch(request, { ...noDeadline, requireLeader: true });
-    const responses = new Responses(watch);
+    const responses = new WatchResponseBatcher(watch);
     let syncDueMs = 0;
     for (;;) {
       // Sync the leases between writes, so that no in-flight write refers to a lease that is being revoked.
@@ -171,9 +171,10 @@ export class Mirror {
    * Applies the events of several revisions at once, writing only the last change of each key. One transaction per revision would never
    * catch up with concurrent writers. Returns whether the `until` key was put, in which case later revisions are skipped.
    */
-  private async applyMerged(all: readonly Event[]): Promise<boolean> {
-    const marker = all.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
-    const events = marker === undefined ? all : all.filter((event) => eventRevision(event) <= eventRevision(marker));
+  private async applyMerged(received: readonly Event[]): Promise<boolean> {
+    const marker = received.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
+    const events =
+      marker === undefined ? received : received.filter((event) => eventRevision(event) <= eventRevision(marker));
     const last = events.at(-1);
     if (last === undefined) return false;
     const changes = events.map(toChange);
@@ -220,7 +221,7 @@ function toChange({ type, kv }: Event): Change {
 }
 
 /** Reads all watch responses that have already arrived as one batch. */
-class Responses {
+class WatchResponseBatcher {
   /** The reason why the source ended the watch, or undefined while the watch is open. */
   ending: string | undefined;
   private readonly iterator: AsyncIterator<WatchResponse>;

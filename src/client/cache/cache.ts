@@ -15,8 +15,8 @@ import {
   type WatchEvent,
   withJson,
 } from "../index.js";
-import { byteKey, covers, firstKey, rangeInterval, validateRange } from "./content.js";
-import { Feed } from "./feed.js";
+import { CacheUpdater } from "./cache-updater.js";
+import { covers, firstKey, rangeInterval, toKeyText, validateRange } from "./content.js";
 import type {
   Cache,
   CacheBatch,
@@ -60,7 +60,7 @@ class RangeCache<V> implements Cache<V> {
   private readonly range: KeyRange;
   private readonly interval: Interval;
   private readonly options: CacheOptions<V>;
-  private readonly feed: Feed<V>;
+  private readonly feed: CacheUpdater<V>;
   private readonly closer = new AbortController();
   private readonly subscriptions = new Set<Subscription<V>>();
   private running: Promise<void> = Promise.resolve();
@@ -76,7 +76,7 @@ class RangeCache<V> implements Cache<V> {
     // Servers refuse to watch an empty range, so the cache would fail as soon as it was loaded.
     if (isEmpty(this.interval) || this.interval.end === "\0") throw new RangeError("the cache range is empty");
     this.options = options;
-    this.feed = new Feed({ kv, range, options, onBatch: (batch) => this.publish(batch) });
+    this.feed = new CacheUpdater({ kv, range, options, onBatch: (batch) => this.publish(batch) });
   }
 
   get revision(): bigint {
@@ -99,7 +99,7 @@ class RangeCache<V> implements Cache<V> {
   async begin(): Promise<void> {
     const { timeoutMs = Number.POSITIVE_INFINITY, signal } = this.options;
     try {
-      await bounded(this.feed.load(this.closer.signal), { timeoutMs, signal });
+      await waitWithLimits(this.feed.load(this.closer.signal), { timeoutMs, signal });
     } catch (error) {
       this.closer.abort();
       throw error;
@@ -152,7 +152,7 @@ class RangeCache<V> implements Cache<V> {
     this.checkOpen();
     // The server may have served the in-flight read before this call began, so wait for the next read.
     this.next ??= this.queueRevisionRead(this.inFlightRead);
-    return bounded(this.next, this.resolveBounds(options));
+    return waitWithLimits(this.next, this.resolveBounds(options));
   }
 
   async close(): Promise<void> {
@@ -230,7 +230,7 @@ class RangeCache<V> implements Cache<V> {
     // Stops the wait and its progress requests when the caller aborts or times out.
     const waitController = new AbortController();
     try {
-      await bounded(
+      await waitWithLimits(
         this.feed.waitForRevision(minRevision, "revision", waitController.signal),
         this.resolveBounds(options),
       );
@@ -275,7 +275,7 @@ class RangeCache<V> implements Cache<V> {
 
   /** Throws a RangeError if the key is outside the cache range. */
   private checkedKey(key: Key): KeyText {
-    const text = byteKey(key);
+    const text = toKeyText(key);
     if (!contains(this.interval, text)) throw new RangeError("the key is outside the cache range");
     return text;
   }
@@ -293,8 +293,8 @@ class RangeCache<V> implements Cache<V> {
 
   private endError(): Error {
     if (this.failure !== undefined) return this.failure;
-    const facts = { code: "ClientClosed", grpcStatus: grpc.cancelled, outcome: "not-applied" } as const;
-    return new EtcdError("the cache is closed", facts);
+    const details = { code: "ClientClosed", grpcStatus: grpc.cancelled, outcome: "not-applied" } as const;
+    return new EtcdError("the cache is closed", details);
   }
 }
 
@@ -325,7 +325,7 @@ class Subscription<V> {
   /** Queues the events that are in range. A subscriber that is too far behind gets a `SlowConsumerError` instead. */
   push(batch: CacheBatch<V>): void {
     if (this.ending !== undefined) return;
-    const events = batch.events.filter((event) => contains(this.interval, byteKey(eventKey(event))));
+    const events = batch.events.filter((event) => contains(this.interval, toKeyText(eventKey(event))));
     if (events.length === 0) return;
     // An empty queue accepts a batch of any size.
     if (this.queuedEvents > 0 && this.queuedEvents + events.length > this.eventsMax) {
@@ -378,15 +378,15 @@ interface Bounds {
 }
 
 /** Waits for `promise`, or rejects with code "TimedOut" or "Aborted". The underlying operation is not cancelled. */
-async function bounded<T>(promise: Promise<T>, bounds: Bounds): Promise<T> {
+async function waitWithLimits<T>(promise: Promise<T>, bounds: Bounds): Promise<T> {
   try {
-    return await within(promise, bounds);
+    return await raceWithLimits(promise, bounds);
   } catch (error) {
     throw withCurrentStack(error);
   }
 }
 
-function within<T>(promise: Promise<T>, { timeoutMs, signal }: Bounds): Promise<T> {
+function raceWithLimits<T>(promise: Promise<T>, { timeoutMs, signal }: Bounds): Promise<T> {
   return new Promise((resolve, reject) => {
     let unlisten: (() => void) | undefined;
     const done = (): void => {
@@ -405,8 +405,8 @@ function within<T>(promise: Promise<T>, { timeoutMs, signal }: Bounds): Promise<
 }
 
 function aborted(text: string, cause: unknown): EtcdError {
-  const facts = { code: "Aborted", grpcStatus: grpc.cancelled, outcome: "not-applied", cause } as const;
-  return new EtcdError(text, facts);
+  const details = { code: "Aborted", grpcStatus: grpc.cancelled, outcome: "not-applied", cause } as const;
+  return new EtcdError(text, details);
 }
 
 function timedOut(timeoutMs: number): EtcdError {

@@ -21,9 +21,9 @@ import type { CacheBatch, CacheOptions } from "./types.js";
 const keysMaxDefault = 1_000_000;
 /** gRPC status code. */
 const resourceExhausted = 8;
-const everything: Interval = { start: "", end: undefined };
+const allKeys: Interval = { start: "", end: undefined };
 
-export class Content<V> {
+export class CacheContent<V> {
   revision = 0n;
   /** The number of times that `replace` has loaded the whole range. */
   loadCount = 0;
@@ -70,15 +70,15 @@ export class Content<V> {
    * Applies the watch events and returns them with `previous` set. Throws an EtcdError with code "CacheFull" if a size limit is exceeded.
    */
   apply({ revision, events }: WatchBatch<V>): CacheBatch<V> {
-    const changes = events.map((event) => this.change(event));
+    const changes = events.map((event) => this.applyEvent(event));
     if (revision > this.revision) this.revision = revision;
     this.checkLimits();
     return { revision: this.revision, events: changes, resync: false };
   }
 
   /** Replaces all keys with those of `fresh`, a newly loaded copy of the range. Returns the differences as put and delete events. */
-  replace(fresh: Content<V>): CacheBatch<V> {
-    const events = [...this.missingIn(fresh), ...this.newIn(fresh)];
+  replace(fresh: CacheContent<V>): CacheBatch<V> {
+    const events = [...this.deleteEventsFor(fresh), ...this.putEventsFor(fresh)];
     for (const key of fresh.undecodable.keys()) fresh.undecodable.set(key, this.lastGood(key));
     this.undecodable = fresh.undecodable;
     this.map = fresh.map;
@@ -88,28 +88,28 @@ export class Content<V> {
     return { revision: fresh.revision, events, resync: true };
   }
 
-  private *missingIn(fresh: Content<V>): Generator<WatchEvent<V>> {
-    for (const [key, previous] of this.map.entries(everything)) {
+  private *deleteEventsFor(fresh: CacheContent<V>): Generator<WatchEvent<V>> {
+    for (const [key, previous] of this.map.entries(allKeys)) {
       if (fresh.map.get(key) !== undefined) continue;
       const { key: text, keyBytes: bytes } = previous;
       yield withJson({ type: "delete", key: text, keyBytes: bytes, modRevision: fresh.revision, previous });
     }
   }
 
-  private *newIn(fresh: Content<V>): Generator<WatchEvent<V>> {
-    for (const [key, kv] of fresh.map.entries(everything)) {
+  private *putEventsFor(fresh: CacheContent<V>): Generator<WatchEvent<V>> {
+    for (const [key, kv] of fresh.map.entries(allKeys)) {
       const previous = this.map.get(key);
-      if (previous !== undefined && isSame(previous, kv)) continue;
+      if (previous !== undefined && isSameEntry(previous, kv)) continue;
       yield { type: "put", kv, created: previous?.createRevision !== kv.createRevision, ...previousField(previous) };
     }
   }
 
-  private change(event: WatchEvent<V>): WatchEvent<V> {
+  private applyEvent(event: WatchEvent<V>): WatchEvent<V> {
     switch (event.type) {
       case "put":
         return { ...event, ...previousField(this.put(event.kv)) };
       case "delete": {
-        const key = byteKey(event.keyBytes);
+        const key = toKeyText(event.keyBytes);
         const previous = this.map.delete(key);
         this.undecodable.delete(key);
         if (previous !== undefined) this.sizeBytes -= this.entrySizeBytes(key, previous);
@@ -119,8 +119,8 @@ export class Content<V> {
   }
 
   private put(kv: KeyValue<V>): KeyValue<V> | undefined {
-    const key = byteKey(kv.keyBytes);
-    if (isReadable(kv)) this.undecodable.delete(key);
+    const key = toKeyText(kv.keyBytes);
+    if (isDecodable(kv)) this.undecodable.delete(key);
     else this.undecodable.set(key, this.lastGood(key));
     const previous = this.map.set(key, kv);
     if (previous !== undefined) this.sizeBytes -= this.entrySizeBytes(key, previous);
@@ -157,13 +157,13 @@ function previousField<V>(previous: KeyValue<V> | undefined): { readonly previou
 /**
  * Whether a key is unchanged. Equal revisions are not enough: after a restore from backup, the same revision can hold a different value.
  */
-function isSame<V>(one: KeyValue<V>, other: KeyValue<V>): boolean {
+function isSameEntry<V>(one: KeyValue<V>, other: KeyValue<V>): boolean {
   if (one.modRevision !== other.modRevision || one.version !== other.version) return false;
   return isDeepStrictEqual(tryReadValue(one), tryReadValue(other));
 }
 
 /** Whether the codec could decode the value. If decoding failed, `value` is a getter that throws. */
-function isReadable(kv: KeyValue<unknown>): boolean {
+function isDecodable(kv: KeyValue<unknown>): boolean {
   return Object.getOwnPropertyDescriptor(kv, "value")?.get === undefined;
 }
 
@@ -178,29 +178,29 @@ function tryReadValue<V>(kv: KeyValue<V>): V | undefined {
 }
 
 function cacheFullError(what: string): EtcdError {
-  const facts = { code: "CacheFull", grpcStatus: resourceExhausted, outcome: "not-applied" } as const;
-  return new EtcdError(`the cache would hold ${what}`, facts);
+  const details = { code: "CacheFull", grpcStatus: resourceExhausted, outcome: "not-applied" } as const;
+  return new EtcdError(`the cache would hold ${what}`, details);
 }
 
 /**
  * Converts a key to a string with one character per byte (latin1). Such strings sort in the server's byte order, whereas ordinary
  * JavaScript strings sort by UTF-16 code unit.
  */
-export function byteKey(key: Key): KeyText {
+export function toKeyText(key: Key): KeyText {
   return typeof key === "string" ? Buffer.from(key).toString("latin1") : keyText(keyBytes(key));
 }
 
 /** Returns a range object or string key unchanged, and converts a binary key to a Uint8Array. Throws a TypeError for anything else. */
 export function validateRange(range: KeyRange): KeyRange {
-  const named: object = typeof range === "object" && range !== null ? range : {};
+  const fields: object = typeof range === "object" && range !== null ? range : {};
   // Without this check, `{ all: false }` would select every key.
-  const isRange = "all" in named ? named.all === true : "prefix" in named || "from" in named;
+  const isRange = "all" in fields ? fields.all === true : "prefix" in fields || "from" in fields;
   return isRange || typeof range === "string" ? range : keyBytes(range as Key);
 }
 
 export function rangeInterval(range: KeyRange): Interval {
   if (typeof range === "string" || range instanceof Uint8Array) {
-    const start = byteKey(range);
+    const start = toKeyText(range);
     return { start, end: keyAfter(start) };
   }
   return rangeObjectInterval(range, keyBytes);

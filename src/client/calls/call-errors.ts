@@ -1,7 +1,7 @@
 /** Builds the errors that end a call. Each names the SDK method, what went wrong and, where possible, the fix. */
 import { Code } from "../../../proto/status.js";
 import { CompactedError, EtcdError, type EtcdErrorFacts, parseOversizeError, UnsupportedError } from "../errors.js";
-import type { Endpoint } from "../transport/endpoints.js";
+import type { Endpoint } from "../transport/endpoint-balancer.js";
 import type { TransportError } from "../transport/transport.js";
 import type { FailureClassification } from "./retry.js";
 
@@ -22,22 +22,22 @@ export type CallFacts = Pick<EtcdErrorFacts, "outcome" | "endpoint" | "attempts"
 /** Converts a server or transport error to the EtcdError for the caller. */
 export function toCallError(
   request: RequestDescription,
-  judgement: FailureClassification,
+  classification: FailureClassification,
   known: CallFacts,
   cause: TransportError,
 ): EtcdError {
-  const facts: EtcdErrorFacts = {
+  const details: EtcdErrorFacts = {
     ...known,
-    code: judgement.code,
+    code: classification.code,
     grpcStatus: cause.grpcStatus,
-    retryable: judgement.passing,
-    serverMessage: judgement.serverMessage,
+    retryable: classification.passing,
+    serverMessage: classification.serverMessage,
     cause,
   };
-  if (facts.code === "Unsupported") return new UnsupportedError(request.path, facts);
+  if (details.code === "Unsupported") return new UnsupportedError(request.path, details);
   // The server's error contains no revisions. `readRange` catches this error and rethrows it with the real revisions.
-  if (facts.code === "Compacted") return new CompactedError({ compactRevision: 0n, resumeRevision: 0n }, facts);
-  return new EtcdError(errorMessage(request, judgement, cause) ?? `${known.endpoint}: ${cause.message}`, facts);
+  if (details.code === "Compacted") return new CompactedError({ compactRevision: 0n, resumeRevision: 0n }, details);
+  return new EtcdError(errorMessage(request, classification, cause) ?? `${known.endpoint}: ${cause.message}`, details);
 }
 
 /**
@@ -87,7 +87,7 @@ interface TimeLimit {
 export function timedOut(
   { called }: RequestDescription,
   { timeoutMs, totalMs = timeoutMs, everSent }: TimeLimit,
-  facts: CallFacts,
+  details: CallFacts,
   { eligibleEndpoints, lookupFailure, cause }: TimeoutCauses,
 ): EtcdError {
   const failed = eligibleEndpoints.flatMap(({ name, failure }) =>
@@ -99,7 +99,7 @@ export function timedOut(
   const text = `${called}: timed out after ${totalMs} ms${why}`;
   const causes = failed.map((failure) => failure.cause);
   return new EtcdError(text, {
-    ...facts,
+    ...details,
     // A call that started with no time left never tried to connect.
     code: everSent || timeoutMs <= 0 ? "TimedOut" : "ConnectFailed",
     grpcStatus: Code.DEADLINE_EXCEEDED,
@@ -109,20 +109,20 @@ export function timedOut(
   });
 }
 
-export function clientClosed({ called }: RequestDescription, facts: CallFacts, cause: unknown): EtcdError {
+export function clientClosed({ called }: RequestDescription, details: CallFacts, cause: unknown): EtcdError {
   const text = `${called}: the client is closed`;
-  return new EtcdError(text, { ...facts, code: "ClientClosed", grpcStatus: Code.CANCELLED, cause });
+  return new EtcdError(text, { ...details, code: "ClientClosed", grpcStatus: Code.CANCELLED, cause });
 }
 
 /** `reason` is the abort reason of the caller's signal. */
-export function abortedByCaller({ called }: RequestDescription, facts: CallFacts, reason: unknown): EtcdError {
+export function abortedByCaller({ called }: RequestDescription, details: CallFacts, reason: unknown): EtcdError {
   const text = `${called}: aborted by the caller`;
-  return new EtcdError(text, { ...facts, code: "Aborted", grpcStatus: Code.CANCELLED, cause: reason });
+  return new EtcdError(text, { ...details, code: "Aborted", grpcStatus: Code.CANCELLED, cause: reason });
 }
 
-export function unknownMember(memberId: bigint, facts: CallFacts): EtcdError {
+export function unknownMember(memberId: bigint, details: CallFacts): EtcdError {
   return new EtcdError(`no endpoint belongs to member ${memberId.toString(16)}`, {
-    ...facts,
+    ...details,
     code: "UnknownMember",
     grpcStatus: Code.OK,
   });
@@ -131,8 +131,8 @@ export function unknownMember(memberId: bigint, facts: CallFacts): EtcdError {
 /** Copies the error with the outcome "unknown", for a call whose earlier attempt may have been applied. */
 export function asUnknown(error: EtcdError): EtcdError {
   const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = error;
-  const facts = { grpcStatus, endpoint, attempts, serverMessage, cause, outcome: "unknown" } as const;
+  const details = { grpcStatus, endpoint, attempts, serverMessage, cause, outcome: "unknown" } as const;
   return error instanceof UnsupportedError
-    ? new UnsupportedError(error.method, facts)
-    : new EtcdError(message, { ...facts, code });
+    ? new UnsupportedError(error.method, details)
+    : new EtcdError(message, { ...details, code });
 }

@@ -47,7 +47,7 @@ export async function resolveLostResponse(lost: LostResponse): Promise<rpc.TxnRe
   if (compared === undefined) throw lost.ambiguousError;
   const change = await firstChange(compared, lost);
   if (change === undefined) throw lost.ambiguousError;
-  if (isOwn(change, compared.write)) return ownResponse(lost, compared, change);
+  if (matchesWrite(change, compared.write)) return reconstructResponse(lost, compared, change);
   // If the compare required an absent key, the history is inconclusive. The first attempt may have created the key, and another client may
   // then have deleted and recreated it.
   if (compared.revision === 0n) throw lost.ambiguousError;
@@ -90,7 +90,7 @@ async function firstChange(
   try {
     let after = (await read({ key, revision: 0n })).kvs[0];
     if (after === undefined) return undefined;
-    if (revision === 0n) return await creation(key, after, read);
+    if (revision === 0n) return await findCreation(key, after, read);
     if (after.createRevision > revision) return undefined;
     for (let examined = 0; examined < changesMax; examined++) {
       const before: KeyValue | undefined = (await read({ key, revision: after.modRevision - 1n })).kvs[0];
@@ -107,19 +107,19 @@ async function firstChange(
 }
 
 /** Returns the change that created the key. A transaction that required an absent key can only have made this change. */
-async function creation(key: Uint8Array, now: KeyValue, read: LostResponse["read"]): Promise<Change | undefined> {
+async function findCreation(key: Uint8Array, now: KeyValue, read: LostResponse["read"]): Promise<Change | undefined> {
   const first = now.version === 1n ? now : (await read({ key, revision: now.createRevision })).kvs[0];
   return first === undefined ? undefined : { revision: first.modRevision, before: undefined, after: first };
 }
 
-function isOwn({ before, after }: Change, write: ComparedWrite["write"]): boolean {
+function matchesWrite({ before, after }: Change, write: ComparedWrite["write"]): boolean {
   if (!("value" in write)) return false;
   const value = write.ignoreValue ? before?.value : write.value;
   const lease = write.ignoreLease ? before?.lease : write.lease;
   return value !== undefined && sameBytes(value, after.value) && lease === after.lease;
 }
 
-function ownResponse(
+function reconstructResponse(
   { request, response, ambiguousError }: LostResponse,
   compared: ComparedWrite,
   change: Change,
@@ -128,9 +128,9 @@ function ownResponse(
   const responses = request.success.map((operation) => responseTo(operation, compared, change));
   if (responses.every((each) => each !== undefined)) return { header, succeeded: true, responses };
   const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = ambiguousError;
-  const facts = { code, grpcStatus, endpoint, attempts, serverMessage, cause };
+  const details = { code, grpcStatus, endpoint, attempts, serverMessage, cause };
   throw new EtcdError(`the transaction was applied, but its results were lost: ${message}`, {
-    ...facts,
+    ...details,
     outcome: "applied",
   });
 }

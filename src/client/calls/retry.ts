@@ -99,19 +99,19 @@ export function classifyFailure(failure: TransportError, retryContext: RetryCont
   const refused = refusals.has(failure.grpcStatus);
   const outcome = refused || retryContext.kind === "read" ? "not-applied" : "unknown";
   const code = toErrorCode(failure.grpcStatus);
-  const remedy = refused || !transient(failure.grpcStatus) ? "stop" : repeat("elsewhere", retryContext);
-  const passing = transient(failure.grpcStatus);
+  const remedy = refused || !isTransient(failure.grpcStatus) ? "stop" : remedyIfRetrySafe("elsewhere", retryContext);
+  const passing = isTransient(failure.grpcStatus);
   return { code, outcome, remedy, passing, serverMessage: code === "ConnectionLost" ? "" : failure.message };
 }
 
 function classifyUnsent(failure: TransportError, { wasConnected }: RetryContext): FailureClassification {
   // A request over the client's send limit would fail on every endpoint.
-  const local = failure.grpcStatus === Code.RESOURCE_EXHAUSTED;
+  const exceedsSendLimit = failure.grpcStatus === Code.RESOURCE_EXHAUSTED;
   return {
-    code: local ? "RequestTooLarge" : "ConnectFailed",
+    code: exceedsSendLimit ? "RequestTooLarge" : "ConnectFailed",
     outcome: "not-applied",
-    remedy: local ? "stop" : "elsewhere",
-    passing: !local && (wasConnected || !failure.lasting),
+    remedy: exceedsSendLimit ? "stop" : "elsewhere",
+    passing: !exceedsSendLimit && (wasConnected || !failure.lasting),
     serverMessage: "",
   };
 }
@@ -133,17 +133,17 @@ function classifyServerError(
   retryContext: RetryContext,
 ): FailureClassification {
   const isRecoverable = ambiguous.has(name) && !lasting.has(name);
-  const unclear = ambiguous.has(name) || (retryContext.queues && waitEndingErrors.has(name));
+  const mayBeApplied = ambiguous.has(name) || (retryContext.queues && waitEndingErrors.has(name));
   return {
     code: name,
-    outcome: unclear && retryContext.kind !== "read" ? "unknown" : "not-applied",
-    remedy: isRecoverable ? repeat("elsewhere", retryContext) : afterRefusal(name, retryContext),
+    outcome: mayBeApplied && retryContext.kind !== "read" ? "unknown" : "not-applied",
+    remedy: isRecoverable ? remedyIfRetrySafe("elsewhere", retryContext) : remedyForRejection(name, retryContext),
     passing: isRecoverable || (name in remedies && remedies[name] !== "refresh"),
     serverMessage: failure.message,
   };
 }
 
-function afterRefusal(name: StatusName, { mode, canRefresh, usesTokens, queues }: RetryContext): Remedy {
+function remedyForRejection(name: StatusName, { mode, canRefresh, usesTokens, queues }: RetryContext): Remedy {
   // With certificate auth, the server reads the auth revision when a write arrives. It rejects the write if that revision changes before
   // the write is applied. There is no token to refresh, so simply retry.
   const isStaleCertificateAuth = name === "AuthOldRevision" && !usesTokens && !queues;
@@ -152,7 +152,7 @@ function afterRefusal(name: StatusName, { mode, canRefresh, usesTokens, queues }
   return mode === "none" ? "stop" : remedy;
 }
 
-function repeat(remedy: Remedy, { kind, mode }: RetryContext): Remedy {
+function remedyIfRetrySafe(remedy: Remedy, { kind, mode }: RetryContext): Remedy {
   if (mode === "none") return "stop";
   return kind === "read" || (kind === "write" && mode === "idempotent") ? remedy : "stop";
 }
@@ -161,7 +161,7 @@ function repeat(remedy: Remedy, { kind, mode }: RetryContext): Remedy {
  * Whether the failure may be temporary. CANCELLED and DEADLINE_EXCEEDED count as temporary, because the caller's own abort and deadline are
  * handled earlier. Here they mean that a server or a proxy abandoned the call.
  */
-function transient(grpcStatus: number): boolean {
+function isTransient(grpcStatus: number): boolean {
   switch (grpcStatus) {
     case Code.UNAVAILABLE:
     case Code.CANCELLED:
@@ -187,6 +187,6 @@ function toErrorCode(grpcStatus: number): EtcdErrorCode {
 }
 
 /** Exponential backoff with full jitter, so that clients that failed together do not retry together. */
-export function backoffMs(policy: RetryPolicy, pauses: number): number {
-  return Math.random() * Math.min(policy.maxMs, policy.baseMs * 2 ** Math.min(pauses, 20));
+export function backoffMs(policy: RetryPolicy, backoffCount: number): number {
+  return Math.random() * Math.min(policy.maxMs, policy.baseMs * 2 ** Math.min(backoffCount, 20));
 }

@@ -7,7 +7,7 @@ import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc
 import { Code } from "../../../proto/status.js";
 import { proveSeparate, separateStoresMessage } from "../../base/separate-stores.js";
 import { EtcdError } from "../errors.js";
-import type { Endpoint, Endpoints } from "../transport/endpoints.js";
+import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import type { MethodFacts } from "../transport/transport.js";
 import { type SamplerParts, StoreSampler } from "./store-sampler.js";
 
@@ -88,11 +88,17 @@ export class StoreCheck {
   /**
    * Starts a comparison if a response's revision has gone backwards. `floor` is the value that {@link revision} had when the call was sent.
    */
-  observeResponse(endpoint: Endpoint, header: ResponseHeader | undefined, facts: MethodFacts, floor: bigint): void {
+  observeResponse(
+    endpoint: Endpoint,
+    header: ResponseHeader | undefined,
+    methodInfo: MethodFacts,
+    floor: bigint,
+  ): void {
     if (header === undefined) return;
     const { revision } = header;
     if (revision < floor) {
-      if (revision === 0n || facts.leader === "irrelevant" || !facts.path.startsWith("/etcdserverpb.KV/")) return;
+      if (revision === 0n || methodInfo.leader === "irrelevant" || !methodInfo.path.startsWith("/etcdserverpb.KV/"))
+        return;
       // Either another store responded, or the cluster was restored from a backup.
       const { revisionFrom: from } = this;
       if (from !== undefined && from !== endpoint && from.failure === undefined) this.compare([from, endpoint]);
@@ -116,7 +122,9 @@ export class StoreCheck {
       if (list === undefined && !endpoint.connection("calls").isReady()) this.hasCountedMembers = false;
       const members = list?.members.filter(({ ID }) => ID !== 0n).length ?? 0;
       if (members === 0 || members >= listed.length) return;
-      await Promise.all(listed.filter((other) => other !== endpoint).map((other) => this.judge([endpoint, other])));
+      await Promise.all(
+        listed.filter((other) => other !== endpoint).map((other) => this.runComparison([endpoint, other])),
+      );
     });
   }
 
@@ -126,7 +134,7 @@ export class StoreCheck {
   }
 
   private compare(pair: Pair): void {
-    this.track(`${pair[0].name} ${pair[1].name}`, () => this.judge(pair));
+    this.track(`${pair[0].name} ${pair[1].name}`, () => this.runComparison(pair));
   }
 
   private track(name: string, work: () => Promise<void>): void {
@@ -135,14 +143,14 @@ export class StoreCheck {
     this.comparing.set(name, done);
   }
 
-  private async judge(pair: Pair): Promise<void> {
+  private async runComparison(pair: Pair): Promise<void> {
     const comparison = this.sampler.begin();
     const advanceLog = (): Promise<void> => this.sampler.advanceLog(pair, comparison);
     const first = { ...this.sampler.callsFor(pair[0], comparison), advanceLog };
     const calls = [first, this.sampler.callsFor(pair[1], comparison)] as const;
     const [one, other] = (await Promise.all(calls.map((each) => each.status()))).map((status) => status?.header);
-    const isOneId = one !== undefined && one.clusterId === other?.clusterId;
-    const reason = isOneId ? await proveSeparate(calls, one.memberId !== other.memberId) : undefined;
+    const isSameClusterId = one !== undefined && one.clusterId === other?.clusterId;
+    const reason = isSameClusterId ? await proveSeparate(calls, one.memberId !== other.memberId) : undefined;
     if (reason === undefined) {
       if (this.proof?.pair.every((endpoint) => pair.includes(endpoint)) === true) this.proof = undefined;
       return;

@@ -6,10 +6,10 @@ import { Code } from "../../../proto/status.js";
 import type { StoreCalls } from "../../base/separate-stores.js";
 import { loginForToken } from "../../base/token-passwords.js";
 import type { PasswordAuth, Settings } from "../options.js";
-import type { Credentials } from "../transport/credentials.js";
-import type { Endpoint } from "../transport/endpoints.js";
+import type { Credentials } from "../transport/auth-tokens.js";
+import type { Endpoint } from "../transport/endpoint-balancer.js";
 import { type Method, TransportError } from "../transport/transport.js";
-import { authMethods, clusterMethods, kvMethods, maintenanceMethods } from "./methods.js";
+import { authMethods, clusterMethods, kvMethods, maintenanceMethods } from "./rpc-table.js";
 
 /** Timeout of a comparison of two endpoints, unless it needs a login. The client's calls wait for the comparison to finish. */
 const compareMsMax = 1_000;

@@ -7,10 +7,10 @@ import { Code } from "../../../proto/status.js";
 import { publishLeader } from "../diagnostics.js";
 import { statusName } from "../errors.js";
 import type { Settings } from "../options.js";
-import type { Credentials } from "../transport/credentials.js";
-import type { Endpoint, Endpoints } from "../transport/endpoints.js";
+import type { Credentials } from "../transport/auth-tokens.js";
+import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import { TransportError } from "../transport/transport.js";
-import { maintenanceMethods } from "./methods.js";
+import { maintenanceMethods } from "./rpc-table.js";
 
 /** Timeout of a Status request, and of connecting for it. */
 const statusTimeoutMs = 1_000;
@@ -124,26 +124,26 @@ export class StatusProbe {
   }
 
   private settleByMajority(): Promise<void> {
-    const all = this.parts.endpoints.all();
+    const allEndpoints = this.parts.endpoints.all();
     return new Promise((resolve) => {
-      const waiting = new Set(all);
+      const waiting = new Set(allEndpoints);
       let timer: NodeJS.Timeout | undefined;
       const done = (): void => {
         clearTimeout(timer);
-        this.takePrevailing();
+        this.adoptMajorityCluster();
         resolve();
       };
       const skipSlowEndpoints = (): void => {
         for (const endpoint of waiting) endpoint.lateAtMs = this.parts.settings.clock.now();
         done();
       };
-      const take = ({ endpoint, status }: StatusResult): void => {
+      const onResult = ({ endpoint, status }: StatusResult): void => {
         waiting.delete(endpoint);
-        const hasMajority = (this.parts.endpoints.majorityCluster()?.count ?? 0) * 2 > all.length;
+        const hasMajority = (this.parts.endpoints.majorityCluster()?.count ?? 0) * 2 > allEndpoints.length;
         if (waiting.size === 0 || (hasMajority && this.hasLeaderResponded())) done();
         else if (status !== undefined) timer ??= setTimeout(skipSlowEndpoints, slowEndpointWaitMs);
       };
-      for (const endpoint of all) void this.probe(endpoint).then(take);
+      for (const endpoint of allEndpoints) void this.probe(endpoint).then(onResult);
     });
   }
 
@@ -156,7 +156,7 @@ export class StatusProbe {
     return leader === 0n || [...this.responses.values()].some(({ header }) => header?.memberId === leader);
   }
 
-  private takePrevailing(): void {
+  private adoptMajorityCluster(): void {
     const { endpoints, onCluster } = this.parts;
     if (this.isSettled) return;
     // The choice is final if any endpoint responded. An error response counts too, because another probe would get the same error.

@@ -28,7 +28,7 @@ import {
   revokeLostSession,
   type Session,
   type UnlockLocal,
-} from "./session.js";
+} from "./lease-session.js";
 import type { Held, LockOptions } from "./types.js";
 import { checkLockOptions, keyToString, WaitScope } from "./wait-scope.js";
 
@@ -125,8 +125,8 @@ async function newClaim<C extends Claim>(
   scope: WaitScope,
 ): Promise<C> {
   const key = spec.keyFor(session.lease);
-  const alone = spec.keyed === "claim" || session.ownership === "own";
-  const unlockLocal = alone ? undefined : await lockLocal(client, session.lease, key, scope);
+  const hasOwnKey = spec.keyed === "claim" || session.ownership === "own";
+  const unlockLocal = hasOwnKey ? undefined : await lockLocal(client, session.lease, key, scope);
   return spec.make({ client, session, key, unlockLocal });
 }
 
@@ -135,7 +135,7 @@ async function withdraw(claim: Claim, originalError: unknown): Promise<void> {
   try {
     await claim.withdraw();
   } catch (error) {
-    const { message, code, grpcStatus } = isEtcdError(originalError) ? originalError : otherError;
+    const { message, code, grpcStatus } = isEtcdError(originalError) ? originalError : fallbackErrorFields;
     const text = `${message}; failed to delete its key, which remains until the lease expires: ${String(error)}`;
     const combined = new EtcdError(text, { code, grpcStatus, outcome: "unknown", cause: originalError });
     // Copy the properties that are specific to the error code, such as a lease id.
@@ -146,7 +146,7 @@ async function withdraw(claim: Claim, originalError: unknown): Promise<void> {
   }
 }
 
-const otherError = { message: "not acquired", code: "Other", grpcStatus: 0 } as const;
+const fallbackErrorFields = { message: "not acquired", code: "Other", grpcStatus: 0 } as const;
 
 /** Timeout for deleting the key after the caller has stopped waiting. */
 const withdrawMs = 3_000;
@@ -170,7 +170,7 @@ export class Claim implements Held {
   private unlink: () => void = () => {};
   private releasing: Promise<void> | undefined;
   /** True if the key exists but is attached to another lease. */
-  private foreign = false;
+  private hasOtherLease = false;
 
   constructor(parts: ClaimParts) {
     this.parts = parts;
@@ -211,12 +211,12 @@ export class Claim implements Held {
       else: [op.get(key)],
     } as const;
     const result = await scope.callWithRetry((options) => client.txn(transaction, options));
-    if (result.succeeded) return this.entered(result.header.revision, result.header.revision, value);
+    if (result.succeeded) return this.recordEntry(result.header.revision, result.header.revision, value);
     const [existing] = result.results[0].kvs;
     if (existing === undefined) return undefined;
     if (existing.lease === this.lease.id)
-      return this.entered(existing.createRevision, result.header.revision, existing.value);
-    this.foreign = true;
+      return this.recordEntry(existing.createRevision, result.header.revision, existing.value);
+    this.hasOtherLease = true;
     throw new ConflictError(
       `${this.key} already exists and is not attached to lease ${formatId(this.lease.id)}`,
       undefined,
@@ -251,7 +251,7 @@ export class Claim implements Held {
     const { client, key, session } = this.parts;
     const options = { timeoutMs: withdrawMs };
     try {
-      if (session.ownership === "shared" && !session.lease.signal.aborted && !this.foreign) {
+      if (session.ownership === "shared" && !session.lease.signal.aborted && !this.hasOtherLease) {
         await client.delete(key, { ...options, retry: "idempotent" });
       }
     } finally {
@@ -275,7 +275,7 @@ export class Claim implements Held {
   }
 
   /** Records that the key was created at `createRevision` and still existed at `revision`. Starts watching the key. */
-  private entered(createRevision: bigint, revision: bigint, value: string): string {
+  private recordEntry(createRevision: bigint, revision: bigint, value: string): string {
     this.fencingToken = createRevision;
     this.unlink = onAbort(this.lease.signal, () => this.lose("lease", this.lease.signal.reason));
     this.watching = this.watch(revision + 1n);
@@ -378,7 +378,7 @@ export class LockLostError extends EtcdError {
   readonly reason: LockLostReason;
 
   constructor(held: Pick<LockLostError, "key" | "fencingToken">, reason: LockLostReason, cause?: unknown) {
-    super(`${held.key} is no longer held: ${texts[reason]}`, {
+    super(`${held.key} is no longer held: ${reasonMessages[reason]}`, {
       code: "LockLost",
       grpcStatus: 0,
       outcome: "not-applied",
@@ -397,7 +397,7 @@ declare module "../errors.js" {
   }
 }
 
-const texts: Readonly<Record<LockLostReason, string>> = {
+const reasonMessages: Readonly<Record<LockLostReason, string>> = {
   lease: "its lease was lost",
   deleted: "its key was deleted",
   released: "it was released",

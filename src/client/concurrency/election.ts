@@ -59,15 +59,15 @@ export function leader(
 class LeadershipClaim extends Claim implements Leadership {
   /** The key's mod revision after the last change known to this process. */
   private modRevision: bigint | undefined;
-  private last: Promise<void> = Promise.resolve();
+  private lastUpdate: Promise<void> = Promise.resolve();
 
   /**
    * Changes the leader's value. Updates run one at a time, and each is conditional on the previous update, so that a delayed request cannot
    * restore an old value.
    */
   proclaim(value: string, options: CallOptions = {}): Promise<void> {
-    const done = this.last.then(() => this.proclaimOnce(value, options));
-    this.last = done.catch(() => undefined);
+    const done = this.lastUpdate.then(() => this.proclaimOnce(value, options));
+    this.lastUpdate = done.catch(() => undefined);
     return done;
   }
 
@@ -109,13 +109,13 @@ export async function* observeLeader(
   for (;;) {
     const { kvs, header } = await view.list(allUnder(election), options);
     const candidates = new Map(kvs.map((kv) => [keyIdentity(kv.keyBytes), kv]));
-    const now = oldest(candidates);
-    if (seen === "nothing yet" || !isSame(seen, now)) yield (seen = now);
+    const now = oldestCandidate(candidates);
+    if (seen === "nothing yet" || !isSameLeader(seen, now)) yield (seen = now);
     const watch = view.watch(allUnder(election), { ...options, from: header.revision + 1n });
     try {
       for await (const batch of watch) {
         for (const leading of leadersAfterEachRevision(candidates, batch)) {
-          if (!isSame(seen, leading)) yield (seen = leading);
+          if (!isSameLeader(seen, leading)) yield (seen = leading);
         }
       }
       return;
@@ -131,7 +131,7 @@ export async function* observeLeader(
  * Whether two reads show the same leader and value. Comparing revisions is not enough, because after a restore from a backup the same
  * revision may refer to a different change.
  */
-function isSame(one: KeyValue<string> | undefined, other: KeyValue<string> | undefined): boolean {
+function isSameLeader(one: KeyValue<string> | undefined, other: KeyValue<string> | undefined): boolean {
   return one?.modRevision === other?.modRevision && one?.key === other?.key && one?.value === other?.value;
 }
 
@@ -144,7 +144,7 @@ function* leadersAfterEachRevision(
     if (event.type === "put") candidates.set(keyIdentity(event.kv.keyBytes), event.kv);
     else candidates.delete(keyIdentity(event.keyBytes));
     const next = events[position + 1];
-    if (next === undefined || eventRevision(next) !== eventRevision(event)) yield oldest(candidates);
+    if (next === undefined || eventRevision(next) !== eventRevision(event)) yield oldestCandidate(candidates);
   }
 }
 
@@ -152,7 +152,7 @@ function eventRevision(event: WatchBatch<string>["events"][number]): bigint {
   return event.type === "put" ? event.kv.modRevision : event.modRevision;
 }
 
-function oldest(candidates: ReadonlyMap<string, KeyValue<string>>): KeyValue<string> | undefined {
+function oldestCandidate(candidates: ReadonlyMap<string, KeyValue<string>>): KeyValue<string> | undefined {
   let found: KeyValue<string> | undefined;
   for (const kv of candidates.values()) {
     if (found === undefined || kv.createRevision < found.createRevision) found = kv;

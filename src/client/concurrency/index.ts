@@ -8,8 +8,8 @@
 export { barrier, type Entered } from "./barrier.js";
 export { LockLostError, type LockLostReason } from "./claim.js";
 export { campaign, leader, observeLeader } from "./election.js";
+export { type SessionOptions, session } from "./lease-session.js";
 export { lock, readLock, semaphore, tryLock, withLock, writeLock } from "./lock.js";
-export { type SessionOptions, session } from "./session.js";
 export type { Isolation, StmEntry, StmOptions, StmTransaction } from "./stm.js";
 export { stm } from "./stm.js";
 export type { Held, Leadership, LockOptions, Name, WithLockOptions } from "./types.js";

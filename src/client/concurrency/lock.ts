@@ -10,7 +10,7 @@ import { withCurrentStack } from "../../base/stack-traces.js";
 import { after, type Timer } from "../../base/timers.js";
 import { cmp, formatId, isEtcdError, type Kv, type Lease, op } from "../index.js";
 import { acquire, Claim, type ClaimSpec, LockLostError, withdrawOnFailure } from "./claim.js";
-import { openSession, tryLockLocal, type UnlockLocal } from "./session.js";
+import { openSession, tryLockLocal, type UnlockLocal } from "./lease-session.js";
 import type { Held, LockOptions, Name, WithLockOptions } from "./types.js";
 import { type WaitQueue, waitInQueue } from "./wait-queue.js";
 import {
@@ -110,10 +110,10 @@ export async function withLock<T>(
   const working = (async () => await work(held, scope.signal))();
   const outcome = await settled(() => withGracePeriod(working, scope.signal, held.lease.ttl * 1000));
   scope.dispose();
-  const early = lockLostError(held);
+  const lossBeforeRelease = lockLostError(held);
   const released = await settled(() => held.release());
   // Check again, because the release may have discovered that the key was already deleted.
-  const loss = early ?? lockLostError(held);
+  const loss = lossBeforeRelease ?? lockLostError(held);
   if (loss !== undefined) throw new LockLostError(held, loss.reason, "error" in outcome ? outcome.error : loss.cause);
   if ("error" in outcome) throw outcome.error === scope.signal.reason ? withCurrentStack(outcome.error) : outcome.error;
   if ("error" in released) throw released.error;

@@ -139,12 +139,15 @@ export interface StmTransaction<V = string> {
   as<U>(codec: Codec<U>): StmTransaction<U>;
 }
 
-type Done<T> = { readonly committed: true; readonly value: T } | { readonly committed: false };
+type AttemptResult<T> = { readonly committed: true; readonly value: T } | { readonly committed: false };
 
-async function runOnce<T>(attempt: Attempt, run: (transaction: StmTransaction) => Promise<T>): Promise<Done<T>> {
+async function runOnce<T>(
+  attempt: Attempt,
+  run: (transaction: StmTransaction) => Promise<T>,
+): Promise<AttemptResult<T>> {
   let value: T;
   try {
-    value = await run(new View(attempt, utf8));
+    value = await run(new TransactionView(attempt, utf8));
   } catch (error) {
     if (attempt.stale) return { committed: false };
     throw error;
@@ -161,7 +164,7 @@ function conflictError(attempts: number): ConflictError {
 }
 
 /** The StmTransaction for one attempt and one codec. */
-class View<V> implements StmTransaction<V> {
+class TransactionView<V> implements StmTransaction<V> {
   private readonly current: Attempt;
   private readonly codec: Codec<V>;
 
@@ -174,20 +177,20 @@ class View<V> implements StmTransaction<V> {
     return this.current.number;
   }
 
-  async get(key: Key, stray?: object): Promise<V | undefined> {
-    refuseRangeOptions("the transaction's get()", key, stray);
+  async get(key: Key, unexpectedOptions?: object): Promise<V | undefined> {
+    refuseRangeOptions("the transaction's get()", key, unexpectedOptions);
     // Convert the key to a string or Uint8Array, so that it is not mistaken for a range.
     const found = await this.current.get(typeof key === "string" ? key : keyBytes(key));
-    return found === undefined ? undefined : this.valueOf(key, found);
+    return found === undefined ? undefined : this.decodeValue(key, found);
   }
 
-  async list(range: KeyRange, stray?: object): Promise<StmEntry<V>[]> {
-    refuseRangeOptions("the transaction's list()", range, stray);
+  async list(range: KeyRange, unexpectedOptions?: object): Promise<StmEntry<V>[]> {
+    refuseRangeOptions("the transaction's list()", range, unexpectedOptions);
     const entries = await this.current.list(range);
     return entries.map(({ keyBytes: exact, value, modRevision }) => ({
       key: keyToString(exact),
       keyBytes: exact,
-      value: this.valueOf(exact, { value, modRevision }),
+      value: this.decodeValue(exact, { value, modRevision }),
     }));
   }
 
@@ -197,17 +200,17 @@ class View<V> implements StmTransaction<V> {
     this.current.write({ key, value: this.codec.encode(value), lease: options.lease });
   }
 
-  delete(key: Key, stray?: object, ...extra: unknown[]): void {
-    deleteOptionsChecker.checkArguments(stray, extra);
-    deleteOptionsChecker.checkWithRange(key, stray);
+  delete(key: Key, unexpectedOptions?: object, ...extra: unknown[]): void {
+    deleteOptionsChecker.checkArguments(unexpectedOptions, extra);
+    deleteOptionsChecker.checkWithRange(key, unexpectedOptions);
     this.current.write({ key, value: undefined, lease: undefined });
   }
 
   as<U>(codec: Codec<U>): StmTransaction<U> {
-    return new View(this.current, codec);
+    return new TransactionView(this.current, codec);
   }
 
-  private valueOf(key: Key, { value, modRevision }: Stored): V {
+  private decodeValue(key: Key, { value, modRevision }: Stored): V {
     try {
       return this.codec.decode(value.slice());
     } catch (cause) {
@@ -248,7 +251,7 @@ class Attempt {
   private readonly writes = new Map<string, Write>();
   /** The revision of all reads. Set by the first read. */
   private snapshot: bigint | undefined;
-  private first: Promise<RangeResult<Bytes>> | undefined;
+  private firstRead: Promise<RangeResult<Bytes>> | undefined;
   private isClosed = false;
 
   constructor(
@@ -309,14 +312,14 @@ class Attempt {
   async commit(): Promise<boolean> {
     const reads = this.keys.size + this.ranges.size;
     // A read-only transaction needs no compares if it read at one revision or made a single read.
-    if (this.writes.size === 0 && (this.pinned || reads < 2)) return true;
+    if (this.writes.size === 0 && (this.readsAtOneRevision || reads < 2)) return true;
     const compares = this.compares();
     if (this.writes.size === 0 && compares.length === 0) return true;
     const then = [...this.writes.values()].map(writeOp);
     return (await this.scope.call((call) => this.kv.txn({ if: compares, then }, call))).succeeded;
   }
 
-  private get pinned(): boolean {
+  private get readsAtOneRevision(): boolean {
     return this.isolation === "serializable-snapshot" || this.isolation === "serializable";
   }
 
@@ -355,14 +358,14 @@ class Attempt {
   }
 
   private async read(range: KeyRange): Promise<readonly KeyValue<Bytes>[]> {
-    if (!this.pinned) return (await this.fetch(range)).kvs;
-    if (this.snapshot === undefined && this.first === undefined) {
-      this.first = this.fetch(range);
-      const { kvs, header } = await this.first;
+    if (!this.readsAtOneRevision) return (await this.fetch(range)).kvs;
+    if (this.snapshot === undefined && this.firstRead === undefined) {
+      this.firstRead = this.fetch(range);
+      const { kvs, header } = await this.firstRead;
       this.snapshot = header.revision;
       return kvs;
     }
-    const revision = this.snapshot ?? (await this.first)?.header.revision;
+    const revision = this.snapshot ?? (await this.firstRead)?.header.revision;
     return (await this.fetch(range, revision)).kvs;
   }
 

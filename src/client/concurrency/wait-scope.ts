@@ -62,7 +62,7 @@ export class WaitScope {
     this.deadlineMs = performance.now() + (options.timeoutMs ?? Number.POSITIVE_INFINITY);
     const { signal } = options;
     if (signal !== undefined) this.abortOn(signal, () => this.abortedError(signal.reason));
-    if (options.timeoutMs !== undefined) this.arm();
+    if (options.timeoutMs !== undefined) this.startTimer();
   }
 
   /** Aborts when the wait ends early. The abort reason is an EtcdError. */
@@ -113,20 +113,20 @@ export class WaitScope {
     return Math.max(0, this.deadlineMs - performance.now());
   }
 
-  private arm(): void {
+  private startTimer(): void {
     const leftMs = this.remainingMs();
     if (leftMs === 0) this.controller.abort(this.timeoutError());
-    else this.timer = setTimeout(() => this.arm(), Math.min(Math.ceil(leftMs), timerMsMax));
+    else this.timer = setTimeout(() => this.startTimer(), Math.min(Math.ceil(leftMs), timerMsMax));
   }
 
   private abortedError(cause: unknown): EtcdError {
-    const facts = { code: "Aborted", grpcStatus: statusCancelled, outcome: "not-applied", cause } as const;
-    return new EtcdError(`${this.what}: aborted by the caller`, facts);
+    const details = { code: "Aborted", grpcStatus: statusCancelled, outcome: "not-applied", cause } as const;
+    return new EtcdError(`${this.what}: aborted by the caller`, details);
   }
 
   private timeoutError(): EtcdError {
-    const facts = { code: "TimedOut", grpcStatus: statusDeadline, outcome: "not-applied", retryable: true } as const;
-    return new EtcdError(`${this.what}: timed out after ${this.options.timeoutMs} ms`, facts);
+    const details = { code: "TimedOut", grpcStatus: statusDeadline, outcome: "not-applied", retryable: true } as const;
+    return new EtcdError(`${this.what}: timed out after ${this.options.timeoutMs} ms`, details);
   }
 }
 

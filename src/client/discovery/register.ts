@@ -54,9 +54,9 @@ export async function register(
   }
   known.checkArguments(options);
   known.check(options, client);
-  const { metadata, ...rest } = options;
+  const { metadata, ...registrationOptions } = options;
   const key = endpointKey(service, addr);
-  const registration = await keepRegistered(client, key, endpointValue(addr, metadata), rest);
+  const registration = await keepRegistered(client, key, endpointValue(addr, metadata), registrationOptions);
   return new Registered({ key, addr, registration });
 }
 

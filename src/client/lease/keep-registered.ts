@@ -87,10 +87,13 @@ class KeyRegistration implements Registration {
   /** Incremented for each new value. */
   private version = 1;
   /** The last version written, and its lease. */
-  private done: { readonly version: number; readonly lease: Lease | undefined } = { version: 0, lease: undefined };
+  private lastWritten: { readonly version: number; readonly lease: Lease | undefined } = {
+    version: 0,
+    lease: undefined,
+  };
   private wake: () => void = () => {};
   private running: Promise<void> = Promise.resolve();
-  private withdrawal: { readonly error: unknown } | undefined;
+  private revokeFailure: { readonly error: unknown } | undefined;
 
   constructor(client: Kv<unknown>, entry: { readonly key: Key; readonly value: Key }, options: RegistrationOptions) {
     this.client = client;
@@ -102,7 +105,7 @@ class KeyRegistration implements Registration {
   }
 
   get lease(): Lease | undefined {
-    return this.done.lease === this.held && this.held?.signal.aborted === false ? this.held : undefined;
+    return this.lastWritten.lease === this.held && this.held?.signal.aborted === false ? this.held : undefined;
   }
 
   get signal(): AbortSignal {
@@ -117,7 +120,7 @@ class KeyRegistration implements Registration {
       await this.register();
     } catch (error) {
       unlink();
-      await this.withdraw();
+      await this.revokeLease();
       throw error;
     }
     this.running = this.run().finally(unlink);
@@ -136,7 +139,7 @@ class KeyRegistration implements Registration {
   async close(): Promise<void> {
     this.stop(new EtcdError("the registration was closed", { code: "Aborted", grpcStatus: 0, outcome: "applied" }));
     await this.running;
-    if (this.withdrawal !== undefined) throw this.withdrawal.error;
+    if (this.revokeFailure !== undefined) throw this.revokeFailure.error;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -150,7 +153,7 @@ class KeyRegistration implements Registration {
 
   private async run(): Promise<void> {
     while (!this.closer.signal.aborted) {
-      await this.idle();
+      await this.waitForChange();
       if (this.closer.signal.aborted) break;
       try {
         await this.register();
@@ -159,15 +162,15 @@ class KeyRegistration implements Registration {
         else this.stop(error);
       }
     }
-    await this.withdraw();
+    await this.revokeLease();
     for (const waiter of this.waiters) waiter.reject(this.endError());
     this.waiters.clear();
     this.ended.abort(this.closer.signal.reason);
   }
 
   /** Resolves when the lease is lost, the value changes or the registration ends. */
-  private async idle(): Promise<void> {
-    if (this.done.version !== this.version || this.lease === undefined || this.closer.signal.aborted) return;
+  private async waitForChange(): Promise<void> {
+    if (this.lastWritten.version !== this.version || this.lease === undefined || this.closer.signal.aborted) return;
     let unlink: (() => void) | undefined;
     await new Promise<void>((resolve) => {
       this.wake = resolve;
@@ -184,7 +187,7 @@ class KeyRegistration implements Registration {
     }
     const { held, version } = this;
     await this.client.as(bytes).put(this.key, this.value, { ...call, lease: held, retry: "idempotent" });
-    this.done = { version, lease: held };
+    this.lastWritten = { version, lease: held };
     for (const waiter of this.waiters) {
       if (waiter.version > version) continue;
       this.waiters.delete(waiter);
@@ -193,12 +196,12 @@ class KeyRegistration implements Registration {
   }
 
   /** Revokes the lease. If that fails, the lease is left to expire and `close` rejects with the error. */
-  private async withdraw(): Promise<void> {
+  private async revokeLease(): Promise<void> {
     try {
       await this.held?.[Symbol.asyncDispose]();
     } catch (error) {
       this.held?.release();
-      this.withdrawal = { error };
+      this.revokeFailure = { error };
     }
   }
 
@@ -215,8 +218,8 @@ class KeyRegistration implements Registration {
 }
 
 function abortedError(cause: unknown): EtcdError {
-  const facts = { code: "Aborted", grpcStatus: Code.CANCELLED, outcome: "not-applied", cause } as const;
-  return new EtcdError("registration: aborted by the caller", facts);
+  const details = { code: "Aborted", grpcStatus: Code.CANCELLED, outcome: "not-applied", cause } as const;
+  return new EtcdError("registration: aborted by the caller", details);
 }
 
 /** Whether a retry may succeed. False after a permanent rejection or once the client is closed. */

@@ -4,7 +4,7 @@
  */
 import { globalSingleton } from "../../base/global-singleton.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
-import type { AttemptOptions } from "../calls/attempts.js";
+import type { AttemptOptions } from "../calls/failover.js";
 import type { CallOptions } from "../calls/options.js";
 import { isEtcdError } from "../errors.js";
 import type { PutOptions } from "../read-write-types.js";

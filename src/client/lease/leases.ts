@@ -14,16 +14,16 @@ import { status } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { timerMsMax } from "../../base/timers.js";
-import type { Calls } from "../calls/call.js";
-import { leaseMethods } from "../calls/methods.js";
 import type { CallOptions } from "../calls/options.js";
+import { leaseMethods } from "../calls/rpc-table.js";
+import type { Calls } from "../calls/send-rpc.js";
 import { copyBytes, toSafeNumber } from "../convert.js";
 import { publishLeaseLost } from "../diagnostics.js";
 import { EtcdError, isEtcdError, LeaseLostError, type LeaseLostReason } from "../errors.js";
 import { withJson } from "../json-form.js";
 import { onLeaseNotFound } from "./leased-writes.js";
+import { randomLeaseId } from "./put-with-ttl.js";
 import { keepAliveOnce, type RenewalHandle, type Renewals } from "./renewals.js";
-import { randomLeaseId } from "./ttl.js";
 import type { Lease, LeaseInfo, LeaseState, Leases } from "./types.js";
 
 export class ClientLeases implements Leases {
@@ -83,9 +83,9 @@ export class ClientLeases implements Leases {
     ttlSeconds: number,
     options: CallOptions & { readonly id?: bigint | undefined },
   ): Promise<Granted> {
-    const own = options.id === undefined;
+    const isRandomId = options.id === undefined;
     const id = options.id ?? randomLeaseId();
-    const retry = options.retry ?? (own ? "idempotent" : "safe");
+    const retry = options.retry ?? (isRandomId ? "idempotent" : "safe");
     try {
       const request = { ID: id, TTL: BigInt(ttlSeconds) };
       const { response, sentAtMs } = await this.calls.timed(leaseMethods.leaseGrant, request, { ...options, retry });
@@ -93,7 +93,7 @@ export class ClientLeases implements Leases {
     } catch (error) {
       // LeaseExist can mean that an earlier attempt of this call created the lease. That is certain only if the ID was random and the grant
       // was retried.
-      if (!own || !isEtcdError(error, "LeaseExist") || error.attempts < 2) throw error;
+      if (!isRandomId || !isEtcdError(error, "LeaseExist") || error.attempts < 2) throw error;
       const { response, sentAtMs } = await keepAliveOnce(this.calls, this.renewals, id, options);
       if (response.TTL <= 0n) throw error;
       return { id, ttl: toSafeNumber(response.TTL), sentAtMs };

@@ -11,16 +11,16 @@ import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort } from "../../base/abort.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
 import { timerMsMax } from "../../base/timers.js";
-import { Attempts } from "../calls/attempts.js";
-import type { Calls } from "../calls/call.js";
-import { streamMethods } from "../calls/methods.js";
+import { CallScope } from "../calls/call-deadline.js";
+import { Attempts } from "../calls/failover.js";
 import type { CallOptions } from "../calls/options.js";
-import { CallScope } from "../calls/scope.js";
+import { streamMethods } from "../calls/rpc-table.js";
+import type { Calls } from "../calls/send-rpc.js";
 import { toSafeNumber } from "../convert.js";
 import { EtcdError, isEtcdError, LeaseLostError } from "../errors.js";
 import { known } from "../option-names.js";
 import type { MonotonicClock } from "../options.js";
-import type { Endpoint } from "../transport/endpoints.js";
+import type { Endpoint } from "../transport/endpoint-balancer.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
 
 /** Bounds of the renewal timeout, which is shorter for short TTLs and backs off when every endpoint times out. */
@@ -69,7 +69,7 @@ export class Renewals {
   private readonly renewals = new Set<Renewal>();
   private stream: RenewalStream | undefined;
   /** The number of consecutive streams abandoned after a renewal timed out. */
-  private lateStreams = 0;
+  private timedOutStreams = 0;
   /** Aborted when the last lease is removed. Undefined while there are no leases. */
   private idle: AbortController | undefined;
   private readonly runs = new Set<Promise<void>>();
@@ -233,7 +233,7 @@ export class Renewals {
     stream.duplex.write({ ID: id });
     const waitMs = this.renewalTimeoutMs(renewal);
     renewal.timer = setTimeout(() => {
-      if (stream.abandonedFor === undefined) this.lateStreams++;
+      if (stream.abandonedFor === undefined) this.timedOutStreams++;
       stream.abandonedFor ??= unavailable(`lease renewal timed out after ${Math.round(waitMs)} ms`);
       stream.duplex.cancel();
     }, waitMs);
@@ -244,13 +244,13 @@ export class Renewals {
    * connection is probably congested, with responses queued behind other data such as watch events.
    */
   private renewalTimeoutMs({ ttlMs }: Renewal): number {
-    const rounds = Math.floor(this.lateStreams / Math.max(1, this.calls.context.endpoints.size));
+    const rounds = Math.floor(this.timedOutStreams / Math.max(1, this.calls.context.endpoints.size));
     const ms = Math.max(responseTimeoutMs.min, Math.min(responseTimeoutMs.max, ttlMs / 3)) * 2 ** rounds;
     return Math.min(ms, Math.max(responseTimeoutMs.min, ttlMs));
   }
 
   private handleResponse(response: LeaseKeepAliveResponse, stream: RenewalStream): void {
-    this.lateStreams = 0;
+    this.timedOutStreams = 0;
     const pending = stream.pending.get(response.ID);
     const first = pending?.shift();
     if (pending?.length === 0) stream.pending.delete(response.ID);
@@ -356,7 +356,7 @@ async function* renewing(
   };
   const link = linkSignals(closing, options.signal);
   const stop = (): void => (closing.aborted ? inbox.end() : inbox.fail(aborted(link.signal.reason)));
-  const unstop = onAbort(link.signal, stop);
+  const unsubscribe = onAbort(link.signal, stop);
   const handle = renewals.add(id, listener);
   try {
     yield* inbox;
@@ -364,7 +364,7 @@ async function* renewing(
     handle.stop();
     firstResponse.clear();
     expiry.clear();
-    unstop();
+    unsubscribe();
     link.dispose();
   }
 }

@@ -12,10 +12,10 @@
  */
 import { createHash } from "node:crypto";
 import type { Bytes } from "../bytes.js";
-import { Calls } from "../calls/call.js";
-import type { ClientContext } from "../calls/context.js";
-import { leaseMethods } from "../calls/methods.js";
+import type { ClientContext } from "../calls/client-context.js";
 import type { CallOptions } from "../calls/options.js";
+import { leaseMethods } from "../calls/rpc-table.js";
+import { Calls } from "../calls/send-rpc.js";
 import { isEtcdError } from "../errors.js";
 import { keepAliveOnce, type Renewals } from "./renewals.js";
 

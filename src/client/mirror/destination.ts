@@ -64,7 +64,7 @@ export class Destination {
   /** Applies the operations in one transaction, together with the checkpoint if one is configured. */
   async write(operations: readonly Op[], position: Position): Promise<void> {
     const { checkpoint: key } = this.options;
-    if (key !== undefined) await this.writeGuarded(key, operations, position);
+    if (key !== undefined) await this.writeWithCheckpoint(key, operations, position);
     else if (operations.length > 0) await this.kv.txn({ then: operations }, this.call());
   }
 
@@ -79,7 +79,7 @@ export class Destination {
    * Applies the operations and the checkpoint, but only if the checkpoint key is unchanged. A retry therefore cannot apply the write twice.
    * If the compare fails, the stored `step` shows whether an earlier attempt of this write was applied.
    */
-  private async writeGuarded(key: Key, operations: readonly Op[], position: Position): Promise<void> {
+  private async writeWithCheckpoint(key: Key, operations: readonly Op[], position: Position): Promise<void> {
     const checkpoint: Checkpoint = { ...position, of: this.of, step: `${this.run}/${++this.steps}` };
     const put = op.put(key, encodeCheckpoint(checkpoint));
     const result = await this.withRetries(() =>
@@ -175,8 +175,8 @@ function decodeCheckpoint(value: Bytes): Checkpoint {
   const text = new TextDecoder().decode(value);
   const record = parsed(text);
   const { revision, after, of, step } = record;
-  const shaped = typeof revision === "string" && /^\d+$/.test(revision) && typeof of === "string";
-  if (!shaped || typeof step !== "string" || (after !== undefined && typeof after !== "string")) {
+  const hasValidFields = typeof revision === "string" && /^\d+$/.test(revision) && typeof of === "string";
+  if (!hasValidFields || typeof step !== "string" || (after !== undefined && typeof after !== "string")) {
     throw new TypeError(`the checkpoint key does not contain a valid checkpoint (${value.length} bytes)`);
   }
   const key = after === undefined ? {} : { after: Buffer.from(after, "base64") };
@@ -216,7 +216,7 @@ export type KeyDiff =
   /** The key does not exist at the source. */
   | { readonly kind: "extra"; readonly key: Bytes };
 
-interface BasePage {
+interface DiffPage {
   /** The source revision, which is the same for all pages. */
   readonly revision: bigint;
   readonly diffs: readonly KeyDiff[];
@@ -230,7 +230,7 @@ interface BasePage {
 export async function* diffRange(
   sides: Sides,
   resume: { readonly revision: bigint; readonly after: Bytes } | undefined,
-): AsyncGenerator<BasePage> {
+): AsyncGenerator<DiffPage> {
   const { from, to, prefix, toPrefix, signal } = sides;
   const call = signal === undefined ? {} : { signal };
   const pinned = resume === undefined ? call : { ...call, revision: resume.revision };

@@ -72,7 +72,7 @@ export async function* mirror(
   const source = from.as(bytes);
   const prefix = keyBytes(options.prefix ?? "");
   const toPrefix = keyBytes(options.toPrefix ?? prefix);
-  const { of, revision } = await identity(source, [prefix, toPrefix], options.signal);
+  const { of, revision } = await identifySource(source, [prefix, toPrefix], options.signal);
   const destination = new Destination({ kv: to.as(bytes), of, options });
   const sides: Sides = { from: source, to: destination.kv, prefix, toPrefix, signal: options.signal };
   yield* new Mirror(sides, destination, options).run(revision);
@@ -82,7 +82,7 @@ export async function* mirror(
  * Returns the source's current revision, and an identifier made from the source's cluster ID and the prefixes. The identifier is stored in
  * the checkpoint, so that a different mirror does not resume from it.
  */
-async function identity(
+async function identifySource(
   source: Kv<Bytes>,
   prefixes: readonly Bytes[],
   signal?: AbortSignal,
@@ -143,12 +143,12 @@ class Mirror {
    * revision.
    */
   private async checkHistory(position: Position, revision: bigint): Promise<void> {
-    if (position.revision <= revision && (await this.hasLast())) return;
+    if (position.revision <= revision && (await this.hasLastCopiedPut())) return;
     throw new HistoryReplacedError({ revision, resumeRevision: position.revision + 1n });
   }
 
   /** Whether the source's history contains the last copied put. Returns true if that revision has been compacted and cannot be checked. */
-  private async hasLast(): Promise<boolean> {
+  private async hasLastCopiedPut(): Promise<boolean> {
     const { last } = this;
     if (last === undefined) return true;
     const { from, signal } = this.sides;
@@ -169,11 +169,14 @@ class Mirror {
     return { revision: BigInt(since) - 1n };
   }
 
-  /** Performs the initial copy, resuming from `begun` if it is given. */
-  private async *copy(begun: Position | undefined): AsyncGenerator<MirrorProgress, Position, undefined> {
-    const resume = begun?.after === undefined ? undefined : { revision: begun.revision, after: begun.after };
+  /** Performs the initial copy, resuming from `resumePosition` if it is given. */
+  private async *copy(resumePosition: Position | undefined): AsyncGenerator<MirrorProgress, Position, undefined> {
+    const resume =
+      resumePosition?.after === undefined
+        ? undefined
+        : { revision: resumePosition.revision, after: resumePosition.after };
     const resumePoint = { after: resume?.after ?? nothingYet };
-    let position: Position = { revision: begun?.revision ?? 0n };
+    let position: Position = { revision: resumePosition?.revision ?? 0n };
     for await (const { revision, diffs } of diffRange(this.sides, resume)) {
       position = { revision };
       for (const step of this.packSteps(diffs, revision, resumePoint)) await this.write(step);

@@ -55,9 +55,9 @@ export async function dial(url: EndpointUrl, options: DialOptions): Promise<Dial
     opening = raceConnections(candidates, openAt, decided.signal);
     return await unlessAborted(signal, opening);
   } catch (error) {
-    opening?.then(({ http2 }) => http2.destroy(), ignored);
+    opening?.then(({ http2 }) => http2.destroy(), ignore);
     signal.throwIfAborted();
-    throw unreachable(error);
+    throw toNotSentError(error);
   } finally {
     decided.abort();
     linked.dispose();
@@ -65,7 +65,7 @@ export async function dial(url: EndpointUrl, options: DialOptions): Promise<Dial
 }
 
 /** Wraps a connection error in a TransportError that marks the request as not sent. */
-function unreachable(cause: unknown): TransportError {
+function toNotSentError(cause: unknown): TransportError {
   if (cause instanceof TransportError) return cause;
   const message = cause instanceof Error ? cause.message : String(cause);
   return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: false, cause });
@@ -107,11 +107,11 @@ async function raceConnections(
   const winner = await Promise.any(attempts).catch(() => first);
   if (winner === undefined) throw new Error("the host has no address");
   // Close any other connection that was established at the same time.
-  for (const connecting of attempts) connecting.then((other) => other === winner || other.http2.destroy(), ignored);
+  for (const connecting of attempts) connecting.then((other) => other === winner || other.http2.destroy(), ignore);
   return winner;
 }
 
-const ignored = (): void => {};
+const ignore = (): void => {};
 
 async function open(candidate: DialAddress, options: DialOptions, signal: AbortSignal): Promise<DialResult> {
   signal.throwIfAborted();
@@ -122,15 +122,15 @@ async function open(candidate: DialAddress, options: DialOptions, signal: AbortS
   try {
     await attempt.begin();
     signal.throwIfAborted();
-    plain = connect({ ...candidate, noDelay: true }).on("error", ignored);
+    plain = connect({ ...candidate, noDelay: true }).on("error", ignore);
     await once(plain, "connect");
     const socket = await attempt.open(plain);
-    const below = plain;
+    const rawSocket = plain;
     // Closing a TLS socket does not close the underlying socket.
-    if (socket !== below) socket.once("close", () => below.destroy());
+    if (socket !== rawSocket) socket.once("close", () => rawSocket.destroy());
     const http2 = await http2Handshake(socket, options);
     connector.connected();
-    return { http2, socket, wire: below };
+    return { http2, socket, wire: rawSocket };
   } catch (error) {
     plain?.destroy();
     throw (signal.aborted ? undefined : await connector.diagnosis()) ?? error;

@@ -29,7 +29,7 @@ export class EndpointError extends TypeError {
 }
 
 /** Placeholder for text that may be part of a password. */
-const hidden = "***@";
+const passwordPlaceholder = "***@";
 
 /** Splits comma-separated endpoints, trims them, strips secrets and drops empty entries. */
 export function splitEndpoints(texts: readonly string[]): readonly string[] {
@@ -37,8 +37,8 @@ export function splitEndpoints(texts: readonly string[]): readonly string[] {
   for (const part of texts.flatMap((text) => text.split(","))) {
     const before = parts.at(-1);
     // Detect a comma that was part of a password, and rejoin the two parts. Only an http or https URL can contain a password.
-    const isRest = /^[^:/]*(?::[^/]*)?@/.test(part) && /^\s*https?:\/\/[^@]*:[^@]*$/i.test(before ?? "");
-    if (isRest) parts.splice(-1, 1, `${before},${part}`);
+    const continuesPassword = /^[^:/]*(?::[^/]*)?@/.test(part) && /^\s*https?:\/\/[^@]*:[^@]*$/i.test(before ?? "");
+    if (continuesPassword) parts.splice(-1, 1, `${before},${part}`);
     else parts.push(part);
   }
   return parts.map((text) => withoutSecrets(text.trim())).filter((text) => text !== "");
@@ -49,8 +49,8 @@ export function withoutSecrets(endpoint: string): string {
   if (/^unixs?:/i.test(endpoint) || !/[@?#]/.test(endpoint)) return endpoint;
   const [, scheme = "", authority = "", rest = ""] = /^([a-z][a-z0-9+.-]*:\/\/)?([^/?#]*)(.*)$/is.exec(endpoint) ?? [];
   // An "@" after the authority suggests a password with an unescaped "/", "?" or "#". Hide everything before the last "@".
-  if (rest.includes("@")) return `${scheme}${hidden}${endpoint.slice(endpoint.lastIndexOf("@") + 1)}`;
-  if (authority.startsWith(hidden)) return endpoint;
+  if (rest.includes("@")) return `${scheme}${passwordPlaceholder}${endpoint.slice(endpoint.lastIndexOf("@") + 1)}`;
+  if (authority.startsWith(passwordPlaceholder)) return endpoint;
   const isSrv = /^etcd\+srv:/i.test(scheme);
   return scheme + authority.slice(authority.lastIndexOf("@") + 1) + (isSrv ? rest : rest.replace(/[?#].*$/s, ""));
 }
@@ -86,7 +86,7 @@ function unixEndpoint(path: string, secure: boolean): EndpointUrl {
 }
 
 function tcpEndpoint(authorityAndPath: string, shown: string, secure: boolean): EndpointUrl {
-  if (authorityAndPath.startsWith(hidden)) {
+  if (authorityAndPath.startsWith(passwordPlaceholder)) {
     const remedy = "encode them as %2F, %3F and %23, or remove the credentials, which are ignored anyway";
     throw new EndpointError(
       shown,
@@ -160,7 +160,7 @@ export async function discover(domain: string, options: DiscoverOptions = {}): P
   const found = results.flatMap((result, index) =>
     result.status === "rejected"
       ? []
-      : ordered(result.value).map((record) => recordUrl(record, lookups[index]?.scheme)),
+      : sortRecords(result.value).map((record) => recordUrl(record, lookups[index]?.scheme)),
   );
   if (found.length > 0) return [...new Set(found)];
   const reasons = results.flatMap((result) => (result.status === "rejected" ? [result.reason] : []));
@@ -182,7 +182,7 @@ export function parseSrvEndpoint(endpoint: string): { readonly domain: string; r
 }
 
 /** Sorts by priority and weight, without the random selection of RFC 2782, because the client does its own load balancing. */
-function ordered(records: readonly SrvRecord[]): readonly SrvRecord[] {
+function sortRecords(records: readonly SrvRecord[]): readonly SrvRecord[] {
   return records.toSorted((a, b) => a.priority - b.priority || b.weight - a.weight);
 }
 

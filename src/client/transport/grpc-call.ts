@@ -3,7 +3,7 @@ import { Code, WireError, type WireStatus } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import { after, type Timer } from "../../base/timers.js";
 import { encodingProblem, isGrpcContentType, MessageReader, parseStatus } from "../../grpc/frames.js";
-import type { FieldMap, Head } from "../../http2/headers.js";
+import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
 import { type Duplex, deadlineEarlyMsMax, type Method, TransportError, type WireCall } from "./transport.js";
@@ -20,12 +20,12 @@ export interface CallSettings<Res> {
 }
 
 /** The resolve and reject functions of a promise. */
-interface Settle<Value> {
+interface PromiseResolvers<Value> {
   readonly resolve: (value: Value) => void;
   readonly reject: (error: TransportError) => void;
 }
 
-const expired: WireStatus = { code: Code.DEADLINE_EXCEEDED, message: "Deadline exceeded" };
+const deadlineExceeded: WireStatus = { code: Code.DEADLINE_EXCEEDED, message: "Deadline exceeded" };
 
 /** Base class of calls: handles message decoding, the final status, the deadline and cancellation. */
 abstract class Call<Res> implements StreamListener {
@@ -47,7 +47,7 @@ abstract class Call<Res> implements StreamListener {
     if (signal !== undefined) this.unlisten = onAbort(signal, () => this.cancel());
   }
 
-  onResponse({ headers }: Head): void {
+  onResponse({ headers }: ParsedHeaders): void {
     const encoding = headers["grpc-encoding"];
     this.status = parseStatus(headers) ?? nonGrpcStatus(headers) ?? encodingProblem(encoding);
     this.reader = new MessageReader({ encoding, bytesMax: this.settings.bytesMax });
@@ -69,7 +69,8 @@ abstract class Call<Res> implements StreamListener {
   onClose(failure: string | undefined): void {
     const code = grpcCodeForReset(this.stream.resetCode);
     // etcd resets a call at its deadline, and the reset can arrive before the local timer fires.
-    if (code === Code.CANCELLED && performance.now() >= this.dueMs - deadlineEarlyMsMax) this.status ??= expired;
+    if (code === Code.CANCELLED && performance.now() >= this.dueMs - deadlineEarlyMsMax)
+      this.status ??= deadlineExceeded;
     this.finish(this.status ?? { code, message: `the call was interrupted: ${failure}` });
   }
 
@@ -79,12 +80,12 @@ abstract class Call<Res> implements StreamListener {
   }
 
   /** Called when the call ends. `failure` is undefined on success. */
-  protected abstract ended(failure: TransportError | undefined): void;
+  protected abstract onFinished(failure: TransportError | undefined): void;
 
   /**
    * Returns the next message, or undefined if the message has not fully arrived. Throws a TransportError if the message cannot be decoded.
    */
-  protected take(): Res | undefined {
+  protected readMessage(): Res | undefined {
     try {
       const bytes = this.reader?.next();
       // Copy the bytes, or a decoded value would keep the whole receive buffer alive.
@@ -101,7 +102,7 @@ abstract class Call<Res> implements StreamListener {
       const quietMs = performance.now() - this.stream.lastActivityMs;
       if (this.settings.wire.isPatient === true && quietMs < deadlineMs)
         this.startDeadline(deadlineMs, deadlineMs - quietMs);
-      else this.abandon(expired.code, expired.message);
+      else this.abandon(deadlineExceeded.code, deadlineExceeded.message);
     });
   }
 
@@ -117,16 +118,16 @@ abstract class Call<Res> implements StreamListener {
     this.deadline?.cancel();
     this.unlisten?.();
     this.settings.onOver();
-    if (status.code === Code.OK) this.ended(undefined);
-    else this.ended(toTransportError(status, this.stream.isUnprocessed ? "unsent" : "sent"));
+    if (status.code === Code.OK) this.onFinished(undefined);
+    else this.onFinished(toTransportError(status, this.stream.isUnprocessed ? "unsent" : "sent"));
   }
 }
 
 export class UnaryCall<Res> extends Call<Res> {
-  private readonly promise: Settle<Res>;
+  private readonly promise: PromiseResolvers<Res>;
   private response: Res | undefined;
 
-  constructor(stream: Stream, settings: CallSettings<Res>, promise: Settle<Res>) {
+  constructor(stream: Stream, settings: CallSettings<Res>, promise: PromiseResolvers<Res>) {
     super(stream, settings);
     this.promise = promise;
   }
@@ -135,14 +136,14 @@ export class UnaryCall<Res> extends Call<Res> {
     if (this.response !== undefined) return;
     this.reader?.push(chunk);
     try {
-      this.response = this.take();
+      this.response = this.readMessage();
     } catch (error) {
       this.promise.reject(error as TransportError);
       this.cancel();
     }
   }
 
-  protected override ended(failure: TransportError | undefined): void {
+  protected override onFinished(failure: TransportError | undefined): void {
     if (failure !== undefined) this.promise.reject(failure);
     else if (this.response !== undefined) this.promise.resolve(this.response);
     else
@@ -158,7 +159,7 @@ const unreadBytesMax = 64 * 1024;
 /** A streaming call. Responses are decoded on demand, and breaking out of the loop cancels the call. */
 export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>, AsyncIterator<Res, undefined> {
   private readonly encodeRequest: (request: Req) => Uint8Array;
-  private waiting: Settle<IteratorResult<Res, undefined>> | undefined;
+  private waiting: PromiseResolvers<IteratorResult<Res, undefined>> | undefined;
   private hasEnded = false;
   /** The error to throw at the end of the stream. The error is thrown only once, because an iterator that has thrown is finished. */
   private failure: TransportError | undefined;
@@ -204,7 +205,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
     if (this.waiting === undefined && this.reader.bufferedBytes >= unreadBytesMax) this.stream.pause();
   }
 
-  protected override ended(failure: TransportError | undefined): void {
+  protected override onFinished(failure: TransportError | undefined): void {
     this.hasEnded = true;
     this.failure = failure;
     this.deliver();
@@ -216,7 +217,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
     if (waiting === undefined) return;
     this.waiting = undefined;
     try {
-      const value = this.take();
+      const value = this.readMessage();
       if (value !== undefined) waiting.resolve({ done: false, value });
       else if (this.hasEnded) this.deliverEnd(waiting);
       else this.waiting = waiting;
@@ -226,7 +227,7 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
     }
   }
 
-  private deliverEnd({ resolve, reject }: Settle<IteratorResult<Res, undefined>>): void {
+  private deliverEnd({ resolve, reject }: PromiseResolvers<IteratorResult<Res, undefined>>): void {
     const { failure } = this;
     this.failure = undefined;
     if (failure === undefined) resolve({ done: true, value: undefined });

@@ -5,8 +5,8 @@
 import type { Socket } from "node:net";
 import { CallCredentials, ChannelCredentials, type ChannelOptions } from "@grpc/grpc-js";
 import { timerMsMax } from "../../base/timers.js";
+import { onSilence } from "./connection-pings.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
-import { onSilence } from "./keep-alive.js";
 import type { SocketConnector } from "./socket-connector.js";
 import type { ConnectionSettings } from "./transport.js";
 
@@ -71,7 +71,7 @@ export class SocketCredentials extends ChannelCredentials {
       waitForReady: () => attempt.begin(),
       connect: async (wire) => {
         const socket = await attempt.open(wire);
-        this.watch(wire, socket);
+        this.destroyWhenSilent(wire, socket);
         return { socket, secure };
       },
       getCallCredentials: () => calls ?? CallCredentials.createEmpty(),
@@ -80,7 +80,7 @@ export class SocketCredentials extends ChannelCredentials {
   }
 
   /** Destroys the socket if it receives nothing while grpc-js has calls and pings in flight. */
-  private watch(wire: Socket, socket: Socket): void {
+  private destroyWhenSilent(wire: Socket, socket: Socket): void {
     if (this.keepAlive === false) return;
     const { timeMs, timeoutMs } = this.keepAlive;
     const isBusy = trackCalls(socket);

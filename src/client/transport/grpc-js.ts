@@ -62,7 +62,7 @@ class GrpcJsConnection implements Connection {
     this.intercepted = (settings.interceptors?.length ?? 0) > 0;
     this.client = this.dial();
     this.channel = this.client.getChannel();
-    this.follow(this.channel);
+    this.trackState(this.channel);
   }
 
   isReady(): boolean {
@@ -103,21 +103,21 @@ class GrpcJsConnection implements Connection {
       if (diagnosis !== undefined) throw diagnosis;
     }
     if (isOver) return true;
-    if (!(await this.changed(signals))) this.abandonStuckAttempt();
+    if (!(await this.waitForStateChange(signals))) this.abandonStuckAttempt();
     return false;
   }
 
   /** Resolves with true when the channel's state changes, or with false if a signal aborts first. */
-  private changed(signals: readonly (AbortSignal | undefined)[]): Promise<boolean> {
+  private waitForStateChange(signals: readonly (AbortSignal | undefined)[]): Promise<boolean> {
     return new Promise((resolve) => {
       const unsubscribes: (() => void)[] = [];
       const settle = (value: boolean): void => {
         for (const each of unsubscribes) each();
-        this.waiting.delete(notice);
+        this.waiting.delete(onChange);
         resolve(value);
       };
-      const notice = (): void => settle(true);
-      this.waiting.add(notice);
+      const onChange = (): void => settle(true);
+      this.waiting.add(onChange);
       for (const signal of signals) if (signal !== undefined) unsubscribes.push(onAbort(signal, () => settle(false)));
     });
   }
@@ -137,7 +137,7 @@ class GrpcJsConnection implements Connection {
     this.client = this.dial();
     this.channel = this.client.getChannel();
     this.state = connectivityState.IDLE;
-    this.follow(this.channel);
+    this.trackState(this.channel);
     stuck.close();
   }
 
@@ -179,7 +179,7 @@ class GrpcJsConnection implements Connection {
     this.state = connectivityState.SHUTDOWN;
     this.client.close();
     if (wasReady) this.emit({ type: "disconnected" });
-    for (const notice of this.waiting) notice();
+    for (const onChange of this.waiting) onChange();
   }
 
   private dial(): Client {
@@ -192,15 +192,15 @@ class GrpcJsConnection implements Connection {
   }
 
   /** Tracks the channel's state until the channel is closed or replaced. */
-  private follow(channel: Channel): void {
+  private trackState(channel: Channel): void {
     channel.watchConnectivityState(this.state, Number.POSITIVE_INFINITY, () => {
       if (this.closed || channel !== this.channel) return;
-      this.enter(channel.getConnectivityState(false));
-      this.follow(channel);
+      this.onStateChange(channel.getConnectivityState(false));
+      this.trackState(channel);
     });
   }
 
-  private enter(state: connectivityState): void {
+  private onStateChange(state: connectivityState): void {
     const before = this.state;
     this.state = state;
     const durationMs = this.attemptSinceMs === undefined ? {} : { durationMs: performance.now() - this.attemptSinceMs };
@@ -222,7 +222,7 @@ class GrpcJsConnection implements Connection {
       case connectivityState.SHUTDOWN:
         break;
     }
-    for (const notice of this.waiting) notice();
+    for (const onChange of this.waiting) onChange();
   }
 
   private async emitFailure(duration: { durationMs?: number }): Promise<void> {
@@ -231,9 +231,9 @@ class GrpcJsConnection implements Connection {
   }
 
   private emit(event: Omit<ConnectionEvent, "endpoint">): void {
-    const whole = { ...event, endpoint: this.endpoint };
-    publishConnection(whole);
-    this.settings.onConnection?.(whole);
+    const fullEvent = { ...event, endpoint: this.endpoint };
+    publishConnection(fullEvent);
+    this.settings.onConnection?.(fullEvent);
   }
 
   private encode<Req, Res>(method: Method<Req, Res>, request: Req): Uint8Array {
@@ -285,11 +285,12 @@ function channelUnary<Req, Res>(
       onReceiveStatus: (ended) => {
         unlisten?.();
         if (ended.code !== status.OK) return reject(transportError(ended));
-        if (responseBytes === undefined) return reject(new TransportError("the call ended without a response", broken));
+        if (responseBytes === undefined)
+          return reject(new TransportError("the call ended without a response", invalidResponseDetails));
         try {
           resolve(method.decode(responseBytes));
         } catch (cause) {
-          reject(new TransportError("failed to decode the response", { ...broken, cause }));
+          reject(new TransportError("failed to decode the response", { ...invalidResponseDetails, cause }));
         }
       },
     });
@@ -319,7 +320,8 @@ function stubUnary<Req, Res>(
       (error, response) => {
         unlisten?.();
         if (error !== null) reject(transportError(error, error));
-        else if (response === undefined) reject(new TransportError("the call ended without a response", broken));
+        else if (response === undefined)
+          reject(new TransportError("the call ended without a response", invalidResponseDetails));
         else resolve(response);
       },
     );
@@ -327,7 +329,7 @@ function stubUnary<Req, Res>(
   });
 }
 
-const broken = { grpcStatus: Code.INTERNAL, sent: true };
+const invalidResponseDetails = { grpcStatus: Code.INTERNAL, sent: true };
 
 /** Reads a stream at the reader's pace, so that HTTP/2 applies backpressure to the server. Cancels the stream when the reader stops. */
 function messages<Res>(
@@ -427,14 +429,14 @@ function transportError({ code, details }: Pick<Status, "code" | "details">, cau
  * object.
  */
 class MetadataCache {
-  private readonly made = new WeakMap<Readonly<Record<string, string>>, Metadata>();
+  private readonly cache = new WeakMap<Readonly<Record<string, string>>, Metadata>();
 
   get(record: Readonly<Record<string, string>>): Metadata {
-    const known = this.made.get(record);
+    const known = this.cache.get(record);
     if (known !== undefined) return known;
     const metadata = new Metadata();
     for (const [key, value] of Object.entries(record)) metadata.set(key, value);
-    this.made.set(record, metadata);
+    this.cache.set(record, metadata);
     return metadata;
   }
 }

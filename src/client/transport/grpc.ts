@@ -10,10 +10,10 @@ import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { ClientConnection } from "../../http2/client.js";
 import type { Stream } from "../../http2/stream.js";
 import { publishConnection } from "../diagnostics.js";
+import { KeepAliveConnection, type PingSettings } from "./connection-pings.js";
 import { dial } from "./dial.js";
 import { type EndpointUrl, parseEndpoint } from "./endpoint-urls.js";
 import { type CallSettings, StreamCall, UnaryCall } from "./grpc-call.js";
-import { KeepAliveConnection, type PingSettings } from "./keep-alive.js";
 import { connectorFor, type SocketConnector } from "./socket-connector.js";
 import {
   type Connection,
@@ -59,11 +59,11 @@ class GrpcConnection implements Connection {
   }
 
   isReady(): boolean {
-    return this.current?.http2.takesRequests === true;
+    return this.current?.http2.acceptsRequests === true;
   }
 
   async ready({ timeoutMs, signal }: { timeoutMs: number; signal: AbortSignal | undefined }): Promise<void> {
-    if (this.closing.signal.aborted) throw closed();
+    if (this.closing.signal.aborted) throw closedError();
     if (this.isReady()) return;
     if (this.attempt === undefined) {
       if (this.failure !== undefined && performance.now() < this.failure.untilMs) throw this.failure.error;
@@ -114,7 +114,7 @@ class GrpcConnection implements Connection {
   private begin<Req, Res>(method: Method<Req, Res>, wire: WireCall): StartedCall<Res> {
     const { current } = this;
     if (current === undefined || !this.isReady())
-      throw this.closing.signal.aborted ? closed() : notSent("not connected");
+      throw this.closing.signal.aborted ? closedError() : notSent("not connected");
     if (wire.signal?.aborted === true) throw notSent("aborted before the request was sent", Code.CANCELLED);
     const stream = current.request(this.fields.of(method.path, wire));
     const bytesMax = Math.min(
@@ -140,14 +140,15 @@ class GrpcConnection implements Connection {
   private async connect(): Promise<void> {
     const startedMs = performance.now();
     const { connectTimeoutMs } = this.settings;
-    const given = new AbortController();
-    const tooLong = (): void => given.abort(notSent(`connection timed out after ${Math.round(connectTimeoutMs)} ms`));
-    const timer = setTimeout(tooLong, Math.min(Math.ceil(connectTimeoutMs), timerMsMax));
-    const unsubscribe = onAbort(this.closing.signal, () => given.abort(closed()));
+    const abortAttempt = new AbortController();
+    const onTimeout = (): void =>
+      abortAttempt.abort(notSent(`connection timed out after ${Math.round(connectTimeoutMs)} ms`));
+    const timer = setTimeout(onTimeout, Math.min(Math.ceil(connectTimeoutMs), timerMsMax));
+    const unsubscribe = onAbort(this.closing.signal, () => abortAttempt.abort(closedError()));
     try {
       const dialled = await dial(this.url, {
         connector: this.connector,
-        signal: given.signal,
+        signal: abortAttempt.signal,
         onGoAway: (http2, reason) => this.handleGoAway(http2, reason),
         onClose: (http2) => this.drop(http2),
       });
@@ -185,9 +186,9 @@ class GrpcConnection implements Connection {
   }
 
   private emit(event: Omit<ConnectionEvent, "endpoint">): void {
-    const whole = { ...event, endpoint: this.endpoint };
-    publishConnection(whole);
-    this.settings.onConnection?.(whole);
+    const fullEvent = { ...event, endpoint: this.endpoint };
+    publishConnection(fullEvent);
+    this.settings.onConnection?.(fullEvent);
   }
 }
 
@@ -200,7 +201,7 @@ function notSent(message: string, grpcStatus: Code = Code.UNAVAILABLE): Transpor
   return new TransportError(message, { grpcStatus, sent: false });
 }
 
-function closed(): TransportError {
+function closedError(): TransportError {
   return notSent("the connection is closed");
 }
 
@@ -224,7 +225,7 @@ function waitForAttempt(attempt: Promise<void>, { timeoutMs, timeoutError, signa
 }
 
 /** Headers set by the transport. The caller's metadata cannot override these headers. */
-const ownFields = { "content-type": "application/grpc", te: "trailers", "user-agent": `litecd/${litecdVersion}` };
+const transportFields = { "content-type": "application/grpc", te: "trailers", "user-agent": `litecd/${litecdVersion}` };
 
 const keySyntax = /^[0-9a-z_.-]+$/;
 const valueSyntax = /^[ -~]*$/;
@@ -257,7 +258,7 @@ class RequestFields {
       ":path": path,
       ":authority": this.authority,
       ...normalizeMetadata(metadata),
-      ...ownFields,
+      ...transportFields,
       ...(timeoutMs === undefined ? {} : { "grpc-timeout": timeoutText(timeoutMs) }),
     }).flat();
     byPath.set(path, { timeoutMs, fields });

@@ -11,8 +11,8 @@ import { silent } from "../options.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
 import {
   type Explanation,
+  explainCloseAfterHandshake,
   explainHandshake,
-  explainHangUp,
   HandshakeError,
   type SharedTlsOptions,
   sharedIdentity,
@@ -116,26 +116,27 @@ class TlsConnector implements SocketConnector {
   private async open(socket: Socket, state: AttemptState): Promise<Socket> {
     // Listen for errors immediately. The TLS handshake adds its own listener only when it starts, and an unhandled error event would crash
     // the process.
-    let broken: Error | undefined;
+    let socketError: Error | undefined;
     socket.once("error", (error) => {
-      broken = error;
+      socketError = error;
     });
     const material = await this.identity.material();
     const { clientCert } = material;
-    const address = remoteAddressOf(socket);
+    const address = getRemoteAddress(socket);
     try {
-      if (broken !== undefined) throw broken;
+      if (socketError !== undefined) throw socketError;
       const secured = await startTls(socket, this.host, { tls: this.tls, material });
       // Keep listening for failures. In TLS 1.3, the server verifies the client's certificate after the client has finished the handshake.
       secured.on("error", (error) => {
-        if (!state.connected) state.diagnosis ??= this.explained(error, clientCert);
+        if (!state.connected) state.diagnosis ??= this.toHandshakeFailure(error, clientCert);
       });
       secured.once("close", () => {
-        if (!state.connected) state.diagnosis ??= connectError(explainHangUp(this.tls, clientCert), undefined);
+        if (!state.connected)
+          state.diagnosis ??= connectError(explainCloseAfterHandshake(this.tls, clientCert), undefined);
       });
       return secured;
     } catch (error) {
-      state.diagnosis = (await this.diagnosePlaintext(error, address)) ?? this.explained(error, clientCert);
+      state.diagnosis = (await this.diagnosePlaintext(error, address)) ?? this.toHandshakeFailure(error, clientCert);
       throw state.diagnosis;
     }
   }
@@ -146,12 +147,12 @@ class TlsConnector implements SocketConnector {
    */
   private async diagnosePlaintext(error: unknown, address: Address | undefined): Promise<TransportError | undefined> {
     const code = error instanceof HandshakeError && error.certificate === undefined ? errorCode(error.cause) : "";
-    if (code !== "ECONNRESET" || address === undefined || !(await speaksPlain(address))) return undefined;
+    if (code !== "ECONNRESET" || address === undefined || !(await acceptsPlaintext(address))) return undefined;
     const message = "TLS: the server does not use TLS: use http://";
     return connectError({ message, lasting: true }, error);
   }
 
-  private explained(error: unknown, clientCert: X509Certificate | undefined): TransportError {
+  private toHandshakeFailure(error: unknown, clientCert: X509Certificate | undefined): TransportError {
     const cause = error instanceof HandshakeError ? error.cause : error;
     const certificate = error instanceof HandshakeError ? error.certificate : undefined;
     const reason = cause instanceof Error ? cause : new Error(String(cause));
@@ -170,7 +171,7 @@ class PlainConnector implements SocketConnector {
         this.silent = undefined;
       },
       open: async (socket) => {
-        const address = remoteAddressOf(socket);
+        const address = getRemoteAddress(socket);
         socket.once("close", () => {
           // An HTTP/2 server would have sent at least its SETTINGS frame.
           if (socket.bytesRead === 0 || looksLikeAlert(socket)) this.silent = address;
@@ -188,7 +189,7 @@ class PlainConnector implements SocketConnector {
   /** Probes whether a server that closed the connection expects TLS. */
   async diagnosis(): Promise<TransportError | undefined> {
     const { silent: address } = this;
-    if (address === undefined || !(await speaksTls(address))) return undefined;
+    if (address === undefined || !(await acceptsTls(address))) return undefined;
     const message = "the server uses TLS: use https://, or set the tls option";
     return connectError({ message: `TLS: ${message}`, lasting: true }, undefined);
   }
@@ -204,7 +205,7 @@ interface Address {
 }
 
 /** Returns the remote address, or undefined for a Unix socket or a closed socket. */
-function remoteAddressOf({ remoteAddress: host, remotePort: port }: Socket): Address | undefined {
+function getRemoteAddress({ remoteAddress: host, remotePort: port }: Socket): Address | undefined {
   return host === undefined || port === undefined ? undefined : { host, port };
 }
 
@@ -218,7 +219,7 @@ function looksLikeAlert(socket: Socket): boolean {
 }
 
 /** Whether the server uses TLS, even if it rejects this client. Sends nothing after the handshake. */
-function speaksTls(address: Address): Promise<boolean> {
+function acceptsTls(address: Address): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connectTls({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });
     const settle = (result: boolean): void => {
@@ -235,7 +236,7 @@ function speaksTls(address: Address): Promise<boolean> {
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /** Whether the server responds to plaintext HTTP/2 with a SETTINGS frame (type 4). */
-function speaksPlain(address: Address): Promise<boolean> {
+function acceptsPlaintext(address: Address): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connectTcp(address, () => void socket.write(preface, "latin1"));
     const settle = (result: boolean): void => {

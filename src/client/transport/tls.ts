@@ -19,7 +19,7 @@ import { manualVerification, verifyServer } from "../../certificates/verificatio
 import type { LogEntry, Pem, TlsOptions } from "./transport.js";
 
 /** The loaded certificates and key for a handshake. */
-interface Material {
+interface TlsMaterial {
   readonly context: SecureContext;
   /** The CA certificates of `context`, in PEM. Undefined means Node's default roots. */
   readonly ca: Buffer | undefined;
@@ -41,9 +41,9 @@ export class TlsIdentity {
   private readonly tls: TlsOptions;
   private readonly log: (entry: LogEntry) => void;
   private readonly validate: (clientCert: X509Certificate) => void;
-  private lastValid: (Material & { readonly stamp: string }) | undefined;
+  private lastValid: (TlsMaterial & { readonly stamp: string }) | undefined;
   private checkedMs = 0;
-  private loading: Promise<Material> | undefined;
+  private loading: Promise<TlsMaterial> | undefined;
   private lastWarning: string | undefined;
 
   /** `validate` throws if a client certificate must not be used. */
@@ -61,14 +61,14 @@ export class TlsIdentity {
    * Returns the certificates and key for the next handshake. If loading fails and no earlier load succeeded, rejects with an error that
    * names the invalid option.
    */
-  material(): Promise<Material> {
+  material(): Promise<TlsMaterial> {
     this.loading ??= this.load().finally(() => {
       this.loading = undefined;
     });
     return this.loading;
   }
 
-  private async load(): Promise<Material> {
+  private async load(): Promise<TlsMaterial> {
     const nowMs = performance.now();
     const { lastValid } = this;
     if (lastValid !== undefined && nowMs - this.checkedMs < (this.tls.reloadIntervalMs ?? 0)) return lastValid;
@@ -113,7 +113,7 @@ async function fileStamp(tls: TlsOptions): Promise<string> {
     const pem = tls[name];
     if (typeof pem !== "object" || !("file" in pem)) return "";
     const { mtimeNs, size, ino } = await stat(pem.file, { bigint: true }).catch((error: unknown) =>
-      unreadable(tls, name, error),
+      throwUnreadable(tls, name, error),
     );
     return `${mtimeNs}/${size}/${ino}`;
   });
@@ -124,7 +124,7 @@ async function readAll(tls: TlsOptions): Promise<PemBytes> {
   const read = pemNames.map(async (name): Promise<[PemName, Buffer][]> => {
     const pem = tls[name];
     if (pem === undefined) return [];
-    return [[name, await pemBytes(pem).catch((error: unknown) => unreadable(tls, name, error))]];
+    return [[name, await pemBytes(pem).catch((error: unknown) => throwUnreadable(tls, name, error))]];
   });
   return Object.fromEntries((await Promise.all(read)).flat());
 }
@@ -141,7 +141,7 @@ function pemLabel(tls: TlsOptions, name: PemName): string {
   return typeof pem === "object" && "file" in pem ? `tls.${name} (${pem.file})` : `tls.${name}`;
 }
 
-function unreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
+function throwUnreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
   const why = cause instanceof Error ? cause.message : String(cause);
   throw new Error(`${pemLabel(tls, name)} cannot be read: ${why}`, { cause });
 }
@@ -150,7 +150,7 @@ function unreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
  * Builds the TLS context. If an option is missing or invalid, throws an error that names the option. `ca` is validated here, because Node
  * would silently trust its default roots if `ca` were unusable.
  */
-function buildMaterial(tls: TlsOptions, pems: PemBytes): Material {
+function buildMaterial(tls: TlsOptions, pems: PemBytes): TlsMaterial {
   const { ca, cert, key } = pems;
   if ((cert === undefined) !== (key === undefined)) {
     throw new Error(
@@ -158,7 +158,7 @@ function buildMaterial(tls: TlsOptions, pems: PemBytes): Material {
     );
   }
   if (ca !== undefined) parseCertificates(tls, "ca", ca);
-  const clientCert = cert !== undefined && key !== undefined ? checkedPair(tls, cert, key) : undefined;
+  const clientCert = cert !== undefined && key !== undefined ? checkKeyPair(tls, cert, key) : undefined;
   const context = createSecureContext({
     ...(ca === undefined ? {} : { ca }),
     ...(cert === undefined ? {} : { cert }),
@@ -170,7 +170,7 @@ function buildMaterial(tls: TlsOptions, pems: PemBytes): Material {
 }
 
 /** Returns the client certificate. Throws if the key does not match it. */
-function checkedPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificate {
+function checkKeyPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificate {
   const [clientCert] = parseCertificates(tls, "cert", cert);
   const label = pemLabel(tls, "key");
   let privateKey: ReturnType<typeof createPrivateKey>;
@@ -197,9 +197,9 @@ const blockPattern = /-----BEGIN ([^-\n]+)-----[\s\S]*?-----END \1-----/g;
 function parseCertificates(tls: TlsOptions, name: PemName, pem: Buffer): X509Certificate[] {
   const text = pem.toString("latin1");
   const blocks = text.match(certificatePattern) ?? [];
-  const begun = text.replaceAll(blockPattern, "").includes("-----BEGIN ");
+  const hasIncompleteBlock = text.replaceAll(blockPattern, "").includes("-----BEGIN ");
   if (blocks.length === 0) throw new Error(`${pemLabel(tls, name)} holds no certificate in PEM format`);
-  if (begun) throw new Error(`${pemLabel(tls, name)} contains an incomplete PEM block`);
+  if (hasIncompleteBlock) throw new Error(`${pemLabel(tls, name)} contains an incomplete PEM block`);
   return blocks.map((block, index) => {
     try {
       return new X509Certificate(block);
@@ -227,7 +227,7 @@ export class HandshakeError extends Error {
 export function startTls(
   socket: Socket,
   host: string,
-  { tls, material }: { readonly tls: TlsOptions; readonly material: Material },
+  { tls, material }: { readonly tls: TlsOptions; readonly material: TlsMaterial },
 ): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
     let certificate: DetailedPeerCertificate | undefined;
@@ -290,7 +290,7 @@ const unknownIssuer: ReadonlySet<string> = new Set([
 ]);
 
 /** Error codes for all other certificate problems. */
-const verification =
+const verificationErrorCodes =
   /^(?:CERT_|ERROR_IN_CERT_|INVALID_|PATH_LENGTH_|UNABLE_TO_DECODE_|UNABLE_TO_DECRYPT_|HOSTNAME_MISMATCH|UNSPECIFIED$)/;
 
 /** Error codes for data that is not TLS. */
@@ -305,7 +305,7 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
     (alert === "" ? undefined : explainAlert(alert, handshake)) ??
     (notTls.test(code) ? "the server does not use TLS: use http:// (or unix:)" : undefined);
   if (explanation !== undefined) return { message: `TLS: ${explanation} [${code}]`, lasting: true };
-  if (verification.test(code))
+  if (verificationErrorCodes.test(code))
     return { message: `TLS: ${serverCertificate(handshake)}: ${error.message} [${code}]`, lasting: true };
   if (code === "ECONNRESET" || code === "EPIPE") {
     const { tls, clientCert } = handshake;
@@ -321,7 +321,7 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
  * Explains why a server may have closed the connection after the handshake without sending an alert. Some servers verify the client
  * certificate only after the handshake.
  */
-export function explainHangUp(tls: TlsOptions, clientCert: X509Certificate | undefined): Explanation {
+export function explainCloseAfterHandshake(tls: TlsOptions, clientCert: X509Certificate | undefined): Explanation {
   const why =
     tls.cert === undefined
       ? "it may require a client certificate (tls.cert, tls.key)"
@@ -366,28 +366,30 @@ function trustStoreLabel(tls: TlsOptions): string {
 /** Explains the server's rejection based on its TLS alert. */
 function explainAlert(alert: string, { tls, host, clientCert: certificate }: Handshake): string | undefined {
   const clientCert = tls.cert === undefined ? undefined : describeClientCert(tls, certificate);
-  const demand = "the server requires a client certificate: set tls.cert and tls.key";
+  const certificateRequired = "the server requires a client certificate: set tls.cert and tls.key";
   switch (alert) {
     case "CERTIFICATE_REQUIRED":
-      return demand;
+      return certificateRequired;
     case "BAD_CERTIFICATE":
     case "HANDSHAKE_FAILURE":
     case "CERTIFICATE_UNKNOWN":
     case "UNSUPPORTED_CERTIFICATE":
     case "ACCESS_DENIED":
     case "DECRYPT_ERROR":
-      return clientCert === undefined ? demand : `the server does not accept the client certificate ${clientCert}`;
+      return clientCert === undefined
+        ? certificateRequired
+        : `the server does not accept the client certificate ${clientCert}`;
     case "UNKNOWN_CA":
       return clientCert === undefined
-        ? demand
+        ? certificateRequired
         : `the server does not trust the issuer of the client certificate ${clientCert}`;
     case "CERTIFICATE_EXPIRED":
       // Servers also send this alert for a certificate that is not valid yet.
       return clientCert === undefined
-        ? demand
+        ? certificateRequired
         : `the client certificate ${clientCert} has expired, or is not valid yet`;
     case "CERTIFICATE_REVOKED":
-      return clientCert === undefined ? demand : `the client certificate ${clientCert} was revoked`;
+      return clientCert === undefined ? certificateRequired : `the client certificate ${clientCert} was revoked`;
     case "PROTOCOL_VERSION":
     case "INSUFFICIENT_SECURITY":
       return "server and client have no TLS version or cipher in common";

@@ -39,12 +39,12 @@ class Follower<V> {
   }
 
   async *steps(signal: AbortSignal): AsyncGenerator<Snapshot<V> | Delta<V>, void, undefined> {
-    const { onCompacted = "resync", pageSize: _, ...watching } = this.options;
+    const { onCompacted = "resync", pageSize: _, ...watchOptions } = this.options;
     let snapshot = await this.snapshot(signal, false);
     for (;;) {
       // The snapshot's revision may be compacted before the watch starts. The watch then fails, and the `catch` below handles the error
       // like any other compaction.
-      await using watch = this.source.watch(this.range, { ...watching, signal, from: snapshot.revision + 1n });
+      await using watch = this.source.watch(this.range, { ...watchOptions, signal, from: snapshot.revision + 1n });
       yield snapshot;
       try {
         yield* deltas(watch);

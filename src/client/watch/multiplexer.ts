@@ -40,13 +40,13 @@ export class WatcherMultiplexer {
   /** Watchers whose create request cannot be sent until an earlier create request gets its response. */
   private queue: Watcher[] = [];
   private opened = false;
-  private takesOurIds: boolean | undefined;
+  private acceptsClientIds: boolean | undefined;
   private nextId = firstId;
   /** Numbers of progress requests sent and responses received on the current gRPC stream. */
   private requested = 0;
   private progressResponses = 0;
   /** The highest revision received from the server. */
-  private newest = 0n;
+  private highestRevision = 0n;
   private fragment = false;
 
   /** With `ids` set to "ours", the client chooses watch ids if the server supports that. */
@@ -75,7 +75,7 @@ export class WatcherMultiplexer {
   /** True if a watcher other than `requester` may cause the server to ignore progress requests. */
   isProgressBlocked(requester?: Watcher): boolean {
     const others = this.all().filter((watcher) => watcher !== requester);
-    for (const watcher of others) watcher.observeRevision(this.newest);
+    for (const watcher of others) watcher.observeRevision(this.highestRevision);
     return others.some((watcher) => watcher.serverMayBeSilent);
   }
 
@@ -104,10 +104,10 @@ export class WatcherMultiplexer {
   open(messages: "whole" | "fragments"): void {
     this.opened = true;
     this.fragment = messages === "fragments";
-    this.takesOurIds = this.ids === "ours" ? undefined : false;
+    this.acceptsClientIds = this.ids === "ours" ? undefined : false;
     this.requested = 0;
     this.progressResponses = 0;
-    this.newest = 0n;
+    this.highestRevision = 0n;
     for (const watcher of this.watchers.keys()) this.create(watcher);
   }
 
@@ -129,7 +129,7 @@ export class WatcherMultiplexer {
   dispatch(response: WatchResponse): void {
     const { watchId } = response;
     const revision = response.header?.revision ?? 0n;
-    if (revision > this.newest) this.newest = revision;
+    if (revision > this.highestRevision) this.highestRevision = revision;
     const entry = this.byId.get(watchId);
     if (response.created || (watchId === broadcastId && response.canceled)) return this.onCreated(response);
     if (watchId === broadcastId) return this.onBroadcast(response);
@@ -142,11 +142,11 @@ export class WatcherMultiplexer {
   }
 
   private create(watcher: Watcher): void {
-    if (this.takesOurIds !== true && this.pendingCreates.length > 0) {
+    if (this.acceptsClientIds !== true && this.pendingCreates.length > 0) {
       this.queue.push(watcher);
       return;
     }
-    const requestedId = this.takesOurIds === false ? 0n : this.nextId++;
+    const requestedId = this.acceptsClientIds === false ? 0n : this.nextId++;
     const requested = { requestedId, progressRequestsBefore: this.requested, fragments: new FragmentAssembler() };
     const entry: StreamWatcher = { watcher, ...requested, id: undefined, revision: 0n, removed: false };
     this.watchers.set(watcher, entry);
@@ -167,14 +167,15 @@ export class WatcherMultiplexer {
     if (response.canceled) this.onRefused(entry, response);
     else this.onConfirmed(entry, response);
     // Send all queued creates if the server accepts our ids, otherwise only the next one.
-    const next = this.takesOurIds === true ? this.queue.splice(0) : this.queue.splice(0, this.awaitsCreated ? 0 : 1);
+    const next =
+      this.acceptsClientIds === true ? this.queue.splice(0) : this.queue.splice(0, this.awaitsCreated ? 0 : 1);
     for (const watcher of next) this.create(watcher);
   }
 
   /** Finds the create request for a response. A rejection has no id, but responses arrive in request order. */
   private findPendingCreate(response: WatchResponse): StreamWatcher | undefined {
     const [oldest] = this.pendingCreates;
-    if (response.canceled || this.takesOurIds !== true) return oldest;
+    if (response.canceled || this.acceptsClientIds !== true) return oldest;
     return this.pendingCreates.find(({ requestedId }) => requestedId === response.watchId);
   }
 
@@ -185,7 +186,7 @@ export class WatcherMultiplexer {
   }
 
   private onConfirmed(entry: StreamWatcher, response: WatchResponse): void {
-    this.takesOurIds ??= entry.requestedId === response.watchId;
+    this.acceptsClientIds ??= entry.requestedId === response.watchId;
     if (entry.removed) return this.cancel(response.watchId);
     entry.id = response.watchId;
     entry.revision = response.header?.revision ?? 0n;

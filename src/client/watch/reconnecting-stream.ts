@@ -5,16 +5,16 @@
 import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { linkSignals } from "../../base/abort.js";
-import { Attempts } from "../calls/attempts.js";
-import type { Calls } from "../calls/call.js";
-import { maintenanceMethods, streamMethods } from "../calls/methods.js";
-import { CallScope } from "../calls/scope.js";
+import { CallScope } from "../calls/call-deadline.js";
+import { Attempts } from "../calls/failover.js";
+import { maintenanceMethods, streamMethods } from "../calls/rpc-table.js";
+import type { Calls } from "../calls/send-rpc.js";
 import { isEtcdError, statusName } from "../errors.js";
 import type { MonotonicClock } from "../options.js";
-import type { Endpoint } from "../transport/endpoints.js";
+import type { Endpoint } from "../transport/endpoint-balancer.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
-import { CheckedProgress, statusMsMax } from "./checked-progress.js";
 import { WatcherMultiplexer } from "./multiplexer.js";
+import { CheckedProgress, statusMsMax } from "./progress-verification.js";
 import { ObservedHistory } from "./restore-detection.js";
 import type { ReadRange, StreamOptions, Watcher } from "./watcher-interface.js";
 
@@ -135,7 +135,7 @@ export class WatchStream {
   }
 
   /** True if other watchers on the stream may delay this watcher's progress responses. */
-  delaysProgressOf(watcher: Watcher): boolean {
+  mayDelayProgress(watcher: Watcher): boolean {
     return this.watchers.isProgressBlocked(watcher) || this.watchers.isBusy(watcher);
   }
 
@@ -174,9 +174,9 @@ export class WatchStream {
   }
 
   private async reconnectLoop(scope: CallScope): Promise<void> {
-    const fresh = (): Attempts =>
+    const newAttempts = (): Attempts =>
       new Attempts(this.parts.calls.context, streamMethods.watch, this.parts.options, scope);
-    let attempts = fresh();
+    let attempts = newAttempts();
     for (;;) {
       const endpoint = await attempts.choose();
       this.lastEndpoint = endpoint;
@@ -197,7 +197,7 @@ export class WatchStream {
         this.messages = "whole";
         for (const watcher of this.watchers.all()) watcher.detached(cause);
         // Backoff depends on the number of consecutive failures. Reset the count if the server has responded on this stream.
-        if (hasResponded) attempts = fresh();
+        if (hasResponded) attempts = newAttempts();
         await attempts.recover(endpoint, cause);
       }
     }
@@ -226,7 +226,7 @@ export class WatchStream {
         // same within a term.
         if (response.header !== undefined && response.header.raftTerm !== term) attempts.succeeded(endpoint, response);
         term = response.header?.raftTerm ?? term ?? 0n;
-        this.take(response);
+        this.handleResponse(response);
         if (this.kind === "own") await this.waitForReader();
       }
     } finally {
@@ -256,12 +256,12 @@ export class WatchStream {
   private async verifyHistory(): Promise<void> {
     const { calls, options, timings } = this.parts;
     this.stopCheck();
-    const returning = this.watchers.all().filter((watcher) => watcher.isResuming);
-    if (returning.length === 0) return;
+    const resumingWatchers = this.watchers.all().filter((watcher) => watcher.isResuming);
+    if (resumingWatchers.length === 0) return;
     const check = new AbortController();
     const link = linkSignals(check.signal, this.closer.signal);
     this.stopCheck = () => check.abort();
-    const checked = this.endIfHistoryReplaced(returning, link.signal)
+    const checked = this.endIfHistoryReplaced(resumingWatchers, link.signal)
       .catch(ignoreLearner)
       .finally(() => link.dispose());
     if (options.requireLeader ?? calls.context.settings.requireLeader) return checked;
@@ -272,21 +272,21 @@ export class WatchStream {
     await Promise.race([checked, late]).finally(() => clearTimeout(timer));
   }
 
-  private async endIfHistoryReplaced(returning: readonly Watcher[], signal: AbortSignal): Promise<void> {
-    const [one] = returning;
-    if (one === undefined) return;
+  private async endIfHistoryReplaced(resumingWatchers: readonly Watcher[], signal: AbortSignal): Promise<void> {
+    const [firstWatcher] = resumingWatchers;
+    if (firstWatcher === undefined) return;
     const observed = new ObservedHistory();
     observed.join(this.observed);
     const [header, isReplaced] = await Promise.all([
-      this.parts.now(one.range, signal),
+      this.parts.now(firstWatcher.range, signal),
       this.parts.contradicts(observed, signal),
     ]);
     if (!isReplaced && (header === undefined || header.revision >= observed.revision)) return;
     this.observed = new ObservedHistory();
-    for (const watcher of returning) watcher.historyReplaced(header?.revision ?? 0n);
+    for (const watcher of resumingWatchers) watcher.historyReplaced(header?.revision ?? 0n);
   }
 
-  private take(response: WatchResponse): void {
+  private handleResponse(response: WatchResponse): void {
     this.observed.recordEvents(response);
     this.liveness.recordMessage(response.created ? "created" : "update");
     this.watchers.dispatch(response);

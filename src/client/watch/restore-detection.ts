@@ -22,8 +22,8 @@ import {
   type WatchResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import type { Bytes } from "../bytes.js";
-import type { Calls } from "../calls/call.js";
-import type { ClientContext } from "../calls/context.js";
+import type { ClientContext } from "../calls/client-context.js";
+import type { Calls } from "../calls/send-rpc.js";
 import { isEtcdError } from "../errors.js";
 import type { WireRange } from "../ranges.js";
 
@@ -150,24 +150,24 @@ export async function isHistoryReplaced(observed: ObservedHistory, read: Read): 
 async function contradictsMark(mark: Mark, read: Read): Promise<boolean> {
   const { key, revision } = mark;
   try {
-    if (mark.kind !== "count") return !isSame(mark, (await read({ key, revision })).kvs[0]);
+    if (mark.kind !== "count") return !matchesMark(mark, (await read({ key, revision })).kvs[0]);
     return (await read({ key, rangeEnd: mark.rangeEnd, revision, countOnly: true })).count !== mark.count;
   } catch (error) {
     if (isEtcdError(error, "FutureRev")) return true;
-    if (!isEtcdError(error, "Compacted")) return inconclusive(error);
+    if (!isEtcdError(error, "Compacted")) return ignoreNonRetryable(error);
   }
   if (mark.kind === "count") return false;
   try {
     const [now] = (await read({ key, revision: 0n })).kvs;
     // The mark's revision was compacted, so compare with the current key instead. The comparison is inconclusive if the key was changed or
     // deleted after that revision.
-    return now !== undefined && now.modRevision <= revision && !isSame(mark, now);
+    return now !== undefined && now.modRevision <= revision && !matchesMark(mark, now);
   } catch (error) {
-    return inconclusive(error);
+    return ignoreNonRetryable(error);
   }
 }
 
-function isSame(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolean {
+function matchesMark(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolean {
   // A transaction can delete a key and then put it again.
   if (mark.kind === "delete") return found === undefined || found.modRevision === mark.revision;
   if (found?.modRevision !== mark.revision) return false;
@@ -180,7 +180,7 @@ function isSame(mark: PutMark | DeleteMark, found: KeyValue | undefined): boolea
  * Returns false for a non-retryable error, such as a revoked read permission, because the error reveals nothing about the history. Rethrows
  * any other error.
  */
-function inconclusive(error: unknown): false {
+function ignoreNonRetryable(error: unknown): false {
   if (isEtcdError(error) && !error.retryable) return false;
   throw error;
 }
@@ -200,7 +200,7 @@ export function historyBefore({ context }: Calls, start: bigint): ObservedHistor
   const result = historiesByClient.get(context)?.get(start - 1n);
   if (result !== undefined) observed.join(result);
   const put = lastPuts.get(context);
-  if (put?.modRevision === start - 1n) observed.add(wireMark(put.calls, put));
+  if (put?.modRevision === start - 1n) observed.add(toPutMark(put.calls, put));
   return observed;
 }
 
@@ -208,7 +208,7 @@ export function historyBefore({ context }: Calls, start: bigint): ObservedHistor
  * Each client's last put. Most puts are not followed by a watch, so the put is converted to a mark only when a watch starts at the next
  * revision.
  */
-const lastPuts = new WeakMap<ClientContext, Seen & { readonly calls: Calls }>();
+const lastPuts = new WeakMap<ClientContext, SeenKeyValue & { readonly calls: Calls }>();
 
 /** Remembers a put that was applied at `revision`. */
 export function rememberPut(calls: Calls, { key, value, ignoreValue }: PutRequest, revision: bigint): void {
@@ -251,10 +251,10 @@ export function rememberCount(calls: Calls, range: WireRange, revision: bigint, 
   (withKeys ?? newHistoryAt(calls, revision)).add({ kind: "count", key, rangeEnd, revision, count });
 }
 
-type Seen = Pick<KeyValue, "key" | "modRevision" | "value">;
+type SeenKeyValue = Pick<KeyValue, "key" | "modRevision" | "value">;
 
-function remember(calls: Calls, revision: bigint, seen: Seen): void {
-  newHistoryAt(calls, revision).add(wireMark(calls, seen));
+function remember(calls: Calls, revision: bigint, seen: SeenKeyValue): void {
+  newHistoryAt(calls, revision).add(toPutMark(calls, seen));
 }
 
 function newHistoryAt(calls: Calls, revision: bigint): ObservedHistory {
@@ -270,7 +270,7 @@ function newHistoryAt(calls: Calls, revision: bigint): ObservedHistory {
 }
 
 /** Creates a mark for a key-value pair, and adds the namespace prefix to its key. */
-function wireMark(calls: Calls, { key, modRevision, value }: Seen): PutMark {
+function toPutMark(calls: Calls, { key, modRevision, value }: SeenKeyValue): PutMark {
   const wireKey = calls.mapWatchRequest(WatchCreateRequest.fromPartial({ key })).key;
   // Treat an empty value as unknown, because a keys-only response has empty values.
   return {

@@ -8,8 +8,8 @@ import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import { after, type Timer } from "../../base/timers.js";
-import type { Calls } from "../calls/call.js";
 import type { CallOptions } from "../calls/options.js";
+import type { Calls } from "../calls/send-rpc.js";
 import { Outage } from "../diagnostics.js";
 import {
   CompactedError,
@@ -19,7 +19,7 @@ import {
   type SlowConsumerError,
   statusName,
 } from "../errors.js";
-import { WatchInbox } from "./inbox.js";
+import { WatchInbox } from "./event-buffer.js";
 import type { WatchStream } from "./reconnecting-stream.js";
 import { historyBefore, type ObservedHistory } from "./restore-detection.js";
 import { broadcastId, type Coverage, progressMessage, ResumePosition } from "./resume-position.js";
@@ -78,7 +78,7 @@ export class WatchSession implements Watcher {
   private tokenRefused = false;
   /** The `progressFromRead` call in flight. */
   private progressRead: Promise<void> | undefined;
-  private settleStarted: { resolve(revision: bigint): void; reject(error: unknown): void } = noSettler;
+  private settleStarted: { resolve(revision: bigint): void; reject(error: unknown): void } = noopResolvers;
 
   constructor(calls: Calls, create: rpc.WatchCreateRequest, options: SessionOptions) {
     this.calls = calls;
@@ -96,7 +96,7 @@ export class WatchSession implements Watcher {
     this.started.catch(() => {});
     this.disconnectTimer.begin(options.timeoutMs ?? options.maxDisconnectedMs);
     const { signal } = options;
-    if (signal !== undefined) this.endWith(signal, () => this.finish(aborted(signal.reason)));
+    if (signal !== undefined) this.endWith(signal, () => this.finish(abortedError(signal.reason)));
     this.endWith(calls.context.closing, () => this.finish(undefined));
     this.running = this.start();
   }
@@ -131,7 +131,7 @@ export class WatchSession implements Watcher {
   requestProgress(): void {
     this.progressWaiters.addRequest();
     // On a dedicated stream, no other watcher can delay the response.
-    if (this.kind === "shared" && this.stream?.delaysProgressOf(this) === true) this.isolate();
+    if (this.kind === "shared" && this.stream?.mayDelayProgress(this) === true) this.moveToDedicatedStream();
     else this.stream?.requestProgress();
     if (this.serverMayBeSilent) this.progressRead ??= this.progressFromRead();
   }
@@ -169,22 +169,22 @@ export class WatchSession implements Watcher {
     }
     // The server sends no progress on a stream that has a watcher starting at a future revision. Move such a watcher to a dedicated stream,
     // so that other watchers still get progress.
-    if (this.startsInFuture(revision)) this.isolate();
+    if (this.startsInFuture(revision)) this.moveToDedicatedStream();
     else if (this.progressWaiters.isWaitedFor) this.stream?.requestProgress();
   }
 
   receive(response: rpc.WatchResponse, coverage: Coverage): void {
     const { position, inbox } = this;
     if (position === undefined) return;
-    const fresh = position.accept(response, coverage);
+    const newEvents = position.accept(response, coverage);
     if (response.events.length === 0) return this.onProgress(response, coverage);
     if (this.state !== "live" && position.caughtUpWith(response)) this.state = "live";
-    if (fresh === undefined) return;
-    if (inbox.full && this.options.overflow === "error") return this.drop(position.slowConsumer(fresh));
+    if (newEvents === undefined) return;
+    if (inbox.full && this.options.overflow === "error") return this.drop(position.slowConsumerError(newEvents));
     // A full inbox means that the reader is slow. Move the watch to a dedicated stream, where backpressure does not block other watchers.
-    if (inbox.full) this.isolate();
-    this.calls.mapWatchResponse(fresh);
-    inbox.push(fresh);
+    if (inbox.full) this.moveToDedicatedStream();
+    this.calls.mapWatchResponse(newEvents);
+    inbox.push(newEvents);
   }
 
   canceled(response: rpc.WatchResponse): void {
@@ -199,7 +199,7 @@ export class WatchSession implements Watcher {
       return this.joinStream();
     }
     const resume = this.position?.resume ?? this.create.startRevision;
-    const error = cancellation(response, resume, stream?.endpoint);
+    const error = cancellationError(response, resume, stream?.endpoint);
     if (this.options.deliver === "events") return this.finish(error);
     this.inbox.push(response);
     this.finish(undefined, error);
@@ -280,7 +280,7 @@ export class WatchSession implements Watcher {
   }
 
   /** Moves the watch to a dedicated stream. */
-  private isolate(): void {
+  private moveToDedicatedStream(): void {
     if (this.kind === "own" || this.state === "closed") return;
     this.kind = "own";
     if (this.stream?.reserve(this) === true) return;
@@ -302,7 +302,7 @@ export class WatchSession implements Watcher {
 
   private onProgress(progress: rpc.WatchResponse, coverage: Coverage): void {
     if (coverage === "unclear") return;
-    const response = this.position?.inOrder(progress) ?? progress;
+    const response = this.position?.clampProgress(progress) ?? progress;
     this.state = "live";
     const { deliver, reportsProgress } = this.options;
     const wasRequested = this.progressWaiters.resolveAll(response.header?.revision ?? 0n);
@@ -343,7 +343,7 @@ export class WatchSession implements Watcher {
   }
 }
 
-const noSettler = { resolve: (): void => {}, reject: (): void => {} };
+const noopResolvers = { resolve: (): void => {}, reject: (): void => {} };
 
 function toStreamOptions({ target, requireLeader, metadata }: CallOptions): StreamOptions {
   return {
@@ -353,7 +353,7 @@ function toStreamOptions({ target, requireLeader, metadata }: CallOptions): Stre
   };
 }
 
-function aborted(cause: unknown): EtcdError {
+function abortedError(cause: unknown): EtcdError {
   return new EtcdError("watch: aborted by the caller", {
     code: "Aborted",
     grpcStatus: Code.CANCELLED,
@@ -372,11 +372,11 @@ interface Failure {
 class DisconnectTimer {
   /** The last failure, for the error message. */
   private failure: Failure | undefined;
-  private readonly over: (error: EtcdError) => void;
+  private readonly onTimeout: (error: EtcdError) => void;
   private timer: Timer | undefined;
 
-  constructor(over: (error: EtcdError) => void) {
-    this.over = over;
+  constructor(onTimeout: (error: EtcdError) => void) {
+    this.onTimeout = onTimeout;
   }
 
   failed(cause: unknown, endpoint: string | undefined): void {
@@ -386,7 +386,7 @@ class DisconnectTimer {
   /** Starts the timer unless it is already running. An undefined or infinite `limitMs` means no limit. */
   begin(limitMs: number | undefined): void {
     if (limitMs === undefined || this.timer !== undefined) return;
-    this.timer = after(limitMs, () => this.over(disconnectTimeoutError(limitMs, this.failure)));
+    this.timer = after(limitMs, () => this.onTimeout(disconnectTimeoutError(limitMs, this.failure)));
   }
 
   /** Stops the timer, because the watch is connected or has ended. */
@@ -416,15 +416,15 @@ function errorMessage(cause: unknown): string {
 class ProgressWaiters {
   private readonly waiters = new Set<(revision: bigint | undefined) => void>();
   /** Number of outstanding progress requests. */
-  private open = 0;
+  private outstandingRequests = 0;
 
   /** True while a response is expected. */
   get isWaitedFor(): boolean {
-    return this.open > 0 || this.waiters.size > 0;
+    return this.outstandingRequests > 0 || this.waiters.size > 0;
   }
 
   addRequest(): void {
-    this.open++;
+    this.outstandingRequests++;
   }
 
   /** Resolves with the next progress revision, or with undefined on timeout or if the watch ends. */
@@ -442,8 +442,8 @@ class ProgressWaiters {
 
   /** Resolves all waiters with `revision`. Returns whether a request was outstanding. */
   resolveAll(revision: bigint): boolean {
-    const wasRequested = this.open > 0;
-    this.open = this.waiters.size > 0 ? 0 : Math.max(0, this.open - 1);
+    const wasRequested = this.outstandingRequests > 0;
+    this.outstandingRequests = this.waiters.size > 0 ? 0 : Math.max(0, this.outstandingRequests - 1);
     for (const waiter of this.waiters) waiter(revision);
     return wasRequested;
   }
@@ -467,7 +467,7 @@ export function refusedForToken(response: WatchResponse): boolean {
 }
 
 /** Returns the error for a watch that `endpoint` cancelled permanently. `resumeRevision` is the next revision that the watch needed. */
-export function cancellation(response: WatchResponse, resumeRevision: bigint, endpoint?: string): EtcdError {
+export function cancellationError(response: WatchResponse, resumeRevision: bigint, endpoint?: string): EtcdError {
   const { compactRevision, cancelReason } = response;
   const where = { endpoint, attempts: 1 };
   const text = cancelText(cancelReason);

@@ -17,7 +17,7 @@ export class ResumePosition {
   private floor: bigint;
   /**
    * Revision of the last response to a progress request. The position advances to this revision only when the next such response arrives.
-   * The delay protects against servers that send progress ahead of events and are not detected by checked-progress.ts.
+   * The delay protects against servers that send progress ahead of events and are not detected by progress-verification.ts.
    */
   private unverified: bigint | undefined;
   private streamStart = 0n;
@@ -61,9 +61,9 @@ export class ResumePosition {
    * starts exactly at `next`.
    */
   isHarmlessCompaction(response: WatchResponse): boolean {
-    const forgiven = this.streamStart < this.next && response.compactRevision === this.next;
-    if (forgiven) this.early = false;
-    return forgiven;
+    const isHarmless = this.streamStart < this.next && response.compactRevision === this.next;
+    if (isHarmless) this.early = false;
+    return isHarmless;
   }
 
   /** True while the server may not have reached the stream's start revision, in which case it ignores progress requests. */
@@ -108,9 +108,9 @@ export class ResumePosition {
 
   /**
    * Raises the revision of a progress message if necessary, so that reported revisions never decrease. A progress message that
-   * checked-progress.ts held back may arrive after newer events.
+   * progress-verification.ts held back may arrive after newer events.
    */
-  inOrder(progress: WatchResponse): WatchResponse {
+  clampProgress(progress: WatchResponse): WatchResponse {
     const { header } = progress;
     if (header === undefined) return progress;
     if (header.revision < this.reported) return { ...progress, header: { ...header, revision: this.reported } };
@@ -124,7 +124,7 @@ export class ResumePosition {
   }
 
   /** Returns the error for a reader that is too slow to receive `response`. */
-  slowConsumer(response: WatchResponse): SlowConsumerError {
+  slowConsumerError(response: WatchResponse): SlowConsumerError {
     return new SlowConsumerError(response.events[0]?.kv?.modRevision ?? this.next);
   }
 
@@ -176,13 +176,13 @@ export class FragmentAssembler {
     const joined = this.tail;
     // Do not use `push(...events)`: a revision may have more events than a function call can have arguments.
     for (const event of events) joined.push(event);
-    this.tail = fragment ? joined.splice(startOfLast(joined)) : [];
+    this.tail = fragment ? joined.splice(lastRevisionIndex(joined)) : [];
     return joined.length === 0 && fragment ? undefined : { ...response, events: joined, fragment: false };
   }
 }
 
 /** Returns the index of the first event of the last revision. */
-function startOfLast(events: WatchResponse["events"]): number {
+function lastRevisionIndex(events: WatchResponse["events"]): number {
   const last = eventRevision(events.at(-1));
   let index = events.length;
   while (index > 0 && eventRevision(events[index - 1]) === last) index--;

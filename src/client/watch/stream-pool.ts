@@ -4,9 +4,9 @@
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { onAbort } from "../../base/abort.js";
-import { Calls } from "../calls/call.js";
-import type { ClientContext } from "../calls/context.js";
-import { kvMethods } from "../calls/methods.js";
+import type { ClientContext } from "../calls/client-context.js";
+import { kvMethods } from "../calls/rpc-table.js";
+import { Calls } from "../calls/send-rpc.js";
 import { isEtcdError } from "../errors.js";
 import { WatchStream, type WatchStreamParts, type WatchTimings, watchTimings } from "./reconnecting-stream.js";
 import { isHistoryReplaced } from "./restore-detection.js";
@@ -18,9 +18,9 @@ const pools = new WeakMap<ClientContext, WatchPool>();
 export function getWatchPool({ context }: Calls): WatchPool {
   const known = pools.get(context);
   if (known !== undefined) return known;
-  const made = new WatchPool(context);
-  pools.set(context, made);
-  return made;
+  const pool = new WatchPool(context);
+  pools.set(context, pool);
+  return pool;
 }
 
 export class WatchPool {
@@ -50,7 +50,7 @@ export class WatchPool {
   }
 
   private sharedStream(options: StreamOptions): WatchStream {
-    this.forgetEnded();
+    this.removeEndedStreams();
     const key = optionsKey(options);
     const streams = this.shared.get(key) ?? [];
     const available = streams.find(({ size }) => size < this.timings.watchersPerStream);
@@ -60,7 +60,7 @@ export class WatchPool {
     return opened;
   }
 
-  private forgetEnded(): void {
+  private removeEndedStreams(): void {
     for (const [key, streams] of this.shared) {
       const open = streams.filter(({ acceptsWatchers }) => acceptsWatchers);
       if (open.length === 0) this.shared.delete(key);
@@ -101,7 +101,7 @@ class RevisionReader {
     if (auth !== undefined) return this.readHeader(range, options, signal);
     const key = optionsKey(options);
     const unsent = this.unsent.get(key);
-    const joined = unsent?.over === false ? unsent : this.scheduleSharedRead(key, range, options);
+    const joined = unsent?.isCancelled === false ? unsent : this.scheduleSharedRead(key, range, options);
     const header = await joined.join(signal);
     return header ?? this.readHeader(range, options, signal);
   }
@@ -155,7 +155,7 @@ class SharedRead<T> {
   }
 
   /** True once the read was cancelled. No caller can join a cancelled read. */
-  get over(): boolean {
+  get isCancelled(): boolean {
     return this.controller.signal.aborted;
   }
 

@@ -8,12 +8,12 @@
  * Backpressure. A shared stream never waits for a reader, because waiting would block its other watchers. A watcher moves to a dedicated
  * stream if its reader is too slow, or if it prevents the server from sending progress to other watchers. A dedicated stream is read at the
  * reader's pace, and HTTP/2 flow control applies backpressure to the server. Unread events are buffered in the session's bounded
- * `WatchInbox` (inbox.ts).
+ * `WatchInbox` (event-buffer.ts).
  *
  * Position. A `ResumePosition` (resume-position.ts) holds the next revision that the watch needs, across reconnects. The position advances
  * past every delivered event, and past every progress message that certainly applies to this watcher. The position never moves backward. A
  * watch without a start revision first reads the store's revision, so that its start is fixed before any stream can break. Old versions of
- * etcd report progress ahead of events, so `CheckedProgress` (checked-progress.ts) delays their progress messages.
+ * etcd report progress ahead of events, so `CheckedProgress` (progress-verification.ts) delays their progress messages.
  *
  * Restores. A position becomes invalid if the store is restored from a backup. Before watchers resume after an outage, their stream
  * verifies that the store still has the history that they saw (`ObservedHistory`, restore-detection.ts). If the history differs, the
@@ -30,9 +30,9 @@ import type * as wire from "../../../proto/gen/etcd/kv.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import type { Calls } from "../calls/call.js";
+import { CallScope } from "../calls/call-deadline.js";
 import type { CallOptions } from "../calls/options.js";
-import { CallScope } from "../calls/scope.js";
+import type { Calls } from "../calls/send-rpc.js";
 import { type Codec, utf8 } from "../codecs.js";
 import { copyBytes, toKeyValue, toRevision } from "../convert.js";
 import { EtcdError } from "../errors.js";
@@ -170,8 +170,13 @@ class TypedWatch<V> implements Watch<V> {
       return { type: "put", kv, created, previous: toKeyValue(prevKv, this.codec) };
     }
     const keyBytes = copyBytes(wireKv.key);
-    const gone = { type: "delete", key: utf8.decode(keyBytes), keyBytes, modRevision: wireKv.modRevision } as const;
-    return withJson(prevKv === undefined ? gone : { ...gone, previous: toKeyValue(prevKv, this.codec) });
+    const deleteEvent = {
+      type: "delete",
+      key: utf8.decode(keyBytes),
+      keyBytes,
+      modRevision: wireKv.modRevision,
+    } as const;
+    return withJson(prevKv === undefined ? deleteEvent : { ...deleteEvent, previous: toKeyValue(prevKv, this.codec) });
   }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
-import { timeRead, tryFetch } from "../../admin/members/survey.js";
+import { timeRead, tryFetch } from "../../admin/members/member-reachability.js";
 
 const intervalMs = 60_000;
 

@@ -20,10 +20,13 @@ export function App(): JSX.Element {
   const historicalView = useMemo(() => {
     return { past: past && { ...past, canRevert: about?.canWrite === true }, setPastView: setPast };
   }, [past, about]);
-  const allowed = useMemo(() => (past === undefined ? about : about && { ...about, canWrite: false }), [past, about]);
-  if (about === undefined || allowed === undefined) return <LoadingScreen problem={problem} />;
+  const effectiveInfo = useMemo(
+    () => (past === undefined ? about : about && { ...about, canWrite: false }),
+    [past, about],
+  );
+  if (about === undefined || effectiveInfo === undefined) return <LoadingScreen problem={problem} />;
   return (
-    <AboutContext.Provider value={allowed}>
+    <AboutContext.Provider value={effectiveInfo}>
       <PastContext.Provider value={historicalView}>
         <Frame about={about} past={past?.revision} />
       </PastContext.Provider>

@@ -62,11 +62,13 @@ function useHealth(): HealthState {
     const onUpdates: Parameters<typeof pollUpdates>[1] = (updates, problem) => {
       const feedError =
         updates === undefined ? problem : updates.problem && `Live updates are unavailable: ${updates.problem}`;
-      const own = feedError ? [{ level: "warning", what: feedError, remedy: stale, commands: [] } as const] : [];
+      const connectionAlerts = feedError
+        ? [{ level: "warning", what: feedError, remedy: staleDataText, commands: [] } as const]
+        : [];
       const alerts = [
         ...(updates?.health?.troubles ?? []),
         ...(updates?.hasQuorum === false ? [noQuorum] : []),
-        ...own,
+        ...connectionAlerts,
       ];
       setHealthState({ health: updates?.health, alerts });
       // When the quorum returns, mark the update as incomplete. The views then reload any data that they read without a quorum.
@@ -81,7 +83,7 @@ function useHealth(): HealthState {
   return healthState;
 }
 
-const stale = "The data shown may be out of date.";
+const staleDataText = "The data shown may be out of date.";
 
 const noQuorum: Alert = {
   level: "warning",

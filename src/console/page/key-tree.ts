@@ -6,7 +6,7 @@ import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
 import type { KeyEvent } from "../messages.js";
 import { callApi, errorMessage, isTransient } from "./api-client.js";
 import { pathTo } from "./controls/names.js";
-import { type Entry, Level } from "./level.js";
+import { type Entry, Level } from "./key-tree-level.js";
 
 /** A row of the tree. */
 export interface Row {
@@ -49,8 +49,8 @@ export class KeyTree {
   /** The path to the selected key or prefix: maps each level's prefix to the branch name in that level. */
   private wanted = new Map<string, string>();
   /** Two priority requests that other reads wait for. The first looks up the selected key, and the second reads that key's neighbours. */
-  private sketching: Promise<unknown> = Promise.resolve();
-  private seeking: Promise<unknown> = Promise.resolve();
+  private keyLookup: Promise<unknown> = Promise.resolve();
+  private neighbourRead: Promise<unknown> = Promise.resolve();
   /** Levels that are being loaded. Size requests wait for them. */
   private readonly filling = new Set<Promise<void>>();
   private readonly signal: AbortSignal;
@@ -117,12 +117,12 @@ export class KeyTree {
     const path = pathTo(part, this.separator);
     this.wanted = new Map(path.map(({ name }, at) => [path[at - 1]?.name ?? "", name]));
     const isKnown = [...this.wanted].every(([above, name]) => this.levels.get(above)?.covers(name) === true);
-    const sketching = isKnown || part.kind === "prefix" ? Promise.resolve() : this.sketch(part.name, path);
-    this.sketching = sketching;
+    const keyLookup = isKnown || part.kind === "prefix" ? Promise.resolve() : this.showProvisionalPath(part.name, path);
+    this.keyLookup = keyLookup;
     for (const above of this.wanted.keys()) if (above !== "") this.toggle(above, true);
     const { wanted } = this;
-    this.seeking = sketching.then(async () => {
-      if (this.wanted === wanted) await Promise.all([...wanted.keys()].map((above) => this.seek(above)));
+    this.neighbourRead = keyLookup.then(async () => {
+      if (this.wanted === wanted) await Promise.all([...wanted.keys()].map((above) => this.loadNeighbours(above)));
     });
   }
 
@@ -178,24 +178,24 @@ export class KeyTree {
    * Shows the path to a key before the levels on that path are loaded. Looking up one key is enough, because if the key exists, so do its
    * ancestor prefixes. The lookup is much faster than loading a level, for which the server counts all keys in the range on every page.
    */
-  private async sketch(key: string, path: readonly KeyPart[]): Promise<void> {
+  private async showProvisionalPath(key: string, path: readonly KeyPart[]): Promise<void> {
     try {
       const { previews } = await callApi("previews", { keys: [key], revision: this.past }, this.signal);
       if (previews.length === 0 || ![...this.wanted.values()].includes(key)) return;
-      for (const [at, part] of path.entries()) this.levels.get(path[at - 1]?.name ?? "")?.sketch(part);
+      for (const [at, part] of path.entries()) this.levels.get(path[at - 1]?.name ?? "")?.addProvisionalBranch(part);
       this.changed("rows");
     } catch {
       // The key's panel reports the error, and the tree works without this shortcut.
     }
   }
 
-  private async seek(prefix: string): Promise<void> {
+  private async loadNeighbours(prefix: string): Promise<void> {
     const [from, level] = [this.wanted.get(prefix), this.levels.get(prefix)];
     if (from === undefined || level === undefined || level.covers(from)) return;
     try {
       const found = await callApi("level", { prefix, from, revision: this.past, isAwaited: true }, this.signal);
       if (this.wanted.get(prefix) !== from) return;
-      level.setIsland(from, found);
+      level.setSelectionRun(from, found);
       this.changed("rows");
     } catch (error) {
       this.failAndReread(error);
@@ -214,15 +214,15 @@ export class KeyTree {
       this.levels.set(prefix, level);
       this.problem = "";
       this.changed("rows");
-      await this.seek(prefix);
+      await this.loadNeighbours(prefix);
       await this.measure(prefix, level);
     } catch (error) {
       if (before === undefined && !level.isRead) this.levels.delete(prefix);
       this.fail(error);
       setTimeout(() => {
         // Skip the retry if the user has expanded the level again in the meantime, since that started another load.
-        const isTried = before === undefined && !level.isRead && this.levels.has(prefix);
-        if (!this.signal.aborted && !isTried) void this.read(prefix);
+        const isLoadingAgain = before === undefined && !level.isRead && this.levels.has(prefix);
+        if (!this.signal.aborted && !isLoadingAgain) void this.read(prefix);
       }, retryMs);
     }
   }
@@ -234,7 +234,7 @@ export class KeyTree {
       head.next !== undefined && head.branches.length < branchesMax;
       from = head.next
     ) {
-      await (from === undefined ? this.sketching : this.seeking);
+      await (from === undefined ? this.keyLookup : this.neighbourRead);
       level.extend(await callApi("level", { prefix, from, revision: head.revision }, this.signal));
       if (head.next !== undefined && this.levels.get(prefix) === level) this.changed("rows");
     }

@@ -25,18 +25,18 @@ export function usePreviews(): Previews {
     wanted.keys.length === 0 ? undefined : { keys: wanted.keys, revision },
     wanted.round,
   );
-  const taken = useRef(response);
+  const lastResponse = useRef(response);
   /**
    * Keys that had an event after their previews were requested. The event may be newer than the response, so the event takes precedence.
    */
-  const fresher = useRef(new Set<string>());
-  if (taken.current !== response) {
-    taken.current = response;
+  const updatedByEvent = useRef(new Set<string>());
+  if (lastResponse.current !== response) {
+    lastResponse.current = response;
     for (const preview of response?.previews ?? [])
-      if (!fresher.current.has(preview.key)) cache.current.set(preview.key, preview);
+      if (!updatedByEvent.current.has(preview.key)) cache.current.set(preview.key, preview);
   }
   const want = (keys: readonly string[]): void => {
-    fresher.current.clear();
+    updatedByEvent.current.clear();
     setWanted(({ round }) => ({ keys, round: round + 1 }));
   };
   /** Evicts all previews except those of the visible keys. */
@@ -50,7 +50,7 @@ export function usePreviews(): Previews {
     if (!isWhole) return want(visible.current);
     for (const { key, bytes, value } of events) {
       cache.current.set(key, { key, bytes, value });
-      if (wanted.keys.includes(key)) fresher.current.add(key);
+      if (wanted.keys.includes(key)) updatedByEvent.current.add(key);
     }
     if (events.some(({ key }) => visible.current.includes(key))) rerender({});
   });

@@ -23,9 +23,9 @@ export function routeHash({ view, kind, name }: Route): string {
 
 /** Parses a URL fragment. An invalid fragment yields the view of all keys. */
 export function parseRoute(hash: string): Route {
-  const [, word = "", rest = ""] = /^#\/(\w+)\/(.*)$/.exec(hash) ?? [];
+  const [, word = "", escapedName = ""] = /^#\/(\w+)\/(.*)$/.exec(hash) ?? [];
   const view = views.find((known) => known === word) ?? "keys";
-  return { view, kind: word === "below" ? "prefix" : "key", name: decodeName(rest) };
+  return { view, kind: word === "below" ? "prefix" : "key", name: decodeName(escapedName) };
 }
 
 function decodeName(escaped: string): string {

@@ -56,18 +56,18 @@ export class HeaderDecoder {
    */
   decode(block: Buffer): readonly string[] | "too large" {
     const { changes } = this.table;
-    if (changes === this.lastChanges && this.isLast(block)) return this.lastFields;
+    if (changes === this.lastChanges && this.matchesCachedBlock(block)) return this.lastFields;
     this.block = block;
     this.at = 0;
     this.readTableSizes();
     const fields = this.readFields();
     // The block may be a view of a larger buffer, which must not be kept alive.
     this.block = noBlock;
-    if (changes === this.table.changes && fields !== "too large") this.remember(block, fields);
+    if (changes === this.table.changes && fields !== "too large") this.cacheBlock(block, fields);
     return fields;
   }
 
-  private isLast(block: Buffer): boolean {
+  private matchesCachedBlock(block: Buffer): boolean {
     if (block.length !== this.lastLength) return false;
     const { lastBlock } = this;
     if (block.length > smallBlockBytes) return block.equals(lastBlock);
@@ -76,7 +76,7 @@ export class HeaderDecoder {
     return true;
   }
 
-  private remember(block: Buffer, fields: readonly string[]): void {
+  private cacheBlock(block: Buffer, fields: readonly string[]): void {
     const { length } = block;
     if (length > smallBlockBytes) this.lastBlock = Buffer.from(block);
     else {

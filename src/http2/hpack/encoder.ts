@@ -79,15 +79,15 @@ export class HeaderEncoder {
   }
 }
 
-const usualBytes = 4096;
+const initialBufferBytes = 4096;
 /** Maximum encoded size of an integer. No header string is longer than 2^28. */
 const integerBytesMax = 5;
 /** Up to this length, copying in JavaScript is faster than Buffer's copy. */
-const shortCopy = 64;
+const shortCopyBytesMax = 64;
 
 /** Writes the integers and strings of a header block (RFC 7541 5). */
 export class BlockWriter {
-  private bytes = Buffer.allocUnsafeSlow(usualBytes);
+  private bytes = Buffer.allocUnsafeSlow(initialBufferBytes);
   private length = 0;
 
   /** Begins a new block. */
@@ -127,9 +127,9 @@ export class BlockWriter {
     const { bytes, length } = this;
     // Only short-lived blocks use Buffer's shared pool. A cached block would keep a whole pool buffer alive.
     const block = life === "long" ? Buffer.allocUnsafeSlow(length) : Buffer.allocUnsafe(length);
-    if (length > shortCopy) bytes.copy(block, 0, 0, length);
+    if (length > shortCopyBytesMax) bytes.copy(block, 0, 0, length);
     else for (let at = 0; at < length; at++) block[at] = bytes[at] ?? 0;
-    if (bytes.length > usualBytes) this.bytes = Buffer.allocUnsafeSlow(usualBytes);
+    if (bytes.length > initialBufferBytes) this.bytes = Buffer.allocUnsafeSlow(initialBufferBytes);
     return block;
   }
 
@@ -145,7 +145,7 @@ export class BlockWriter {
 /** One writer is shared by all encoders, which is safe because encoding is synchronous. */
 const writer = new BlockWriter();
 
-interface Recent {
+interface CachedBlock {
   readonly fields: readonly string[];
   /**
    * The encoded block, cached when the list is encoded a second time. The block is valid only while the table's version equals `changes`.
@@ -154,7 +154,7 @@ interface Recent {
   changes: number;
 }
 
-const emptySlot: Recent = { fields: [], block: undefined, changes: 0 };
+const emptySlot: CachedBlock = { fields: [], block: undefined, changes: 0 };
 
 /**
  * Number of protected cache slots, which hold field lists seen more than once. The same number of probation slots hold lists seen only
@@ -164,11 +164,11 @@ const protectedSlots = 4;
 
 /** Cache of encoded blocks for repeated field lists. Most responses have the same headers and trailers. */
 export class RecentBlocks {
-  private readonly slots: Recent[] = Array.from({ length: 2 * protectedSlots }, () => emptySlot);
+  private readonly slots: CachedBlock[] = Array.from({ length: 2 * protectedSlots }, () => emptySlot);
   private cursor = 0;
 
   /** Looks up a list by identity. */
-  find(fields: readonly string[]): Recent | undefined {
+  find(fields: readonly string[]): CachedBlock | undefined {
     for (const recent of this.slots) if (recent.fields === fields) return recent;
     return undefined;
   }
@@ -179,7 +179,7 @@ export class RecentBlocks {
   }
 
   /** Caches the block of a repeated list, and moves the list to a protected slot, where new lists cannot evict it. */
-  promote(recent: Recent, block: Buffer, changes: number): void {
+  promote(recent: CachedBlock, block: Buffer, changes: number): void {
     recent.block = block;
     recent.changes = changes;
     const slot = this.slots.indexOf(recent);
@@ -207,7 +207,7 @@ export class RecentBlocks {
 export type Representation = "indexed" | "named" | "plain" | "never";
 
 /** Fields that are sent often, with the same few values. */
-const repeated = [
+const repeatedValueFields = [
   ":authority",
   ":method",
   ":scheme",
@@ -234,14 +234,14 @@ const repeated = [
   "x-content-type-options",
 ];
 /** Fields that are sent often, with changing values. */
-const varying = ["content-length", "date", "grpc-message", "grpc-status-details-bin", "grpc-timeout"];
+const varyingValueFields = ["content-length", "date", "grpc-message", "grpc-status-details-bin", "grpc-timeout"];
 
-const known: ReadonlyMap<string, Representation> = new Map([
-  ...repeated.map((name) => [name, "indexed"] as const),
-  ...varying.map((name) => [name, "named"] as const),
+const representationsByName: ReadonlyMap<string, Representation> = new Map([
+  ...repeatedValueFields.map((name) => [name, "indexed"] as const),
+  ...varyingValueFields.map((name) => [name, "named"] as const),
 ]);
 
-const secret = /auth|cookie|credential|key|passw|secret|session|token/;
+const secretNamePattern = /auth|cookie|credential|key|passw|secret|session|token/;
 
 /**
  * Matches a gRPC method path, `/package.Service/Method`. These paths are worth indexing, because a client calls a few methods repeatedly.
@@ -249,8 +249,8 @@ const secret = /auth|cookie|credential|key|passw|secret|session|token/;
 const methodPath = /^\/[\w.]*\.\w+\/\w+$/;
 
 export function chooseRepresentation(name: string, value: string): Representation {
-  const representation = known.get(name);
+  const representation = representationsByName.get(name);
   if (representation !== undefined) return representation;
   if (name === ":path") return methodPath.test(value) ? "indexed" : "plain";
-  return secret.test(name) ? "never" : "plain";
+  return secretNamePattern.test(name) ? "never" : "plain";
 }

@@ -131,30 +131,36 @@ export function describeAuthChange(op: AuthChange): Change {
     case "disable":
       return { message: "disabled authentication", fields: {}, level: "warn" };
     case "userAdd":
-      return { message: "added a user", fields: names({ user: op.value.name }) };
+      return { message: "added a user", fields: nameFields({ user: op.value.name }) };
     case "userDelete":
-      return { message: "deleted a user", fields: names({ user: op.value.name }) };
+      return { message: "deleted a user", fields: nameFields({ user: op.value.name }) };
     case "userChangePassword":
-      return { message: "changed a password of a user", fields: names({ user: op.value.name }) };
+      return { message: "changed a password of a user", fields: nameFields({ user: op.value.name }) };
     case "userGrantRole":
-      return { message: "granted a role to a user", fields: names(op.value) };
+      return { message: "granted a role to a user", fields: nameFields(op.value) };
     case "userRevokeRole":
-      return { message: "revoked a role from a user", fields: names({ user: op.value.name, role: op.value.role }) };
+      return {
+        message: "revoked a role from a user",
+        fields: nameFields({ user: op.value.name, role: op.value.role }),
+      };
     case "roleAdd":
-      return { message: "created a role", fields: names({ role: op.value.name }) };
+      return { message: "created a role", fields: nameFields({ role: op.value.name }) };
     case "roleDelete":
-      return { message: "deleted a role", fields: names(op.value) };
+      return { message: "deleted a role", fields: nameFields(op.value) };
     case "roleGrantPermission": {
       const { name, perm } = op.value;
-      const granted = perm && { permission: permissionName(perm.permType), ...range(perm) };
-      return { message: "granted a permission to a role", fields: { ...names({ role: name }), ...granted } };
+      const granted = perm && { permission: permissionName(perm.permType), ...rangeFields(perm) };
+      return { message: "granted a permission to a role", fields: { ...nameFields({ role: name }), ...granted } };
     }
     case "roleRevokePermission":
-      return { message: "revoked a permission on range", fields: { ...names(op.value), ...range(op.value) } };
+      return {
+        message: "revoked a permission on range",
+        fields: { ...nameFields(op.value), ...rangeFields(op.value) },
+      };
   }
 }
 
-function names({ user, role }: { readonly user?: string; readonly role?: string }): LogFields {
+function nameFields({ user, role }: { readonly user?: string; readonly role?: string }): LogFields {
   return { "user-name": truncateForLog(user), "role-name": truncateForLog(role) };
 }
 
@@ -162,7 +168,7 @@ function permissionName(type: number): string | undefined {
   return Object.entries(Permission_Type).find(([, value]) => value === type)?.[0];
 }
 
-function range({ key, rangeEnd }: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array }): LogFields {
+function rangeFields({ key, rangeEnd }: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array }): LogFields {
   return { key: keyField(key), "range-end": keyField(rangeEnd) };
 }
 

@@ -14,8 +14,8 @@ import type {
   ResponseHeader,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import { CallOptions } from "../replica/cancellation.js";
 import type { Replica } from "../replica/types.js";
-import { CallOptions } from "../replica/waiting.js";
 import { type AuthView, anonymousCaller, type Caller, type Permission, type Role } from "../state/auth-types.js";
 import { type AuthChange, describeAuthChange } from "./audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
@@ -33,10 +33,10 @@ type RoleHandlers = Pick<AuthHandlers, Extract<keyof AuthHandlers, `role${string
 
 function createAuthControl(deps: GuardedDependencies): AuthControlHandlers {
   return {
-    authEnable: (value, context) => change(deps, { $case: "enable", value }, context),
-    authDisable: (value, context) => change(deps, { $case: "disable", value }, context),
+    authEnable: (value, context) => proposeAuthChange(deps, { $case: "enable", value }, context),
+    authDisable: (value, context) => proposeAuthChange(deps, { $case: "disable", value }, context),
     authStatus: async (_request, context) => {
-      const { auth, header } = await read(deps, context);
+      const { auth, header } = await readAuthState(deps, context);
       return { header, enabled: auth.enabled, authRevision: BigInt(auth.revision) };
     },
     authenticate: (request, context) => authenticate(deps, request, context),
@@ -47,54 +47,55 @@ function createUsers(deps: GuardedDependencies): UserHandlers {
   return {
     userAdd: (request, context) => userAdd(deps, request, context),
     userGet: async ({ name }, context) => {
-      const { auth, caller, header } = await read(deps, context);
+      const { auth, caller, header } = await readAuthState(deps, context);
       if (!isUser(caller, name)) auth.assertAdmin(caller);
       const user = auth.user(name);
       if (user === undefined) throw new WireError(status.UserNotFound);
       return { header, roles: [...user.roles] };
     },
     userList: async (_request, context) => {
-      const { auth, caller, header } = await read(deps, context);
+      const { auth, caller, header } = await readAuthState(deps, context);
       auth.assertAdmin(caller);
       return { header, users: auth.users().map(({ name }) => name) };
     },
-    userDelete: (value, context) => change(deps, { $case: "userDelete", value }, context),
+    userDelete: (value, context) => proposeAuthChange(deps, { $case: "userDelete", value }, context),
     userChangePassword: (request, context) => userChangePassword(deps, request, context),
-    userGrantRole: (value, context) => change(deps, { $case: "userGrantRole", value }, context),
-    userRevokeRole: (value, context) => change(deps, { $case: "userRevokeRole", value }, context),
+    userGrantRole: (value, context) => proposeAuthChange(deps, { $case: "userGrantRole", value }, context),
+    userRevokeRole: (value, context) => proposeAuthChange(deps, { $case: "userRevokeRole", value }, context),
   };
 }
 
 function createRoles(deps: GuardedDependencies): RoleHandlers {
   return {
-    roleAdd: (value, context) => change(deps, { $case: "roleAdd", value }, context),
+    roleAdd: (value, context) => proposeAuthChange(deps, { $case: "roleAdd", value }, context),
     roleGet: async ({ role: name }, context) => {
-      const { auth, caller, header } = await read(deps, context);
+      const { auth, caller, header } = await readAuthState(deps, context);
       if (!holdsRole(auth, caller, name)) auth.assertAdmin(caller);
       const role = auth.role(name);
       if (role === undefined) throw new WireError(status.RoleNotFound);
       return { header, perm: rolePermissions(role) };
     },
     roleList: async (_request, context) => {
-      const { auth, caller, header } = await read(deps, context);
+      const { auth, caller, header } = await readAuthState(deps, context);
       auth.assertAdmin(caller);
       return { header, roles: auth.roles().map(({ name }) => name) };
     },
-    roleDelete: (value, context) => change(deps, { $case: "roleDelete", value }, context),
-    roleGrantPermission: (value, context) => change(deps, { $case: "roleGrantPermission", value }, context),
-    roleRevokePermission: (value, context) => change(deps, { $case: "roleRevokePermission", value }, context),
+    roleDelete: (value, context) => proposeAuthChange(deps, { $case: "roleDelete", value }, context),
+    roleGrantPermission: (value, context) => proposeAuthChange(deps, { $case: "roleGrantPermission", value }, context),
+    roleRevokePermission: (value, context) =>
+      proposeAuthChange(deps, { $case: "roleRevokePermission", value }, context),
   };
 }
 
-interface Changed {
+interface ChangeResponse {
   readonly header: ResponseHeader;
 }
 
-async function change(
+async function proposeAuthChange(
   { replica, guard, audit }: GuardedDependencies,
   op: AuthChange,
   context: CallContext,
-): Promise<Changed> {
+): Promise<ChangeResponse> {
   const caller = await guard.caller(context);
   const options = new CallOptions(context, caller);
   const { revision } = await audit.record(describeAuthChange(op), { caller, context }, () =>
@@ -104,7 +105,7 @@ async function change(
 }
 
 /** Waits for a linearizable read, then returns the users and roles, the caller and a response header. */
-async function read(
+async function readAuthState(
   { replica, guard }: GuardedDependencies,
   context: CallContext,
 ): Promise<{ readonly auth: AuthView; readonly caller: Caller; readonly header: ResponseHeader }> {
@@ -114,11 +115,15 @@ async function read(
 }
 
 /** Adds a user. An empty password is valid. With the `noPassword` option, the password is ignored. */
-async function userAdd(deps: GuardedDependencies, request: AuthUserAddRequest, context: CallContext): Promise<Changed> {
+async function userAdd(
+  deps: GuardedDependencies,
+  request: AuthUserAddRequest,
+  context: CallContext,
+): Promise<ChangeResponse> {
   const { name, password, options } = request;
   const noPassword = options?.noPassword === true;
   const passwordHash = noPassword ? "" : await hashPassword(deps, password, context);
-  return change(deps, { $case: "userAdd", value: { name, passwordHash, noPassword } }, context);
+  return proposeAuthChange(deps, { $case: "userAdd", value: { name, passwordHash, noPassword } }, context);
 }
 
 /** If `password` is empty, stores `hashedPassword` (sent in base64) instead. If both are empty, the user cannot log in. */
@@ -126,10 +131,10 @@ async function userChangePassword(
   deps: GuardedDependencies,
   { name, password, hashedPassword }: AuthUserChangePasswordRequest,
   context: CallContext,
-): Promise<Changed> {
-  const given = Buffer.from(hashedPassword, "base64").toString("latin1");
-  const passwordHash = password === "" ? given : await hashPassword(deps, password, context);
-  return change(deps, { $case: "userChangePassword", value: { name, passwordHash } }, context);
+): Promise<ChangeResponse> {
+  const suppliedHash = Buffer.from(hashedPassword, "base64").toString("latin1");
+  const passwordHash = password === "" ? suppliedHash : await hashPassword(deps, password, context);
+  return proposeAuthChange(deps, { $case: "userChangePassword", value: { name, passwordHash } }, context);
 }
 
 /** Hashes a password. Hashing is expensive, so the caller must be an administrator. */
@@ -174,9 +179,9 @@ function rolePermissions({ name, permissions }: Role): AuthRoleGetResponse["perm
 }
 
 function wirePermission({ key, rangeEnd, accessTypes }: Permission): WirePermission {
-  const [right] = accessTypes;
-  const one = right === "write" ? Permission_Type.WRITE : Permission_Type.READ;
-  return { permType: accessTypes.length > 1 ? Permission_Type.READWRITE : one, key, rangeEnd };
+  const [firstAccessType] = accessTypes;
+  const singleType = firstAccessType === "write" ? Permission_Type.WRITE : Permission_Type.READ;
+  return { permType: accessTypes.length > 1 ? Permission_Type.READWRITE : singleType, key, rangeEnd };
 }
 
 /**
@@ -269,8 +274,9 @@ export class Guard {
     if (token !== undefined) return this.identifyByToken(token, context);
     // Ignore the certificate of a call from a JSON gateway (grpc-gateway). Such a gateway connects with the server's own certificate, which
     // does not identify the original caller.
-    const named = certificateName !== undefined && certificateName !== "" && !metadata.has("grpcgateway-accept");
-    return named ? { kind: "user", name: certificateName, authRevision: auth.revision } : anonymousCaller;
+    const hasCertificateUser =
+      certificateName !== undefined && certificateName !== "" && !metadata.has("grpcgateway-accept");
+    return hasCertificateUser ? { kind: "user", name: certificateName, authRevision: auth.revision } : anonymousCaller;
   }
 
   /** Rejects unless the caller has the root role in this member's local state. */

@@ -93,9 +93,9 @@ function validPeerUrls(urls: readonly string[]): readonly string[] {
 }
 
 function isPeerUrl(url: string): boolean {
-  const [, scheme, rest = ""] = /^(https?|unixs?):\/\/(.*)$/s.exec(url) ?? [];
+  const [, scheme, address = ""] = /^(https?|unixs?):\/\/(.*)$/s.exec(url) ?? [];
   if (scheme === undefined) return false;
-  if (scheme.startsWith("unix")) return /^\S+$/.test(rest);
-  const port = hostAndPort.exec(rest)?.[1];
+  if (scheme.startsWith("unix")) return /^\S+$/.test(address);
+  const port = hostAndPort.exec(address)?.[1];
   return port !== undefined && Number(port) <= 65_535;
 }

@@ -9,13 +9,13 @@ import { status, WireError } from "../../../proto/status.js";
 import { prefixEnd } from "../../base/keys.js";
 import {
   enqueue,
+  ensureLease,
   type LockDependencies,
-  leaseFor,
   leaveQueue,
-  oldest,
   plainPut,
   type QueueEntry,
   queuePrefix,
+  readOldestKey,
   runIfHeld,
   waitForOlderKeys,
   watchEvents,
@@ -40,7 +40,7 @@ async function campaign(
   context: CallContext,
 ): Promise<election.CampaignResponse> {
   const { name, value } = request;
-  const lease = await leaseFor(deps, request.lease, context);
+  const lease = await ensureLease(deps, request.lease, context);
   const entry = await enqueue(deps, { name, lease, value }, context);
   try {
     const header = await ensureValue(deps, entry, { lease, value }, context);
@@ -89,7 +89,7 @@ async function leader(
   { name }: election.LeaderRequest,
   context: CallContext,
 ): Promise<election.LeaderResponse> {
-  const { kv, header } = await oldest(deps, queuePrefix(name), context);
+  const { kv, header } = await readOldestKey(deps, queuePrefix(name), context);
   if (kv === undefined) throw new WireError(status.ElectionNoLeader);
   return { header, kv };
 }
@@ -117,7 +117,7 @@ async function* observe(
   const prefix = queuePrefix(name);
   try {
     for (;;) {
-      const { kv, header } = await oldest(deps, prefix, context);
+      const { kv, header } = await readOldestKey(deps, prefix, context);
       const startRevision = header.revision + 1n;
       if (kv === undefined) {
         await waitForPut(deps, prefix, startRevision, context);

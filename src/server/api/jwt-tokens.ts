@@ -87,8 +87,8 @@ export class JwtTokens implements TokenProvider {
   /** Returns undefined if the signature is invalid, the token has expired, or a claim is missing or malformed. */
   private async verify(token: string): Promise<VerifiedToken | undefined> {
     const { username, revision, exp } = (await this.verifiedPayload(token)) ?? {};
-    const named = typeof username === "string" && username !== "";
-    if (!named || typeof revision !== "number" || !Number.isSafeInteger(revision)) return undefined;
+    const hasUsername = typeof username === "string" && username !== "";
+    if (!hasUsername || typeof revision !== "number" || !Number.isSafeInteger(revision)) return undefined;
     const validUntilMs = exp === undefined ? Number.POSITIVE_INFINITY : exp * 1000;
     return { identity: { user: username, authRevision: revision }, validUntilMs };
   }
@@ -108,12 +108,12 @@ export class JwtTokens implements TokenProvider {
   /** Signs and verifies a sample token, so that short or mismatched keys fail at startup instead of at the first login. */
   private async testKeys(): Promise<void> {
     if (this.keys.sign === undefined) return;
-    const token = await this.sample();
+    const token = await this.signSampleToken();
     if ((await this.verifiedPayload(token)) !== undefined) return;
     throw new JwtKeyError("auth-token: the public key does not match the private key");
   }
 
-  private async sample(): Promise<string> {
+  private async signSampleToken(): Promise<string> {
     try {
       return await this.assign({ user: "sample", authRevision: 1 });
     } catch (cause) {

@@ -17,7 +17,7 @@ import {
 import { Code, status, WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { prefixEnd, rangeToInterval } from "../../base/keys.js";
-import { abortErrorOr } from "../replica/waiting.js";
+import { abortErrorOr } from "../replica/cancellation.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import type { CallContext, KvHandlers, LeaseHandlers, LockHandlers } from "./types.js";
 import { WatchFeed } from "./watch.js";
@@ -34,7 +34,7 @@ export function createLock(deps: LockDependencies): LockHandlers {
 }
 
 async function lock(deps: LockDependencies, request: LockRequest, context: CallContext): Promise<LockResponse> {
-  const lease = await leaseFor(deps, request.lease, context);
+  const lease = await ensureLease(deps, request.lease, context);
   const entry = await enqueue(deps, { name: request.name, lease, value: new Uint8Array() }, context);
   if (entry.oldestCreateRevision === entry.createRevision) return { header: entry.header, key: entry.key };
   try {
@@ -87,7 +87,7 @@ export interface LockDependencies extends Pick<GuardedDependencies, "hub" | "clo
 const defaultLeaseSeconds = 60n;
 
 /** Returns the caller's lease, or grants a new one if the id is 0. */
-export async function leaseFor(deps: LockDependencies, lease: bigint, context: CallContext): Promise<bigint> {
+export async function ensureLease(deps: LockDependencies, lease: bigint, context: CallContext): Promise<bigint> {
   if (lease !== 0n) return lease;
   return (await deps.lease.leaseGrant({ ID: 0n, TTL: defaultLeaseSeconds }, context)).ID;
 }
@@ -129,7 +129,7 @@ export async function enqueue(
 ): Promise<QueueEntry> {
   const key = entryKey(name, lease);
   const queue: RequestOp = {
-    request: { $case: "requestRange", value: byCreation(queuePrefix(name), RangeRequest_SortOrder.ASCEND) },
+    request: { $case: "requestRange", value: rangeByCreateRevision(queuePrefix(name), RangeRequest_SortOrder.ASCEND) },
   };
   const response = await kv.txn(
     {
@@ -169,12 +169,12 @@ export async function runIfHeld(
 }
 
 /** Returns the oldest key-value pair under a prefix, if any. */
-export async function oldest(
+export async function readOldestKey(
   { kv }: LockDependencies,
   prefix: Uint8Array,
   context: CallContext,
 ): Promise<{ readonly kv: KeyValue | undefined; readonly header: ResponseHeader }> {
-  const response = await kv.range(byCreation(prefix, RangeRequest_SortOrder.ASCEND), context);
+  const response = await kv.range(rangeByCreateRevision(prefix, RangeRequest_SortOrder.ASCEND), context);
   return { kv: response.kvs[0], header: getHeader(response) };
 }
 
@@ -189,7 +189,7 @@ export async function waitForOlderKeys(
     const maxCreateRevision = entry.createRevision - 1n;
     // No key is created before revision 2, and a `maxCreateRevision` of 0 would mean no limit.
     if (maxCreateRevision < 1n) return;
-    const request = { ...byCreation(prefix, RangeRequest_SortOrder.DESCEND), maxCreateRevision };
+    const request = { ...rangeByCreateRevision(prefix, RangeRequest_SortOrder.DESCEND), maxCreateRevision };
     const response = await deps.kv.range(request, context);
     const before = response.kvs[0];
     if (before === undefined) return;
@@ -245,7 +245,7 @@ async function waitForDelete(
   for await (const event of watchEvents(deps, watched, context)) if (event.type === Event_EventType.DELETE) return;
 }
 
-function byCreation(prefix: Uint8Array, sortOrder: RangeRequest_SortOrder): RangeRequest {
+function rangeByCreateRevision(prefix: Uint8Array, sortOrder: RangeRequest_SortOrder): RangeRequest {
   const order = { sortOrder, sortTarget: RangeRequest_SortTarget.CREATE, limit: 1n };
   return { ...RangeRequest.create({ key: prefix, rangeEnd: prefixEnd(prefix) }), ...order };
 }

@@ -19,8 +19,8 @@ import {
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
+import { abortErrorOr, CallOptions, WakeUp } from "../replica/cancellation.js";
 import type { SnapshotStream } from "../replica/types.js";
-import { abortErrorOr, CallOptions, WakeUp } from "../replica/waiting.js";
 import type { Alarm } from "../state/types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { quotaBytes } from "./quota.js";
@@ -33,7 +33,7 @@ export function createMaintenance(deps: GuardedDependencies, serving: ServingSta
     alarm: (request, context) => alarm(deps, request, context),
     status: async (_request, context) => {
       await guard.user(context);
-      return statusNow(deps);
+      return currentStatus(deps);
     },
     defragment: async (_request, context) => {
       await guard.admin(context);
@@ -85,7 +85,7 @@ function isEnumValue(names: Readonly<Record<string, number>>, value: number): bo
  * Returns the status from local state, even without a leader. A member that is paused for lack of disk space reports no leader, since it is
  * not replicating.
  */
-function statusNow({ replica, limits }: GuardedDependencies): rpc.StatusResponse {
+function currentStatus({ replica, limits }: GuardedDependencies): rpc.StatusResponse {
   const { committedIndex, appliedIndex, term, learner, paused, diskShortage, leader: known } = replica.status();
   const leader = paused === true ? undefined : known;
   const shortage = diskShortage === undefined ? [] : [formatShortage(diskShortage)];
@@ -172,13 +172,13 @@ async function* streamBlobs(
       if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
       const blob = chunk.subarray(at, at + blobBytes);
       remaining -= blob.length;
-      yield message(remaining, blob, version);
+      yield snapshotResponse(remaining, blob, version);
     }
   }
-  yield message(0, digest.digest(), version);
+  yield snapshotResponse(0, digest.digest(), version);
 }
 
-function message(remainingBytes: number, blob: Uint8Array, version: string): rpc.SnapshotResponse {
+function snapshotResponse(remainingBytes: number, blob: Uint8Array, version: string): rpc.SnapshotResponse {
   return { header: undefined, remainingBytes: BigInt(remainingBytes), blob, version };
 }
 
@@ -192,20 +192,20 @@ async function downgrade(
   await guard.admin(context);
   switch (request.action) {
     case rpc.DowngradeRequest_DowngradeAction.VALIDATE:
-      await validate(deps, request.version, context);
+      await validateDowngrade(deps, request.version, context);
       return { header: headerNow(replica), version: clusterVersion(deps) };
     case rpc.DowngradeRequest_DowngradeAction.ENABLE: {
-      const target = await validate(deps, request.version, context);
-      return propose(deps, { ...request, version: target }, context);
+      const target = await validateDowngrade(deps, request.version, context);
+      return proposeDowngrade(deps, { ...request, version: target }, context);
     }
     case rpc.DowngradeRequest_DowngradeAction.CANCEL:
-      return propose(deps, request, context);
+      return proposeDowngrade(deps, request, context);
   }
   // A request can contain a value that the enum does not define.
   throw new WireError(status.UnknownMethod);
 }
 
-async function propose(
+async function proposeDowngrade(
   deps: GuardedDependencies,
   value: rpc.DowngradeRequest,
   context: CallContext,
@@ -219,7 +219,7 @@ async function propose(
  * Converts the client's target version to the member version that is written to the Raft log. The target must be exactly one minor version
  * below the cluster version, and compatible with this member.
  */
-async function validate(deps: GuardedDependencies, text: string, { signal }: CallContext): Promise<string> {
+async function validateDowngrade(deps: GuardedDependencies, text: string, { signal }: CallContext): Promise<string> {
   const target = versionFromClient(text);
   if (target === undefined) throw new WireError(status.WrongDowngradeVersionFormat);
   // This member's state may be stale.

@@ -6,9 +6,9 @@ import { createRequire } from "node:module";
 import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
+import { abortErrorOr } from "../replica/cancellation.js";
 import type { WaitOptions } from "../replica/types.js";
-import { abortErrorOr } from "../replica/waiting.js";
-import { ensureWorkingDirectory } from "../runtime/process.js";
+import { ensureWorkingDirectory } from "../runtime/os-integration.js";
 
 export interface Passwords {
   /** Rejects with TooManyRequests if the queue is full. */

@@ -16,9 +16,9 @@ import {
   type RangeStreamResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import { abortErrorOr, yieldToEventLoop } from "../replica/cancellation.js";
 import type { Replica } from "../replica/types.js";
-import { abortErrorOr, yieldToEventLoop } from "../replica/waiting.js";
-import { decodePair } from "../state/key-value.js";
+import { decodePair } from "../state/key-value-codec.js";
 import {
   addChunk,
   chunkSizeBytes,

@@ -9,7 +9,7 @@ import { createLease } from "./lease.js";
 import { createLock } from "./lock.js";
 import { createHealth, createMaintenance, ServingStatus } from "./maintenance.js";
 import { Quota } from "./quota.js";
-import { createTimes } from "./times.js";
+import { createTimes } from "./revision-timestamps.js";
 import type { Services } from "./types.js";
 import { createWatch } from "./watch.js";
 
@@ -20,7 +20,7 @@ export function createServices(unguarded: ApiDependencies, audit: AuditLog = new
   deps.hub.onSuspension(() => serving.change(deps.hub.suspended ? 1 : -1));
   const kv = createKv(deps, quota);
   const lease = createLease(deps, quota);
-  const layers = { ...deps, kv, lease };
+  const lockDependencies = { ...deps, kv, lease };
   return {
     kv,
     lease,
@@ -28,8 +28,8 @@ export function createServices(unguarded: ApiDependencies, audit: AuditLog = new
     cluster: createCluster(deps),
     maintenance: createMaintenance(deps, serving),
     auth: createAuth(deps),
-    lock: createLock(layers),
-    election: createElection(layers),
+    lock: createLock(lockDependencies),
+    election: createElection(lockDependencies),
     health: createHealth(serving),
     times: createTimes(deps),
   };

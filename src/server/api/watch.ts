@@ -13,8 +13,8 @@ import {
 import { Code, status, WireError, type WireStatus, watchCancelReason } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
 import { rangeToInterval } from "../../base/keys.js";
+import { abortErrorOr, WakeUp, yieldToEventLoop } from "../replica/cancellation.js";
 import type { Replica } from "../replica/types.js";
-import { abortErrorOr, WakeUp, yieldToEventLoop } from "../replica/waiting.js";
 import type { Clock } from "../runtime/clock.js";
 import type { WatchHub } from "../watch/hub.js";
 import { allWatchersId, type Refusal, type WatchMessage, type WatchStream } from "../watch/stream.js";
@@ -321,7 +321,7 @@ export class WatchFeed {
     try {
       return await new Promise((resolve, reject) => {
         stopListening = onAbort(signal, () => reject(abortErrorOr(signal, abortStatus)));
-        job = settling(work, resolve, reject);
+        job = settlePromise(work, resolve, reject);
         hub.streamWork.add(job);
       });
     } finally {
@@ -351,7 +351,7 @@ export class WatchFeed {
   }
 }
 
-function* settling<Result>(
+function* settlePromise<Result>(
   work: Work<Result>,
   resolve: (result: Result) => void,
   reject: (error: unknown) => void,

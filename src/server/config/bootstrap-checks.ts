@@ -43,7 +43,7 @@ export function bootstrapProblem(config: ServerConfig): string | undefined {
     const [theirs, ours] = [self.peerUrls.join(","), initialAdvertisePeerUrls.join(",")];
     return `--initial-cluster has ${name}=${theirs}, which differs from --initial-advertise-peer-urls=${ours}`;
   }
-  const shared = sharedUrl(initialCluster);
+  const shared = findDuplicateUrl(initialCluster);
   return shared === undefined ? undefined : `the initial cluster has a duplicate url: ${shared}`;
 }
 
@@ -76,18 +76,20 @@ export function joiningIdentity(
   ours: string,
 ): JoiningIdentity | string {
   let problem = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs";
-  let returning: string | undefined;
+  let lastRejoinError: string | undefined;
   for (const view of views) {
-    const identity = identityIn(config, view, ours);
+    const identity = findIdentity(config, view, ours);
     if (typeof identity === "string") {
       problem = identity;
       continue;
     }
-    const final = views.map((other) => rejoinProblem(other, identity.memberId)).find((text) => text !== undefined);
-    if (final === undefined) return identity;
-    returning = final;
+    const rejoinError = views
+      .map((other) => rejoinProblem(other, identity.memberId))
+      .find((text) => text !== undefined);
+    if (rejoinError === undefined) return identity;
+    lastRejoinError = rejoinError;
   }
-  return returning ?? problem;
+  return lastRejoinError ?? problem;
 }
 
 /** Returns the reason why the member with this id must not start with an empty data directory, if any. */
@@ -98,8 +100,8 @@ function rejoinProblem(view: ClusterView, memberId: bigint): string | undefined 
 }
 
 /** Finds the joining member in the cluster by its peer URLs. */
-function identityIn(config: ServerConfig, view: ClusterView, ours: string): JoiningIdentity | string {
-  const problem = mismatch(config.initialCluster, view.members) ?? versionProblem(view.clusterVersion, ours);
+function findIdentity(config: ServerConfig, view: ClusterView, ours: string): JoiningIdentity | string {
+  const problem = memberListProblem(config.initialCluster, view.members) ?? versionProblem(view.clusterVersion, ours);
   if (problem !== undefined) return problem;
   const learners = view.members.filter(({ learner }) => learner).length;
   if (learners > config.learnersMax) {
@@ -115,7 +117,7 @@ function removedText(id: bigint): string {
 }
 
 /** Returns an error message unless --initial-cluster lists exactly the members of the running cluster. */
-function mismatch(initial: readonly InitialMember[], members: readonly ViewedMember[]): string | undefined {
+function memberListProblem(initial: readonly InitialMember[], members: readonly ViewedMember[]): string | undefined {
   if (initial.length !== members.length) {
     return `error validating peerURLs: member count is unequal (${initial.length} in --initial-cluster, ${members.length} in the cluster)`;
   }
@@ -129,7 +131,7 @@ function versionProblem(clusterVersion: string, ours: string): string | undefine
   return `incompatible with current running cluster: the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
 }
 
-function sharedUrl(members: readonly InitialMember[]): string | undefined {
+function findDuplicateUrl(members: readonly InitialMember[]): string | undefined {
   const urls = members.flatMap((member) => member.peerUrls);
   return urls.find((url, at) => urls.indexOf(url) !== at);
 }

@@ -29,7 +29,7 @@ export interface StoredCluster {
 
 export function contradictedFlags(config: ServerConfig, stored: StoredCluster): readonly ConfigWarning[] {
   if (stored.members.length === 0) return [];
-  return [initialCluster, peerUrls, token].flatMap((check) => check(config, stored) ?? []);
+  return [initialCluster, peerUrls, checkClusterToken].flatMap((check) => check(config, stored) ?? []);
 }
 
 const startOver =
@@ -76,7 +76,10 @@ function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredClu
 }
 
 /** Detects a changed cluster token by recomputing the ids of the initial members, which are derived from the token. */
-function token({ initialClusterToken }: ServerConfig, { initialMembers }: StoredCluster): ConfigWarning | undefined {
+function checkClusterToken(
+  { initialClusterToken }: ServerConfig,
+  { initialMembers }: StoredCluster,
+): ConfigWarning | undefined {
   if (initialClusterToken === flags["initial-cluster-token"].defaultText) return undefined;
   if (initialMembers.every((member) => computeMemberId(member.peerUrls, initialClusterToken) === member.id))
     return undefined;

@@ -58,16 +58,23 @@ export function gatesWithoutEffect(given: FeatureGates): readonly string[] {
 }
 
 /** Returns the gate that replaces an etcd 3.5 flag, if any. */
-export function gateOfExperimentalSwitch(name: string): string | undefined {
+export function findGateByExperimentalFlag(name: string): string | undefined {
   return [...gates].find(([, oldName]) => oldName === name)?.[0];
 }
 
 /** Defines `--feature-gates` (`Gate=true,Gate=false`). The parsed value contains only the gates that are set, by name or by group. */
 export function featureGates(meaning: string): Flag<FeatureGates> {
-  return { argument: "gates", defaultText: "", effect: "now", meaning, parse: parseGates, fromFile: gatesOfFile };
+  return {
+    argument: "gates",
+    defaultText: "",
+    effect: "now",
+    meaning,
+    parse: parseGates,
+    fromFile: parseGatesFromFile,
+  };
 }
 
-function gatesOfFile(value: unknown): FeatureGates {
+function parseGatesFromFile(value: unknown): FeatureGates {
   if (typeof value === "string") return parseGates(value);
   throw new BadValue('must be a string such as "Gate=true"');
 }

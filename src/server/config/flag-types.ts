@@ -30,7 +30,7 @@ export class BadValue extends Error {
 }
 
 export function text(defaultText: string, effect: Effect, meaning: string): Flag<string> {
-  return { argument: "text", defaultText, effect, meaning, parse: identity, fromFile: oneText(identity) };
+  return { argument: "text", defaultText, effect, meaning, parse: identity, fromFile: fromSingleValue(identity) };
 }
 
 function identity(word: string): string {
@@ -48,7 +48,7 @@ export function choice<Word extends string>(
     if (found === undefined) throw new BadValue(`must be one of ${words.map((word) => `"${word}"`).join(", ")}`);
     return found;
   };
-  return { argument: "word", defaultText: words[0], effect, meaning, parse, fromFile: oneText(parse) };
+  return { argument: "word", defaultText: words[0], effect, meaning, parse, fromFile: fromSingleValue(parse) };
 }
 
 /** Like `choice`, but an invalid value exits with code 1 instead of 2. Used for flags that etcd validates after parsing all flags. */
@@ -124,7 +124,7 @@ export function optionalCount(meaning: string, bounds: Required<Omit<Bounds, "un
 
 /** A duration flag, parsed to milliseconds. Strings use Go syntax (`1h30m`, `250ms`); config file values are nanoseconds. */
 export function duration(defaultText: string, effect: Effect, meaning: string): Flag<number> {
-  return { argument: "duration", defaultText, effect, meaning, parse: parseDurationMs, fromFile: msOfNanoseconds };
+  return { argument: "duration", defaultText, effect, meaning, parse: parseDurationMs, fromFile: nanosecondsToMs };
 }
 
 /** A duration flag that also accepts days, as in `7d`. Only for flags that etcd does not have. */
@@ -136,7 +136,7 @@ function daysToHours(given: string): string {
   return given.replaceAll(/(\d+\.?\d*|\.\d+)d/g, (_, days: string) => `${Number(days) * 24}h`);
 }
 
-function msOfNanoseconds(given: unknown): number {
+function nanosecondsToMs(given: unknown): number {
   const value = yamlValue(given);
   if (typeof value === "number" && Number.isInteger(value)) return value / 1e6;
   const advice = typeof value === "string" ? unitHint(value, "nanoseconds") : undefined;
@@ -179,7 +179,7 @@ function parseList(words: string): readonly string[] {
   return words === "" ? [] : [...new Set(words.split(",").map((word) => word.trim()))];
 }
 
-function oneText<Value>(parse: (text: string) => Value): (value: unknown) => Value {
+function fromSingleValue<Value>(parse: (text: string) => Value): (value: unknown) => Value {
   return (value) => parseWritten([value], parse);
 }
 
@@ -262,17 +262,17 @@ export function parseUrls(given: string): readonly string[] {
 
 /** Validates a URL as etcd's flags do: a scheme, a host and a port, and nothing else. Throws {@link BadValue}. */
 export function parseUrl(word: string): string {
-  const [, scheme, rest = ""] = /^([a-z][a-z0-9+.-]*):\/\/(.*)$/i.exec(word) ?? [];
+  const [, scheme, address = ""] = /^([a-z][a-z0-9+.-]*):\/\/(.*)$/i.exec(word) ?? [];
   if (scheme === undefined) throw new BadValue(`contains ${quote(word)}, which is not a URL`);
   if (!schemes.includes(scheme)) {
     throw new BadValue(`contains ${quote(word)}, whose scheme must be http, https, unix or unixs`);
   }
   if (scheme.startsWith("unix")) {
-    if (rest === "") throw new BadValue(`contains ${quote(word)}, which has no socket path`);
+    if (address === "") throw new BadValue(`contains ${quote(word)}, which has no socket path`);
     return word;
   }
-  if (/[/?#]/.test(rest)) throw new BadValue(`contains ${quote(word)}, which must not have a path`);
-  if (!hasPort(rest)) throw new BadValue(`contains ${quote(word)}, which does not have the form scheme://host:port`);
+  if (/[/?#]/.test(address)) throw new BadValue(`contains ${quote(word)}, which must not have a path`);
+  if (!hasPort(address)) throw new BadValue(`contains ${quote(word)}, which does not have the form scheme://host:port`);
   return word;
 }
 

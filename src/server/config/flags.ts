@@ -328,7 +328,7 @@ export function isFlagName(name: string): name is FlagName {
 }
 
 /** Flags that have an `experimental-` prefix in etcd 3.5. Both spellings are accepted. */
-const onceExperimental: readonly FlagName[] = [
+const formerlyExperimental: readonly FlagName[] = [
   "bootstrap-defrag-threshold-megabytes",
   "compact-hash-check-time",
   "compaction-batch-limit",
@@ -351,8 +351,8 @@ const onceExperimental: readonly FlagName[] = [
 ];
 
 /** Returns the flag for an `experimental-` name of etcd 3.5, if any. */
-export function flagOfExperimentalName(name: string): FlagName | undefined {
-  return onceExperimental.find((flag) => name === `experimental-${flag}`);
+export function findFlagByExperimentalName(name: string): FlagName | undefined {
+  return formerlyExperimental.find((flag) => name === `experimental-${flag}`);
 }
 
 /** Flags of old etcd versions, which are ignored without a warning. They never consume the next argument as a value. */

@@ -1,6 +1,6 @@
 /** Output of `litecd --help` and `litecd --version`, and the sample config file. The man page is generated from the same sections. */
 import { litecdVersion, memberVersion, serverVersion } from "../../base/versions.js";
-import { pathInFile } from "./file.js";
+import { pathInFile } from "./config-file.js";
 import { type Flag, parseDurationMs } from "./flag-types.js";
 import { type FlagName, flagSections } from "./flags.js";
 

@@ -1,10 +1,10 @@
 /** Parses the command line, the environment and the config file into a server config, help or version text, or an error. */
 import { closestMatch } from "../../base/did-you-mean.js";
-import { buildConfig, configWarnings } from "./build.js";
+import { buildConfig, configWarnings } from "./build-and-validate.js";
 import type { ConfigWarning, ServerConfig } from "./config.js";
+import { readConfigFile } from "./config-file.js";
 import { type DevConfig, devConfig } from "./dev.js";
 import { gatesWithoutEffect } from "./feature-gates.js";
-import { readConfigFile } from "./file.js";
 import type { Flag } from "./flag-types.js";
 import { flags, ignoredFlags } from "./flags.js";
 import { helpText, versionText } from "./help.js";
@@ -90,7 +90,7 @@ function parse({ argv, env, readFile, defaultHost = () => undefined, isAtTermina
       const path = configFile(env, settings);
       return path === undefined
         ? fromFlags(env, settings, build)
-        : fromFile({ path, readFile, ignored: ignoredBesideFile(env, settings) }, build);
+        : fromFile({ path, readFile, ignored: ignoredBecauseOfFile(env, settings) }, build);
     }
   }
 }
@@ -115,15 +115,15 @@ function fromFile({ path, readFile, ignored }: FileSource, build: Build): Parsed
   const settings = new Settings("file");
   const found = readConfigFile(readConfigText(path, readFile), settings);
   const config = build(settings);
-  const ignoring = {
+  const ignoredWarning = {
     message: "using a config file: other flags and environment variables are ignored",
     fields: { path, ignored: ignored.join(", ") },
   };
-  const alone = ignored.length === 0 ? [] : [ignoring];
+  const ignoredWarnings = ignored.length === 0 ? [] : [ignoredWarning];
   return {
     kind: "config",
     config,
-    warnings: [...alone, ...found, ...noEffectWarnings(settings), ...configWarnings(config)],
+    warnings: [...ignoredWarnings, ...found, ...noEffectWarnings(settings), ...configWarnings(config)],
   };
 }
 
@@ -182,8 +182,8 @@ function setArgument({ name, text }: Argument, rest: string[], settings: Setting
 }
 
 function unknownFlag(name: string): ConfigError {
-  const near = nearestFlag(name);
-  const suggestion = near === undefined ? "" : `; did you mean --${near}?`;
+  const similarFlag = nearestFlag(name);
+  const suggestion = similarFlag === undefined ? "" : `; did you mean --${similarFlag}?`;
   return new ConfigError(`unknown flag --${name}${suggestion} (see litecd --help)`, 2);
 }
 
@@ -220,8 +220,8 @@ export function readEnvironment(env: Environment, settings: Settings): readonly 
   for (const [variable, text = ""] of variables) {
     const target = findTarget(toFlagName(variable));
     if (target === undefined) {
-      const near = nearestFlag(toFlagName(variable));
-      const hint = near === undefined ? {} : { "did-you-mean": toVariableName(near) };
+      const similarFlag = nearestFlag(toFlagName(variable));
+      const hint = similarFlag === undefined ? {} : { "did-you-mean": toVariableName(similarFlag) };
       warnings.push({ message: "unrecognized environment variable", fields: { variable, ...hint } });
       continue;
     }
@@ -241,7 +241,7 @@ function configFile(env: Environment, settings: Settings): string | undefined {
 }
 
 /** Returns the flags and variables that are ignored because of the config file, as the user spelled them. */
-function ignoredBesideFile(env: Environment, settings: Settings): readonly string[] {
+function ignoredBecauseOfFile(env: Environment, settings: Settings): readonly string[] {
   const given = [...settings.spelled()]
     .filter(([flag]) => flag !== "config-file")
     .map(([, spelling]) => `--${spelling}`);
@@ -286,7 +286,7 @@ function withAdvertisedUrls(
   settings: Settings,
   defaultHost: () => string | undefined,
 ): ServerConfig {
-  const completed = (
+  const deriveUrl = (
     flag: "initial-advertise-peer-urls" | "advertise-client-urls",
     listenUrl = "",
   ): string | undefined => {
@@ -294,8 +294,8 @@ function withAdvertisedUrls(
     const host = settings.isSet(flag) || port === undefined ? undefined : defaultHost();
     return host === undefined ? undefined : `${scheme}://${host}:${port}`;
   };
-  const peerUrl = completed("initial-advertise-peer-urls", config.listenPeerUrls[0]);
-  const clientUrl = completed("advertise-client-urls", config.listenClientUrls[0]);
+  const peerUrl = deriveUrl("initial-advertise-peer-urls", config.listenPeerUrls[0]);
+  const clientUrl = deriveUrl("advertise-client-urls", config.listenClientUrls[0]);
   const isAlone = !settings.isSet("initial-cluster") && config.discovery.kind === "none";
   return {
     ...config,

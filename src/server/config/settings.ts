@@ -3,9 +3,9 @@
  * is the name that the user wrote, which may have etcd 3.5's `experimental-` prefix.
  */
 import type { ConfigWarning } from "./config.js";
-import { gateOfExperimentalSwitch } from "./feature-gates.js";
+import { findGateByExperimentalFlag } from "./feature-gates.js";
 import { BadValue, toggle } from "./flag-types.js";
-import { type FlagName, type FlagValues, flagOfExperimentalName, flags, isFlagName } from "./flags.js";
+import { type FlagName, type FlagValues, findFlagByExperimentalName, flags, isFlagName } from "./flags.js";
 
 /** An invalid configuration. As in etcd, `exitCode` is 2 for an invalid command line, and 1 otherwise. */
 export class ConfigError extends Error {
@@ -29,9 +29,9 @@ export type Target =
 /** Looks up a flag name (without dashes). Returns undefined for an unknown flag. */
 export function findTarget(spelling: string): Target | undefined {
   if (isFlagName(spelling)) return { kind: "flag", flag: spelling, spelling };
-  const flag = flagOfExperimentalName(spelling);
+  const flag = findFlagByExperimentalName(spelling);
   if (flag !== undefined) return { kind: "flag", flag, spelling };
-  const gate = gateOfExperimentalSwitch(spelling);
+  const gate = findGateByExperimentalFlag(spelling);
   return gate === undefined ? undefined : { kind: "gate", gate, spelling };
 }
 

@@ -4,11 +4,11 @@
  */
 import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/name-service.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";
-import { parseInitialCluster } from "../config/build.js";
+import { parseInitialCluster } from "../config/build-and-validate.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { parseHost } from "../config/flag-types.js";
 import type { Logger } from "../runtime/logger.js";
-import type { ServiceDependencies } from "./service.js";
+import type { ServiceDependencies } from "./discovery-service.js";
 
 export interface DiscoveryDependencies extends ServiceDependencies {
   /** Default: {@link systemNameService}. */
@@ -33,7 +33,7 @@ export async function resolveInitialCluster(config: ServerConfig, deps: Discover
       }
       const { token } = discovery;
       // Load lazily: the SDK adds a third to the server's code size, and few members need it.
-      const { discoverByService } = await import("./service.js");
+      const { discoverByService } = await import("./discovery-service.js");
       const member = peerUrls.map((url) => `${name}=${url}`).join(",");
       const registered = await discoverByService(
         discovery,

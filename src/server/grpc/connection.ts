@@ -3,17 +3,17 @@ import type { Socket } from "node:net";
 import { status } from "../../../proto/status.js";
 import { formatRemoteAddress } from "../../base/sockets.js";
 import { timerMsMax } from "../../base/timers.js";
-import type { Head } from "../../http2/headers.js";
+import type { ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import { ServerConnection } from "../../http2/server.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import type { Call } from "./call.js";
-import { ConnectionLoad, type LoadLimits } from "./connection-load.js";
-import { pausedListener } from "./election-hold.js";
+import { ConnectionLoad, type LoadLimits } from "./connection-memory-limits.js";
+import { pausedListener } from "./hold-calls-during-election.js";
 import type { CallMetrics } from "./metrics.js";
 import type { LeaderWatch } from "./server.js";
+import type { Call } from "./server-call.js";
 import { StallDetector } from "./stall-detector.js";
 import type { CallHost } from "./types.js";
 
@@ -42,7 +42,7 @@ export interface ConnectionOptions {
 
 /** Callbacks from a connection to the server. */
 export interface ConnectionEvents {
-  readonly onRequest: (connection: Connection, stream: Stream, head: Head) => void;
+  readonly onRequest: (connection: Connection, stream: Stream, head: ParsedHeaders) => void;
   readonly onClose: (connection: Connection) => void;
 }
 
@@ -120,8 +120,8 @@ export class Connection extends CallSource {
       connectionWindowBytes,
       headerListBytesMax,
       concurrentStreamsMax: Math.min(options.concurrentStreamsMax, streamsMax),
-      onRequest: (stream, head) => this.requested(stream, head),
-      onPing: () => this.pinged(),
+      onRequest: (stream, head) => this.handleRequest(stream, head),
+      onPing: () => this.handlePing(),
       hasUndeliveredData: () => this.output.hasUndeliveredData,
       onClose: (failure) => this.closed(failure),
     });
@@ -144,18 +144,18 @@ export class Connection extends CallSource {
     this.http2.destroy();
   }
 
-  private requested(stream: Stream, head: Head): void {
+  private handleRequest(stream: Stream, head: ParsedHeaders): void {
     if (!this.load.busy) return this.events.onRequest(this, stream, head);
     // Queue the call instead of failing it. The overload may come from another user of this connection who cancelled thousands of calls.
-    const forget = this.load.whenFree(() => {
+    const cancelWait = this.load.whenFree(() => {
       stream.resume();
       this.events.onRequest(this, stream, head);
     });
     stream.pause();
-    stream.listen({ ...pausedListener, onClose: forget });
+    stream.listen({ ...pausedListener, onClose: cancelWait });
   }
 
-  private pinged(): void {
+  private handlePing(): void {
     const state = {
       nowMs: this.clock.monotonicMs(),
       activeCalls: this.calls.size,

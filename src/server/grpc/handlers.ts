@@ -2,8 +2,8 @@
 import { Code, WireError } from "../../../proto/status.js";
 import { type Codec, decodeMessage, decodeProblem, okStatus } from "../../grpc/frames.js";
 import { Encoded } from "../api/types.js";
-import type { Call, Receiver } from "./call.js";
-import { Inbox } from "./inbox.js";
+import { Inbox } from "./request-queue.js";
+import type { Call, Receiver } from "./server-call.js";
 import type { DuplexMethod, Method, ServerStreamMethod, UnaryMethod } from "./types.js";
 
 /** Throws a WireError if the call may not proceed (no leader, invalid metadata). `request` is undefined for streaming calls. */
@@ -25,7 +25,7 @@ export function serve(method: Method, call: Call, admit: Admit): void {
       call.receive(receiver);
       admitStream(call, admit);
       if (!call.finished)
-        void pump(method.response, call, () => (method.encoded ?? method.handler)(receiver.inbox, call));
+        void sendResponses(method.response, call, () => (method.encoded ?? method.handler)(receiver.inbox, call));
     }
   }
 }
@@ -104,7 +104,7 @@ class ServerStreamReceiver implements Receiver {
     if (this.received) return;
     this.received = true;
     const request = decode(this.method.request, bytes, "grpc: failed to unmarshal the received message");
-    void pump(this.method.response, this.call, () => this.method.handler(request, this.call));
+    void sendResponses(this.method.response, this.call, () => this.method.handler(request, this.call));
   }
 
   end(where: "between messages" | "within a message"): void {
@@ -145,7 +145,7 @@ class DuplexReceiver implements Receiver {
 }
 
 /** Sends the responses that the handler yields, with backpressure. Closes the handler's iterator if the call ends early. */
-async function pump(codec: Codec<unknown>, call: Call, start: () => AsyncIterable<unknown>): Promise<void> {
+async function sendResponses(codec: Codec<unknown>, call: Call, start: () => AsyncIterable<unknown>): Promise<void> {
   const done = call.trackHandler();
   try {
     for await (const response of start()) {

@@ -54,7 +54,7 @@ export class CallMetrics {
   private readonly streamFailures: Metrics["networkServerStreamFailures"];
   private readonly counts: ReadonlyMap<Method, MethodCounts>;
   private readonly requests: Family<"type" | "client_api_version", Counter>;
-  private readonly requestsBy = new Map<string, Counter>();
+  private readonly requestCounters = new Map<string, Counter>();
 
   constructor(methods: readonly Method[], metrics: Metrics, level: MetricsLevel) {
     this.counts = new Map(methods.map((method) => [method, new MethodCounts(method, level)]));
@@ -77,9 +77,9 @@ export class CallMetrics {
    * capped. Beyond the cap, new versions are counted as "unknown".
    */
   countRequest(type: "unary" | "stream", version = "unknown"): void {
-    const cached = this.requestsBy.get(`${type} ${version}`);
+    const cached = this.requestCounters.get(`${type} ${version}`);
     if (cached !== undefined) cached.inc();
-    else this.firstRequest(type, this.requestsBy.size < versionsMax ? version : "unknown").inc();
+    else this.createRequestCounter(type, this.requestCounters.size < versionsMax ? version : "unknown").inc();
   }
 
   /** Counts a failure to receive a message from a watch or lease keep-alive stream. */
@@ -88,9 +88,9 @@ export class CallMetrics {
     if (api !== undefined) this.streamFailures.labels({ Type: "receive", API: api }).inc();
   }
 
-  private firstRequest(type: "unary" | "stream", version: string): Counter {
+  private createRequestCounter(type: "unary" | "stream", version: string): Counter {
     const counter = this.requests.labels({ type, client_api_version: version });
-    this.requestsBy.set(`${type} ${version}`, counter);
+    this.requestCounters.set(`${type} ${version}`, counter);
     return counter;
   }
 
@@ -98,11 +98,13 @@ export class CallMetrics {
     const add = (name: string, help: string, read: ReadSamples, labels = methodLabels): void => {
       metrics.add({ name, help, type: "counter", labels, instrument: this.collect(read) });
     };
-    add("grpc_server_started_total", "Total number of RPCs started.", (counts) => one(counts, counts.started));
+    add("grpc_server_started_total", "Total number of RPCs started.", (counts) => singleSample(counts, counts.started));
     add("grpc_server_msg_received_total", "Total number of gRPC messages received.", (counts) =>
-      one(counts, counts.received),
+      singleSample(counts, counts.received),
     );
-    add("grpc_server_msg_sent_total", "Total number of gRPC messages sent.", (counts) => one(counts, counts.sent));
+    add("grpc_server_msg_sent_total", "Total number of gRPC messages sent.", (counts) =>
+      singleSample(counts, counts.sent),
+    );
     add("grpc_server_handled_total", "Total number of RPCs completed, by status code.", handledSamples, [
       "grpc_code",
       ...methodLabels,
@@ -130,7 +132,7 @@ const streamNames: ReadonlyMap<string, string> = new Map([
   ["/etcdserverpb.Lease/LeaseKeepAlive", "lease-keepalive"],
 ]);
 
-function one({ labels }: MethodCounts, value: number): readonly Sample[] {
+function singleSample({ labels }: MethodCounts, value: number): readonly Sample[] {
   return [{ suffix: "", labels, value }];
 }
 

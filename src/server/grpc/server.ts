@@ -16,17 +16,17 @@ import {
   responseFields,
   statusFields,
 } from "../../grpc/frames.js";
-import type { FieldMap, Head } from "../../http2/headers.js";
+import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Metrics } from "../metrics/definitions.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { Call, type CallStream, type IncomingStream } from "./call.js";
 import { Connection, type ConnectionOptions, type KeepaliveLimits, VirtualConnection } from "./connection.js";
-import { defaultLoadLimits, type LoadLimits } from "./connection-load.js";
-import { ElectionHold } from "./election-hold.js";
+import { defaultLoadLimits, type LoadLimits } from "./connection-memory-limits.js";
 import { serve } from "./handlers.js";
+import { ElectionHold } from "./hold-calls-during-election.js";
 import { CallMetrics, type MetricsLevel } from "./metrics.js";
+import { Call, type CallStream, type IncomingStream } from "./server-call.js";
 import { type CallHost, type Method, splitPath } from "./types.js";
 
 export interface RpcLimits {
@@ -64,7 +64,7 @@ export interface RpcServerOptions {
 }
 
 /** A non-gRPC HTTP request from a client that negotiated HTTP/2 in the TLS handshake. */
-export interface PlainHttpRequest extends Head {
+export interface PlainHttpRequest extends ParsedHeaders {
   readonly stream: Stream;
   readonly socket: Socket;
 }
@@ -125,7 +125,7 @@ class Http2RpcServer implements RpcServer {
   accept(socket: Socket, certificateName?: string): void {
     if (this.closing) return void socket.destroy();
     const connection = new Connection(socket, certificateName, this.connectionOptions, {
-      onRequest: (from, stream, head) => this.arrived(from, stream, head),
+      onRequest: (from, stream, head) => this.routeRequest(from, stream, head),
       onClose: (gone) => {
         this.connections.delete(gone);
         if (this.connections.size === 0) this.onAllClosed?.();
@@ -155,7 +155,7 @@ class Http2RpcServer implements RpcServer {
     cancelGraceTimer();
   }
 
-  private arrived(connection: Connection, stream: Stream, head: Head): void {
+  private routeRequest(connection: Connection, stream: Stream, head: ParsedHeaders): void {
     const { onHttpRequest } = this.options;
     const { socket } = connection;
     // Browsers and curl negotiate HTTP/2 in the TLS handshake and then send ordinary HTTP requests.
@@ -190,9 +190,9 @@ class Http2RpcServer implements RpcServer {
       const message = `invalid gRPC request content-type ${quoted(contentType)}`;
       return { httpStatus: 415, status: { code: Code.INVALID_ARGUMENT, message } };
     }
-    const delay = timeoutProblem(headers["grpc-timeout"]);
-    if (delay !== undefined) {
-      return { httpStatus: 400, status: { code: Code.INTERNAL, message: `malformed grpc-timeout: ${delay}` } };
+    const timeoutError = timeoutProblem(headers["grpc-timeout"]);
+    if (timeoutError !== undefined) {
+      return { httpStatus: 400, status: { code: Code.INTERNAL, message: `malformed grpc-timeout: ${timeoutError}` } };
     }
     const method = headers[":method"] ?? "";
     if (method !== "POST") {

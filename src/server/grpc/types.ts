@@ -3,9 +3,9 @@ import type { Codec } from "../../grpc/frames.js";
 import type { Duplex, Encoded, ServerStream, Unary } from "../api/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import type { Call } from "./call.js";
-import type { ConnectionLoad } from "./connection-load.js";
+import type { ConnectionLoad } from "./connection-memory-limits.js";
 import type { CallMetrics } from "./metrics.js";
+import type { Call } from "./server-call.js";
 
 interface MethodBase<Request, Response> {
   /** `/package.Service/Method`. */

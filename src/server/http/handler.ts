@@ -4,7 +4,7 @@ import { isEncrypted } from "../../base/sockets.js";
 import { litecdVersion } from "../../base/versions.js";
 import type { Metrics } from "../metrics/definitions.js";
 import type { Logger } from "../runtime/logger.js";
-import { openFilesMax } from "../runtime/process.js";
+import { openFilesMax } from "../runtime/os-integration.js";
 import { type CheckKind, checksByKind, type HttpHealth, healthVerdict, runChecks } from "./health-checks.js";
 
 /** The versions reported by /version. They have the form x.y.z without a suffix, because clients parse them. */
@@ -67,12 +67,12 @@ interface Routing {
 }
 
 async function handleRequest({ endpoints, options }: Routing, request: IncomingMessage, response: ServerResponse) {
-  const gone = new AbortController();
-  response.once("close", () => gone.abort());
+  const disconnected = new AbortController();
+  response.once("close", () => disconnected.abort());
   try {
     const refusal = options.paths === "all" ? applyAccessRules(options.access, request, response) : undefined;
     if (refusal === undefined && options.gateway?.(request, response) === true) return;
-    const reply = refusal ?? (await route(endpoints, parseRequest(request, gone.signal)));
+    const reply = refusal ?? (await route(endpoints, parseRequest(request, disconnected.signal)));
     if (!response.destroyed) send(response, reply);
   } catch (error) {
     options.logger.error("HTTP request failed", { path: request.url ?? "", error });
@@ -115,7 +115,7 @@ export function onlyGet(endpoint: Endpoint): Endpoint {
 
 async function metricsReply({ metrics }: HttpHandlerOptions): Promise<Reply> {
   // Load the metrics library on the first scrape rather than at startup.
-  const { renderMetrics } = await import("../metrics/text.js");
+  const { renderMetrics } = await import("../metrics/prometheus-text.js");
   const type = { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" };
   return textReply(await renderMetrics(metrics.all()), type);
 }

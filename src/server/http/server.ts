@@ -9,7 +9,7 @@ import {
 } from "node:http";
 import type { Socket } from "node:net";
 import { Readable, Writable } from "node:stream";
-import { connectionFields, type FieldMap, type Head } from "../../http2/headers.js";
+import { connectionFields, type FieldMap, type ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
 
@@ -156,7 +156,7 @@ function withoutUpgradeOptions(options: string): string {
 }
 
 /** A non-gRPC request over HTTP/2, which browsers and curl negotiate in the TLS handshake. */
-export interface Http2Request extends Head {
+export interface Http2Request extends ParsedHeaders {
   readonly stream: Stream;
   readonly socket: Socket;
 }
@@ -187,7 +187,7 @@ class RequestOverHttp2 extends Readable {
   readonly socket: Socket;
   private readonly stream: Stream;
 
-  constructor(stream: Stream, { headers, rawHeaders }: Head, socket: Socket) {
+  constructor(stream: Stream, { headers, rawHeaders }: ParsedHeaders, socket: Socket) {
     super();
     this.stream = stream;
     this.method = headers[":method"];

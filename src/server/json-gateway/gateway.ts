@@ -11,9 +11,9 @@ import { Code, type WireStatus } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { formatRemoteAddress } from "../../base/sockets.js";
 import { parseTimeoutMs } from "../../grpc/frames.js";
-import type { CallStream } from "../grpc/call.js";
 import type { VirtualConnection } from "../grpc/connection.js";
 import type { RpcServer } from "../grpc/server.js";
+import type { CallStream } from "../grpc/server-call.js";
 import {
   type AcceptSocket,
   createHttpWriter,
@@ -22,7 +22,7 @@ import {
   type Handshake,
   jsonFactor,
   loadWebSockets,
-} from "./call.js";
+} from "./gateway-call.js";
 import { callHeaders, errorBody, gatewayPaths } from "./http-mapping.js";
 
 export interface GatewayOptions {
@@ -42,7 +42,7 @@ const notFound: WireStatus = { code: Code.NOT_FOUND, message: "Not Found" };
 export class Gateway {
   private readonly options: GatewayOptions;
   /** Per-connection state. Calls on the same connection share a limit on buffered bytes. */
-  private readonly entrances = new WeakMap<Socket, VirtualConnection>();
+  private readonly connections = new WeakMap<Socket, VirtualConnection>();
   private webSockets: Promise<AcceptSocket> | undefined;
 
   constructor(options: GatewayOptions) {
@@ -75,7 +75,7 @@ export class Gateway {
   /** Upgrades to a WebSocket and serves one call on it. Rejects if the optional package `ws` is not installed. */
   async accept(handshake: Handshake, path: string): Promise<void> {
     const { request } = handshake;
-    this.webSockets ??= loadWebSockets(this.entranceOf(request).messageBytesMax * jsonFactor);
+    this.webSockets ??= loadWebSockets(this.getConnection(request).messageBytesMax * jsonFactor);
     (await this.webSockets)(handshake, (socket) => this.serveSocket(request, socket, path));
   }
 
@@ -95,23 +95,23 @@ export class Gateway {
   }
 
   private callOptions({ grpcPath, method }: Target, request: IncomingMessage) {
-    const entrance = this.entranceOf(request);
-    const enter = (stream: CallStream): void => {
+    const connection = this.getConnection(request);
+    const startCall = (stream: CallStream): void => {
       // Disable the idle timeout once the call has started.
       request.socket.setTimeout(0);
-      this.options.rpc.serveVirtual({ stream, ...callHeaders(grpcPath, request.rawHeaders) }, entrance);
+      this.options.rpc.serveVirtual({ stream, ...callHeaders(grpcPath, request.rawHeaders) }, connection);
     };
-    return { entrance, method, enter, requestMsMax: this.options.requestMsMax ?? requestMsMaxDefault };
+    return { connection, method, startCall, requestMsMax: this.options.requestMsMax ?? requestMsMaxDefault };
   }
 
-  private entranceOf(request: IncomingMessage): VirtualConnection {
+  private getConnection(request: IncomingMessage): VirtualConnection {
     const { socket } = request;
-    const known = this.entrances.get(socket);
+    const known = this.connections.get(socket);
     if (known !== undefined) return known;
-    const entrance = this.options.rpc.virtualConnection(formatRemoteAddress(socket));
-    socket.once("close", () => entrance.close());
-    this.entrances.set(socket, entrance);
-    return entrance;
+    const connection = this.options.rpc.virtualConnection(formatRemoteAddress(socket));
+    socket.once("close", () => connection.close());
+    this.connections.set(socket, connection);
+    return connection;
   }
 }
 

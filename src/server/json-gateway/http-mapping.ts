@@ -1,7 +1,7 @@
 /** HTTP mapping of the JSON gateway: request paths and headers, and the status codes and bodies of errors. */
 import { STATUS_CODES } from "node:http";
 import { Code, type WireStatus } from "../../../proto/status.js";
-import type { Head } from "../../http2/headers.js";
+import type { ParsedHeaders } from "../../http2/headers.js";
 
 const kv = "/etcdserverpb.KV";
 const lease = "/etcdserverpb.Lease";
@@ -98,8 +98,8 @@ export function errorBody({ code, message }: WireStatus): string {
 /** Returns the last line of a failed stream, with the fields for both etcd 3.4 and 3.6 clients. */
 export function streamErrorBody({ code, message }: WireStatus): string {
   const httpCode = toHttpStatus(code);
-  const former = { grpc_code: code, http_code: httpCode, http_status: STATUS_CODES[httpCode] ?? "" };
-  return JSON.stringify({ error: { code, message, ...former } });
+  const legacyFields = { grpc_code: code, http_code: httpCode, http_status: STATUS_CODES[httpCode] ?? "" };
+  return JSON.stringify({ error: { code, message, ...legacyFields } });
 }
 
 const prefix = "grpc-metadata-";
@@ -112,7 +112,7 @@ const reserved = /^(?::|grpc-|content-type$|te$|user-agent$)/;
  * Builds the gRPC headers for a call to `grpcPath`. `Authorization` and `Grpc-Metadata-<key>` become metadata, and `Grpc-Timeout` sets the
  * deadline. No other request header reaches the handler.
  */
-export function callHeaders(grpcPath: string, rawHeaders: readonly string[]): Head {
+export function callHeaders(grpcPath: string, rawHeaders: readonly string[]): ParsedHeaders {
   const pairs: [string, string][] = [];
   let timeout: string | undefined;
   for (let at = 0; at + 1 < rawHeaders.length; at += 2) {
@@ -123,9 +123,13 @@ export function callHeaders(grpcPath: string, rawHeaders: readonly string[]): He
     else if (name.startsWith(prefix)) pairs.push([name.slice(prefix.length), value]);
   }
   const metadata = pairs.filter(([key]) => key !== "" && !reserved.test(key));
-  const own = { ":method": "POST", ":path": grpcPath, "content-type": "application/grpc" };
+  const grpcHeaders = { ":method": "POST", ":path": grpcPath, "content-type": "application/grpc" };
   return {
-    headers: { ...Object.fromEntries(metadata), ...own, ...(timeout === undefined ? {} : { "grpc-timeout": timeout }) },
+    headers: {
+      ...Object.fromEntries(metadata),
+      ...grpcHeaders,
+      ...(timeout === undefined ? {} : { "grpc-timeout": timeout }),
+    },
     rawHeaders: metadata.flat(),
   };
 }

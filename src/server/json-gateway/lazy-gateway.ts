@@ -94,7 +94,7 @@ function isMissing(error: unknown): boolean {
 
 /** Writes an HTTP error response to a raw socket that Node's HTTP server released for an upgrade. */
 function refuse(socket: Socket, { httpStatus, body, headers }: Reply): void {
-  const all = { ...headers, "Content-Length": String(Buffer.byteLength(body)), Connection: "close" };
-  const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}`);
+  const allHeaders = { ...headers, "Content-Length": String(Buffer.byteLength(body)), Connection: "close" };
+  const lines = Object.entries(allHeaders).map(([name, value]) => `${name}: ${value}`);
   socket.end([`HTTP/1.1 ${httpStatus} ${STATUS_CODES[httpStatus] ?? ""}`, ...lines, "", body].join("\r\n"));
 }

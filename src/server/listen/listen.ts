@@ -12,7 +12,7 @@ import {
   parseListenUrl,
   type Secure,
   withReusePort,
-} from "./port.js";
+} from "./multiplexed-port.js";
 
 /** A URL to listen on, and the handler for each protocol that the URL serves. A connection that uses any other protocol is reset. */
 export interface ListenRequest extends ProtocolHandlers {

@@ -14,7 +14,7 @@ import type { AppliedListener, PeerListener, Peers, Replica } from "../replica/t
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import { needsSpace } from "../state/alarms.js";
-import { decodeCommand } from "../state/command.js";
+import { decodeCommand } from "../state/command-codec.js";
 import { createWatchHub, type WatchHub } from "../watch/hub.js";
 import type { WatchLimits } from "../watch/watcher.js";
 
@@ -60,7 +60,7 @@ export function createCore(options: CoreOptions): RaftCore {
   const { initial, appliedIndex, electionMs, heartbeatMs, preVote, seed, limits = raftLimits } = options;
   const electionTicks = Math.floor(electionMs / heartbeatMs);
   return new RaftCore(
-    { id: initial.identity.memberId, electionTicks, heartbeatTicks: 1, preVote, limits, grows },
+    { id: initial.identity.memberId, electionTicks, heartbeatTicks: 1, preVote, limits, grows: commandNeedsSpace },
     {
       hardState: initial.hardState,
       firstIndex: initial.firstIndex,
@@ -74,7 +74,7 @@ export function createCore(options: CoreOptions): RaftCore {
   );
 }
 
-function grows(command: Uint8Array): boolean {
+function commandNeedsSpace(command: Uint8Array): boolean {
   return needsSpace(decodeCommand(command).body);
 }
 
@@ -258,10 +258,10 @@ export async function publish(options: PublishOptions): Promise<void> {
       signal.throwIfAborted();
       // A WireError means that there is no leader yet, or that the leader changed during the request. Retry in both cases.
       if (!(error instanceof WireError)) throw error;
-      const facts = { "local-member-id": replica.status().memberId, error };
+      const fields = { "local-member-id": replica.status().memberId, error };
       // A pause for lack of disk space has already been logged, with its reason.
       if (replica.status().paused !== true)
-        logger.warn("failed to publish local member to cluster through raft", facts);
+        logger.warn("failed to publish local member to cluster through raft", fields);
       await new Promise<void>((resolve) => clock.after(retryMs, resolve));
       signal.throwIfAborted();
     }

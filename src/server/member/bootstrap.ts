@@ -19,14 +19,14 @@ import {
 import type { ServerConfig } from "../config/config.js";
 import { contradictedFlags } from "../config/contradicted-flags.js";
 import { resolveInitialCluster } from "../discovery/initial-members.js";
-import { PeerIsEtcd } from "../peer/connection.js";
+import { PeerIsEtcd } from "../peer/client-connection.js";
 import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import { peerAddressesIn } from "../state/rewrite-log.js";
 import type { Member } from "../state/types.js";
-import type { Durable } from "../workers/threaded.js";
+import type { Durable } from "../workers/threaded-runners.js";
 
 /** Sends a request to a peer URL whose member id is not known yet. Rejects if there is no response within `timeoutMs`. */
 export type PeerUrlRequester = (
@@ -108,7 +108,7 @@ export async function bootstrapMember(given: BootstrapOptions): Promise<Bootstra
 /** Plans a new cluster. All initial members write the same initial data, so the others do not need to be running. */
 async function planNewCluster(options: BootstrapOptions): Promise<BootstrapPlan> {
   const { config, clock } = options;
-  for await (const view of views(options, { timeoutMs: bootstrapTimeoutMs })) {
+  for await (const view of queryClusterViews(options, { timeoutMs: bootstrapTimeoutMs })) {
     const problem = newClusterProblem(config, view);
     if (problem !== undefined) throw new BootstrapRefused(problem);
   }
@@ -138,7 +138,7 @@ async function planJoin(options: BootstrapOptions): Promise<BootstrapPlan> {
   const isAccepted = (): boolean => typeof decide() !== "string";
   const etcds: PeerIsEtcd[] = [];
   const limits = { timeoutMs: joinTimeoutMs, enough: isAccepted, onEtcd: (error: PeerIsEtcd) => etcds.push(error) };
-  for await (const view of views(options, limits)) seen.push(view);
+  for await (const view of queryClusterViews(options, limits)) seen.push(view);
   if (seen.length === 0 && etcds[0] !== undefined) throw new BootstrapRefused(etcds[0].message);
   const identity = decide();
   if (typeof identity === "string") throw new BootstrapRefused(identity);
@@ -162,7 +162,7 @@ export async function findFirstPeers(options: BootstrapOptions, memberId: bigint
   // Only initial members use a discovery service.
   if (options.config.discovery.kind === "service") return [];
   const config = await resolveInitialCluster(options.config, options);
-  for await (const view of views({ ...options, config }, { timeoutMs: joinTimeoutMs })) {
+  for await (const view of queryClusterViews({ ...options, config }, { timeoutMs: joinTimeoutMs })) {
     const others = otherMembers([view], memberId);
     if (others.length > 0) return others;
   }
@@ -185,7 +185,7 @@ interface Reply {
 }
 
 /** Yields each peer's view of the cluster as the responses arrive. Peers that do not respond are skipped. */
-async function* views(options: BootstrapOptions, limits: QueryLimits): AsyncGenerator<ClusterView> {
+async function* queryClusterViews(options: BootstrapOptions, limits: QueryLimits): AsyncGenerator<ClusterView> {
   const { timeoutMs, enough, onEtcd } = limits;
   const { logger, clock, signal } = options;
   const pending = queryPeers(options, timeoutMs);

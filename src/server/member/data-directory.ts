@@ -5,13 +5,13 @@
 import { openLogStore } from "../raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
-import type { DurableMode } from "../runtime/process.js";
-import { removeStrayStateFiles } from "../sqlite/files.js";
-import { openState, type StateOptions, stateBootstrapFromLog } from "../state/state.js";
+import type { DurableMode } from "../runtime/os-integration.js";
+import { removeStrayStateFiles } from "../sqlite/data-directory-files.js";
+import { openState, type StateOptions, stateBootstrapFromLog } from "../state/open-state.js";
 import type { State } from "../state/types.js";
-import { inlineLog, inlineState, SerialWork } from "../workers/inline.js";
-import { type Durable, openThreads, SpawnedThreads } from "../workers/threaded.js";
-import type { WorkObserver } from "../workers/types.js";
+import { inlineLog, inlineState, SerialWork } from "../workers/inline-runners.js";
+import type { WorkObserver } from "../workers/runner-interfaces.js";
+import { type Durable, openThreads, SpawnedThreads } from "../workers/threaded-runners.js";
 
 export interface DurableOptions {
   /** The `member` directory inside the data directory. */

@@ -2,8 +2,8 @@
 import { accessSync, constants, existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { ServerConfig } from "../config/config.js";
-import { assertDataLocationUsable } from "../offline/foreign-data.js";
-import { StorageRefused } from "../sqlite/failure.js";
+import { assertDataLocationUsable } from "../offline/data-directory-check.js";
+import { StorageRefused } from "../sqlite/storage-errors.js";
 import { describeSystemError, isSystemError, nearestExisting } from "../sqlite/system-errors.js";
 import { memberDirectory } from "./member.js";
 

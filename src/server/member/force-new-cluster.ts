@@ -16,7 +16,7 @@ import {
 import type { Identity } from "../raft-log/types.js";
 import { systemRandom } from "../runtime/clock.js";
 import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/rewrite-log.js";
-import type { Durable } from "../workers/threaded.js";
+import type { Durable } from "../workers/threaded-runners.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 

@@ -24,7 +24,7 @@ export function observePeers(metrics: Metrics, memberId: bigint): PeerObserver {
     roundTrip: (to, seconds) => roundTrips(to).observe(seconds),
     linked: (to, state) => {
       const link = { Local, Remote: to.toString(16) };
-      metrics.networkActivePeers.labels(link).set(flag(state === "up"));
+      metrics.networkActivePeers.labels(link).set(toGaugeValue(state === "up"));
       if (state === "down") metrics.networkDisconnectedPeers.labels(link).inc();
     },
   };
@@ -80,7 +80,7 @@ export function countCalls(metrics: Metrics): (call: CountedCall) => void {
   };
 }
 
-function flag(on: boolean): number {
+function toGaugeValue(on: boolean): number {
   return on ? 1 : 0;
 }
 
@@ -88,9 +88,9 @@ function flag(on: boolean): number {
 export function readMetricsFrom(metrics: Metrics, member: Member, config: ServerConfig): void {
   const { replica, hub } = member;
   const { state } = replica;
-  metrics.serverHasLeader.readFrom(() => flag(replica.status().leader !== undefined));
-  metrics.serverIsLeader.readFrom(() => flag(replica.status().role === "leader"));
-  metrics.serverIsLearner.readFrom(() => flag(replica.status().learner));
+  metrics.serverHasLeader.readFrom(() => toGaugeValue(replica.status().leader !== undefined));
+  metrics.serverIsLeader.readFrom(() => toGaugeValue(replica.status().role === "leader"));
+  metrics.serverIsLearner.readFrom(() => toGaugeValue(replica.status().learner));
   metrics.serverLeaderChangesSeen.readFrom(() => replica.counts().leaderChanges);
   metrics.serverProposalsCommitted.readFrom(() => replica.status().committedIndex);
   metrics.serverProposalsApplied.readFrom(() => replica.status().appliedIndex);
@@ -102,12 +102,12 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
   metrics.serverVersion.labels({ server_version: serverVersion }).set(1);
   metrics.serverGoVersion.labels({ server_go_version: `node${process.versions.node}` }).set(1);
   metrics.serverId.labels({ server_id: replica.status().memberId.toString(16) }).set(1);
-  metrics.serverSnapshotApplyInProgress.readFrom(() => flag(replica.counts().installingSnapshot));
-  metrics.diskDefragInflight.readFrom(() => flag(replica.counts().defragmenting));
+  metrics.serverSnapshotApplyInProgress.readFrom(() => toGaugeValue(replica.counts().installingSnapshot));
+  metrics.diskDefragInflight.readFrom(() => toGaugeValue(replica.counts().defragmenting));
   metrics.mvccDbOpenReadTransactions.readFrom(() => replica.counts().longReads);
   metrics.debuggingAuthRevision.readFrom(() => state.auth().revision);
-  metrics.diskPaused.readFrom(() => flag(replica.status().paused === true));
-  metrics.diskWritesRefused.readFrom(() => flag(replica.lacksSpaceQuorum()));
+  metrics.diskPaused.readFrom(() => toGaugeValue(replica.status().paused === true));
+  metrics.diskWritesRefused.readFrom(() => toGaugeValue(replica.lacksSpaceQuorum()));
   metrics.raftTerm.readFrom(() => replica.status().term);
   metrics.debuggingMvccRangeTotal.readFrom(() => metrics.mvccRangeTotal.value);
   metrics.mvccDbTotalSizeBytes.readFrom(() => state.size().allocatedBytes);
@@ -120,7 +120,7 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
   metrics.debuggingMvccSlowWatcherTotal.readFrom(() => hub.stats().slowWatchers);
   metrics.debuggingMvccPendingEventsTotal.readFrom(() => hub.stats().pendingEvents);
   for (const { name, stage, enabled } of config.features) {
-    metrics.serverFeatureEnabled.labels({ name, stage }).set(flag(enabled));
+    metrics.serverFeatureEnabled.labels({ name, stage }).set(toGaugeValue(enabled));
   }
   metrics.beforeScrape(() => {
     // During a shortage, report the space that is actually needed. A snapshot that does not fit on the disk needs more than the usual

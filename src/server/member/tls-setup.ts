@@ -4,11 +4,11 @@ import { withoutZone } from "../../base/ipv6-zones.js";
 import type { ServerConfig } from "../config/config.js";
 import { isSecureUrl, parseHost } from "../config/flag-types.js";
 import type { ListenOptions } from "../listen/listen.js";
-import type { Secure } from "../listen/port.js";
+import type { Secure } from "../listen/multiplexed-port.js";
 import type { Logger } from "../runtime/logger.js";
 import { type Admission, RefusalLog, TlsAcceptor } from "../tls/acceptor.js";
+import { defaultDialer, type OpenTlsOptions, openTls } from "../tls/certificate-reload.js";
 import type { TlsDialer } from "../tls/dialer.js";
-import { defaultDialer, type OpenTlsOptions, openTls } from "../tls/open.js";
 
 export interface Security {
   /** TLS settings for accepting clients; undefined if no client URL uses TLS. */
@@ -65,15 +65,15 @@ export function clientListenerTls(
   admission: Admission | undefined,
   logger: Logger,
 ): Pick<ListenOptions, "onMismatch" | "secure"> {
-  const complaints = new RefusalLog(logger.in("listen"));
+  const refusalLog = new RefusalLog(logger.in("listen"));
   const onMismatch = (remote: string, error: string): void =>
-    complaints.warn("rejected connection on client endpoint", remote, error);
-  return { onMismatch, secure: admission === undefined ? undefined : securing(admission, complaints) };
+    refusalLog.warn("rejected connection on client endpoint", remote, error);
+  return { onMismatch, secure: admission === undefined ? undefined : createSecureAcceptor(admission, refusalLog) };
 }
 
-function securing(admission: Admission, complaints: RefusalLog): Secure {
+function createSecureAcceptor(admission: Admission, refusalLog: RefusalLog): Secure {
   return (protocols, onSecured) => {
-    const acceptor = new TlsAcceptor({ admission, protocols, endpoint: "client", refusalLog: complaints, onSecured });
+    const acceptor = new TlsAcceptor({ admission, protocols, endpoint: "client", refusalLog, onSecured });
     return (socket) => acceptor.accept(socket);
   };
 }

@@ -14,7 +14,7 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import type { Auth } from "../../../proto/gen/internal/command.js";
-import { decodeCommand } from "../state/command.js";
+import { decodeCommand } from "../state/command-codec.js";
 import type { CommandBody } from "../state/types.js";
 
 /** Longer descriptions are truncated to keep the log readable. */

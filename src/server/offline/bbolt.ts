@@ -61,12 +61,12 @@ export class BboltDatabase {
     if (runBytes > this.#runBytesMax) {
       throw new BboltDamaged(`${where} is ${runBytes} bytes long; the limit is ${this.#runBytesMax}`);
     }
-    for (let each = number; each <= number + overflow; each++) visit(visited, each);
+    for (let each = number; each <= number + overflow; each++) markVisited(visited, each);
     return new Page(overflow === 0 ? first : this.#source.read(number * pageBytes, runBytes), where);
   }
 }
 
-function visit(visited: Uint8Array, page: number): void {
+function markVisited(visited: Uint8Array, page: number): void {
   const bit = 1 << (page & 7);
   const byte = visited[page >> 3] ?? 0;
   if ((byte & bit) !== 0) throw new BboltDamaged(`page ${page} is referenced twice`);
@@ -119,7 +119,7 @@ export class Bucket {
 
   #nested(value: Buffer): Bucket {
     if (value.length < bucketHeaderBytes) throw new BboltDamaged("a bucket has no header");
-    const number = unsigned64(value, 0);
+    const number = readUint64(value, 0);
     if (number !== 0) return new Bucket(this.#pages, { kind: "page", number });
     if (value.length < bucketHeaderBytes + pageHeaderBytes) throw new BboltDamaged("an inline bucket has no page");
     const page = new Page(value.subarray(bucketHeaderBytes), "the page of an inline bucket");
@@ -162,7 +162,7 @@ function assertWithin(size: number, at: number, length: number): void {
 }
 
 /** Reads a uint64. The result is inexact above 2^53. The loss is harmless, because callers only compare the result with smaller bounds. */
-function unsigned64(bytes: Buffer, at: number): number {
+function readUint64(bytes: Buffer, at: number): number {
   return bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 2 ** 32;
 }
 
@@ -192,7 +192,7 @@ interface Meta {
  * overwriting them alternately. Throws BboltDamaged if neither meta page is valid or the file is truncated.
  */
 function readMeta(source: ByteSource): Meta {
-  const found = candidates(source).toSorted((a, b) => (a.transaction < b.transaction ? 1 : -1));
+  const found = validMetaPages(source).toSorted((a, b) => (a.transaction < b.transaction ? 1 : -1));
   const [newest] = found;
   if (newest === undefined) throw new BboltDamaged("both meta pages are damaged");
   const { pages, pageBytes } = newest;
@@ -202,7 +202,7 @@ function readMeta(source: ByteSource): Meta {
   return newest;
 }
 
-function candidates(source: ByteSource): readonly Meta[] {
+function validMetaPages(source: ByteSource): readonly Meta[] {
   const first = parseMetaAt(source, 0);
   if (first !== undefined) return [first, parseMetaAt(source, first.pageBytes)].filter((meta) => meta !== undefined);
   for (let pageBytes = pageBytesMin; pageBytes <= pageBytesMax; pageBytes *= 2) {
@@ -227,8 +227,8 @@ function parseMetaAt(source: ByteSource, at: number): Meta | undefined {
   if (!isValid) return undefined;
   return {
     pageBytes,
-    root: unsigned64(bytes, 16),
-    pages: unsigned64(bytes, 40),
+    root: readUint64(bytes, 16),
+    pages: readUint64(bytes, 40),
     transaction: bytes.readBigUInt64LE(48),
   };
 }
@@ -261,7 +261,7 @@ function parsePageHeader(bytes: Buffer, where: string): PageHeader {
     throw new BboltDamaged(`${where} is neither a branch nor a leaf (flags 0x${flags.toString(16)})`);
   }
   return {
-    id: unsigned64(bytes, 0),
+    id: readUint64(bytes, 0),
     kind: flags === branchFlag ? "branch" : "leaf",
     count: bytes.readUInt16LE(10),
     overflow: bytes.readUInt32LE(12),
@@ -289,7 +289,7 @@ class Page {
 
   /** Returns the page number that a branch element points to. */
   child(index: number): number {
-    return unsigned64(this.#bytes, pageHeaderBytes + index * elementBytes + 8);
+    return readUint64(this.#bytes, pageHeaderBytes + index * elementBytes + 8);
   }
 
   /** Returns a leaf element, which shares memory with the page. Throws BboltDamaged. */

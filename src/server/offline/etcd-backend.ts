@@ -8,16 +8,16 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease } from "../../../proto/gen/etcd/lease.js";
-import { createScratchDirectory, firstStateFile } from "../sqlite/files.js";
-import { permissionTypes } from "../state/auth.js";
+import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory-files.js";
+import { permissionTypes } from "../state/auth-store.js";
 import { crc32c } from "../state/hash.js";
 import { openStateReader } from "../state/reader.js";
-import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/restore.js";
+import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/restore-and-import.js";
 import type { StoredLease } from "../state/small-tables.js";
 import type { StateReader } from "../state/types.js";
 import { BboltDamaged, BboltDatabase, type Bucket, type ByteSource, fileByteSource, type Item } from "./bbolt.js";
-import { OfflineRefused } from "./files.js";
-import type { SnapshotStatus } from "./read.js";
+import { OfflineRefused } from "./snapshot-files.js";
+import type { SnapshotStatus } from "./snapshot-status.js";
 
 /**
  * Opens an etcd database file and runs `work` on it. Rejects with OfflineRefused if the file is invalid or a running etcd is using it.
@@ -73,12 +73,12 @@ export async function withBackendReader<T>(backend: EtcdBackend, work: (reader: 
  */
 function assertNotInUse(descriptor: number, path: string): void {
   const { ino } = fstatSync(descriptor);
-  if (!locks().some((line) => line.includes(" WRITE ") && line.includes(`:${ino} `))) return;
+  if (!listFileLocks().some((line) => line.includes(" WRITE ") && line.includes(`:${ino} `))) return;
   const advice = "take a snapshot with `etcdctl snapshot save`, or stop etcd first";
   throw new OfflineRefused("path", `${path} is in use by a running etcd; ${advice}`);
 }
 
-function locks(): readonly string[] {
+function listFileLocks(): readonly string[] {
   try {
     return readFileSync("/proc/locks", "latin1").split("\n");
   } catch (error) {

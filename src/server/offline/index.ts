@@ -1,7 +1,7 @@
 /** Entry point for offline operations on snapshots and data directories, used by `litectl utl`. Importing it loads the storage layer. */
 export { WireError } from "../../../proto/status.js";
-export { StorageFailure, StorageRefused } from "../sqlite/failure.js";
-export { OfflineRefused } from "./files.js";
-export { defragDirectory, migrateDirectory } from "./maintenance.js";
-export { hashKvAt, type SnapshotStatus, snapshotStatus, verifySnapshot } from "./read.js";
-export { type Restored, type RestoreOptions, restoreSnapshot } from "./restore.js";
+export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+export { defragDirectory, migrateDirectory } from "./defrag-and-downgrade.js";
+export { OfflineRefused } from "./snapshot-files.js";
+export { type Restored, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";
+export { hashKvAt, type SnapshotStatus, snapshotStatus, verifySnapshot } from "./snapshot-status.js";

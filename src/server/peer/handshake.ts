@@ -32,7 +32,7 @@ export interface Hello {
 }
 
 /** The identity that a member sends when it calls a peer. */
-export interface Greeting {
+export interface CallerIdentity {
   readonly clusterId: bigint;
   readonly from: MemberId;
   readonly to: MemberId;
@@ -50,7 +50,7 @@ export interface Refusal {
 }
 
 /** This member's identity and the checks that decide which callers it accepts. */
-export interface Gate {
+export interface HandshakePolicy {
   readonly clusterId: bigint;
   readonly memberId: MemberId;
   readonly isRemoved: (id: MemberId) => boolean;
@@ -73,7 +73,7 @@ const keys = {
 const refusalKinds: readonly RefusalKind[] = ["protocol", "cluster", "origin", "removed", "target", "frame"];
 
 /** Returns the handshake headers. Without `greeting`, they identify the caller as a non-member. */
-export function helloHeaders(greeting?: Greeting): Record<string, string> {
+export function helloHeaders(greeting?: CallerIdentity): Record<string, string> {
   return {
     [keys.protocol]: String(protocolVersion),
     [keys.version]: litecdVersion,
@@ -106,7 +106,7 @@ export function readHello(headers: FieldMap): Hello {
  * Checks a caller that claims to be a member. Returns the reason for refusing the caller, or undefined to accept it. An unknown caller with
  * the right cluster id is accepted, because this member may not have applied the membership change that added the caller yet.
  */
-export function checkHello(hello: Hello, gate: Gate): Refusal | undefined {
+export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undefined {
   const { clusterId, from, to, protocol } = hello;
   if (protocol === undefined || Math.abs(protocol - protocolVersion) > 1) {
     return {
@@ -132,14 +132,14 @@ export function checkHello(hello: Hello, gate: Gate): Refusal | undefined {
       reason: `member id mismatch: the caller expected ${to.toString(16)}, but reached ${gate.memberId.toString(16)}`,
     };
   }
-  return originRefusal(from, hello.origin, gate);
+  return checkOrigin(from, hello.origin, gate);
 }
 
 /**
  * Returns a refusal if the two members have different origins. Both members log the refusal. A missing origin is accepted, because older
  * versions neither send nor store one, unless the caller is known not to be a member.
  */
-function originRefusal(from: MemberId, theirs: string | undefined, gate: Gate): Refusal | undefined {
+function checkOrigin(from: MemberId, theirs: string | undefined, gate: HandshakePolicy): Refusal | undefined {
   const { origin: ours, memberId, isNonMember } = gate;
   if (ours === undefined || theirs === ours) return undefined;
   if (theirs === undefined && isNonMember?.(from) !== true) return undefined;

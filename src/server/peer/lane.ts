@@ -12,10 +12,10 @@ import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
 import type { TlsDialer } from "../tls/dialer.js";
-import { OutgoingCall } from "./call.js";
-import { type Connection, methods, openConnection, type PeerEndpoint } from "./connection.js";
-import { dataBytes, encodeFrameChunks } from "./frames.js";
+import { type Connection, methods, openConnection, type PeerEndpoint } from "./client-connection.js";
+import { OutgoingCall } from "./grpc-call.js";
 import type { CallEnd, Refusal } from "./handshake.js";
+import { dataBytes, encodeFrameChunks } from "./raft-message-codec.js";
 
 export interface LaneOptions {
   readonly to: MemberId;
@@ -149,13 +149,13 @@ export class Lane {
   private write(stream: RaftStream, messages: readonly Message[]): void {
     const pingMs = this.pingDue ? this.options.clock.monotonicMs() : 0;
     this.pingDue = false;
-    const [first, rest] = encodeFrameChunks({ to: this.options.to, messages, pingMs }, frameHeaderBytes);
-    writeFrameHeader(first, rest?.length);
-    const bytes = first.length + (rest?.length ?? 0);
+    const [first, lastPayload] = encodeFrameChunks({ to: this.options.to, messages, pingMs }, frameHeaderBytes);
+    writeFrameHeader(first, lastPayload?.length);
+    const bytes = first.length + (lastPayload?.length ?? 0);
     this.inflightBytes += bytes;
     this.options.events.sent(bytes);
-    if (rest !== undefined) stream.write(first, () => undefined);
-    stream.write(rest ?? first, () => {
+    if (lastPayload !== undefined) stream.write(first, () => undefined);
+    stream.write(lastPayload ?? first, () => {
       if (stream !== this.stream) return;
       this.inflightBytes -= bytes;
       this.flush();
@@ -171,7 +171,7 @@ export class Lane {
       const upMs = this.options.clock.monotonicMs() - upSinceMs;
       // Redial immediately after a stable stream breaks, to detect a dead process within milliseconds.
       failures = stream !== undefined && upMs >= stableMs ? 0 : failures + 1;
-      if (failures > 0) await this.pause(failures);
+      if (failures > 0) await this.backOff(failures);
     }
   }
 
@@ -198,11 +198,11 @@ export class Lane {
     let refusedCount = 0;
     let reason = "the peer has no valid URL";
     for (const endpoint of endpoints) {
-      const found = await probe(endpoint, { clock, timeoutMs: connectTimeoutMs, signal });
+      const probeResult = await probe(endpoint, { clock, timeoutMs: connectTimeoutMs, signal });
       if (signal.aborted) return undefined;
-      if (found === "refused") refusedCount += 1;
-      if (found !== "open") {
-        reason = found === "refused" ? "connection refused" : "host unreachable";
+      if (probeResult === "refused") refusedCount += 1;
+      if (probeResult !== "open") {
+        reason = probeResult === "refused" ? "connection refused" : "host unreachable";
         continue;
       }
       const stream = this.open(endpoint, openTimeoutMs);
@@ -233,7 +233,7 @@ export class Lane {
     });
   }
 
-  private async pause(failures: number): Promise<void> {
+  private async backOff(failures: number): Promise<void> {
     const { clock, random } = this.options;
     const longestMs = Math.min(backoffMs.first * 2 ** Math.min(failures - 1, 10), backoffMs.max);
     // Half of the delay is jitter, so that members that disconnected together do not all redial together.
@@ -336,7 +336,7 @@ export interface QueueLimits {
 }
 
 /** Approximate size of a message in a frame, excluding its payload. */
-const headBytes = 64;
+const messageOverheadBytes = 64;
 
 /** The send queue of a lane, bounded by message count and by bytes. */
 export class SendQueue {
@@ -358,7 +358,7 @@ export class SendQueue {
 
   /** Returns "dropped" if the queue is full. An empty queue accepts a message of any size. */
   push(message: Message): "queued" | "dropped" {
-    const bytes = headBytes + dataBytes(message);
+    const bytes = messageOverheadBytes + dataBytes(message);
     const full = this.waiting.length >= this.limits.messagesMax || this.byteCount + bytes > this.limits.bytesMax;
     if (full && !this.isEmpty) return "dropped";
     this.waiting.push({ message, bytes });
@@ -403,13 +403,13 @@ export function probe(endpoint: PeerEndpoint, { clock, timeoutMs, signal }: Prob
     const socket = connect(endpoint.address);
     const settle = (result: ProbeResult): void => {
       cancel();
-      signal.removeEventListener("abort", giveUp);
+      signal.removeEventListener("abort", settleUnreachable);
       socket.destroy();
       resolve(result);
     };
-    const giveUp = (): void => settle("unreachable");
-    const cancel = clock.after(timeoutMs, giveUp);
-    signal.addEventListener("abort", giveUp, { once: true });
+    const settleUnreachable = (): void => settle("unreachable");
+    const cancel = clock.after(timeoutMs, settleUnreachable);
+    signal.addEventListener("abort", settleUnreachable, { once: true });
     socket.once("connect", () => settle("open"));
     // Never remove this listener: a destroyed socket can still emit an error.
     socket.on("error", (error: NodeJS.ErrnoException) => settle(isRefusal(error) ? "refused" : "unreachable"));

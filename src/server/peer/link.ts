@@ -16,15 +16,15 @@ import {
   parsePeerUrl,
   peerUnreachable,
   sendPeerRequest,
-} from "./connection.js";
-import { type Gate, helloHeaders, type Refusal } from "./handshake.js";
+} from "./client-connection.js";
+import { type HandshakePolicy, helloHeaders, type Refusal } from "./handshake.js";
 import { Lane, type LaneEvents } from "./lane.js";
-import { SnapshotSendError, sendSnapshotFile } from "./snapshot-transfer.js";
+import { SnapshotSendError, sendSnapshotFile } from "./snapshot-chunk-transfer.js";
 import type { PeerObserver } from "./types.js";
 
 /** Dependencies shared by all links of a member. */
 export interface LinkContext {
-  readonly gate: Gate;
+  readonly gate: HandshakePolicy;
   /** This member's advertised peer URLs. */
   readonly ownUrls: () => readonly string[];
   readonly clock: Clock;

@@ -25,15 +25,15 @@
 import { createServer, type Server, type Socket } from "node:net";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { invariant } from "../../base/invariant.js";
-import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../listen/port.js";
+import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../listen/multiplexed-port.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
 import { type Admission, RefusalLog, TlsAcceptor } from "../tls/acceptor.js";
-import { defaultDialer } from "../tls/open.js";
-import { PeerUrlError, parsePeerUrl, peerUnreachable } from "./connection.js";
-import { PeerHost } from "./host.js";
+import { defaultDialer } from "../tls/certificate-reload.js";
+import { PeerUrlError, parsePeerUrl, peerUnreachable } from "./client-connection.js";
 import { Link, type LinkContext } from "./link.js";
-import { SnapshotSendError } from "./snapshot-transfer.js";
+import { PeerServer } from "./peer-server.js";
+import { SnapshotSendError } from "./snapshot-chunk-transfer.js";
 import type { PeerNetwork, PeerOptions } from "./types.js";
 
 const frameBytesMaxDefault = 64 * 1024 * 1024;
@@ -50,8 +50,8 @@ export async function startPeers(options: PeerOptions): Promise<PeerNetwork> {
 class PeerTransport implements PeerNetwork {
   private readonly options: PeerOptions;
   private readonly linkContext: LinkContext;
-  private readonly host: PeerHost;
-  private readonly book = new AddressBook();
+  private readonly server: PeerServer;
+  private readonly addressBook = new AddressBook();
   private readonly links = new Map<MemberId, Link>();
   private readonly closing = new Set<Promise<void>>();
   private readonly pingMs: number;
@@ -74,17 +74,17 @@ class PeerTransport implements PeerNetwork {
     const dialer = options.tls?.dialer ?? defaultDialer(logger);
     const unsent = (messages: readonly Message[]): void => this.reportUnsent(messages);
     this.linkContext = { gate, ownUrls, clock, random, logger, electionMs, dialer, observer, listener, unsent };
-    this.host = new PeerHost({
+    this.server = new PeerServer({
       gate,
       clock,
       logger,
       observer,
       listener,
       frameBytesMax: options.frameBytesMax ?? frameBytesMaxDefault,
-      isMember: (id) => this.book.isMember(id),
-      onStream: (from, peerUrls) => this.called(from, peerUrls),
+      isMember: (id) => this.addressBook.isMember(id),
+      onStream: (from, peerUrls) => this.recordCaller(from, peerUrls),
       onNoStream: (from) => {
-        if (this.book.removeCaller(from)) this.syncLinks();
+        if (this.addressBook.removeCaller(from)) this.syncLinks();
       },
       onFrame: (from, nowMs) => this.links.get(from)?.frameArrived(nowMs),
     });
@@ -101,7 +101,7 @@ class PeerTransport implements PeerNetwork {
       reusePort: this.options.reusePort === true,
       admit,
       complaints: new RefusalLog(logger.in("peer")),
-      onConnection: (socket) => this.host.serve(socket),
+      onConnection: (socket) => this.server.serve(socket),
     });
     this.schedulePing();
   }
@@ -111,7 +111,7 @@ class PeerTransport implements PeerNetwork {
   }
 
   send(messages: readonly Message[]): void {
-    const touched = new Set<Link>();
+    const linksToFlush = new Set<Link>();
     const unsent: Message[] = [];
     for (const message of messages) {
       const { memberId } = this.options;
@@ -121,17 +121,17 @@ class PeerTransport implements PeerNetwork {
       });
       const link = this.links.get(message.to);
       if (link?.push(message) !== "queued") unsent.push(message);
-      if (link !== undefined) touched.add(link);
+      if (link !== undefined) linksToFlush.add(link);
     }
-    for (const link of touched) link.flush();
+    for (const link of linksToFlush) link.flush();
     this.reportUnsent(unsent);
   }
 
   setMembers(others: readonly PeerAddress[]): void {
     if (this.isClosed) return;
-    this.book.setMembers(others.filter(({ id }) => !this.isForgotten(id)));
+    this.addressBook.setMembers(others.filter(({ id }) => !this.isForgotten(id)));
     this.syncLinks();
-    this.host.disconnectRemoved();
+    this.server.disconnectRemoved();
   }
 
   async sendSnapshot(to: MemberId, snapshot: OutgoingSnapshot): Promise<void> {
@@ -157,9 +157,9 @@ class PeerTransport implements PeerNetwork {
   async close(): Promise<void> {
     this.isClosed = true;
     this.cancelPing();
-    for (const link of this.links.values()) this.retire(link);
+    for (const link of this.links.values()) this.closeLink(link);
     this.links.clear();
-    this.host.close();
+    this.server.close();
     await Promise.all([this.ports?.close(), ...this.closing]);
   }
 
@@ -168,21 +168,21 @@ class PeerTransport implements PeerNetwork {
   }
 
   /** Handles a stream that a peer has opened. The URLs that the peer advertises are recorded only if the link to that peer is down. */
-  private called(from: MemberId, peerUrls: readonly string[]): void {
-    const isReached = this.links.get(from)?.isUp ?? false;
-    if (!isReached && from !== this.options.memberId && this.book.called(from, peerUrls)) this.syncLinks();
+  private recordCaller(from: MemberId, peerUrls: readonly string[]): void {
+    const isLinkUp = this.links.get(from)?.isUp ?? false;
+    if (!isLinkUp && from !== this.options.memberId && this.addressBook.recordCaller(from, peerUrls)) this.syncLinks();
     this.links.get(from)?.dialNow();
   }
 
   /** Opens, updates and closes links to match the address book. */
   private syncLinks(): void {
     if (this.isClosed) return;
-    const wanted = new Map(this.book.addresses().map((address) => [address.id, address]));
+    const wanted = new Map(this.addressBook.addresses().map((address) => [address.id, address]));
     for (const [id, link] of this.links) {
       const address = wanted.get(id);
       if (address === undefined) {
         this.links.delete(id);
-        this.retire(link);
+        this.closeLink(link);
       } else if (!sameUrls(address, link)) link.updateUrls(address.peerUrls);
     }
     for (const [id, address] of wanted) {
@@ -190,7 +190,7 @@ class PeerTransport implements PeerNetwork {
     }
   }
 
-  private retire(link: Link): void {
+  private closeLink(link: Link): void {
     const closed = link.close();
     this.closing.add(closed);
     void closed.then(() => this.closing.delete(closed));
@@ -248,7 +248,7 @@ export class AddressBook {
   }
 
   /** Records the URLs that a caller advertises. Returns true if the address book changed. */
-  called(id: MemberId, peerUrls: readonly string[]): boolean {
+  recordCaller(id: MemberId, peerUrls: readonly string[]): boolean {
     const known = [...(this.members.get(id)?.peerUrls ?? []), ...(this.callers.get(id) ?? [])];
     if (peerUrls.every((url) => known.includes(url))) return false;
     if (!this.isMember(id) && this.unknownCallers().length >= unknownCallersMax) return false;
@@ -327,10 +327,10 @@ class Port {
   constructor(url: string, options: PortOptions) {
     this.givenUrl = url;
     this.reusePort = options.reusePort;
-    const accept = acceptorFor(url, options);
+    const accept = createConnectionHandler(url, options);
     this.server = createServer(socketOptions, (socket) => {
       if (options.admit(socket) === "refused") return void socket.destroy();
-      this.keep(socket);
+      this.trackSocket(socket);
       accept(socket);
     });
     this.server.maxConnections = connectionsMax;
@@ -353,7 +353,7 @@ class Port {
     await closed;
   }
 
-  private keep(socket: Socket): void {
+  private trackSocket(socket: Socket): void {
     this.sockets.add(socket);
     socket.once("close", () => this.sockets.delete(socket));
     // Destroying the socket also ends the calls on it.
@@ -362,7 +362,10 @@ class Port {
 }
 
 /** Returns the handler for new connections. On a TLS URL, it passes on only the connections that `admission` accepts. */
-function acceptorFor(url: string, { admission, complaints, onConnection }: PortOptions): (socket: Socket) => void {
+function createConnectionHandler(
+  url: string,
+  { admission, complaints, onConnection }: PortOptions,
+): (socket: Socket) => void {
   if (!parsePeerUrl(url).secure) return onConnection;
   if (admission === undefined) throw new PeerUrlError(`cannot listen on ${url}: no certificate and key are configured`);
   const acceptor = new TlsAcceptor({

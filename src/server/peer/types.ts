@@ -1,6 +1,6 @@
 /** Options and interfaces of the peer transport. The part of the interface that the replica uses is `Peers` in replica/types.ts. */
 
-import type { Admit } from "../listen/port.js";
+import type { Admit } from "../listen/multiplexed-port.js";
 import type { MemberId } from "../raft/types.js";
 import type { PeerListener, Peers } from "../replica/types.js";
 import type { Clock, Random } from "../runtime/clock.js";

@@ -9,23 +9,28 @@ import { join } from "node:path";
 import { invariant } from "../../base/invariant.js";
 import type { Entry, EntryKind, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { decodeId, type EntryRow, encodeId, entryChecksum, isIntactEntry } from "../sqlite/checksum.js";
+import {
+  assertStateFileFollows,
+  createDirectory,
+  firstStateFile,
+  syncDirectory,
+} from "../sqlite/data-directory-files.js";
 import { type CheckStep, Database, type Statement } from "../sqlite/database.js";
-import { StorageFailure, StorageRefused } from "../sqlite/failure.js";
-import { assertStateFileFollows, createDirectory, firstStateFile, syncDirectory } from "../sqlite/files.js";
+import { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 import {
   assertIdentity,
   type BaseRow,
-  baseRow,
   decodeInitialMembers,
   encodeInitialMembers,
   type HardRow,
-  hardRow,
-  hardState,
   type IdentityRow,
   identityChecksum,
   type LogBase,
-  logBase,
   logSchema,
+  parseBaseRow,
+  parseHardRow,
+  toBaseRow,
+  toHardRow,
 } from "./schema.js";
 import { type Ballot, type LogPosition, Sentinel, type SentinelRecord } from "./sentinel.js";
 import type { Bootstrap, InitialState, LogBatch, PipelinedLogStore } from "./types.js";
@@ -196,7 +201,7 @@ class SqliteLogStore implements PipelinedLogStore {
   switchStateFile(stateFile: string): void {
     assertStateFileFollows(stateFile, this.#base.stateFile);
     const base = { ...this.#base, stateFile };
-    this.#database.writeDurably(() => this.#statements.putBase.run(baseRow(base)));
+    this.#database.writeDurably(() => this.#statements.putBase.run(toBaseRow(base)));
     this.#base = base;
   }
 
@@ -221,7 +226,7 @@ class SqliteLogStore implements PipelinedLogStore {
     commit(() => {
       if (truncateFrom !== undefined) this.#statements.truncate.run(truncateFrom);
       this.#last = this.#insert(entries, start);
-      if (hard !== undefined) this.#statements.putHard.run(hardRow(hard));
+      if (hard !== undefined) this.#statements.putHard.run(toHardRow(hard));
       if (compact !== undefined) this.#compact(compact);
     });
   }
@@ -233,16 +238,17 @@ class SqliteLogStore implements PipelinedLogStore {
    */
   #install({ hardState: hard, ...others }: LogBatch, { index, term, membership, file }: SnapshotMeta): void {
     const { firstIndex, previousTerm } = this.#base;
-    const alone = others.entries.length === 0 && others.truncateFrom === undefined && others.compact === undefined;
-    invariant(alone, "a snapshot install was batched with other log changes", { index });
+    const isOnlyChange =
+      others.entries.length === 0 && others.truncateFrom === undefined && others.compact === undefined;
+    invariant(isOnlyChange, "a snapshot install was batched with other log changes", { index });
     invariant(index >= firstIndex, "a snapshot is older than the start of the log", { index, firstIndex });
     assertStateFileFollows(file, this.#base.stateFile);
     const base: LogBase = { firstIndex: index + 1, previousTerm: term, membership, stateFile: file };
     this.#sentinel.lower({ index: firstIndex - 1, term: previousTerm }, this.#durable.ballot);
     this.#database.writeDurably(() => {
       this.#statements.clear.run();
-      this.#statements.putBase.run(baseRow(base));
-      if (hard !== undefined) this.#statements.putHard.run(hardRow(hard));
+      this.#statements.putBase.run(toBaseRow(base));
+      if (hard !== undefined) this.#statements.putHard.run(toHardRow(hard));
     });
     this.#base = base;
     this.#last = { index, term };
@@ -277,7 +283,7 @@ class SqliteLogStore implements PipelinedLogStore {
     const { index, term } = this.#position(to);
     this.#base = { ...this.#base, firstIndex: index + 1, previousTerm: term, membership };
     this.#statements.dropUpTo.run(to);
-    this.#statements.putBase.run(baseRow(this.#base));
+    this.#statements.putBase.run(toBaseRow(this.#base));
   }
 
   /** Returns the index and term of an entry in the log. `index` may also be the index just before the first entry. */
@@ -306,10 +312,10 @@ class SqliteLogStore implements PipelinedLogStore {
       stateFile: firstStateFile,
     };
     this.#database.writeDurably(() => {
-      const known = encodeInitialMembers(initialMembers);
-      this.#statements.putIdentity.run(encodeId(clusterId), encodeId(memberId), known, createdSeconds);
-      this.#statements.putHard.run(hardRow({ term: bootstrapIndex, vote: undefined, commit: bootstrapIndex }));
-      this.#statements.putBase.run(baseRow(base));
+      const encodedMembers = encodeInitialMembers(initialMembers);
+      this.#statements.putIdentity.run(encodeId(clusterId), encodeId(memberId), encodedMembers, createdSeconds);
+      this.#statements.putHard.run(toHardRow({ term: bootstrapIndex, vote: undefined, commit: bootstrapIndex }));
+      this.#statements.putBase.run(toBaseRow(base));
     });
     syncDirectory(dir);
   }
@@ -327,10 +333,10 @@ class SqliteLogStore implements PipelinedLogStore {
         throw new StorageFailure("corrupt", `${path} is missing a required metadata row; replace this member`);
       }
       assertIdentity(identity);
-      const { firstIndex, previousTerm, membership, stateFile } = logBase(base);
+      const { firstIndex, previousTerm, membership, stateFile } = parseBaseRow(base);
       return {
         identity: { clusterId: decodeId(identity.cluster_id), memberId: decodeId(identity.member_id) },
-        hardState: hardState(hard),
+        hardState: parseHardRow(hard),
         firstIndex,
         previousTerm,
         entries: this.#loadEntries({ index: firstIndex - 1, term: previousTerm }),
@@ -384,24 +390,25 @@ class SqliteLogStore implements PipelinedLogStore {
 
   /**
    * Throws StorageFailure `lostTail` if raft.db lacks acknowledged entries or a vote. That happens if the file is corrupt or was replaced
-   * by an older copy. `seen` is the record read from the sentinel.
+   * by an older copy. `sentinelRecord` is the record read from the sentinel.
    */
-  #assertComplete(seen: SentinelRecord | undefined): void {
+  #assertComplete(sentinelRecord: SentinelRecord | undefined): void {
     const { commit, term, vote } = this.#initial.hardState;
     const path = this.#database.path;
     const end = `${path} ends at entry ${this.#last.index} of term ${this.#last.term}`;
     if (commit > this.#last.index) {
       throw new StorageFailure("lostTail", `${end}, but entry ${commit} was committed; replace this member`);
     }
-    const ballot = seen?.ballot;
-    const isForgotten = ballot?.vote !== undefined && ballot.term === term && ballot.vote !== vote;
-    if (ballot !== undefined && (ballot.term > term || isForgotten)) {
+    const ballot = sentinelRecord?.ballot;
+    const isVoteLost = ballot?.vote !== undefined && ballot.term === term && ballot.vote !== vote;
+    if (ballot !== undefined && (ballot.term > term || isVoteLost)) {
       const lost = `has lost the term or vote that this member recorded in term ${ballot.term}`;
       throw new StorageFailure("lostTail", `${path} ${lost}; replace this member`);
     }
-    if (seen === undefined || seen.index < this.#base.firstIndex - 1) return;
-    if (seen.index <= this.#last.index && this.#position(seen.index).term === seen.term) return;
-    const written = `entry ${seen.index} of term ${seen.term} was written`;
+    if (sentinelRecord === undefined || sentinelRecord.index < this.#base.firstIndex - 1) return;
+    if (sentinelRecord.index <= this.#last.index && this.#position(sentinelRecord.index).term === sentinelRecord.term)
+      return;
+    const written = `entry ${sentinelRecord.index} of term ${sentinelRecord.term} was written`;
     throw new StorageFailure("lostTail", `${end}, but ${written}; replace this member`);
   }
 }

@@ -9,8 +9,8 @@
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { StorageRefused } from "../sqlite/failure.js";
-import { syncDirectory, syncFile } from "../sqlite/files.js";
+import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
+import { StorageRefused } from "../sqlite/storage-errors.js";
 import type { InitialState } from "./types.js";
 
 const originFile = "origin.json";

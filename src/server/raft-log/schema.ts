@@ -1,8 +1,8 @@
 /** The schema of raft.db, its migrations, and the encoding of its single-row tables. */
 import type { HardState, MemberId, Membership } from "../raft/types.js";
 import { decodeId, encodeId, fieldsChecksum, rowChecksum } from "../sqlite/checksum.js";
-import { StorageFailure } from "../sqlite/failure.js";
 import type { MigrationConnection, Schema, SchemaStep } from "../sqlite/migrations.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
 import type { StoredMember } from "./types.js";
 
 /**
@@ -90,18 +90,18 @@ export interface BaseRow {
   readonly crc: number;
 }
 
-export function hardRow({ term, vote, commit }: HardState): HardRow {
+export function toHardRow({ term, vote, commit }: HardState): HardRow {
   const stored = vote === undefined ? null : encodeId(vote);
   return { term, vote: stored, commit_hint: commit, crc: hardChecksum(term, stored, commit) };
 }
 
 /** Throws StorageFailure `corrupt` if the row was damaged. */
-export function hardState(row: HardRow): HardState {
+export function parseHardRow(row: HardRow): HardState {
   assertChecksum(row.crc, hardChecksum(row.term, row.vote, row.commit_hint), "hard");
   return { term: row.term, vote: row.vote === null ? undefined : decodeId(row.vote), commit: row.commit_hint };
 }
 
-export function baseRow(base: LogBase): BaseRow {
+export function toBaseRow(base: LogBase): BaseRow {
   const members = encodeMembership(base.membership);
   const fields = [base.firstIndex, base.previousTerm, members, base.stateFile] as const;
   const [first_index, prev_term, , state_file] = fields;
@@ -109,7 +109,7 @@ export function baseRow(base: LogBase): BaseRow {
 }
 
 /** Throws StorageFailure `corrupt` if the row was damaged. */
-export function logBase(row: BaseRow): LogBase {
+export function parseBaseRow(row: BaseRow): LogBase {
   assertChecksum(row.crc, fieldsChecksum([row.first_index, row.prev_term, row.members, row.state_file]), "base");
   return {
     firstIndex: row.first_index,

@@ -8,7 +8,7 @@ import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import type { HardState } from "../raft/types.js";
 import { crc32, decodeId, encodeId, positionMax } from "../sqlite/checksum.js";
-import { asFailure, StorageFailure } from "../sqlite/failure.js";
+import { asFailure, StorageFailure } from "../sqlite/storage-errors.js";
 
 /**
  * File layout: the log position, then the ballot (term and vote), each with its own checksum. Older versions of litecd read and write only
@@ -58,8 +58,8 @@ export class Sentinel {
     if (size === 0) return undefined;
     const read = readSync(this.#descriptor, this.#buffer, 0, this.#buffer.length, 0);
     const hasBallot = read > positionBytes;
-    const whole = read === positionBytes || read === this.#buffer.length;
-    if (!whole || !hasValidChecksum(this.#position) || (hasBallot && !hasValidChecksum(this.#ballot))) {
+    const hasValidLength = read === positionBytes || read === this.#buffer.length;
+    if (!hasValidLength || !hasValidChecksum(this.#position) || (hasBallot && !hasValidChecksum(this.#ballot))) {
       throw new StorageFailure("corrupt", `${this.path} is damaged; replace this member`);
     }
     const [index, term] = [this.#position.readUIntLE(0, termBytes), this.#position.readUIntLE(termBytes, termBytes)];

@@ -4,8 +4,8 @@
  */
 import { existsSync, readlinkSync, symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { StorageRefused } from "../sqlite/failure.js";
-import { createDirectory, isLink, syncDirectory } from "../sqlite/files.js";
+import { createDirectory, isLink, syncDirectory } from "../sqlite/data-directory-files.js";
+import { StorageRefused } from "../sqlite/storage-errors.js";
 import { logFile, openLogDatabase } from "./log-store.js";
 
 export interface LogLocation {
@@ -66,9 +66,9 @@ function readLinkTarget(defaultPath: string): string | undefined {
   return isLink(defaultPath) ? resolve(dirname(defaultPath), readlinkSync(defaultPath)) : undefined;
 }
 
-function misplaced(is: string, wanted: string): StorageRefused {
+function misplaced(actualDir: string, wanted: string): StorageRefused {
   const advice = `to move it, move ${logFile} and ${logFile}-wal there while the member is stopped`;
-  return refused(`this member's log is in ${is}, not in --wal-dir ${wanted}: ${advice}`);
+  return refused(`this member's log is in ${actualDir}, not in --wal-dir ${wanted}: ${advice}`);
 }
 
 function refused(message: string): StorageRefused {

@@ -28,12 +28,13 @@
  * - A member whose disk is nearly full accepts no entries while the other members form a quorum without it (raft/disk-space.ts).
  */
 import { InvariantError } from "../../base/invariant.js";
+import { RaftState } from "./core-state.js";
 import { isPaused, onDiskSpace, quorumSpace, spaceRefusal, votersWithSpace } from "./disk-space.js";
 import { campaign, checkQuorum, forgetLeader, onElectionTimeout } from "./election.js";
+import type { IndexRange } from "./in-memory-log.js";
 import { checkPeers, checkRestored, EventTrace, StepCheck } from "./invariants.js";
 import { flushRemoval, flushTransfer, mostCaughtUp, onTransfer, tickTransfer } from "./leadership-transfer.js";
-import type { IndexRange } from "./log.js";
-import { isChangePending, onMessage, onPropose, onProposeChange } from "./messages.js";
+import { isChangePending, onMessage, onPropose, onProposeChange } from "./messages-and-proposals.js";
 import type { ProgressState } from "./progress.js";
 import { flushReads, onRead, sendHeartbeats, tickReads } from "./read-index.js";
 import {
@@ -45,7 +46,6 @@ import {
   requestSnapshots,
   sendAppends,
 } from "./replication.js";
-import { RaftState } from "./state.js";
 import type {
   Append,
   Effects,
@@ -199,7 +199,7 @@ export class RaftCore {
   }
   /** Whether a leadership transfer is in progress. No entries are appended during a transfer. */
   get transferring(): boolean {
-    return this.#state.handingOver;
+    return this.#state.isTransferringLeadership;
   }
   /** The target of the leadership transfer in progress. */
   get transferTarget(): MemberId | undefined {
@@ -321,11 +321,11 @@ export class RaftCore {
   /** Returns the next write. If too many writes are in flight, returns undefined, so that new entries join a later batch. */
   #takeAppend(): Append | undefined {
     const { log, outbox } = this.#state;
-    const voteMoved = this.#savedTerm !== this.term || this.#savedVote !== this.#state.vote;
+    const voteChanged = this.#savedTerm !== this.term || this.#savedVote !== this.#state.vote;
     // A new commit index alone needs no write, because the stored commit index is only a lower bound. The exception is a commit index that
     // activated a new configuration, because that configuration must survive a restart.
-    const hardStateMoved = voteMoved || this.#state.changeIndex > this.#savedCommit;
-    const dirty = hardStateMoved || log.dirty;
+    const hardStateChanged = voteChanged || this.#state.changeIndex > this.#savedCommit;
+    const dirty = hardStateChanged || log.dirty;
     if (!dirty && !outbox.hasPromises) return undefined;
     if (!dirty && log.writesInflight === 0) {
       // The queued messages were waiting for the disk, but everything that they depend on is already durable.
@@ -333,10 +333,10 @@ export class RaftCore {
       return undefined;
     }
     if (log.writesInflight >= this.#appendsInflightMax) return undefined;
-    return this.#beginAppend(hardStateMoved);
+    return this.#beginAppend(hardStateChanged);
   }
 
-  #beginAppend(hardStateMoved: boolean): Append {
+  #beginAppend(hardStateChanged: boolean): Append {
     const { log, outbox } = this.#state;
     this.#appendCount += 1;
     const id = this.#appendCount;
@@ -345,9 +345,9 @@ export class RaftCore {
     const toSelf = promises.filter((message) => message.to === this.#state.id);
     if (toSelf.length > 0) this.#toSelf.set(id, toSelf);
     const sendAfter = toSelf.length > 0 ? promises.filter((message) => message.to !== this.#state.id) : promises;
-    const wanted = hardStateMoved || entries.length > 0 || install !== undefined;
+    const needsHardState = hardStateChanged || entries.length > 0 || install !== undefined;
     // A write that installs a snapshot contains no entries, so the commit index that it stores must not exceed the snapshot's index.
-    const hardState = wanted ? this.#hardState(install?.index ?? this.commitIndex) : undefined;
+    const hardState = needsHardState ? this.#hardState(install?.index ?? this.commitIndex) : undefined;
     this.#commitsInflight.push(this.#savedCommit);
     const compacted = compactTo === undefined ? undefined : { to: compactTo, membership: this.#state.base };
     return { id, hardState, truncateFrom, entries, compact: compacted, install, sendAfter };

@@ -9,9 +9,10 @@
  * A burst of writes can fill a small disk between two measurements of the free space. Each measurement therefore sets an allowance: the
  * number of bytes that may be written until the next measurement.
  */
+
+import type { RaftState } from "./core-state.js";
 import { majority } from "./membership.js";
 import type { Progress } from "./progress.js";
-import type { RaftState } from "./state.js";
 import type { Entry, MemberId, QuorumSpace, RaftEvent, RejectReason } from "./types.js";
 
 export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: "diskSpace" }>): void {
@@ -26,7 +27,7 @@ export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: 
 /** Leader only: returns whether the responsive voters with disk space form a majority. */
 export function quorumSpace(state: RaftState): QuorumSpace {
   const counts = { enough: 0, unknown: 0, low: 0, snapshot: 0, silent: 0 };
-  for (const voter of state.membership.voters) counts[spaceOfVoter(state, voter)] += 1;
+  for (const voter of state.membership.voters) counts[classifyVoterSpace(state, voter)] += 1;
   const needed = majority(state.membership.voters.length);
   const { enough, unknown, low, snapshot } = counts;
   if (enough >= needed) return "enough";
@@ -39,7 +40,7 @@ export function quorumSpace(state: RaftState): QuorumSpace {
  * Classifies a voter by its disk space. A peer that needs a snapshot does not count as having space, because it acknowledges nothing until
  * it has the snapshot. The transfer can take a long time, and the snapshot may not fit on the peer's disk.
  */
-function spaceOfVoter(state: RaftState, voter: MemberId): "enough" | "unknown" | "low" | "snapshot" | "silent" {
+function classifyVoterSpace(state: RaftState, voter: MemberId): "enough" | "unknown" | "low" | "snapshot" | "silent" {
   if (voter === state.id) return state.reserveBytes === undefined ? "enough" : "low";
   const peer = state.peers.get(voter);
   if (peer === undefined || isSilent(state, peer)) return "silent";
@@ -53,7 +54,7 @@ function isSilent(state: RaftState, peer: Progress): boolean {
 
 /** Leader only: returns the other voters that are responsive, have disk space and do not need a snapshot. */
 export function votersWithSpace(state: RaftState): readonly MemberId[] {
-  return state.membership.voters.filter((voter) => voter !== state.id && spaceOfVoter(state, voter) === "enough");
+  return state.membership.voters.filter((voter) => voter !== state.id && classifyVoterSpace(state, voter) === "enough");
 }
 
 /**

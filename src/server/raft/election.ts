@@ -2,10 +2,11 @@
  * Leader election: timeouts, PreVote, voting, CheckQuorum, and failover when the leader's process is known to be down. See the Raft thesis,
  * sections 3.4, 4.2.3 and 9.6.
  */
+
+import type { RaftState } from "./core-state.js";
 import { majority, tally } from "./membership.js";
 import { commitTo } from "./replication.js";
 import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } from "./roles.js";
-import type { RaftState } from "./state.js";
 import type { CommittedEntry, MemberId, Message } from "./types.js";
 
 type VoteRequest = Extract<Message, { kind: "preVote" | "vote" }>;
@@ -86,7 +87,7 @@ export function onVoteReply(state: RaftState, reply: VoteReply): void {
   if (!isAwaited(state, reply)) return;
   // Only a voter's first reply in a round counts.
   if (!state.votes.has(reply.from)) state.votes.set(reply.from, reply.granted);
-  decide(state);
+  actOnVotes(state);
 }
 
 function committed(state: RaftState): CommittedEntry {
@@ -104,7 +105,7 @@ function learnCommit(state: RaftState, { committed: known }: VoteRequest | VoteR
   const { membership } = state;
   commitTo(state, known.index);
   if (state.membership === membership || state.role === "follower") return;
-  if (state.isVoter) decide(state);
+  if (state.isVoter) actOnVotes(state);
   else becomeFollower(state, state.term, undefined);
 }
 
@@ -113,7 +114,7 @@ function isAwaited(state: RaftState, reply: VoteReply): boolean {
   return state.role === "preCandidate" && (!reply.granted || reply.term === state.term + 1);
 }
 
-function decide(state: RaftState): void {
+function actOnVotes(state: RaftState): void {
   switch (tally(state.membership.voters, state.votes)) {
     case "won":
       if (state.role === "preCandidate") requestVotes(state, { forced: false });
@@ -130,13 +131,13 @@ function requestPreVotes(state: RaftState): void {
   becomePreCandidate(state);
   const { id: from, term, log } = state;
   const { lastIndex, lastTerm } = log;
-  for (const to of others(state)) {
+  for (const to of otherVoters(state)) {
     const request = { from, to, term: term + 1, lastIndex, lastTerm, committed: committed(state) };
     state.outbox.send({ kind: "preVote", forced: false, ...request });
   }
   // Our own pre-vote is not binding, so it does not have to be durable.
   state.votes.set(from, true);
-  decide(state);
+  actOnVotes(state);
 }
 
 /**
@@ -149,12 +150,12 @@ function requestVotes(state: RaftState, { forced }: { readonly forced: boolean }
   const { id: from, term, log } = state;
   const { lastIndex, lastTerm } = log;
   state.outbox.promise({ kind: "voteReply", from, to: from, term, granted: true });
-  for (const to of others(state)) {
+  for (const to of otherVoters(state)) {
     state.outbox.promise({ kind: "vote", from, to, term, lastIndex, lastTerm, forced, committed: committed(state) });
   }
 }
 
-function others(state: RaftState): readonly MemberId[] {
+function otherVoters(state: RaftState): readonly MemberId[] {
   return state.membership.voters.filter((voter) => voter !== state.id);
 }
 

@@ -3,7 +3,7 @@
  * checks are always enabled.
  */
 import { InvariantError, invariant } from "../../base/invariant.js";
-import type { RaftState } from "./state.js";
+import type { RaftState } from "./core-state.js";
 import type { RaftConfig, RaftEvent, RestoredState } from "./types.js";
 
 const TRACE_LENGTH = 1000;
@@ -25,7 +25,7 @@ export class StepCheck {
    */
   check(state: RaftState): void {
     const { log, role, leader, id } = state;
-    const sound =
+    const isConsistent =
       state.term >= this.#term &&
       log.lastTerm <= state.term &&
       log.commit >= this.#commit &&
@@ -38,7 +38,7 @@ export class StepCheck {
       (role !== "leader" || state.isVoter || state.removal !== undefined) &&
       (role === "leader" || role === "follower" || leader === undefined) &&
       (role === "preCandidate" || role === "follower" || state.vote === id);
-    if (!sound) fail(state, this.#term, this.#commit);
+    if (!isConsistent) fail(state, this.#term, this.#commit);
     this.#term = state.term;
     this.#commit = log.commit;
   }

@@ -6,12 +6,13 @@
  * that point, a crash could make every member forget that the removal was committed. The old configuration might then need the removed
  * member's vote.
  */
+
+import type { PendingRemoval, RaftState } from "./core-state.js";
 import { campaignForTransfer, canCampaign } from "./election.js";
 import { majority } from "./membership.js";
 import { sendHeartbeats } from "./read-index.js";
 import { nextAppend } from "./replication.js";
 import { becomeFollower } from "./roles.js";
-import type { PendingRemoval, RaftState } from "./state.js";
 import type { MemberId, Message } from "./types.js";
 
 /**
@@ -22,7 +23,7 @@ export function flushRemoval(state: RaftState): void {
   const { removal, membership } = state;
   if (removal === undefined) return;
   if (hasPeerToNotify(state, removal)) sendHeartbeats(state);
-  const informed = membership.voters.filter((voter) => isInformed(state, removal, voter));
+  const informed = membership.voters.filter((voter) => hasPersistedRemoval(state, removal, voter));
   if (informed.length < majority(membership.voters.length)) return;
   notifyRemovedPeers(state);
   if (state.isVoter) state.removal = undefined;
@@ -43,7 +44,7 @@ function hasPeerToNotify({ peers }: RaftState, removal: PendingRemoval): boolean
  * Whether the voter has persisted a commit index that covers the removal. A peer replies to a heartbeat with such a commit index only after
  * persisting that index, so the reply is the proof.
  */
-function isInformed(state: RaftState, removal: PendingRemoval, voter: MemberId): boolean {
+function hasPersistedRemoval(state: RaftState, removal: PendingRemoval, voter: MemberId): boolean {
   if (voter === state.id) return state.durableCommit >= removal.index;
   const peer = state.peers.get(voter);
   return peer?.removalSentRound !== undefined && peer.readRound >= peer.removalSentRound;
@@ -67,8 +68,8 @@ function notifyRemovedPeers(state: RaftState): void {
 function stepDown(state: RaftState, removal: PendingRemoval, informed: readonly MemberId[]): void {
   const target = mostCaughtUp(state, informed);
   if (target === undefined) return;
-  const isWhole = state.peers.get(target)?.match === state.log.lastIndex;
-  if (!isWhole && removal.elapsedTicks < state.config.electionTicks) return;
+  const hasWholeLog = state.peers.get(target)?.match === state.log.lastIndex;
+  if (!hasWholeLog && removal.elapsedTicks < state.config.electionTicks) return;
   sendTimeoutNow(state, target);
   state.removed = true;
   becomeFollower(state, state.term, undefined);

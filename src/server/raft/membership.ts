@@ -42,8 +42,8 @@ export function isMember({ voters, learners }: Membership, id: MemberId): boolea
   return voters.includes(id) || learners.includes(id);
 }
 
-function without<T>(members: readonly T[], gone: T): readonly T[] {
-  return members.includes(gone) ? members.filter((member) => member !== gone) : members;
+function without<T>(members: readonly T[], removed: T): readonly T[] {
+  return members.includes(removed) ? members.filter((member) => member !== removed) : members;
 }
 
 const ops: readonly MembershipChange["op"][] = ["addVoter", "addLearner", "promote", "remove", "update"];

@@ -174,15 +174,15 @@ export class Progress {
 
   /** Handles an ack through `index`. `firstIndex` is the leader's first index. */
   accepted(index: number, firstIndex: number): void {
-    const old = index < this.match;
-    const moved = index > this.match;
+    const isStale = index < this.match;
+    const hasAdvanced = index > this.match;
     this.match = Math.max(this.match, index);
     this.next = Math.max(this.next, index + 1);
     this.window.freeTo(index);
-    if (old) return;
+    if (isStale) return;
     if (this.state === "probe" || (this.state === "snapshot" && this.match >= firstIndex - 1)) {
       this.#enter("replicate", this.match + 1);
-    } else if (this.#delivered && moved) {
+    } else if (this.#delivered && hasAdvanced) {
       // The peer has the snapshot, but the leader has compacted the entries after the snapshot in the meantime.
       this.probe(this.match + 1);
     }

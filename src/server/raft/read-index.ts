@@ -4,9 +4,9 @@
  * the round trip, but is unsafe when a process pauses or clocks drift.
  */
 
+import type { RaftState } from "./core-state.js";
 import { quorumSpace } from "./disk-space.js";
 import { quorumReached } from "./membership.js";
-import type { RaftState } from "./state.js";
 import type { MemberId, Message } from "./types.js";
 
 /** A read that the leader must confirm. `from` is the member that forwarded it, or undefined for a local read. */

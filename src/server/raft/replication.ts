@@ -3,13 +3,13 @@
  * entries. See the Raft thesis, sections 3.5 and 3.6.
  */
 import { invariant } from "../../base/invariant.js";
+import type { RaftState } from "./core-state.js";
 import { acceptsEntries, learnQuorumSpace, spendSpace } from "./disk-space.js";
-import { noEntries } from "./log.js";
+import { noEntries } from "./in-memory-log.js";
 import { isMember, membershipAfter, quorumReached } from "./membership.js";
 import type { Progress } from "./progress.js";
 import { confirmReads, sendHeartbeats } from "./read-index.js";
 import { becomeFollower } from "./roles.js";
-import type { RaftState } from "./state.js";
 import type { MemberId, Membership, Message, RaftEvent } from "./types.js";
 
 type AppendRequest = Extract<Message, { kind: "append" }>;
@@ -66,7 +66,7 @@ export function advanceCommit(state: RaftState): void {
   const { log } = state;
   for (;;) {
     const { membership } = state;
-    const reached = state.isAlone ? log.stable : quorumReached(matches(state));
+    const reached = state.isAlone ? log.stable : quorumReached(voterMatchIndexes(state));
     if (reached <= log.commit || log.term(reached) !== state.term) return;
     commitTo(state, reached);
     if (state.membership === membership) return;
@@ -134,7 +134,7 @@ export function nextAppend(state: RaftState, to: MemberId, peer: Progress): Appe
   return { kind: "append", from, to, term, previousIndex, previousTerm, entries, commit };
 }
 
-function matches(state: RaftState): number[] {
+function voterMatchIndexes(state: RaftState): number[] {
   return state.membership.voters.map((voter) =>
     voter === state.id ? state.log.stable : (state.peers.get(voter)?.match ?? 0),
   );
@@ -151,15 +151,15 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
     // The append starts below our commit index. Acknowledge the commit index, through which our log matches the leader's.
     accept(log.commit);
   } else if (log.term(previousIndex) === previousTerm && isConfigured(state)) {
-    const taken = lagsTooFar(state) || !acceptsEntries(state) ? log.matchingPrefix(entries) : entries;
-    log.merge(taken);
-    spendSpace(state, taken);
-    const last = previousIndex + taken.length;
+    const acceptedEntries = lagsTooFar(state) || !acceptsEntries(state) ? log.matchingPrefix(entries) : entries;
+    log.merge(acceptedEntries);
+    spendSpace(state, acceptedEntries);
+    const last = previousIndex + acceptedEntries.length;
     // Only the entries that this message covers are known to match the leader's log.
     commitTo(state, Math.min(request.commit, last));
     if (state.ownRemovalIndex !== undefined && request.commit >= state.ownRemovalIndex) state.removed = true;
     // If some entries were not accepted, send no ack, as if the append had been lost. An ack would only make the leader send more.
-    if (taken === entries) accept(last);
+    if (acceptedEntries === entries) accept(last);
   } else {
     reply(state, request.from, { index: previousIndex, rejectedTerm: previousTerm });
   }
@@ -171,13 +171,13 @@ export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
   commitTo(state, heartbeat.commit);
   learnQuorumSpace(state, heartbeat.space);
   const { from: to, readRound } = heartbeat;
-  const plain: HeartbeatReply = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
+  const baseReply: HeartbeatReply = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
   const disk = acceptsEntries(state) ? "low" : "paused";
-  const echo: HeartbeatReply = state.reserveBytes === undefined ? plain : { ...plain, disk };
+  const heartbeatReply: HeartbeatReply = state.reserveBytes === undefined ? baseReply : { ...baseReply, disk };
   // A removed leader stops once a majority has acknowledged the commit of its removal. So if a membership change was committed, reply only
   // after the commit index is durable.
-  if (state.changeUnsaved) state.outbox.promise(echo);
-  else state.outbox.send(echo);
+  if (state.changeUnsaved) state.outbox.promise(heartbeatReply);
+  else state.outbox.send(heartbeatReply);
 }
 
 /**
@@ -274,8 +274,8 @@ function enterMembership(state: RaftState, membership: Membership, index: number
   const { transfer } = state;
   if (transfer !== undefined && !membership.voters.includes(transfer.to)) state.transfer = undefined;
   addPeers(state);
-  const someoneLeaves = removePeers(state) || !state.isVoter;
-  if (someoneLeaves) announceRemoval(state, index);
+  const hasRemoval = removePeers(state) || !state.isVoter;
+  if (hasRemoval) announceRemoval(state, index);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Transitions between the four roles: follower, pre-candidate, candidate and leader. See the Raft thesis, section 3.4 and figure 3.3. */
 import { invariant } from "../../base/invariant.js";
+import type { RaftState } from "./core-state.js";
 import { abandonReads } from "./read-index.js";
-import type { RaftState } from "./state.js";
 import type { MemberId, Role } from "./types.js";
 
 const noData = new Uint8Array(0);
@@ -51,7 +51,7 @@ function enterRole(state: RaftState, role: Role, leader: MemberId | undefined): 
   state.leader = leader;
   state.electionElapsed = 0;
   state.heartbeatElapsed = 0;
-  state.electionTimeout = state.drawTimeout();
+  state.electionTimeout = state.randomElectionTimeout();
   state.votes.clear();
   state.removedPeers.clear();
   state.transfer = undefined;

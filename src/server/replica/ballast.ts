@@ -79,19 +79,19 @@ export function dropBallast(dir: string): boolean {
 
 /** Whether the ballast is missing or too small, and there is plenty of free space to write it. */
 export function lacksBallast(dir: string, space: DiskSpace): boolean {
-  const present = statSync(join(dir, ballastFile), { throwIfNoEntry: false })?.size ?? 0;
+  const currentBytes = statSync(join(dir, ballastFile), { throwIfNoEntry: false })?.size ?? 0;
   const wanted = workBytes(space);
-  return present < wanted && space.freeBytes - wanted >= 2 * freeBytesMin(space);
+  return currentBytes < wanted && space.freeBytes - wanted >= 2 * freeBytesMin(space);
 }
 
 /** Writes the ballast. If a write fails, removes the file and rejects with the system error. */
 export async function writeBallast(dir: string, space: DiskSpace, signal: AbortSignal): Promise<void> {
   // Use random data, because some file systems do not allocate space for zeros.
-  const noise = randomFillSync(Buffer.allocUnsafe(stepBytes));
+  const randomData = randomFillSync(Buffer.allocUnsafe(stepBytes));
   const file = await open(join(dir, ballastFile), "w", fileMode);
   try {
-    for (let left = workBytes(space); left > 0 && !signal.aborted; left -= stepBytes) {
-      await file.write(noise, 0, Math.min(left, stepBytes));
+    for (let remainingBytes = workBytes(space); remainingBytes > 0 && !signal.aborted; remainingBytes -= stepBytes) {
+      await file.write(randomData, 0, Math.min(remainingBytes, stepBytes));
       await file.datasync();
     }
   } catch (error) {

@@ -10,9 +10,9 @@ import type { MemberId, RaftEvent } from "../raft/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { StateReader } from "../state/types.js";
+import { orAborted } from "./cancellation.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 import type { Peers, WaitOptions } from "./types.js";
-import { orAborted } from "./waiting.js";
 
 export interface LeadershipTransferOptions {
   readonly memberId: MemberId;
@@ -61,7 +61,7 @@ export class LeadershipTransfer {
     this.options.step({ kind: "transfer", to: target });
     const endMs = clock.monotonicMs() + waitElections * electionMs;
     await orAborted(
-      this.until(() => core.leader === target, { endMs }),
+      this.waitUntil(() => core.leader === target, { endMs }),
       signal,
     );
     if (core.leader !== target) throw new WireError(status.LeaderTransferTimeout);
@@ -78,8 +78,8 @@ export class LeadershipTransfer {
       const target = this.bestTarget();
       if (target === undefined) return;
       this.options.step({ kind: "transfer", to: target });
-      const isGone = (): boolean => peers.connectedSinceMs(target) === undefined;
-      await this.until(() => core.role !== "leader" || isGone(), { endMs, pollMs: targetPollMs });
+      const isDisconnected = (): boolean => peers.connectedSinceMs(target) === undefined;
+      await this.waitUntil(() => core.role !== "leader" || isDisconnected(), { endMs, pollMs: targetPollMs });
     }
   }
 
@@ -110,14 +110,14 @@ export class LeadershipTransfer {
   }
 
   /** Resolves when the condition holds or at `endMs`. Checks on every role change and every `pollMs`. */
-  private async until(condition: () => boolean, { endMs, pollMs = Infinity }: WaitLimits): Promise<void> {
+  private async waitUntil(condition: () => boolean, { endMs, pollMs = Infinity }: WaitLimits): Promise<void> {
     const { clock } = this.options;
     while (!condition() && clock.monotonicMs() < endMs) {
-      await this.change(Math.min(endMs - clock.monotonicMs(), pollMs));
+      await this.waitForRoleChange(Math.min(endMs - clock.monotonicMs(), pollMs));
     }
   }
 
-  private change(delayMs: number): Promise<void> {
+  private waitForRoleChange(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.options.clock.after(delayMs, resolve);
       this.waiting.push(() => {
@@ -152,10 +152,10 @@ export class HeartbeatMonitor {
   tick(nowMs: number): void {
     const { core, heartbeatMs, logger, observer } = this.options;
     const { voters, learners } = core.membership;
-    const sends = core.role === "leader" && voters.length + learners.length > 1;
+    const sendsHeartbeats = core.role === "leader" && voters.length + learners.length > 1;
     const expectedMs = intervalsMax * heartbeatMs;
-    const tookMs = sends && this.sentMs !== undefined ? nowMs - this.sentMs : 0;
-    this.sentMs = sends ? nowMs : undefined;
+    const tookMs = sendsHeartbeats && this.sentMs !== undefined ? nowMs - this.sentMs : 0;
+    this.sentMs = sendsHeartbeats ? nowMs : undefined;
     if (tookMs <= expectedMs) return;
     observer?.heartbeatLate();
     logger.warn("leader failed to send out heartbeat on time; took too long, leader is overloaded", {
@@ -264,19 +264,19 @@ export class SlowLeader {
   tick(writeTicks: number): void {
     this.countApplying();
     this.cooldownTicks = Math.max(0, this.cooldownTicks - 1);
-    if (this.isLong(writeTicks)) this.handOver("a disk write is stalled", writeTicks);
-    else if (this.isLong(this.applyTicks)) this.handOver("applying committed entries is stalled", this.applyTicks);
+    if (this.isStalled(writeTicks)) this.handOver("a disk write is stalled", writeTicks);
+    else if (this.isStalled(this.applyTicks)) this.handOver("applying committed entries is stalled", this.applyTicks);
   }
 
   private countApplying(): void {
     const { core } = this.options;
     const { appliedIndex } = core;
-    const owes = core.role === "leader" && core.commitIndex > appliedIndex;
-    this.applyTicks = owes && appliedIndex === this.appliedIndex ? this.applyTicks + 1 : 0;
+    const hasUnapplied = core.role === "leader" && core.commitIndex > appliedIndex;
+    this.applyTicks = hasUnapplied && appliedIndex === this.appliedIndex ? this.applyTicks + 1 : 0;
     this.appliedIndex = appliedIndex;
   }
 
-  private isLong(ticks: number): boolean {
+  private isStalled(ticks: number): boolean {
     return ticks >= this.stalledTicks;
   }
 
@@ -285,12 +285,12 @@ export class SlowLeader {
     return Math.ceil((stalledElections * electionMs) / heartbeatMs);
   }
 
-  private handOver(what: string, owedTicks: number): void {
+  private handOver(problem: string, owedTicks: number): void {
     const { core, logger, transfer } = this.options;
     const { transferCandidate: to } = core;
     if (this.cooldownTicks > 0 || core.role !== "leader" || core.transferring || to === undefined) return;
     this.cooldownTicks = this.stalledTicks;
-    logger.warn(`${what}; transferring leadership`, { to, owedTicks });
+    logger.warn(`${problem}; transferring leadership`, { to, owedTicks });
     transfer(to);
   }
 }

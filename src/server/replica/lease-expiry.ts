@@ -79,8 +79,8 @@ export class LeaseExpiry {
     this.demote();
     this.leading = true;
     const startMs = this.options.nowMs() + this.options.extendMs;
-    const deadlines = leases.map((lease) => ({ lease, atMs: startMs + leftSeconds(lease) * 1000 }));
-    for (const { lease, atMs } of spread(deadlines)) {
+    const deadlines = leases.map((lease) => ({ lease, atMs: startMs + getRemainingSeconds(lease) * 1000 }));
+    for (const { lease, atMs } of spreadDeadlines(deadlines)) {
       this.start(lease, atMs, lease.remainingSeconds > 0 ? 1 : 0);
     }
   }
@@ -167,8 +167,10 @@ export class LeaseExpiry {
    */
   checkpoint(moreThanSeconds: number): readonly { readonly id: bigint; readonly remainingSeconds: number }[] {
     const nowMs = this.options.nowMs();
-    const long = [...this.running.entries()].filter(([, lease]) => lease.deadlineMs - nowMs > moreThanSeconds * 1000);
-    return long.map(([id, lease]) => {
+    const longLeases = [...this.running.entries()].filter(
+      ([, lease]) => lease.deadlineMs - nowMs > moreThanSeconds * 1000,
+    );
+    return longLeases.map(([id, lease]) => {
       lease.checkpoints += 1;
       return { id, remainingSeconds: Math.ceil((lease.deadlineMs - nowMs) / 1000) };
     });
@@ -260,12 +262,12 @@ export class LeaseExpiry {
   }
 }
 
-function leftSeconds({ ttlSeconds, remainingSeconds }: Lease): number {
+function getRemainingSeconds({ ttlSeconds, remainingSeconds }: Lease): number {
   return remainingSeconds > 0 ? remainingSeconds : ttlSeconds;
 }
 
 /** Postpones deadlines so that at most `expiriesPerSecondMax` leases expire in any second. No deadline is moved earlier. */
-function spread<T extends { readonly atMs: number }>(deadlines: readonly T[]): readonly T[] {
+function spreadDeadlines<T extends { readonly atMs: number }>(deadlines: readonly T[]): readonly T[] {
   if (deadlines.length < spreadLeasesMin) return deadlines;
   const ordered: T[] = [];
   for (const deadline of deadlines.toSorted((a, b) => a.atMs - b.atMs)) {

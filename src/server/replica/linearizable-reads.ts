@@ -6,12 +6,12 @@
  * a later round.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
+import { errorIfAborted } from "./cancellation.js";
 import type { WaitOptions } from "./types.js";
-import { errorIfAborted } from "./waiting.js";
 
 const retryAfterMs = 500;
 
-interface Reader {
+interface PendingRead {
   readonly deadlineMs: number;
   readonly options: Partial<WaitOptions>;
   readonly resolve: () => void;
@@ -20,7 +20,7 @@ interface Reader {
 
 /** The reads that share one read index. `index` is set once the leader has confirmed the round. */
 interface Round {
-  readers: readonly Reader[];
+  readers: readonly PendingRead[];
   readonly requestIds: number[];
   requestedMs: number;
   index: number | undefined;
@@ -31,12 +31,12 @@ export interface LinearizableReadsOptions {
   /** Returns a request id that no other request of this member uses. */
   readonly nextRequestId: () => number;
   /** Submits a ReadIndex request to the Raft core. */
-  readonly ask: (requestId: number) => void;
+  readonly requestReadIndex: (requestId: number) => void;
 }
 
 export class LinearizableReads {
   private readonly options: LinearizableReadsOptions;
-  private arriving: Reader[] = [];
+  private nextRoundReaders: PendingRead[] = [];
   private rounds: Round[] = [];
   slowCount = 0;
   failedCount = 0;
@@ -47,17 +47,17 @@ export class LinearizableReads {
 
   wait(nowMs: number, options: Partial<WaitOptions> = {}): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.arriving.push({ deadlineMs: nowMs + this.options.timeoutMs, options, resolve, reject });
+      this.nextRoundReaders.push({ deadlineMs: nowMs + this.options.timeoutMs, options, resolve, reject });
     });
   }
 
   /** Starts one round for all reads that have arrived since the last round. Called once per iteration of the Raft driver's loop. */
   startRound(nowMs: number): void {
-    if (this.arriving.length === 0) return;
-    const round: Round = { readers: this.arriving, requestIds: [], requestedMs: nowMs, index: undefined };
-    this.arriving = [];
+    if (this.nextRoundReaders.length === 0) return;
+    const round: Round = { readers: this.nextRoundReaders, requestIds: [], requestedMs: nowMs, index: undefined };
+    this.nextRoundReaders = [];
     this.rounds.push(round);
-    this.ask(round, nowMs);
+    this.requestReadIndex(round, nowMs);
   }
 
   /** Records the read index that the leader confirmed. A response to any of the round's attempts is valid. */
@@ -88,7 +88,7 @@ export class LinearizableReads {
 
   /** Retries all unconfirmed rounds immediately. Called when a leader becomes known. */
   leaderKnown(nowMs: number): void {
-    for (const round of this.rounds) if (round.index === undefined) this.ask(round, nowMs);
+    for (const round of this.rounds) if (round.index === undefined) this.requestReadIndex(round, nowMs);
   }
 
   /** Called on every tick. Retries unconfirmed rounds, and fails readers that timed out or were cancelled. */
@@ -100,22 +100,22 @@ export class LinearizableReads {
       else if (first.deadlineMs <= nowMs) this.fail(round, status.Timeout);
       else if (round.index === undefined && nowMs - round.requestedMs >= retryAfterMs) {
         this.slowCount += 1;
-        this.ask(round, nowMs);
+        this.requestReadIndex(round, nowMs);
       }
     }
   }
 
   failAll(wireStatus: WireStatus): void {
-    for (const reader of this.arriving) reader.reject(new WireError(wireStatus));
-    this.arriving = [];
+    for (const reader of this.nextRoundReaders) reader.reject(new WireError(wireStatus));
+    this.nextRoundReaders = [];
     for (const round of this.rounds) this.fail(round, wireStatus);
   }
 
-  private ask(round: Round, nowMs: number): void {
+  private requestReadIndex(round: Round, nowMs: number): void {
     const requestId = this.options.nextRequestId();
     round.requestedMs = nowMs;
     round.requestIds.push(requestId);
-    this.options.ask(requestId);
+    this.options.requestReadIndex(requestId);
   }
 
   private fail(round: Round, wireStatus: WireStatus): void {
@@ -126,7 +126,7 @@ export class LinearizableReads {
 }
 
 /** Rejects the reader and returns true if it was cancelled. */
-function isAborted({ options, reject }: Reader): boolean {
+function isAborted({ options, reject }: PendingRead): boolean {
   const abortFailure = errorIfAborted(options);
   if (abortFailure !== undefined) reject(abortFailure);
   return abortFailure !== undefined;

@@ -25,10 +25,10 @@ export class LowDisk {
    * Set if the last incoming snapshot did not fit on the disk. The Raft core does not pause in this case, so the leader sends another
    * snapshot, which may be smaller.
    */
-  private refused: { readonly shortage: DiskShortage; readonly appliedIndex: number } | undefined;
+  private refusedSnapshot: { readonly shortage: DiskShortage; readonly appliedIndex: number } | undefined;
   private readonly options: LowDiskOptions;
   private paused = false;
-  private refusing = false;
+  private isRefusingWrites = false;
   private cooldownTicks = 0;
 
   constructor(options: LowDiskOptions) {
@@ -36,23 +36,23 @@ export class LowDisk {
   }
 
   get shortage(): DiskShortage | undefined {
-    return this.refused?.shortage ?? this.measured;
+    return this.refusedSnapshot?.shortage ?? this.measured;
   }
 
   /** Whether this member has paused replication for lack of disk space. */
   get isPaused(): boolean {
-    return this.options.core.paused || this.refused !== undefined;
+    return this.options.core.paused || this.refusedSnapshot !== undefined;
   }
 
   snapshotChecked(shortage: DiskShortage | undefined): void {
-    this.refused = shortage && { shortage, appliedIndex: this.options.core.appliedIndex };
+    this.refusedSnapshot = shortage && { shortage, appliedIndex: this.options.core.appliedIndex };
   }
 
   /** Called on every Raft tick. */
   tick(): void {
     // If the applied index has advanced, the refused snapshot is not needed any more. This happens if a new leader still has the missing
     // entries.
-    if (this.options.core.appliedIndex !== this.refused?.appliedIndex) this.refused = undefined;
+    if (this.options.core.appliedIndex !== this.refusedSnapshot?.appliedIndex) this.refusedSnapshot = undefined;
     this.handOver();
     this.updatePaused();
     this.updateRefusing();
@@ -87,10 +87,10 @@ export class LowDisk {
 
   private updateRefusing(): void {
     const { core, logger } = this.options;
-    const refusing = core.quorumSpace === "short";
-    if (refusing === this.refusing) return;
-    this.refusing = refusing;
-    if (refusing) {
+    const isRefusingWrites = core.quorumSpace === "short";
+    if (isRefusingWrites === this.isRefusingWrites) return;
+    this.isRefusingWrites = isRefusingWrites;
+    if (isRefusingWrites) {
       const peers = core.membership.voters.filter((id) => core.peer(id)?.diskLow === true);
       logger.warn("no quorum has disk space: refusing writes that add data", {
         "local-disk-low": this.shortage !== undefined,

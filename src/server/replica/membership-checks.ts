@@ -22,7 +22,7 @@ export interface PreparedChange {
   readonly body: CommandBody;
 }
 
-export interface ClusterFacts {
+export interface ClusterStatus {
   readonly members: readonly Member[];
   readonly isRemoved: (id: bigint) => boolean;
   readonly self: bigint;
@@ -59,70 +59,71 @@ const promotionLagEntriesMax = 1000;
 const promotionSilentMsMax = 5000;
 
 /** Validates a change. Throws the same WireError as etcd if the change is not allowed. */
-export function prepareChange(request: ChangeRequest, facts: ClusterFacts): PreparedChange {
+export function prepareChange(request: ChangeRequest, cluster: ClusterStatus): PreparedChange {
   switch (request.kind) {
     case "add":
-      return add(request, facts);
+      return add(request, cluster);
     case "remove":
-      return remove(request.id, facts);
+      return remove(request.id, cluster);
     case "update":
-      return update(request, facts);
+      return update(request, cluster);
     case "promote":
-      return promote(request.id, facts);
+      return promote(request.id, cluster);
   }
 }
 
 /** Runs the checks that need no leader, so that a member without a leader can reject a change immediately. */
-export function checkHealth(request: ChangeRequest, facts: ClusterFacts): void {
-  if (!facts.rules.strict) return;
-  if (request.kind === "add") checkAdd(request, facts);
-  if (request.kind === "remove") checkRemove(request.id, facts);
+export function checkHealth(request: ChangeRequest, cluster: ClusterStatus): void {
+  if (!cluster.rules.strict) return;
+  if (request.kind === "add") checkAdd(request, cluster);
+  if (request.kind === "remove") checkRemove(request.id, cluster);
 }
 
-function add(request: Extract<ChangeRequest, { kind: "add" }>, facts: ClusterFacts): PreparedChange {
-  checkHealth(request, facts);
+function add(request: Extract<ChangeRequest, { kind: "add" }>, cluster: ClusterStatus): PreparedChange {
+  checkHealth(request, cluster);
   const { peerUrls, learner } = request;
-  const id = newMemberId(peerUrls, facts.nowSeconds);
-  if (facts.isRemoved(id)) fail(status.MemberNotFound);
-  if (facts.members.some((member) => member.id === id)) fail(status.MemberExist);
-  refuseUsedUrls(facts.members, peerUrls);
-  const learners = facts.members.filter((member) => member.learner).length;
-  if (learner && learners + 1 > facts.rules.learnersMax) fail(status.TooManyLearners);
+  const id = newMemberId(peerUrls, cluster.nowSeconds);
+  if (cluster.isRemoved(id)) fail(status.MemberNotFound);
+  if (cluster.members.some((member) => member.id === id)) fail(status.MemberExist);
+  refuseUsedUrls(cluster.members, peerUrls);
+  const learners = cluster.members.filter((member) => member.learner).length;
+  if (learner && learners + 1 > cluster.rules.learnersMax) fail(status.TooManyLearners);
   const value = { id, peerUrls: [...peerUrls], learner };
   return { change: { op: learner ? "addLearner" : "addVoter", member: id }, body: { $case: "memberAdd", value } };
 }
 
-function remove(id: bigint, facts: ClusterFacts): PreparedChange {
-  checkHealth({ kind: "remove", id }, facts);
-  requireMember(facts, id);
+function remove(id: bigint, cluster: ClusterStatus): PreparedChange {
+  checkHealth({ kind: "remove", id }, cluster);
+  requireMember(cluster, id);
   // The last voter can never be removed, even without strict checks.
-  if (getVoters(facts).every((voter) => voter.id === id)) fail(status.MemberNotEnoughStarted);
+  if (getVoters(cluster).every((voter) => voter.id === id)) fail(status.MemberNotEnoughStarted);
   return { change: { op: "remove", member: id }, body: { $case: "memberRemove", value: { id } } };
 }
 
-function update(request: Extract<ChangeRequest, { kind: "update" }>, facts: ClusterFacts): PreparedChange {
+function update(request: Extract<ChangeRequest, { kind: "update" }>, cluster: ClusterStatus): PreparedChange {
   const { id, peerUrls } = request;
-  requireMember(facts, id);
+  requireMember(cluster, id);
   refuseUsedUrls(
-    facts.members.filter((member) => member.id !== id),
+    cluster.members.filter((member) => member.id !== id),
     peerUrls,
   );
   const value = { id, peerUrls: [...peerUrls] };
   return { change: { op: "update", member: id }, body: { $case: "memberUpdate", value } };
 }
 
-function promote(id: bigint, facts: ClusterFacts): PreparedChange {
-  const { progress } = facts;
+function promote(id: bigint, cluster: ClusterStatus): PreparedChange {
+  const { progress } = cluster;
   if (progress === undefined) throw new WireError(status.NotLeader);
-  const member = requireMember(facts, id);
-  const { match, silentMs } = getProgress(id, facts.self, progress);
+  const member = requireMember(cluster, id);
+  const { match, silentMs } = getProgress(id, cluster.self, progress);
   if (match < progress.lastIndex * promotionMatch) fail(status.LearnerNotReady);
   if (!member.learner) fail(status.MemberNotLearner);
   if (progress.lastIndex - match > promotionLagEntriesMax) fail(status.LearnerNotReady);
   if (silentMs > promotionSilentMsMax) fail(status.LearnerNotReady);
-  const voters = getVoters(facts);
+  const voters = getVoters(cluster);
   // The learner counts as started, since it has caught up.
-  if (facts.rules.strict && startedCount(voters) + 1 < majority(voters.length + 1)) fail(status.MemberNotEnoughStarted);
+  if (cluster.rules.strict && startedCount(voters) + 1 < majority(voters.length + 1))
+    fail(status.MemberNotEnoughStarted);
   return { change: { op: "promote", member: id }, body: { $case: "memberPromote", value: { id } } };
 }
 
@@ -131,24 +132,24 @@ function getProgress(id: bigint, self: bigint, { lastIndex, of }: LeaderProgress
   return of(id) ?? { match: 0, silentMs: Infinity };
 }
 
-function checkAdd({ learner }: Extract<ChangeRequest, { kind: "add" }>, facts: ClusterFacts): void {
-  const voters = getVoters(facts);
+function checkAdd({ learner }: Extract<ChangeRequest, { kind: "add" }>, cluster: ClusterStatus): void {
+  const voters = getVoters(cluster);
   const started = startedCount(voters);
   const quorum = majority(voters.length + 1);
   // A single-member cluster may always add a second voter, although that voter is needed for the quorum and has not started yet.
-  const second = voters.length === 1 && started === 1;
-  if (!learner && started < quorum && !second) fail(status.MemberNotEnoughStarted);
-  if (voters.length >= 2 && activeCount(voters, facts) < quorum) fail(status.Unhealthy);
+  const isSecondVoter = voters.length === 1 && started === 1;
+  if (!learner && started < quorum && !isSecondVoter) fail(status.MemberNotEnoughStarted);
+  if (voters.length >= 2 && activeCount(voters, cluster) < quorum) fail(status.Unhealthy);
 }
 
-function checkRemove(id: bigint, facts: ClusterFacts): void {
-  if (facts.members.some((member) => member.id === id && member.learner)) return;
-  const voters = getVoters(facts);
-  const left = voters.filter((voter) => voter.id !== id);
-  if (startedCount(left) < majority(left.length)) fail(status.MemberNotEnoughStarted);
+function checkRemove(id: bigint, cluster: ClusterStatus): void {
+  if (cluster.members.some((member) => member.id === id && member.learner)) return;
+  const voters = getVoters(cluster);
+  const remainingVoters = voters.filter((voter) => voter.id !== id);
+  if (startedCount(remainingVoters) < majority(remainingVoters.length)) fail(status.MemberNotEnoughStarted);
   // An unreachable member is not part of the active quorum, so removing it is safe.
-  if (id !== facts.self && facts.activeForMs(id) === undefined) return;
-  const active = activeCount(voters, facts);
+  if (id !== cluster.self && cluster.activeForMs(id) === undefined) return;
+  const active = activeCount(voters, cluster);
   if (active - 1 < 1 + Math.floor((voters.length - 1) / 2)) fail(status.Unhealthy);
 }
 
@@ -156,7 +157,7 @@ function fail(wireStatus: WireStatus): never {
   throw new WireError(wireStatus);
 }
 
-function getVoters({ members }: ClusterFacts): readonly Member[] {
+function getVoters({ members }: ClusterStatus): readonly Member[] {
   return members.filter(({ learner }) => !learner);
 }
 
@@ -166,11 +167,11 @@ function startedCount(members: readonly Member[]): number {
 }
 
 /** Counts this member and the peers that have been active for at least `healthyMs`. */
-function activeCount(members: readonly Member[], { self, activeForMs }: ClusterFacts): number {
+function activeCount(members: readonly Member[], { self, activeForMs }: ClusterStatus): number {
   return members.filter(({ id }) => id === self || (activeForMs(id) ?? 0) >= healthyMs).length;
 }
 
-function requireMember({ members }: ClusterFacts, id: bigint): Member {
+function requireMember({ members }: ClusterStatus, id: bigint): Member {
   const member = members.find((candidate) => candidate.id === id);
   if (member === undefined) throw new WireError(status.MemberNotFound);
   return member;

@@ -3,9 +3,9 @@ import type { RaftCore } from "../raft/core.js";
 import type { Identity } from "../raft-log/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import type { LogRunner, StateRunner, WorkObserver } from "../workers/types.js";
+import type { LogRunner, StateRunner, WorkObserver } from "../workers/runner-interfaces.js";
+import type { AutoCompactionRule, RevisionHistory } from "./auto-and-log-compaction.js";
 import type { DiskSpace } from "./ballast.js";
-import type { AutoCompactionRule, RevisionHistory } from "./compaction.js";
 import type { AppliedListener, PeerAddress, Peers, SnapshotFiles } from "./types.js";
 
 export interface ReplicaLimits {

@@ -7,11 +7,11 @@ import type { MemberId } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { HashResult, Member, StateReader } from "../state/types.js";
-import type { ReplicaLeases } from "./leases.js";
-import type { MembershipChanges } from "./membership.js";
+import { deadline, orAborted, pause } from "./cancellation.js";
+import type { ReplicaLeases } from "./lease-renewal.js";
+import type { MembershipChanges } from "./membership-changes.js";
 import type { ChangeRequest } from "./membership-checks.js";
 import type { Peers, WaitOptions } from "./types.js";
-import { deadline, orAborted, pause } from "./waiting.js";
 
 type ResponseKind = NonNullable<Answer["kind"]>;
 
@@ -153,7 +153,7 @@ export class LeaderCalls {
   }
 
   /** Rejects with NoLeader, NotPrimaryLessor, Timeout, Stopped, or the leader's error. */
-  async ask<T>(call: LeaderCall<T>, { signal }: WaitOptions): Promise<T> {
+  async run<T>(call: LeaderCall<T>, { signal }: WaitOptions): Promise<T> {
     const { clock, core, requestTimeoutMs } = this.options;
     const deadlineMs = clock.monotonicMs() + requestTimeoutMs;
     for (;;) {

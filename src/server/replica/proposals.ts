@@ -14,8 +14,8 @@
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { Applied } from "../state/types.js";
+import { errorIfAborted } from "./cancellation.js";
 import type { Outcome, WaitOptions } from "./types.js";
-import { errorIfAborted } from "./waiting.js";
 
 interface WaitingCall extends Submission {
   readonly sequence: number;
@@ -38,7 +38,7 @@ export interface Submission {
 }
 
 /** The information needed to choose among etcd's timeout errors. Times are monotonic, in ms. */
-export interface TimeoutFacts {
+export interface TimeoutContext {
   readonly nowMs: number;
   readonly electionTimeoutMs: number;
   /** The time at which this member learned of the latest leader. Undefined if there has been none. */
@@ -58,7 +58,7 @@ export interface ProposalsOptions {
   /** Returns the current term. */
   readonly term: () => number;
   /** Proposes a command to the core. */
-  readonly give: (requestId: number, data: Uint8Array) => void;
+  readonly propose: (requestId: number, data: Uint8Array) => void;
 }
 
 /** Commands smaller than this bypass the window, so that locks and leases never wait behind a bulk load. */
@@ -192,7 +192,7 @@ export class Proposals {
       this.queued.delete(call);
       this.heldBytes -= call.data.byteLength;
       call.deadlineMs = Math.max(call.deadlineMs, Math.min(this.lastTickMs, call.startedMs + timeoutMs) + timeoutMs);
-      this.give(call);
+      this.propose(call);
     }
   }
 
@@ -205,35 +205,35 @@ export class Proposals {
   }
 
   /** Fails every call that was cancelled or is past its deadline. */
-  expire(facts: TimeoutFacts): void {
-    this.lastTickMs = facts.nowMs;
+  expire(context: TimeoutContext): void {
+    this.lastTickMs = context.nowMs;
     for (const call of this.waiting.values()) {
       const abortFailure = errorIfAborted(call.options);
       if (abortFailure !== undefined) this.failWith(call.sequence, abortFailure);
-      else if (call.deadlineMs <= facts.nowMs) this.fail(call.sequence, this.timeoutStatus(call, facts));
+      else if (call.deadlineMs <= context.nowMs) this.fail(call.sequence, this.timeoutStatus(call, context));
     }
     // Empty the window if it has stalled. A command that was lost in transit or is included in a snapshot is never applied here, and must
     // not block the queue.
-    this.stalledSinceMs ??= facts.nowMs;
-    const isStalled = facts.nowMs - this.stalledSinceMs >= stalledElections * facts.electionTimeoutMs;
+    this.stalledSinceMs ??= context.nowMs;
+    const isStalled = context.nowMs - this.stalledSinceMs >= stalledElections * context.electionTimeoutMs;
     if (isStalled) for (const call of this.inflight) this.leaveWindow(call);
     if (this.inflight.size === 0) this.stalledSinceMs = undefined;
   }
 
   private proposeOrQueue(call: WaitingCall, order: "in order" | "overtake" = "in order"): void {
-    const isBehind = order === "in order" && this.queued.size > 0;
-    const mustWait = usesWindow(call) && (isBehind || this.inflightBytes >= this.options.windowBytes);
-    if (!mustWait) this.give(call);
+    const hasEarlierCalls = order === "in order" && this.queued.size > 0;
+    const mustWait = usesWindow(call) && (hasEarlierCalls || this.inflightBytes >= this.options.windowBytes);
+    if (!mustWait) this.propose(call);
     else if (this.reserve(call)) this.queued.add(call);
   }
 
-  private give(call: WaitingCall): void {
+  private propose(call: WaitingCall): void {
     if (usesWindow(call)) {
       this.inflight.add(call);
       this.inflightBytes += call.data.byteLength;
     }
     call.term = this.options.term();
-    this.options.give(call.attempt, call.data);
+    this.options.propose(call.attempt, call.data);
   }
 
   private leaveWindow(call: WaitingCall): void {
@@ -246,12 +246,12 @@ export class Proposals {
     return !this.held.has(call.sequence) && !this.queued.has(call);
   }
 
-  private timeoutStatus(call: WaitingCall, facts: TimeoutFacts): WireStatus {
+  private timeoutStatus(call: WaitingCall, context: TimeoutContext): WireStatus {
     // The command was definitely not appended, so the client may retry it.
     if (this.queued.has(call)) return status.TooManyRequests;
-    const connectionLost = facts.connectionLost(call.startedMs);
+    const connectionLost = context.connectionLost(call.startedMs);
     if (this.held.has(call.sequence) && !connectionLost) return status.ContextDeadlineExceeded;
-    const { leaderElectedMs, electionTimeoutMs } = facts;
+    const { leaderElectedMs, electionTimeoutMs } = context;
     if (leaderElectedMs !== undefined) {
       const duringElection =
         call.startedMs > leaderElectedMs - 2 * electionTimeoutMs && call.startedMs < leaderElectedMs;

@@ -16,7 +16,7 @@ import type {
   SnapshotMeta,
 } from "../raft/types.js";
 import type { Applied } from "../state/types.js";
-import type { LogRunner, StateRunner } from "../workers/types.js";
+import type { LogRunner, StateRunner } from "../workers/runner-interfaces.js";
 
 export interface RaftDriverOptions {
   readonly core: RaftCore;
@@ -55,9 +55,9 @@ export class RaftDriver {
   private submittedIndex: number;
   /** Results of entries that were applied before the core emitted them in an `apply` effect. */
   private readonly early: Applied[] = [];
-  private claimEarly: (() => void) | undefined;
+  private onEarlyResults: (() => void) | undefined;
   /** Applies that are deferred while applying is paused. Undefined if it is not paused. */
-  private held: Apply[] | undefined;
+  private deferredApplies: Apply[] | undefined;
   private whenIdle: (() => void)[] = [];
   private scheduled = false;
   private running = false;
@@ -96,13 +96,13 @@ export class RaftDriver {
 
   /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. Pauses must not overlap. */
   async pauseApplying(): Promise<() => void> {
-    this.held ??= [];
+    this.deferredApplies ??= [];
     if (this.applying > 0) await new Promise<void>((resolve) => this.whenIdle.push(resolve));
     return () => {
-      const { held } = this;
-      this.held = undefined;
+      const { deferredApplies } = this;
+      this.deferredApplies = undefined;
       if (this.stopped) return;
-      for (const apply of held ?? []) this.apply(apply);
+      for (const apply of deferredApplies ?? []) this.apply(apply);
     };
   }
 
@@ -138,7 +138,7 @@ export class RaftDriver {
       if (install === undefined) this.finished(write);
       else this.install(install, write);
     });
-    if (this.held === undefined) this.applyEarly();
+    if (this.deferredApplies === undefined) this.applyEarly();
   }
 
   /**
@@ -154,7 +154,7 @@ export class RaftDriver {
     ) {
       this.submitToState(next, (batch) => {
         this.early.push(...batch);
-        this.claimEarly?.();
+        this.onEarlyResults?.();
       });
     }
   }
@@ -189,9 +189,9 @@ export class RaftDriver {
   private apply(apply: Apply): void {
     const early = Math.min(this.submittedIndex - apply.first + 1, apply.entries.length);
     if (early > 0) {
-      this.claim(apply, early);
-    } else if (this.held !== undefined) {
-      this.held.push(apply);
+      this.completeEarlyApply(apply, early);
+    } else if (this.deferredApplies !== undefined) {
+      this.deferredApplies.push(apply);
     } else {
       this.submitToState(apply.entries, (batch) => this.applied(apply.entries, batch));
     }
@@ -204,16 +204,16 @@ export class RaftDriver {
   }
 
   /** Completes an apply whose first `count` entries were submitted early. */
-  private claim({ entries, last }: Apply, count: number): void {
-    this.claimEarly = () => {
+  private completeEarlyApply({ entries, last }: Apply, count: number): void {
+    this.onEarlyResults = () => {
       if (this.early.length < count) return;
-      this.claimEarly = undefined;
+      this.onEarlyResults = undefined;
       this.applied(entries.slice(0, count), this.early.splice(0, count));
-      const rest = entries.slice(count);
-      const [next] = rest;
-      if (next !== undefined && !this.stopped) this.apply({ first: next.index, last, entries: rest });
+      const remaining = entries.slice(count);
+      const [next] = remaining;
+      if (next !== undefined && !this.stopped) this.apply({ first: next.index, last, entries: remaining });
     };
-    this.claimEarly();
+    this.onEarlyResults();
   }
 
   private applied(entries: readonly Entry[], batch: readonly Applied[]): void {

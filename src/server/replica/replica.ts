@@ -7,7 +7,7 @@ import type { DiskShortage } from "../../base/disk-shortage.js";
 import { majority } from "../raft/membership.js";
 import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raft/types.js";
 import { type Caller, serverCaller } from "../state/auth-types.js";
-import { encodeCommand } from "../state/command.js";
+import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
 import {
   type Components,
@@ -16,11 +16,11 @@ import {
   getRaftStatus,
   type RaftStatus,
   type ReplicaCounts,
-} from "./components.js";
-import type { ReplicaLeases } from "./leases.js";
-import type { Maintenance } from "./maintenance.js";
-import type { MembershipChanges } from "./membership.js";
+} from "./component-wiring.js";
+import type { ReplicaLeases } from "./lease-renewal.js";
+import type { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaOptions } from "./options.js";
+import type { Maintenance } from "./physical-compaction-and-defrag.js";
 import { RaftDriver } from "./raft-driver.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
@@ -130,7 +130,7 @@ export class LocalReplica implements Replica {
    * Whether the transport should refuse member `id`. A removed member is refused after it has had a few seconds to learn of its removal.
    */
   isRemoved(id: bigint): boolean {
-    return this.components.links.isCutOff(id);
+    return this.components.links.isRemovedAndDisconnected(id);
   }
 
   /** Whether a leader is known and this member has not paused replication for lack of disk space. */
@@ -415,11 +415,11 @@ export class LocalReplica implements Replica {
   private connectionLost(sinceMs: number): boolean {
     const { core, peers, identity } = this.options;
     if (core.leader === undefined) return false;
-    const held = (id: bigint): boolean =>
+    const stayedConnected = (id: bigint): boolean =>
       id === identity.memberId || (peers.connectedSinceMs(id) ?? Infinity) < sinceMs;
-    if (core.leader !== identity.memberId) return !held(core.leader);
+    if (core.leader !== identity.memberId) return !stayedConnected(core.leader);
     const { voters } = core.membership;
-    return voters.filter(held).length < majority(voters.length);
+    return voters.filter(stayedConnected).length < majority(voters.length);
   }
 
   private fatal(error: unknown): void {

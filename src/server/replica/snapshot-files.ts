@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import { syncHandle } from "../../base/disk-sync.js";
 import type { Logger } from "../runtime/logger.js";
-import { removeDatabase } from "../sqlite/files.js";
+import { removeDatabase } from "../sqlite/data-directory-files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
 
 /**
@@ -96,13 +96,13 @@ class Removals {
     this.logger = logger;
     for (const name of readdirSync(dir).filter((found) => removedName.test(found))) {
       this.count = Math.max(this.count, Number(/\d+/.exec(name)));
-      this.free(join(dir, name));
+      this.deleteInBackground(join(dir, name));
     }
   }
 
   /** Deletes a database. Its WAL is also deleted in the background, because the WAL can be as large as the database. */
   remove(name: string): void {
-    for (const doomed of [name, `${name}-wal`]) this.moveAway(join(this.dir, doomed));
+    for (const fileName of [name, `${name}-wal`]) this.renameAndDelete(join(this.dir, fileName));
     removeDatabase(join(this.dir, name));
   }
 
@@ -110,19 +110,19 @@ class Removals {
     await Promise.all(this.inFlight);
   }
 
-  private moveAway(path: string): void {
-    const away = join(this.dir, `removed-${this.count + 1}.tmp`);
+  private renameAndDelete(path: string): void {
+    const tempPath = join(this.dir, `removed-${this.count + 1}.tmp`);
     try {
-      renameSync(path, away);
+      renameSync(path, tempPath);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
       throw error;
     }
     this.count += 1;
-    this.free(away);
+    this.deleteInBackground(tempPath);
   }
 
-  private free(path: string): void {
+  private deleteInBackground(path: string): void {
     const work = rm(path, { force: true })
       .catch((error: unknown) => this.logger.warn("failed to delete a file", { path, error }))
       .finally(() => this.inFlight.delete(work));
@@ -209,7 +209,7 @@ class LocalFileWriter implements FileWriter {
  * Wraps the callbacks of the log runner and the state runner in promises. The promises are rejected when the member stops, because a runner
  * that has failed never calls back.
  */
-export class Reports {
+export class RunnerCallbacks {
   private readonly stops = new Set<() => void>();
   private stopped = false;
 

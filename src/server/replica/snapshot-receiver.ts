@@ -8,9 +8,9 @@ import type { RaftCore } from "../raft/core.js";
 import type { RaftEvent, SnapshotMeta } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { nextStateFile } from "../sqlite/files.js";
-import type { StateFileCheck } from "../state/inspect.js";
-import type { StateRunner } from "../workers/types.js";
+import { nextStateFile } from "../sqlite/data-directory-files.js";
+import type { StateFileCheck } from "../state/inspect-state-file.js";
+import type { StateRunner } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
 import type { FileLock } from "./snapshot-files.js";
@@ -236,7 +236,7 @@ class IncomingSnapshot implements SnapshotSink {
       await writer.finish();
       const nowMs = clock.monotonicMs();
       observer?.snapshotStored({ totalMs: nowMs - this.startedMs, syncMs: nowMs - syncingMs });
-      isInstalled = await this.options.install(this.verified(name, await this.received(name)));
+      isInstalled = await this.options.install(this.verifyAgainstHeader(name, await this.checkReceivedFile(name)));
     } finally {
       if (!isInstalled) this.options.files.remove(name);
     }
@@ -260,20 +260,20 @@ class IncomingSnapshot implements SnapshotSink {
     this.resolveEnded();
   }
 
-  private async received(name: string): Promise<StateFileCheck> {
+  private async checkReceivedFile(name: string): Promise<StateFileCheck> {
     const { state, dataDir, stopped } = this.options;
-    const reception = new Promise<StateFileCheck>((resolve) => state.receive(join(dataDir, name), resolve));
+    const fileCheck = new Promise<StateFileCheck>((resolve) => state.receive(join(dataDir, name), resolve));
     const stop = stopped.then(() => {
       throw new SnapshotRefused("this member is stopping");
     });
-    return Promise.race([reception, stop]);
+    return Promise.race([fileCheck, stop]);
   }
 
   /** Checks that the file matches the announced snapshot and returns its metadata. Throws SnapshotRefused. */
-  private verified(name: string, reception: StateFileCheck): SnapshotMeta {
+  private verifyAgainstHeader(name: string, fileCheck: StateFileCheck): SnapshotMeta {
     const { head, options } = this;
-    if (reception.kind === "refused") throw new SnapshotRefused(reception.why);
-    const { facts } = reception;
+    if (fileCheck.kind === "refused") throw new SnapshotRefused(fileCheck.why);
+    const { facts } = fileCheck;
     if (facts.clusterId !== options.clusterId) throw new SnapshotRefused("the snapshot belongs to another cluster");
     const { appliedIndex: index, appliedTerm: term, membership } = facts;
     if (index !== head.index || term !== head.term)

@@ -11,13 +11,13 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import type { RaftCore } from "../raft/core.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { ExportFailed } from "../sqlite/failure.js";
-import type { StateImage, StateRunner, StateSummary } from "../workers/types.js";
+import { ExportFailed } from "../sqlite/storage-errors.js";
+import type { StateImage, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { type DiskSpace, freeBytesMin } from "./ballast.js";
+import { errorIfAborted, pause } from "./cancellation.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
-import type { Reports } from "./snapshot-files.js";
+import type { RunnerCallbacks } from "./snapshot-files.js";
 import type { SnapshotFiles, SnapshotStream, WaitOptions } from "./types.js";
-import { errorIfAborted, pause } from "./waiting.js";
 
 export interface SnapshotSourceOptions {
   readonly core: Pick<RaftCore, "appliedIndex">;
@@ -27,7 +27,7 @@ export interface SnapshotSourceOptions {
   readonly dataDir: string;
   readonly files: Pick<SnapshotFiles, "names" | "remove" | "open">;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
-  readonly reports: Reports;
+  readonly reports: RunnerCallbacks;
   readonly observer: Pick<ReplicaObserver, "exported"> | undefined;
 }
 
@@ -254,13 +254,13 @@ class Transfer implements SnapshotStream {
   idleMs = 0;
   private readonly image: StateImage;
   private readonly cancelled = new AbortController();
-  private leave: (() => void) | undefined;
+  private onRelease: (() => void) | undefined;
   private position = 0;
 
-  constructor(image: StateImage, leave: () => void) {
+  constructor(image: StateImage, onRelease: () => void) {
     ({ index: this.index, term: this.term, sizeBytes: this.sizeBytes } = image);
     this.image = image;
-    this.leave = leave;
+    this.onRelease = onRelease;
   }
 
   get signal(): AbortSignal {
@@ -285,14 +285,14 @@ class Transfer implements SnapshotStream {
   }
 
   cancel(error: WireError): void {
-    if (this.leave === undefined) return;
+    if (this.onRelease === undefined) return;
     this.release();
     this.cancelled.abort(error);
   }
 
   private release(): void {
-    const { leave } = this;
-    this.leave = undefined;
-    leave?.();
+    const { onRelease } = this;
+    this.onRelease = undefined;
+    onRelease?.();
   }
 }

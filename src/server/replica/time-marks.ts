@@ -7,10 +7,10 @@
  * members support them. They are also suspended while a change of the cluster version is proposed but not yet applied.
  */
 import type { RaftEvent } from "../raft/types.js";
-import { encodeTimeMark } from "../state/command.js";
-import { packSpan, type TimeSpan } from "../state/milliseconds.js";
+import { encodeTimeMark } from "../state/command-codec.js";
+import { packSpan, type TimeSpan } from "../state/timestamp-milliseconds.js";
 import { supportsTimeMarks } from "../state/timestamp-recorder.js";
-import { ClockCheck } from "./clock-check.js";
+import { ClockJumpCheck } from "./clock-jump-check.js";
 import type { ReplicaOptions } from "./options.js";
 
 /** Token bucket that limits the rate of marks: on average one mark per `intervalMs`, with bursts of up to `burst` marks. */
@@ -29,8 +29,8 @@ export class TimeMarks {
   private span: TimeSpan | undefined;
   /** The monotonic time at which the bucket is full again. */
   private fullAtMs = 0;
-  private readonly clockCheck = new ClockCheck();
-  private newest: number | undefined;
+  private readonly clockCheck = new ClockJumpCheck();
+  private latestMarkRequestId: number | undefined;
   /** The pending change of the cluster version. No mark may follow this change in the log until its result is known. */
   private version: { readonly requestId: number; readonly term: number } | undefined;
 
@@ -77,7 +77,7 @@ export class TimeMarks {
     // If the clock has jumped backwards and is suspect, record 0, which the state machine treats as an unknown time.
     const seconds = this.clockCheck.isSuspect({ wallMs, monotonicMs }) ? 0 : Math.floor(wallMs / 1000);
     const sequence = nextRequestId();
-    this.newest = sequence;
+    this.latestMarkRequestId = sequence;
     const request = { origin: identity.memberId, boot: bootCount, sequence };
     step({
       kind: "propose",
@@ -98,7 +98,7 @@ export class TimeMarks {
 
   /** Called when the core has rejected a request. */
   refused(requestId: number): void {
-    if (requestId === this.newest) this.span = undefined;
+    if (requestId === this.latestMarkRequestId) this.span = undefined;
     this.applied(requestId);
   }
 }

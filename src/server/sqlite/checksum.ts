@@ -5,7 +5,7 @@
 import zlib from "node:zlib";
 import { invariant } from "../../base/invariant.js";
 import type { Database } from "./database.js";
-import { StorageFailure } from "./failure.js";
+import { StorageFailure } from "./storage-errors.js";
 
 /**
  * Node 18 lacks `zlib.crc32`. A named import would fail there before litecd could report the unsupported Node version, so the function is
@@ -18,18 +18,18 @@ export const positionMax = 2 ** 48;
 
 // Scratch buffers for the fixed-size fields of a row. These fields are checksummed last, because zlib discards the running checksum when it
 // is given an empty buffer.
-const entryHead = Buffer.alloc(13);
-const revisionHead = new Uint8Array(17);
-const revisionHeadView = new DataView(revisionHead.buffer);
-const keyHead = new Uint8Array(33);
-const keyHeadView = new DataView(keyHead.buffer);
+const entryFields = Buffer.alloc(13);
+const revisionFields = new Uint8Array(17);
+const revisionFieldsView = new DataView(revisionFields.buffer);
+const keyFields = new Uint8Array(33);
+const keyFieldsView = new DataView(keyFields.buffer);
 
 /** Checksum of a log entry over index, term, kind and data. Index and term are below {@link positionMax}. */
 export function entryChecksum(index: number, term: number, kindCode: number, data: Uint8Array): number {
-  entryHead.writeUIntLE(index, 0, 6);
-  entryHead.writeUIntLE(term, 6, 6);
-  entryHead.writeUInt8(kindCode, 12);
-  return crc32(entryHead, crc32(data));
+  entryFields.writeUIntLE(index, 0, 6);
+  entryFields.writeUIntLE(term, 6, 6);
+  entryFields.writeUInt8(kindCode, 12);
+  return crc32(entryFields, crc32(data));
 }
 
 /** A row of the Raft log. */
@@ -64,10 +64,10 @@ export function pairChecksum(kv: Uint8Array): number {
  * tombstone flag and the checksum of the encoded KeyValue.
  */
 export function revisionChecksum(id: bigint, previous: bigint, deleted: boolean, pair: number): number {
-  revisionHeadView.setBigInt64(0, id, true);
-  revisionHeadView.setBigInt64(8, previous, true);
-  revisionHead[16] = deleted ? 1 : 0;
-  return crc32(revisionHead, pair);
+  revisionFieldsView.setBigInt64(0, id, true);
+  revisionFieldsView.setBigInt64(8, previous, true);
+  revisionFields[16] = deleted ? 1 : 0;
+  return crc32(revisionFields, pair);
 }
 
 /** The latest change of a key. `dead` is true for a tombstone. */
@@ -81,12 +81,12 @@ export interface KeyRow {
 
 /** Checksum of a row of the key index, which consists of the tables `cur` and `young`. */
 export function keyChecksum(key: Uint8Array, row: KeyRow): number {
-  keyHeadView.setBigInt64(0, row.id, true);
-  keyHeadView.setBigInt64(8, row.createRevision, true);
-  keyHeadView.setBigInt64(16, row.version, true);
-  keyHeadView.setBigInt64(24, row.lease, true);
-  keyHead[32] = row.dead ? 1 : 0;
-  return crc32(keyHead, crc32(key));
+  keyFieldsView.setBigInt64(0, row.id, true);
+  keyFieldsView.setBigInt64(8, row.createRevision, true);
+  keyFieldsView.setBigInt64(16, row.version, true);
+  keyFieldsView.setBigInt64(24, row.lease, true);
+  keyFields[32] = row.dead ? 1 : 0;
+  return crc32(keyFields, crc32(key));
 }
 
 /** A column value in a small table. An integer has the same checksum whether it is a `number` or a `bigint`. */

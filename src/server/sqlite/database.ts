@@ -6,10 +6,10 @@ import { syncData, syncDataAsync } from "../../base/disk-sync.js";
 import { freeBytesIn } from "../../base/free-space.js";
 import { invariant } from "../../base/invariant.js";
 import { compareVersions } from "../../base/versions.js";
+import { companionPath, createFile, reserveFreeSpace } from "./data-directory-files.js";
 import { type Access, openSqlite } from "./driver.js";
-import { asFailure, isDiskFull, StorageFailure, StorageRefused } from "./failure.js";
-import { companionPath, createFile, reserveFreeSpace } from "./files.js";
 import { migrateDown, migrateUp, type Schema } from "./migrations.js";
+import { asFailure, isDiskFull, StorageFailure, StorageRefused } from "./storage-errors.js";
 
 export type Statement<Parameters extends unknown[] = unknown[], Row = unknown> = BetterSqlite3.Statement<
   Parameters,

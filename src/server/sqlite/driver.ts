@@ -4,7 +4,7 @@
  */
 import { createRequire } from "node:module";
 import type BetterSqlite3 from "better-sqlite3";
-import { asFailure, StorageRefused } from "./failure.js";
+import { asFailure, StorageRefused } from "./storage-errors.js";
 
 type Driver = typeof BetterSqlite3;
 
@@ -40,14 +40,14 @@ let driver: Driver | undefined;
 /** Whether a connection may write. `readOnly` requires the file to exist. */
 export type Access = "readWrite" | "readOnly";
 
-/** Opens a database file. Throws {@link StorageRefused} `missingDriver` if the driver cannot be loaded. */
+/** Opens a database file. Throws {@link StorageRefused} `missingDriverError` if the driver cannot be loaded. */
 export function openSqlite(path: string, access: Access = "readWrite"): BetterSqlite3.Database {
   driver ??= loadDriver();
   try {
     return new driver(path, { readonly: access === "readOnly", fileMustExist: access === "readOnly" });
   } catch (error) {
     // The native addon is loaded by the first constructor call, not by the import.
-    if (isLoadError(error)) throw missingDriver(error);
+    if (isLoadError(error)) throw missingDriverError(error);
     throw error;
   }
 }
@@ -84,7 +84,7 @@ function loadDriver(): Driver {
     return load("better-sqlite3") as Driver;
   } catch (error) {
     if (error instanceof StorageRefused) throw error;
-    throw missingDriver(error);
+    throw missingDriverError(error);
   }
 }
 
@@ -111,7 +111,7 @@ export function assertLoadable(driverVersion: string, napiVersion: number, loade
   );
 }
 
-function missingDriver(cause: unknown): StorageRefused {
+function missingDriverError(cause: unknown): StorageRefused {
   const text = cause instanceof Error ? cause.message : String(cause);
   if (errorCode(cause) === embeddedFailure) return new StorageRefused("missingDriver", text, { cause });
   if (errorCode(cause) === "ERR_DLOPEN_FAILED") {

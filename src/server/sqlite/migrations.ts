@@ -2,7 +2,7 @@
 import type BetterSqlite3 from "better-sqlite3";
 import { compareVersions } from "../../base/versions.js";
 import type { Access } from "./driver.js";
-import { StorageRefused } from "./failure.js";
+import { StorageRefused } from "./storage-errors.js";
 
 /** The connection, inside a migration's transaction. */
 export type MigrationConnection = Pick<BetterSqlite3.Database, "exec" | "prepare">;
@@ -57,7 +57,7 @@ export interface SchemaTarget {
 export function migrateUp(connection: BetterSqlite3.Database, { path, schema, access, older }: SchemaTarget): void {
   const [found, known] = [storedVersion(connection), latestSchemaVersion(schema)];
   if (found === 0 && access !== "readOnly" && isEmpty(connection)) {
-    connection.exec(`BEGIN IMMEDIATE; ${schema.create}; ${signature(known)}; COMMIT`);
+    connection.exec(`BEGIN IMMEDIATE; ${schema.create}; ${setVersionSql(known)}; COMMIT`);
     return;
   }
   if (connection.pragma("application_id", { simple: true }) !== applicationId || found < 1) {
@@ -123,10 +123,10 @@ function isEmpty(connection: BetterSqlite3.Database): boolean {
 function migrate(connection: BetterSqlite3.Database, version: number, work: () => void): void {
   connection.exec("BEGIN IMMEDIATE");
   work();
-  connection.exec(`${signature(version)}; COMMIT`);
+  connection.exec(`${setVersionSql(version)}; COMMIT`);
 }
 
 /** Returns SQL that sets the file's application ID and schema version. */
-function signature(version: number): string {
+function setVersionSql(version: number): string {
   return `PRAGMA application_id = ${applicationId}; PRAGMA user_version = ${version}`;
 }

@@ -13,10 +13,10 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { StorageRefused } from "./failure.js";
-import { companionPath, createScratchDirectory } from "./files.js";
+import { companionPath, createScratchDirectory } from "./data-directory-files.js";
 import { upgradeFile } from "./migrate-file.js";
 import type { Schema } from "./migrations.js";
+import { StorageRefused } from "./storage-errors.js";
 import { isSystemError } from "./system-errors.js";
 
 export interface OfflineFile {
@@ -37,11 +37,11 @@ export interface OfflineFile {
 export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T {
   const { path, descriptor } = file;
   if (descriptor === undefined) {
-    const own = openSync(path, "r");
+    const ownDescriptor = openSync(path, "r");
     try {
-      return readOffline({ ...file, descriptor: own }, read);
+      return readOffline({ ...file, descriptor: ownDescriptor }, read);
     } finally {
-      closeSync(own);
+      closeSync(ownDescriptor);
     }
   }
   try {

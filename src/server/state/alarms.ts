@@ -9,7 +9,7 @@ import {
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { StateHash } from "./hash.js";
 import type { StoredAlarm } from "./small-tables.js";
-import type { StateStore } from "./store.js";
+import type { StateStore } from "./state-file-connection.js";
 import type { Alarm, CommandBody } from "./types.js";
 
 /** The alarms of all members. They are cached in memory, because every command is checked against them. */
@@ -58,7 +58,7 @@ export class Alarms {
   #activate(alarm: StoredAlarm, hash: StateHash): readonly Alarm[] {
     if (toAlarm(alarm).length === 0) return [];
     this.#store.tables.alarms.insert(alarm);
-    hash.note("alarm", alarm.memberId, alarm.type);
+    hash.record("alarm", alarm.memberId, alarm.type);
     this.load();
     return toAlarm(alarm);
   }
@@ -66,7 +66,7 @@ export class Alarms {
   /** Removes only the alarm with exactly this member and type. Member ID 0 and type NONE are not wildcards. */
   #deactivate(alarm: StoredAlarm, hash: StateHash): readonly Alarm[] {
     if (!this.#store.tables.alarms.remove(alarm)) return [];
-    hash.note("disarmed", alarm.memberId, alarm.type);
+    hash.record("disarmed", alarm.memberId, alarm.type);
     this.load();
     return toAlarm(alarm);
   }

@@ -17,11 +17,11 @@ import type {
 } from "../../../proto/gen/internal/command.js";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
-import { type Auth, isRoot, permissionTypes, rootName } from "./auth.js";
+import { type Auth, isRoot, permissionTypes, rootName } from "./auth-store.js";
 import type { AuthChange, User } from "./auth-types.js";
 import type { StateHash } from "./hash.js";
 import type { KeyRange } from "./permissions.js";
-import type { StateStore } from "./store.js";
+import type { StateStore } from "./state-file-connection.js";
 
 /** The state that auth commands modify. */
 export interface AuthContext {
@@ -68,7 +68,7 @@ function enable({ store, hash, auth }: AuthContext): AuthChange | undefined {
   const root = required(auth.user(rootName), status.RootUserNotExist);
   ensure(isRoot(root), status.RootRoleNotExist);
   store.tables.meta.putNumber("auth_enabled", 1);
-  hash.note("authEnabled");
+  hash.record("authEnabled");
   reload(store, auth);
   return { kind: "changed" };
 }
@@ -76,7 +76,7 @@ function enable({ store, hash, auth }: AuthContext): AuthChange | undefined {
 function disable(context: AuthContext): AuthChange | undefined {
   if (!context.auth.enabled) return undefined;
   context.store.tables.meta.putNumber("auth_enabled", 0);
-  context.hash.note("authDisabled");
+  context.hash.record("authDisabled");
   bumpAuthRevision(context);
   return { kind: "allTokensVoid" };
 }
@@ -91,7 +91,7 @@ function userDelete(context: AuthContext, name: string): AuthChange {
   ensure(!context.auth.enabled || name !== rootName, status.InvalidAuthMgmt);
   required(context.auth.user(name), status.UserNotFound);
   context.store.tables.users.remove(name);
-  context.hash.note("userDeleted", name);
+  context.hash.record("userDeleted", name);
   bumpAuthRevision(context);
   return { kind: "userTokensVoid", user: name };
 }
@@ -122,7 +122,7 @@ function roleAdd(context: AuthContext, name: string): AuthChange {
   ensure(name !== "", status.RoleEmpty);
   ensure(context.auth.role(name) === undefined, status.RoleAlreadyExist);
   context.store.tables.roles.insert(name);
-  context.hash.note("roleAdded", name);
+  context.hash.record("roleAdded", name);
   bumpAuthRevision(context);
   return { kind: "changed" };
 }
@@ -135,7 +135,7 @@ function roleDelete(context: AuthContext, name: string): AuthChange {
   store.tables.permissions.removeByRole(name);
   store.tables.roles.remove(name);
   for (const user of auth.users()) if (user.roles.includes(name)) store.tables.users.put(withoutRole(user, name));
-  hash.note("roleDeleted", name);
+  hash.record("roleDeleted", name);
   bumpAuthRevision(context);
   return { kind: "changed" };
 }
@@ -147,7 +147,7 @@ function roleGrantPermission(context: AuthContext, { name, perm }: AuthRoleGrant
   required(context.auth.role(name), status.RoleNotFound);
   const { key, rangeEnd, permType: type } = perm;
   context.store.tables.permissions.put({ role: name, key, rangeEnd, type });
-  context.hash.note("permissionGranted", name, hex(key), hex(rangeEnd), type);
+  context.hash.record("permissionGranted", name, hex(key), hex(rangeEnd), type);
   bumpAuthRevision(context);
   return { kind: "changed" };
 }
@@ -162,7 +162,7 @@ function roleRevokePermission(
   );
   ensure(granted, status.PermissionNotGranted);
   context.store.tables.permissions.remove({ role: name, key, rangeEnd });
-  context.hash.note("permissionRevoked", name, hex(key), hex(rangeEnd));
+  context.hash.record("permissionRevoked", name, hex(key), hex(rangeEnd));
   bumpAuthRevision(context);
   return { kind: "changed" };
 }
@@ -180,7 +180,7 @@ function tokenAssign({ auth }: AuthContext, { user, secretDigest, authRevision }
 
 function putUser(context: AuthContext, user: User): AuthChange {
   context.store.tables.users.put(user);
-  context.hash.note("user", user.name, user.passwordHash, user.noPassword, user.roles);
+  context.hash.record("user", user.name, user.passwordHash, user.noPassword, user.roles);
   bumpAuthRevision(context);
   return { kind: "changed" };
 }

@@ -1,5 +1,5 @@
 /** Types of the auth store: callers, users, roles and permissions. */
-import type { StoredUser } from "./auth.js";
+import type { StoredUser } from "./auth-store.js";
 import type { KeyRange } from "./permissions.js";
 
 /** The identity on whose behalf a command or read runs. The auth store checks permissions when the command is applied. */

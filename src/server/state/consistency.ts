@@ -8,11 +8,11 @@
  */
 import { crc32, type KeyRow } from "../sqlite/checksum.js";
 import type { Database } from "../sqlite/database.js";
-import { contiguousHistoryStart, follows } from "./history.js";
-import { decodePair } from "./key-value.js";
-import { type KeyRef, keyColumns, type StoredKeyRow, unionOfKeyTables } from "./keys.js";
-import { type RevisionRow, revisionColumns, revisionId, revisionOf, type StoredRevision } from "./revisions.js";
-import { openTables, type StateTables } from "./store.js";
+import { type KeyRef, keyColumns, type StoredKeyRow, unionOfKeyTables } from "./key-index.js";
+import { decodePair } from "./key-value-codec.js";
+import { type RevisionRow, revisionColumns, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
+import { openTables, type StateTables } from "./state-file-connection.js";
+import { contiguousHistoryStart, follows } from "./watch-history.js";
 
 /** The tables of a state file contradict each other. The message says how, and contains no keys or values. */
 export class Inconsistent extends Error {
@@ -76,20 +76,29 @@ export function readBounds(tables: StateTables): HistoryBounds {
  */
 export function checkCounters({ meta, marks, timestamps, revisions }: StateTables, bounds: HistoryBounds): void {
   const { revision, compactRevision, contiguousFrom, uncompactedFrom, sweptUntil } = bounds;
-  assertConsistent(compactRevision <= revision, () => beyond("the compact revision is", compactRevision, revision));
+  assertConsistent(compactRevision <= revision, () =>
+    beyondRevisionMessage("the compact revision is", compactRevision, revision),
+  );
   assertConsistent(sweptUntil <= uncompactedFrom, () => "compaction has gone past the compact revision");
   const last = revisions.lastId() ?? 0n;
-  assertConsistent(revisionOf(last) <= revision, () => beyond("it has a change of", revisionOf(last), revision));
+  assertConsistent(revisionOf(last) <= revision, () =>
+    beyondRevisionMessage("it has a change of", revisionOf(last), revision),
+  );
   const newest = revisionId(revision, 0);
   assertConsistent(newest < contiguousFrom || last >= newest, () => `its newest revision ${revision} has no change`);
-  const timed = timestamps.newest()?.first ?? 0;
-  assertConsistent(timed <= revision, () => beyond("it has a timestamp of", timed, revision));
+  const timestampRevision = timestamps.newest()?.first ?? 0;
+  assertConsistent(timestampRevision <= revision, () =>
+    beyondRevisionMessage("it has a timestamp of", timestampRevision, revision),
+  );
   const applied = meta.number("applied_index") ?? 0;
-  const marked = marks.all().at(-1)?.index ?? 0;
-  assertConsistent(marked <= applied, () => `it has the hash of entry ${marked}, but its applied index is ${applied}`);
+  const hashedIndex = marks.all().at(-1)?.index ?? 0;
+  assertConsistent(
+    hashedIndex <= applied,
+    () => `it has the hash of entry ${hashedIndex}, but its applied index is ${applied}`,
+  );
 }
 
-function beyond(what: string, found: number, revision: number): string {
+function beyondRevisionMessage(what: string, found: number, revision: number): string {
   return `${what} revision ${found}, but its stored revision is ${revision}`;
 }
 
@@ -100,15 +109,15 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
   alarms.all();
   for (let after: number | undefined = 0; after !== undefined; ) after = timestamps.after(after, 1000).at(-1)?.first;
   for (let after: number | undefined = 0; after !== undefined; ) after = spans.after(after, 1000).at(-1)?.first;
-  const gone = new Set(removed.all());
-  assertConsistent(!members.all().some(({ id }) => gone.has(id)), () => "a member is also listed as removed");
-  const known = new Set(roles.all());
+  const removedIds = new Set(removed.all());
+  assertConsistent(!members.all().some(({ id }) => removedIds.has(id)), () => "a member is also listed as removed");
+  const roleNames = new Set(roles.all());
   assertConsistent(
-    permissions.all().every(({ role }) => known.has(role)),
+    permissions.all().every(({ role }) => roleNames.has(role)),
     () => "a permission belongs to a missing role",
   );
   // The root role can be granted even if it was never added. Users that were converted from etcd are exempt from this check.
-  const granted = users.all().every((user) => user.roles.every((role) => role === "root" || known.has(role)));
+  const granted = users.all().every((user) => user.roles.every((role) => role === "root" || roleNames.has(role)));
   assertConsistent(granted || convertedRevision > 0, () => "a user has a missing role");
   const canLogIn = meta.number("auth_enabled") !== 1 || users.all().some(({ name }) => name === "root");
   assertConsistent(canLogIn || convertedRevision > 0, () => "authentication is enabled, but the user root is missing");
@@ -117,13 +126,13 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
 function checkChanges(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
   const { revisions } = tables;
   const rows = database.rawStatement<[], RevisionRow>(`SELECT ${revisionColumns} FROM rev r ORDER BY r.id`);
-  let former = bounds.contiguousFrom - 1n;
+  let preceding = bounds.contiguousFrom - 1n;
   for (const row of rows.iterate()) {
     const change = revisions.checked(row);
     const [id, previous] = row;
     if (id >= bounds.contiguousFrom) {
-      assertConsistent(follows(id, former), () => `its history has a gap before revision ${revisionOf(id)}`);
-      former = id;
+      assertConsistent(follows(id, preceding), () => `its history has a gap before revision ${revisionOf(id)}`);
+      preceding = id;
     }
     const { key, version } = decodePair(change.kv);
     const keyHash = crc32(key);
@@ -136,7 +145,7 @@ function checkChanges(database: Database, tables: StateTables, bounds: HistoryBo
 }
 
 /** A change, the previous change of its key, and the key's version after the change (0 for a tombstone). */
-interface Link {
+interface ChangeLink {
   readonly id: bigint;
   readonly previous: bigint;
   readonly version: bigint;
@@ -146,18 +155,18 @@ interface Link {
  * Whether the key's previous change must still exist despite compaction. If the key was recreated (version 1), its previous change is a
  * tombstone, which compaction may already have deleted.
  */
-export function mustKeepPrevious(bounds: HistoryBounds, { id, previous, version }: Link): boolean {
+export function mustKeepPrevious(bounds: HistoryBounds, { id, previous, version }: ChangeLink): boolean {
   return previous >= bounds.uncompactedFrom || (id >= bounds.contiguousFrom && version !== 1n);
 }
 
 function checkKeys(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
   const merged = `${unionOfKeyTables((table) => `SELECT ${keyColumns} FROM ${table} c`)} ORDER BY key`;
-  let former: Uint8Array | undefined;
+  let preceding: Uint8Array | undefined;
   for (const stored of database.rawStatement<[], StoredKeyRow>(merged).iterate()) {
     const row = tables.keys.checked(stored);
-    const isNext = former === undefined || Buffer.compare(former, row.key) < 0;
+    const isNext = preceding === undefined || Buffer.compare(preceding, row.key) < 0;
     assertConsistent(isNext, () => "a key is stored twice or out of order");
-    former = row.key;
+    preceding = row.key;
     balance.add(crc32(row.key), row.id, -1);
     checkLease(tables, bounds, row);
     // A row's checksum ties the row's other columns to the change id. Rows from schema versions 1 and 2 have no checksum, so compare those
@@ -176,7 +185,7 @@ export function checkLease({ leases }: StateTables, { convertedRevision }: Histo
 /** Returns the change that a key's row points to, after verifying that the change belongs to that key and matches the row. */
 export function checkNewestChange({ revisions }: StateTables, row: KeyRow & KeyRef): StoredRevision {
   const change = revisions.find(row.id);
-  if (change === undefined) throw new Inconsistent(danglingKey(row.id));
+  if (change === undefined) throw new Inconsistent(danglingKeyMessage(row.id));
   const pair = decodePair(change.kv);
   const same =
     change.deleted === row.dead &&
@@ -188,7 +197,7 @@ export function checkNewestChange({ revisions }: StateTables, row: KeyRow & KeyR
   return change;
 }
 
-function danglingKey(id: bigint): string {
+function danglingKeyMessage(id: bigint): string {
   return `a key points to a missing change of revision ${revisionOf(id)}`;
 }
 
@@ -201,7 +210,7 @@ function describeImbalance(database: Database): string {
     (table) => `SELECT id FROM ${table} c WHERE NOT EXISTS (SELECT 1 FROM rev WHERE id = c.id)`,
   );
   const [id] = database.rawStatement<[], [bigint]>(`${dangling} LIMIT 1`).get() ?? [];
-  return id === undefined ? "its keys do not match its history of changes" : danglingKey(id);
+  return id === undefined ? "its keys do not match its history of changes" : danglingKeyMessage(id);
 }
 
 const idView = new DataView(new ArrayBuffer(8));

@@ -3,15 +3,15 @@
  * transaction that applies each batch of entries.
  */
 import { invariant } from "../../base/invariant.js";
-import type { ReadPoint } from "./range.js";
-import type { StateSource, StateStore } from "./store.js";
+import type { ReadableRevisions } from "./range.js";
+import type { StateSource, StateStore } from "./state-file-connection.js";
 
 /** Revision of a store before its first write. */
 const firstRevision = 1;
 /** etcd's value for the compact revision before the first compaction. */
 const neverCompacted = -1;
 
-export interface CounterValues extends ReadPoint {
+export interface CounterValues extends ReadableRevisions {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
 }

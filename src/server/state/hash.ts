@@ -4,12 +4,12 @@
  */
 import { status, WireError } from "../../../proto/status.js";
 import { crc32 } from "../sqlite/checksum.js";
-import { keyFieldBytes } from "./key-value.js";
-import type { ReadPoint } from "./range.js";
-import { positionBits, revisionId, type StoredRevision } from "./revisions.js";
-import type { Interval } from "./scan.js";
+import { keyFieldBytes } from "./key-value-codec.js";
+import type { ReadableRevisions } from "./range.js";
+import type { Interval } from "./range-scan.js";
+import { positionBits, revisionId, type StoredRevision } from "./revision-table.js";
 import type { StoredMark } from "./small-tables.js";
-import type { StateSource, StateStore } from "./store.js";
+import type { StateSource, StateStore } from "./state-file-connection.js";
 import type { Compaction, HashResult } from "./types.js";
 
 const positionMask = (1n << positionBits) - 1n;
@@ -19,7 +19,11 @@ const positionMask = (1n << positionBits) - 1n;
  * still be read or watched. The result is the same whether or not compaction has physically deleted the older rows yet. Throws WireError
  * FutureRev or Compacted.
  */
-export function hashKv(store: StateSource, { revision, compactRevision }: ReadPoint, requested: number): HashResult {
+export function hashKv(
+  store: StateSource,
+  { revision, compactRevision }: ReadableRevisions,
+  requested: number,
+): HashResult {
   if (requested > revision) throw new WireError(status.FutureRev);
   if (requested < 0 || (requested > 0 && requested < compactRevision)) throw new WireError(status.Compacted);
   const hashRevision = requested === 0 ? revision : requested;
@@ -30,7 +34,7 @@ export function hashKv(store: StateSource, { revision, compactRevision }: ReadPo
   // The changes up to the compact revision are hashed first. Normally, such a change is included only if it is still its key's current
   // value at `hashRevision`. etcd makes an exception if no key exists at `hashRevision`: it then includes every key's value at the compact
   // revision.
-  const bound = isEmpty(store, end) ? uncompacted : end;
+  const bound = hasNoKeysBefore(store, end) ? uncompacted : end;
   for (const row of scanner.pastChanges(bound, uncompacted)) hash = hashChange(revisions.checked(row), hash);
   for (const change of revisions.between(uncompacted, end)) hash = hashChange(change, hash);
   return { hash, compactRevision, hashRevision, revision };
@@ -46,7 +50,7 @@ export function hashKv(store: StateSource, { revision, compactRevision }: ReadPo
  */
 export function hashCompaction(
   store: StateSource,
-  { revision: newest }: ReadPoint,
+  { revision: newest }: ReadableRevisions,
   { revision, previous }: Compaction,
 ): HashResult | undefined {
   const cursor = store.tables.compactCursor.get();
@@ -55,7 +59,7 @@ export function hashCompaction(
 }
 
 /** Whether the store had no keys just before the change with id `bound`. */
-function isEmpty({ tables: { scanner } }: StateSource, bound: bigint): boolean {
+function hasNoKeysBefore({ tables: { scanner } }: StateSource, bound: bigint): boolean {
   const interval: Interval = { kind: "from", from: new Uint8Array(0) };
   return scanner.past({ interval, order: "keyAscending", filter: undefined, rowsMax: 1 }, bound).length === 0;
 }
@@ -74,10 +78,10 @@ function hashChange({ id, deleted, kv }: StoredRevision, hash: number): number {
  * Hashes the entire state: keys, leases, members, alarms, versions, users, roles, revision timestamps and the rolling hash. The result can
  * be compared between litecd members, but not with etcd.
  */
-export function hashAll(store: StateSource, point: ReadPoint): number {
+export function hashAll(store: StateSource, readable: ReadableRevisions): number {
   const { leases, members, removed, alarms, marks, meta, users, roles, permissions } = store.tables;
-  const rest = [
-    [point.revision, point.compactRevision],
+  const otherState = [
+    [readable.revision, readable.compactRevision],
     leases.all(),
     [members.all(), removed.all()],
     alarms.all(),
@@ -86,17 +90,19 @@ export function hashAll(store: StateSource, point: ReadPoint): number {
     [meta.number("auth_enabled"), meta.number("auth_revision"), meta.number("auth_version")],
     [users.all(), roles.all(), permissions.all()],
   ];
-  const text = JSON.stringify(rest, (_key, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
-  return crc32c(Buffer.from(text), hashTimestamps(store, point, hashKv(store, point, 0).hash));
+  const text = JSON.stringify(otherState, (_key, value: unknown) =>
+    typeof value === "bigint" ? value.toString() : value,
+  );
+  return crc32c(Buffer.from(text), hashTimestamps(store, readable, hashKv(store, readable, 0).hash));
 }
 
 /** Adds the revision timestamps to a hash. Timestamps that compaction will delete are excluded. */
 function hashTimestamps(
   { tables: { timestamps } }: StateSource,
-  { compactRevision }: ReadPoint,
-  former: number,
+  { compactRevision }: ReadableRevisions,
+  initialHash: number,
 ): number {
-  let hash = former;
+  let hash = initialHash;
   let from = timestamps.of(compactRevision)?.first ?? 0;
   for (;;) {
     const rows = timestamps.after(from - 1, 1000);
@@ -126,7 +132,7 @@ for (let at = 0; at < tables.length; at++) {
   tables[at] = value;
 }
 
-function entry(followingBytes: number, byte: number | undefined): number {
+function tableEntry(followingBytes: number, byte: number | undefined): number {
   return tables[followingBytes * 256 + ((byte ?? 0) & 0xff)] ?? 0;
 }
 
@@ -135,12 +141,13 @@ export function crc32c(bytes: Uint8Array, previous = 0): number {
   let crc = ~previous;
   let at = 0;
   for (const end = bytes.length - stepBytes; at <= end; at += stepBytes) {
-    const first = entry(7, crc ^ (bytes[at] ?? 0)) ^ entry(6, (crc >>> 8) ^ (bytes[at + 1] ?? 0));
-    const second = entry(5, (crc >>> 16) ^ (bytes[at + 2] ?? 0)) ^ entry(4, (crc >>> 24) ^ (bytes[at + 3] ?? 0));
-    const third = entry(3, bytes[at + 4]) ^ entry(2, bytes[at + 5]);
-    crc = first ^ second ^ third ^ entry(1, bytes[at + 6]) ^ entry(0, bytes[at + 7]);
+    const first = tableEntry(7, crc ^ (bytes[at] ?? 0)) ^ tableEntry(6, (crc >>> 8) ^ (bytes[at + 1] ?? 0));
+    const second =
+      tableEntry(5, (crc >>> 16) ^ (bytes[at + 2] ?? 0)) ^ tableEntry(4, (crc >>> 24) ^ (bytes[at + 3] ?? 0));
+    const third = tableEntry(3, bytes[at + 4]) ^ tableEntry(2, bytes[at + 5]);
+    crc = first ^ second ^ third ^ tableEntry(1, bytes[at + 6]) ^ tableEntry(0, bytes[at + 7]);
   }
-  for (; at < bytes.length; at++) crc = (crc >>> 8) ^ entry(0, crc ^ (bytes[at] ?? 0));
+  for (; at < bytes.length; at++) crc = (crc >>> 8) ^ tableEntry(0, crc ^ (bytes[at] ?? 0));
   return ~crc >>> 0;
 }
 
@@ -197,7 +204,7 @@ export class StateHash {
   }
 
   /** Hashes a change to anything other than a key, such as a lease or a user. Different changes must have different `fields`. */
-  note(...fields: readonly (string | number | bigint | boolean | readonly string[])[]): void {
+  record(...fields: readonly (string | number | bigint | boolean | readonly string[])[]): void {
     indexBytes.writeDoubleLE(this.#index, 0);
     const text = JSON.stringify(fields, (_key, value: unknown) => (typeof value === "bigint" ? `${value}n` : value));
     this.#value = crc32(text, crc32(indexBytes, this.#value));

@@ -2,8 +2,9 @@
  * History gaps: periods for which a restored cluster has no history. A gap lasts from the last write in a backup until the start of the
  * cluster that was restored from the backup. The original cluster may have changed keys during that time.
  */
-import { unpackSpan } from "./milliseconds.js";
+
 import type { MetaTable } from "./small-tables.js";
+import { unpackSpan } from "./timestamp-milliseconds.js";
 
 /** A gap, in Unix ms. Both ends are exclusive. */
 export interface HistoryGap {

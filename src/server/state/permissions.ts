@@ -14,8 +14,8 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import type { Access, AccessType, AuthView, Caller } from "./auth-types.js";
-import { noBytes } from "./key-value.js";
-import type { StateSource } from "./store.js";
+import { noBytes } from "./key-value-codec.js";
+import type { StateSource } from "./state-file-connection.js";
 import type { CommandBody } from "./types.js";
 
 /** The state that permission checks read. */
@@ -29,11 +29,11 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
   if (!auth.isEnforcedFor(caller)) return;
   switch (body.$case) {
     case "put":
-      return new Checker(store, auth.access(caller)).put(body.value);
+      return new PermissionChecker(store, auth.access(caller)).put(body.value);
     case "deleteRange":
-      return new Checker(store, auth.access(caller)).deleteRange(body.value);
+      return new PermissionChecker(store, auth.access(caller)).deleteRange(body.value);
     case "txn":
-      return new Checker(store, auth.access(caller)).txn(body.value);
+      return new PermissionChecker(store, auth.access(caller)).txn(body.value);
     case "leaseGrant":
       return auth.assertUser(caller);
     case "leaseRevoke":
@@ -63,7 +63,7 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
 
 /** Like `authorize`, for a read-only transaction. Such a transaction does not go through the Raft log. */
 export function authorizeReads({ store, auth }: AuthorizeParts, caller: Caller, request: TxnRequest): void {
-  if (auth.isEnforcedFor(caller)) new Checker(store, auth.access(caller)).txn(request);
+  if (auth.isEnforcedFor(caller)) new PermissionChecker(store, auth.access(caller)).txn(request);
 }
 
 /** A caller and the type of access that it needs. */
@@ -101,7 +101,7 @@ function assertLeaseKeys(store: StateSource, access: Access, accessType: AccessT
   }
 }
 
-class Checker {
+class PermissionChecker {
   readonly #store: StateSource;
   readonly #access: Access;
 
@@ -175,21 +175,21 @@ export class KeySet {
 
   /** Builds the union of the ranges, ignoring empty ones. */
   constructor(ranges: readonly KeyRange[]) {
-    this.#spans = merged(ranges.map(toSpan).filter((span) => !isEmpty(span)));
+    this.#spans = mergeSpans(ranges.map(toSpan).filter((span) => !isEmpty(span)));
   }
 
   /** Whether every key of the range is in the set. False for an empty range. */
   covers(range: KeyRange): boolean {
     const span = toSpan(range);
     if (isEmpty(span)) return false;
-    const holder = this.#lastFrom(span.from);
-    return holder !== undefined && compareEnds(span.to, holder.to) <= 0;
+    const candidate = this.#lastFrom(span.from);
+    return candidate !== undefined && compareEnds(span.to, candidate.to) <= 0;
   }
 
   /** Returns the first key at or after `from` that is not in the set, or undefined if the set contains all keys from `from` on. */
   firstOutside(from: Uint8Array): Uint8Array | undefined {
-    const holder = this.#lastFrom(from);
-    return holder !== undefined && compareEnds(from, holder.to) < 0 ? holder.to : from;
+    const candidate = this.#lastFrom(from);
+    return candidate !== undefined && compareEnds(from, candidate.to) < 0 ? candidate.to : from;
   }
 
   /** Returns the last interval that starts at or before `key`. */
@@ -207,10 +207,10 @@ export class KeySet {
 }
 
 /** Appending this byte to a key gives the next possible key. */
-const zero = Buffer.alloc(1);
+const zeroByte = Buffer.alloc(1);
 
 function toSpan({ key, rangeEnd }: KeyRange): Span {
-  if (rangeEnd.length === 0) return { from: key, to: Buffer.concat([key, zero]) };
+  if (rangeEnd.length === 0) return { from: key, to: Buffer.concat([key, zeroByte]) };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { from: key, to: undefined };
   return { from: key, to: rangeEnd };
 }
@@ -219,7 +219,7 @@ function isEmpty({ from, to }: Span): boolean {
   return to !== undefined && Buffer.compare(from, to) >= 0;
 }
 
-function merged(spans: readonly Span[]): readonly Span[] {
+function mergeSpans(spans: readonly Span[]): readonly Span[] {
   const result: Span[] = [];
   for (const span of spans.toSorted((a, b) => Buffer.compare(a.from, b.from))) {
     const last = result.at(-1);

@@ -2,16 +2,16 @@
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { StorageFailure } from "../sqlite/failure.js";
-import { decodeKey, decodePair, noBytes } from "./key-value.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
+import { decodeKey, decodePair, noBytes } from "./key-value-codec.js";
 import type { KeyRange } from "./permissions.js";
-import { revisionId, type StoredRevision } from "./revisions.js";
-import type { Filter, Interval, KeyOnly, Scan, ScanOrder } from "./scan.js";
-import type { StateSource } from "./store.js";
+import type { Filter, Interval, KeyOnly, Scan, ScanOrder } from "./range-scan.js";
+import { revisionId, type StoredRevision } from "./revision-table.js";
+import type { StateSource } from "./state-file-connection.js";
 import type { RangeChunk, RangeResult } from "./types.js";
 
 /** The range of revisions that can be read: from `compactRevision` (-1 if the store was never compacted) to the latest `revision`. */
-export interface ReadPoint {
+export interface ReadableRevisions {
   readonly revision: number;
   readonly compactRevision: number;
 }
@@ -21,15 +21,15 @@ const limitMax = 2 ** 31;
 const int64Max = 2n ** 63n - 1n;
 
 /** Throws WireError FutureRev or Compacted. */
-export function range(store: StateSource, point: ReadPoint, request: RangeRequest): RangeResult {
-  assertReadable(request.revision, point);
-  if (isNewest(request, point) && isPlainGet(request)) return getOne(store, point, request);
-  const source = selectSource(store, point, request);
-  if (request.countOnly) return { kvs: [], count: source.count(), more: false, revision: point.revision };
-  const { kvs, more, filtered } = take(source, request);
+export function range(store: StateSource, readable: ReadableRevisions, request: RangeRequest): RangeResult {
+  assertReadable(request.revision, readable);
+  if (isNewest(request, readable) && isPlainGet(request)) return getOne(store, readable, request);
+  const source = selectSource(store, readable, request);
+  if (request.countOnly) return { kvs: [], count: source.count(), more: false, revision: readable.revision };
+  const { kvs, more, filtered } = readUpToLimit(source, request);
   // Count separately if the result was truncated or filtered, because the count includes every key in the range.
   const count = more || filtered ? source.count() : kvs.length;
-  return { kvs, count, more, revision: point.revision };
+  return { kvs, count, more, revision: readable.revision };
 }
 
 /**
@@ -37,10 +37,10 @@ export function range(store: StateSource, point: ReadPoint, request: RangeReques
  * loop for seconds, which could trigger a leader election. The key-value pairs are returned still encoded, and the remaining keys are not
  * counted.
  */
-export function rangeChunk(store: StateSource, point: ReadPoint, request: RangeRequest): RangeChunk {
-  assertReadable(request.revision, point);
+export function rangeChunk(store: StateSource, readable: ReadableRevisions, request: RangeRequest): RangeChunk {
+  assertReadable(request.revision, readable);
   const limit = effectiveLimit(request);
-  return { ...selectSource(store, point, request).chunk(limit), revision: point.revision };
+  return { ...selectSource(store, readable, request).chunk(limit), revision: readable.revision };
 }
 
 /**
@@ -65,22 +65,22 @@ function trimChunk(found: readonly Uint8Array[], limit: number): Chunk {
   return { pairs: more ? found.slice(0, taken) : found, more };
 }
 
-function isNewest({ revision }: RangeRequest, point: ReadPoint): boolean {
-  return revision <= 0n || revision === BigInt(point.revision);
+function isNewest({ revision }: RangeRequest, readable: ReadableRevisions): boolean {
+  return revision <= 0n || revision === BigInt(readable.revision);
 }
 
-function selectSource(store: StateSource, point: ReadPoint, request: RangeRequest): Source {
-  return isNewest(request, point) ? latestSource(store, request) : pastSource(store, request);
+function selectSource(store: StateSource, readable: ReadableRevisions, request: RangeRequest): PairSource {
+  return isNewest(request, readable) ? latestSource(store, request) : pastSource(store, request);
 }
 
-interface Taken {
+interface LimitedPairs {
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
   readonly filtered: boolean;
 }
 
 /** Returns the key-value pairs up to the request's limit, and whether there are more. */
-function take(source: Source, request: RangeRequest): Taken {
+function readUpToLimit(source: PairSource, request: RangeRequest): LimitedPairs {
   const limit = effectiveLimit(request);
   const { kvs, filtered } = select(source, request, limit);
   const more = kvs.length > limit;
@@ -88,7 +88,7 @@ function take(source: Source, request: RangeRequest): Taken {
 }
 
 /** Throws WireError FutureRev or Compacted if `requested` cannot be read. 0 or less means the latest revision. */
-export function assertReadable(requested: bigint, { revision, compactRevision }: ReadPoint): void {
+export function assertReadable(requested: bigint, { revision, compactRevision }: ReadableRevisions): void {
   if (requested <= 0n) return;
   if (requested > BigInt(revision)) throw new WireError(status.FutureRev);
   if (requested < BigInt(compactRevision)) throw new WireError(status.Compacted);
@@ -99,7 +99,7 @@ function isPlainGet(request: RangeRequest): boolean {
   return rangeEnd.length === 0 && !keysOnly && !countOnly && toFilter(request) === undefined;
 }
 
-function getOne(store: StateSource, { revision }: ReadPoint, { key }: RangeRequest): RangeResult {
+function getOne(store: StateSource, { revision }: ReadableRevisions, { key }: RangeRequest): RangeResult {
   const found = store.tables.scanner.latestOne(key);
   if (found === undefined) return { kvs: [], count: 0, more: false, revision };
   return { kvs: [decodePair(found.kv)], count: 1, more: false, revision };
@@ -110,13 +110,13 @@ function getOne(store: StateSource, { revision }: ReadPoint, { key }: RangeReque
  * another key, but this check can. Throws StorageFailure `corrupt`.
  */
 function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): void {
-  let former: Uint8Array | undefined;
+  let previousKey: Uint8Array | undefined;
   for (const { kv } of pairs) {
     const key = decodeKey(kv);
-    if (former === undefined ? !contains(interval, key) : Buffer.compare(former, key) >= 0) throwOutOfOrder();
-    former = key;
+    if (previousKey === undefined ? !contains(interval, key) : Buffer.compare(previousKey, key) >= 0) throwOutOfOrder();
+    previousKey = key;
   }
-  if (former !== undefined && !contains(interval, former)) throwOutOfOrder();
+  if (previousKey !== undefined && !contains(interval, previousKey)) throwOutOfOrder();
 }
 
 function throwOutOfOrder(): never {
@@ -124,7 +124,7 @@ function throwOutOfOrder(): never {
 }
 
 /** The key-value pairs of one interval at one revision. */
-interface Source {
+interface PairSource {
   /** Returns up to `rowsMax` pairs in the given order. -1 means no limit. */
   fetch(order: ScanOrder, rowsMax: number): readonly KeyValue[];
   /** Whether `fetch` can sort by fields other than the key. */
@@ -136,7 +136,7 @@ interface Source {
   count(): number;
 }
 
-function latestSource({ tables: { scanner } }: StateSource, request: RangeRequest): Source {
+function latestSource({ tables: { scanner } }: StateSource, request: RangeRequest): PairSource {
   const interval = toKeyInterval(request);
   const filter = toFilter(request);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
@@ -163,7 +163,7 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
   };
 }
 
-function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest): Source {
+function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest): PairSource {
   const interval: Interval = toKeyInterval(request);
   const bound = revisionId(Number(request.revision) + 1, 0);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
@@ -182,7 +182,11 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest)
   };
 }
 
-function select(source: Source, request: RangeRequest, limit: number): { kvs: readonly KeyValue[]; filtered: boolean } {
+function select(
+  source: PairSource,
+  request: RangeRequest,
+  limit: number,
+): { kvs: readonly KeyValue[]; filtered: boolean } {
   const filter = toFilter(request);
   const plan = planQuery(request, source, limit);
   let kvs = source.fetch(plan.order, plan.rowsMax);
@@ -201,24 +205,29 @@ interface Plan {
   readonly compare: ((a: KeyValue, b: KeyValue) => number) | undefined;
 }
 
-function planQuery(request: RangeRequest, source: Source, limit: number): Plan {
+function planQuery(request: RangeRequest, source: PairSource, limit: number): Plan {
   const { sortOrder, sortTarget } = request;
   const filter = source.filters ? undefined : toFilter(request);
-  const cut = limit === limitMax ? -1 : limit + 1;
+  const fetchLimit = limit === limitMax ? -1 : limit + 1;
   const descending = sortOrder === RangeRequest_SortOrder.DESCEND;
   if (sortTarget === RangeRequest_SortTarget.KEY) {
-    const rowsMax = filter === undefined ? cut : -1;
+    const rowsMax = filter === undefined ? fetchLimit : -1;
     return { order: descending ? "keyDescending" : "keyAscending", rowsMax, filter, compare: undefined };
   }
   // If the request has a sort target but sort order NONE, etcd applies the limit before sorting. litecd does the same, because clients can
   // observe the difference.
-  const cutBeforeSort = sortOrder === RangeRequest_SortOrder.NONE && toFilter(request) === undefined;
+  const limitsBeforeSort = sortOrder === RangeRequest_SortOrder.NONE && toFilter(request) === undefined;
   const column = sortColumn(sortTarget);
-  if (source.sorts && column !== undefined && !cutBeforeSort) {
-    return { order: `${column}${descending ? "Descending" : "Ascending"}`, rowsMax: cut, filter, compare: undefined };
+  if (source.sorts && column !== undefined && !limitsBeforeSort) {
+    return {
+      order: `${column}${descending ? "Descending" : "Ascending"}`,
+      rowsMax: fetchLimit,
+      filter,
+      compare: undefined,
+    };
   }
   const compare = comparator(sortTarget, descending ? -1 : 1);
-  return { order: "keyAscending", rowsMax: cutBeforeSort ? cut : -1, filter, compare };
+  return { order: "keyAscending", rowsMax: limitsBeforeSort ? fetchLimit : -1, filter, compare };
 }
 
 /**

@@ -7,19 +7,19 @@ import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
 import type { Membership } from "../raft/types.js";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
-import type { StorageFailure } from "../sqlite/failure.js";
+import type { StorageFailure } from "../sqlite/storage-errors.js";
 import { toAlarms } from "./alarms.js";
-import { CachedAuth } from "./auth.js";
+import { CachedAuth } from "./auth-store.js";
 import { type AuthView, type Caller, serverCaller } from "./auth-types.js";
 import { Counters, type CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
-import { changesSince, previousReader } from "./history.js";
-import { isLongRead } from "./long-reads.js";
+import { isLongRead } from "./long-read-estimate.js";
 import { type AccessRequest, authorizeLeases, authorizeReads, type KeyRange, rangeToAuthorize } from "./permissions.js";
+import type { PreviousReader } from "./put-and-delete.js";
 import { range, rangeChunk, toKeyInterval } from "./range.js";
 import { stateSchema } from "./schema.js";
 import { toMembership } from "./small-tables.js";
-import { databaseSize, openTables, type StateSource, type StateTables } from "./store.js";
+import { databaseSize, openTables, type StateSource, type StateTables } from "./state-file-connection.js";
 import { lookUpTimestamp, type RevisionAtTime, revisionAt } from "./time-queries.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
 import type {
@@ -42,7 +42,7 @@ import type {
   TxnOutcome,
   WholeRead,
 } from "./types.js";
-import type { PreviousReader } from "./write.js";
+import { changesSince, previousReader } from "./watch-history.js";
 
 /** The components that the reader reads from. */
 export interface ReaderParts {

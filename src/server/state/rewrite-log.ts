@@ -3,8 +3,8 @@ import { invariant } from "../../base/invariant.js";
 import { decodeChange, encodeChange } from "../raft/membership.js";
 import type { Entry, MemberId, Membership, MembershipChange } from "../raft/types.js";
 import type { InitialState, LogBatch, LogStore } from "../raft-log/types.js";
-import { StorageRefused } from "../sqlite/failure.js";
-import { decodeCommand, encodeCommand } from "./command.js";
+import { StorageRefused } from "../sqlite/storage-errors.js";
+import { decodeCommand, encodeCommand } from "./command-codec.js";
 import type { CommandBody, Member, StateReader } from "./types.js";
 
 /**
@@ -22,11 +22,12 @@ export function forceNewCluster(
 ): readonly MemberId[] {
   const { initial } = log;
   const self = initial.identity.memberId;
-  if (state.isRemoved(self)) throw refusal("was removed from its cluster");
+  if (state.isRemoved(self)) throw refusalError("was removed from its cluster");
   const retained = entriesToKeep(initial, state.appliedIndex());
   const membership = retained.reduce(membershipAfter, initial.membership);
   const isLearner = membership.learners.includes(self);
-  if (!isLearner && !membership.voters.includes(self)) throw refusal("has not received the state of its cluster yet");
+  if (!isLearner && !membership.voters.includes(self))
+    throw refusalError("has not received the state of its cluster yet");
   const others = [...membership.voters, ...membership.learners].filter((id) => id !== self);
   // If this member is a learner, promote it before removing the others, because a configuration must always have a voter.
   const changes: MembershipChange[] = isLearner ? [{ op: "promote", member: self }] : [];
@@ -35,15 +36,15 @@ export function forceNewCluster(
   return others;
 }
 
-function refusal(why: string): StorageRefused {
+function refusalError(why: string): StorageRefused {
   return new StorageRefused("notInitialized", `cannot force a new cluster: this member ${why}`);
 }
 
 /** Returns the entries to retain. If an uncommitted entry would remove this member, that entry and all later entries are dropped. */
 function entriesToKeep({ identity, entries, hardState }: InitialState, applied: number): readonly Entry[] {
-  const settled = Math.max(hardState.commit, applied);
+  const committedIndex = Math.max(hardState.commit, applied);
   const end = entries.findIndex((entry) => {
-    if (entry.index <= settled || entry.kind !== "change") return false;
+    if (entry.index <= committedIndex || entry.kind !== "change") return false;
     const { op, member } = decodeChange(entry.data).change;
     return op === "remove" && member === identity.memberId;
   });
@@ -132,9 +133,9 @@ export function dropNewerCommands(log: LogStore, applied: number): void {
   const last = entries.findLastIndex((entry) => entry.index <= applied && changesVersion(entry));
   const to = entries[last]?.index;
   if (to === undefined) return;
-  const then = entries.slice(0, last + 1).reduce(membershipAfter, membership);
+  const membershipAtCompaction = entries.slice(0, last + 1).reduce(membershipAfter, membership);
   const nothingElse = { hardState: undefined, truncateFrom: undefined, entries: [], install: undefined };
-  log.append({ ...nothingElse, compact: { to, membership: then } });
+  log.append({ ...nothingElse, compact: { to, membership: membershipAtCompaction } });
 }
 
 function changesVersion({ kind, data }: Entry): boolean {

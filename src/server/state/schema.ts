@@ -14,7 +14,7 @@ import type { Schema, SchemaStep } from "../sqlite/migrations.js";
  *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version.
  * - `moment` (revision timestamps): a row covers the revisions from `first` up to the next row. They were written at `time` (Unix seconds,
  *   0 if unknown), either by `user` or by the expiry of `lease`. `doubt` is 1 if a clock was wrong or the time is unknown.
- * - `moment_ms` (created by milliseconds.ts): the milliseconds of the timestamps. `span` is 100 * the start in Unix ms + the length in ms.
+ * - `moment_ms` (created by timestamp-milliseconds.ts): the milliseconds of the timestamps. `span` is 100 * the start in Unix ms + the length in ms.
  * - `lease`: `ttl` and `remaining` are in seconds. If `remaining` is 0, the lease has its full TTL.
  * - `member`, `removed` and `alarm`: IDs are 8 bytes, and URLs are JSON arrays. Removed members stay in `removed` permanently.
  * - `mark`: the value of the rolling state hash after entry `idx` was applied. The last few values are retained for comparing members. The

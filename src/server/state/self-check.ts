@@ -12,7 +12,7 @@
  */
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { CheckStep } from "../sqlite/database.js";
-import { StorageFailure } from "../sqlite/failure.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
 import {
   assertConsistent,
   checkCounters,
@@ -23,11 +23,11 @@ import {
   mustKeepPrevious,
   readBounds,
 } from "./consistency.js";
-import { follows } from "./history.js";
-import { decodeKey, decodePair } from "./key-value.js";
-import type { KeyRef } from "./keys.js";
-import { revisionOf, type StoredRevision } from "./revisions.js";
-import type { StateStore } from "./store.js";
+import type { KeyRef } from "./key-index.js";
+import { decodeKey, decodePair } from "./key-value-codec.js";
+import { revisionOf, type StoredRevision } from "./revision-table.js";
+import type { StateStore } from "./state-file-connection.js";
+import { follows } from "./watch-history.js";
 
 /** Limits of the check at startup. At these limits, checking the pages takes about 40 ms and checking the rows about 20 ms. */
 const checkedAtOpenBytesMax = 64 * 1024 * 1024;
@@ -147,8 +147,8 @@ export class SelfCheck {
     const rows = this.#source.tables.revisions.after(this.#change, rowsMax);
     let bytes = 0;
     for (const row of rows) {
-      const former = this.#change < bounds.contiguousFrom ? bounds.contiguousFrom - 1n : this.#change;
-      const isNext = row.id < bounds.contiguousFrom || follows(row.id, former);
+      const preceding = this.#change < bounds.contiguousFrom ? bounds.contiguousFrom - 1n : this.#change;
+      const isNext = row.id < bounds.contiguousFrom || follows(row.id, preceding);
       assertConsistent(isNext, () => `its history has a gap before revision ${revisionOf(row.id)}`);
       bytes += row.kv.length + this.#checkLinks(row, bounds);
       this.#change = row.id;
@@ -168,13 +168,13 @@ export class SelfCheck {
     const change = (): string => `a change of revision ${revisionOf(id)}`;
     assertConsistent((keys.get(key)?.id ?? 0n) >= id, () => `${change()} is newer than its key's row`);
     if (previous === null) return 0;
-    const former = revisions.find(previous);
+    const preceding = revisions.find(previous);
     const isLinked =
-      former === undefined
+      preceding === undefined
         ? !mustKeepPrevious(bounds, { id, previous, version })
-        : Buffer.compare(decodeKey(former.kv), key) === 0;
+        : Buffer.compare(decodeKey(preceding.kv), key) === 0;
     assertConsistent(isLinked, () => `${change()} links to a missing earlier change of its key`);
-    return former?.kv.length ?? 0;
+    return preceding?.kv.length ?? 0;
   }
 }
 

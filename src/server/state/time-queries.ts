@@ -1,11 +1,11 @@
 /** Looks up the revision at a time, and the timestamp and author of a revision. */
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { type HistoryGap, historyGaps } from "./history-gaps.js";
-import { decodeKey } from "./key-value.js";
-import { revisionRuns, type TimeSpan } from "./milliseconds.js";
-import { contains, type ReadPoint, range, toKeyInterval } from "./range.js";
-import { revisionId } from "./revisions.js";
-import type { StateSource } from "./store.js";
+import { decodeKey } from "./key-value-codec.js";
+import { contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
+import { revisionId } from "./revision-table.js";
+import type { StateSource } from "./state-file-connection.js";
+import { revisionRuns, type TimeSpan } from "./timestamp-milliseconds.js";
 import type { RevisionTimestamp } from "./timestamp-table.js";
 import type { TimestampRequest, TimestampResult } from "./types.js";
 
@@ -36,7 +36,7 @@ export interface RevisionAtTime {
 
 export function revisionAt(
   store: StateSource,
-  { revision, compactRevision }: ReadPoint,
+  { revision, compactRevision }: ReadableRevisions,
   time: QueryTime,
 ): RevisionAtTime {
   const { timestamps, meta } = store.tables;
@@ -58,22 +58,22 @@ const notFound: Found = { revision: 0, orderedRevision: 0, isDoubtful: false };
 
 function search(
   store: StateSource,
-  point: ReadPoint & { readonly earliestSeconds: number },
+  readable: ReadableRevisions & { readonly earliestSeconds: number },
   { seconds, milliseconds }: QueryTime,
 ): Found {
   const { timestamps } = store.tables;
-  const then = timestamps.until(seconds);
-  if (then === undefined || seconds < point.earliestSeconds) return notFound;
-  const [next] = timestamps.after(then.first, 1);
-  const last = next === undefined ? point.revision : next.first - 1;
+  const atOrBefore = timestamps.until(seconds);
+  if (atOrBefore === undefined || seconds < readable.earliestSeconds) return notFound;
+  const [next] = timestamps.after(atOrBefore.first, 1);
+  const last = next === undefined ? readable.revision : next.first - 1;
   const isDoubtful = next?.isDoubtful === true;
-  if (then.seconds < seconds) return { revision: last, orderedRevision: last, isDoubtful };
-  const first = Math.max(timestamps.next(seconds - 1)?.first ?? then.first, point.compactRevision);
+  if (atOrBefore.seconds < seconds) return { revision: last, orderedRevision: last, isDoubtful };
+  const first = Math.max(timestamps.next(seconds - 1)?.first ?? atOrBefore.first, readable.compactRevision);
   if (milliseconds === undefined) return { revision: last, orderedRevision: first - 1, isDoubtful };
   const runs = revisionRuns(store, { first, last }).map((run) => ({ ...run, ...withinSecond(seconds, run.span) }));
   const revision = runs.findLast(({ fromMs }) => fromMs <= milliseconds)?.last;
   if (revision === undefined) {
-    const before = search(store, point, { seconds: seconds - 1 });
+    const before = search(store, readable, { seconds: seconds - 1 });
     return { ...before, orderedRevision: before.revision };
   }
   const unordered = runs.find(({ toMs }) => toMs >= milliseconds)?.first ?? last + 1;
@@ -98,33 +98,43 @@ function revisionSpan(store: StateSource, revision: number): TimeSpan | undefine
 const changesMax = 1000;
 
 /** Returns the timestamp and author of a revision, provided that the revision changed a key in the requested range. */
-export function lookUpTimestamp(store: StateSource, point: ReadPoint, request: TimestampRequest): TimestampResult {
+export function lookUpTimestamp(
+  store: StateSource,
+  readable: ReadableRevisions,
+  request: TimestampRequest,
+): TimestampResult {
   const { revision, position } = request;
   const { revisions, timestamps } = store.tables;
-  if (revision < 1 || revision > point.revision) return { kind: "none" };
+  if (revision < 1 || revision > readable.revision) return { kind: "none" };
   const interval = toKeyInterval(request);
   const rows = revisions.run(revisionId(revision, position), revisionId(revision + 1, 0), changesMax);
   const isChanged = rows.some(({ kv }) => {
     const key = decodeKey(kv);
     return (
-      contains(interval, key) && (revision >= point.compactRevision || survivedCompaction(store, point, key, revision))
+      contains(interval, key) &&
+      (revision >= readable.compactRevision || survivedCompaction(store, readable, key, revision))
     );
   });
   if (!isChanged)
     return rows.length < changesMax ? { kind: "none" } : { kind: "more", position: position + changesMax };
-  const { seconds, isDoubtful, user, lease } = timestamps.of(revision) ?? unknown;
+  const { seconds, isDoubtful, user, lease } = timestamps.of(revision) ?? unknownTimestamp;
   // Ignore the milliseconds of a compacted revision, because members delete those rows at different times.
-  const span = revision < point.compactRevision ? undefined : revisionSpan(store, revision);
+  const span = revision < readable.compactRevision ? undefined : revisionSpan(store, revision);
   // If the leader did not trust its clock, `seconds` is 0 and only the span holds the clock reading.
-  const shown = seconds === 0 && span !== undefined ? Math.floor(span.startMs / 1000) : seconds;
-  const milliseconds = withinSecond(shown, span).fromMs;
-  return { kind: "found", timestamp: { seconds: shown, milliseconds, isDoubtful, user, lease } };
+  const reportedSeconds = seconds === 0 && span !== undefined ? Math.floor(span.startMs / 1000) : seconds;
+  const milliseconds = withinSecond(reportedSeconds, span).fromMs;
+  return { kind: "found", timestamp: { seconds: reportedSeconds, milliseconds, isDoubtful, user, lease } };
 }
 
-const unknown: RevisionTimestamp = { seconds: 0, isDoubtful: true, user: "", lease: 0n };
+const unknownTimestamp: RevisionTimestamp = { seconds: 0, isDoubtful: true, user: "", lease: 0n };
 
 /** Whether a compacted change was still the key's current version at the compact revision. */
-function survivedCompaction(store: StateSource, point: ReadPoint, key: Uint8Array, revision: number): boolean {
-  const request = RangeRequest.fromPartial({ key, revision: BigInt(point.compactRevision) });
-  return range(store, point, request).kvs[0]?.modRevision === BigInt(revision);
+function survivedCompaction(
+  store: StateSource,
+  readable: ReadableRevisions,
+  key: Uint8Array,
+  revision: number,
+): boolean {
+  const request = RangeRequest.fromPartial({ key, revision: BigInt(readable.compactRevision) });
+  return range(store, readable, request).kvs[0]?.modRevision === BigInt(revision);
 }

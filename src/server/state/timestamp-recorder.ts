@@ -1,7 +1,7 @@
 /**
  * Records revision timestamps. The leader writes its clock reading to the log in an entry called a time mark, and the following revisions
  * get that time. All members therefore record the same timestamps, and only the leader's clock matters. Earlier litecd releases apply the
- * same marks, so the effect of a mark on the `moment` table must never change. Milliseconds are stored separately; see milliseconds.ts.
+ * same marks, so the effect of a mark on the `moment` table must never change. Milliseconds are stored separately; see timestamp-milliseconds.ts.
  *
  * Clocks can be wrong, so each timestamp is flagged as reliable or unreliable. Reliable timestamps never decrease as the revision
  * increases. If a mark is earlier than some stored timestamps, either the mark or those timestamps must be wrong. Two durations decide
@@ -13,9 +13,9 @@
 import { compareVersions } from "../../base/versions.js";
 import type { Caller } from "./auth-types.js";
 import { closeGap, hasOpenGap } from "./history-gaps.js";
-import { SpanRecorder, unpackSpan } from "./milliseconds.js";
-import type { ReadPoint } from "./range.js";
-import type { StateSource, StateStore } from "./store.js";
+import type { ReadableRevisions } from "./range.js";
+import type { StateSource, StateStore } from "./state-file-connection.js";
+import { SpanRecorder, unpackSpan } from "./timestamp-milliseconds.js";
 import type { Author, RevisionTimestamp } from "./timestamp-table.js";
 import type { CommandBody } from "./types.js";
 
@@ -34,7 +34,7 @@ const secondsMin = 1_796_083_200;
  */
 export const driftSecondsMax = 2;
 
-export class Times {
+export class TimestampRecorder {
   #isRecording = true;
   /** The timestamp for new revisions; 0 if unknown. */
   #seconds = 0;
@@ -78,11 +78,11 @@ export class Times {
    * Applies a time mark, which sets the time of the following revisions. `span` is the packed time in ms. It is 0 if the leader runs a
    * release without millisecond support.
    */
-  mark(store: StateStore, { revision, compactRevision }: ReadPoint, clockSeconds: number, span: number): void {
+  mark(store: StateStore, { revision, compactRevision }: ReadableRevisions, clockSeconds: number, span: number): void {
     if (!this.#isRecording) return;
     const seconds = this.#validateClock(store, compactRevision, clockSeconds);
     const isDoubtful = seconds === undefined;
-    const present = {
+    const clockState = {
       seconds: seconds ?? clockSeconds,
       reliableSeconds: seconds ?? this.#reliableSeconds,
       waitingFrom: 0,
@@ -90,10 +90,10 @@ export class Times {
     if (this.#waitingFrom > 0) {
       const { timestamps } = store.tables;
       const waiting = timestamps.after(this.#waitingFrom - 1, -1);
-      for (const row of waiting) timestamps.put({ ...row, seconds: present.seconds, isDoubtful });
+      for (const row of waiting) timestamps.put({ ...row, seconds: clockState.seconds, isDoubtful });
       this.#newest = timestamps.newest();
     }
-    this.#set(store, present);
+    this.#set(store, clockState);
     this.#spans.mark(store, revision, span);
     if (this.#hasOpenGap && !isDoubtful) {
       closeGap(store.tables.meta, unpackSpan(span)?.startMs ?? clockSeconds * 1000);
@@ -118,11 +118,11 @@ export class Times {
     this.#spans.wrote(store, revision);
     const seconds = this.#seconds;
     const isDoubtful = seconds === 0 || seconds !== this.#reliableSeconds;
-    const known = this.#newest;
+    const newest = this.#newest;
     // Revisions with the same second and author share a row. The exception is the first revision that waits for a mark. It starts a new
     // row, because the mark will not update earlier rows.
     const extendsRow =
-      known?.seconds === seconds && known.isDoubtful === isDoubtful && known.user === user && known.lease === lease;
+      newest?.seconds === seconds && newest.isDoubtful === isDoubtful && newest.user === user && newest.lease === lease;
     if (extendsRow && revision !== this.#waitingFrom) return;
     this.#newest = { seconds, isDoubtful, user, lease };
     store.tables.timestamps.put({ first: revision, ...this.#newest });
@@ -150,7 +150,7 @@ export class Times {
     return seconds;
   }
 
-  #set({ tables: { meta } }: StateStore, { seconds, reliableSeconds, waitingFrom }: Present): void {
+  #set({ tables: { meta } }: StateStore, { seconds, reliableSeconds, waitingFrom }: ClockState): void {
     if (seconds !== this.#seconds) meta.putNumber("time", seconds);
     if (reliableSeconds !== this.#reliableSeconds) meta.putNumber("time_sure", reliableSeconds);
     if (waitingFrom !== this.#waitingFrom) meta.putNumber("time_waiting", waitingFrom);
@@ -160,7 +160,7 @@ export class Times {
   }
 }
 
-interface Present {
+interface ClockState {
   readonly seconds: number;
   readonly reliableSeconds: number;
   readonly waitingFrom: number;

@@ -14,12 +14,7 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { decodePair, noBytes } from "./key-value.js";
-import { assertReadable, contains, type ReadPoint, range, toKeyInterval } from "./range.js";
-import { revisionOf } from "./revisions.js";
-import type { Interval, KeyOnly } from "./scan.js";
-import type { StateSource } from "./store.js";
-import type { RangeResult, TxnOutcome } from "./types.js";
+import { decodePair, noBytes } from "./key-value-codec.js";
 import {
   assertChangesFit,
   assertExists,
@@ -30,17 +25,22 @@ import {
   put,
   rangeWithin,
   reusesExisting,
-} from "./write.js";
+} from "./put-and-delete.js";
+import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
+import type { Interval, KeyOnly } from "./range-scan.js";
+import { revisionOf } from "./revision-table.js";
+import type { StateSource } from "./state-file-connection.js";
+import type { RangeResult, TxnOutcome } from "./types.js";
 
 /** The branches that a transaction and its nested transactions take. All branches are chosen before any operation runs. */
-interface Path {
+interface ExecutionPath {
   readonly succeeded: boolean;
   readonly steps: readonly Step[];
 }
 
 type Step =
   | { readonly kind: "operation"; readonly operation: RequestOp }
-  | { readonly kind: "txn"; readonly path: Path };
+  | { readonly kind: "txn"; readonly path: ExecutionPath };
 
 /** Runs a transaction. If a WireError is thrown, nothing has changed. */
 export function txn(operations: Operations, request: TxnRequest): TxnOutcome {
@@ -51,12 +51,12 @@ export function txn(operations: Operations, request: TxnRequest): TxnOutcome {
 }
 
 /** Runs a read-only transaction. Throws WireError for a revision that cannot be read. */
-export function readOnlyTxn(store: StateSource, point: ReadPoint, request: TxnRequest): TxnOutcome {
+export function readOnlyTxn(store: StateSource, readable: ReadableRevisions, request: TxnRequest): TxnOutcome {
   const path = choosePath(store, request);
-  assertRanges(flatten(path), point);
+  assertRanges(flatten(path), readable);
   return run(path, ({ request: operation }) => {
     if (operation?.$case !== "requestRange") throw new WireError(status.KeyNotFound);
-    return rangeResponse(range(store, point, operation.value));
+    return rangeResponse(range(store, readable, operation.value));
   });
 }
 
@@ -65,7 +65,7 @@ export function isReadOnly({ success, failure }: TxnRequest): boolean {
   return [...success, ...failure].every(({ request }) => request?.$case === "requestRange");
 }
 
-function choosePath(store: StateSource, { compare, success, failure }: TxnRequest): Path {
+function choosePath(store: StateSource, { compare, success, failure }: TxnRequest): ExecutionPath {
   const succeeded = compare.every((condition) => evaluateCompare(store, condition));
   const steps = (succeeded ? success : failure).map((operation): Step => {
     const { request } = operation;
@@ -77,12 +77,12 @@ function choosePath(store: StateSource, { compare, success, failure }: TxnReques
 }
 
 /** Returns the operations of a path, with those of nested transactions inlined. */
-function flatten({ steps }: Path): RequestOp[] {
+function flatten({ steps }: ExecutionPath): RequestOp[] {
   return steps.flatMap((step) => (step.kind === "txn" ? flatten(step.path) : [step.operation]));
 }
 
 /** Detects every possible failure before the first change. Checks puts first and then ranges, as etcd does. */
-function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void {
+function assertRunnable(store: StateSource, path: ExecutionPath, readable: ReadableRevisions): void {
   const operations = flatten(path);
   const deleted: Interval[] = [];
   let changesMax = 0;
@@ -96,7 +96,7 @@ function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void 
       changesMax += deletionsMax(store, request.value);
     }
   }
-  assertRanges(operations, point);
+  assertRanges(operations, readable);
   assertChangesFit(changesMax);
 }
 
@@ -104,13 +104,13 @@ function assertRunnable(store: StateSource, path: Path, point: ReadPoint): void 
  * Checks that every range can be read. As in etcd, a negative revision below the compact revision fails as compacted. Outside a
  * transaction, a negative revision always means the latest revision.
  */
-function assertRanges(operations: readonly RequestOp[], point: ReadPoint): void {
+function assertRanges(operations: readonly RequestOp[], readable: ReadableRevisions): void {
   for (const { request } of operations) {
     if (request === undefined) throw new WireError(status.KeyNotFound);
     if (request.$case !== "requestRange") continue;
     const { revision } = request.value;
-    if (revision < 0n && revision < BigInt(point.compactRevision)) throw new WireError(status.Compacted);
-    assertReadable(revision, point);
+    if (revision < 0n && revision < BigInt(readable.compactRevision)) throw new WireError(status.Compacted);
+    assertReadable(revision, readable);
   }
 }
 
@@ -126,7 +126,7 @@ function assertPut(store: StateSource, request: PutRequest, deleted: readonly In
   assertLease(store, request);
 }
 
-function run({ succeeded, steps }: Path, execute: (operation: RequestOp) => ResponseOp): TxnOutcome {
+function run({ succeeded, steps }: ExecutionPath, execute: (operation: RequestOp) => ResponseOp): TxnOutcome {
   const responses = steps.map((step): ResponseOp => {
     if (step.kind === "operation") return execute(step.operation);
     const inner = { ...run(step.path, execute), header: emptyHeader() };
@@ -185,14 +185,14 @@ interface Compared extends Omit<KeyOnly, "key"> {
 
 function loadCompared({ tables: { scanner, keys } }: StateSource, compare: Compare): readonly Compared[] {
   const interval = toKeyInterval(compare);
-  const all = { interval, order: "keyAscending", filter: undefined, rowsMax: -1 } as const;
+  const fullScan = { interval, order: "keyAscending", filter: undefined, rowsMax: -1 } as const;
   if (compare.target !== Compare_CompareTarget.VALUE) {
-    if (interval.kind !== "one") return scanner.latestKeys(all).map((row) => ({ ...row, value: noBytes }));
+    if (interval.kind !== "one") return scanner.latestKeys(fullScan).map((row) => ({ ...row, value: noBytes }));
     const row = keys.get(interval.key);
     if (row === undefined || row.dead) return [];
     return [{ ...row, modRevision: BigInt(revisionOf(row.id)), value: noBytes }];
   }
-  if (interval.kind !== "one") return scanner.latest(all).map(({ kv }) => decodePair(kv));
+  if (interval.kind !== "one") return scanner.latest(fullScan).map(({ kv }) => decodePair(kv));
   const found = scanner.latestOne(interval.key);
   return found === undefined ? [] : [decodePair(found.kv)];
 }

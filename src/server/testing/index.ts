@@ -7,8 +7,8 @@
 import { optionNames } from "../../base/option-names.js";
 import { useRealTimers } from "../../base/real-timers.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../client/index.js";
+import { type LocalServer, startLocalServer, wipe, wipePrefix } from "./local-server.js";
 import { noFaults, ProxyFaults } from "./proxy.js";
-import { type LocalServer, startLocalServer, wipe, wipePrefix } from "./server.js";
 import type { TestServer, TestServerOptions } from "./types.js";
 
 export { type Flow, startTcpProxy, type TcpProxy } from "./proxy.js";

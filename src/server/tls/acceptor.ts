@@ -9,9 +9,9 @@ import { formatRemoteAddress } from "../../base/sockets.js";
 import { verifyChain } from "../../certificates/verification.js";
 import type { Logger } from "../runtime/logger.js";
 import { AddressCheck, type NameService } from "./address-check.js";
-import { errorReason, type NameRule } from "./files.js";
-import { checkNameRule, getCommonName, walkChain } from "./names.js";
-import type { Credentials, LoadedCredentials } from "./open.js";
+import { checkNameRule, getCommonName, walkChain } from "./certificate-names.js";
+import type { Credentials, LoadedCredentials } from "./certificate-reload.js";
+import { errorReason, type NameRule } from "./config-and-pem-parsing.js";
 import type { RevocationList } from "./revocation.js";
 
 /** Timeout for the handshake and the verification of the client, counted from the first byte. etcd uses the same limit. */
@@ -55,7 +55,7 @@ interface Handshake {
   /** The credentials in use when the handshake started. */
   readonly loaded: LoadedCredentials;
   /** Whether the connection has been admitted or rejected. */
-  over: boolean;
+  isDecided: boolean;
 }
 
 export class TlsAcceptor {
@@ -105,7 +105,7 @@ export class TlsAcceptor {
       remote: formatRemoteAddress(plain),
       cancelTimeout: () => clearTimeout(timeout),
       loaded,
-      over: false,
+      isDecided: false,
     };
     return handshake;
   }
@@ -116,8 +116,8 @@ export class TlsAcceptor {
     const chain = requireCertificate ? getPresentedChain(socket, handshake.loaded) : [];
     const problem = requireCertificate ? await this.checkClient(socket, chain, handshake) : undefined;
     if (problem !== undefined) return this.refuse(handshake, problem);
-    if (handshake.over || socket.destroyed) return;
-    handshake.over = true;
+    if (handshake.isDecided || socket.destroyed) return;
+    handshake.isDecided = true;
     handshake.cancelTimeout();
     credentials.remember(handshake.loaded, chain);
     const [certificate] = chain;
@@ -156,8 +156,8 @@ export class TlsAcceptor {
   }
 
   private logRefusal(handshake: Handshake, error: string | undefined): void {
-    if (handshake.over) return;
-    handshake.over = true;
+    if (handshake.isDecided) return;
+    handshake.isDecided = true;
     handshake.cancelTimeout();
     const { refusalLog, endpoint } = this.options;
     const message = `rejected connection on ${endpoint} endpoint`;

@@ -5,9 +5,9 @@
 import { isIP, type Socket } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
-import type { NameRule } from "./files.js";
-import { checkNameRule, walkChain } from "./names.js";
-import type { Credentials } from "./open.js";
+import { checkNameRule, walkChain } from "./certificate-names.js";
+import type { Credentials } from "./certificate-reload.js";
+import type { NameRule } from "./config-and-pem-parsing.js";
 import type { RevocationList } from "./revocation.js";
 
 export interface DialerOptions {

@@ -14,14 +14,14 @@ import {
   tags,
 } from "../../certificates/der-parser.js";
 import type { Logger } from "../runtime/logger.js";
-import { type NamedFile, readNamed, TlsRefused } from "./files.js";
+import { type NamedFile, readNamed, TlsRefused } from "./config-and-pem-parsing.js";
 
 export class RevocationList {
   private readonly file: NamedFile;
   private readonly logger: Logger;
   private bytes: Buffer;
   private serials: ReadonlySet<bigint>;
-  private lastRefusal: string | undefined;
+  private lastReloadError: string | undefined;
 
   /** Throws {@link TlsRefused}. */
   constructor(file: NamedFile, logger: Logger) {
@@ -47,19 +47,19 @@ export class RevocationList {
       if (bytes.equals(this.bytes)) return;
       this.serials = parseSerials(this.file, bytes);
       this.bytes = bytes;
-      this.lastRefusal = undefined;
+      this.lastReloadError = undefined;
       this.logger.info("reloaded certificate revocation list", {
         file: this.file.path,
         revoked: this.serials.size,
       });
     } catch (error) {
       if (!(error instanceof TlsRefused)) throw error;
-      if (error.message !== this.lastRefusal) {
+      if (error.message !== this.lastReloadError) {
         this.logger.warn("failed to reload certificate revocation list; still using the previous one", {
           error: error.message,
         });
       }
-      this.lastRefusal = error.message;
+      this.lastReloadError = error.message;
     }
   }
 }

@@ -7,7 +7,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
 import type { Logger } from "../runtime/logger.js";
-import { errorReason, type KeyPairFiles, TlsRefused } from "./files.js";
+import { errorReason, type KeyPairFiles, TlsRefused } from "./config-and-pem-parsing.js";
 
 export interface SelfSignedOptions {
   /** Directory for the files. Created if it does not exist. */

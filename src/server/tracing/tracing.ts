@@ -19,11 +19,11 @@ import { litecdVersion } from "../../base/versions.js";
 import type { ObservedRead } from "../api/dependencies.js";
 import type { Services } from "../api/types.js";
 import type { TracingConfig } from "../config/config.js";
-import { wrapUnaryHandlers } from "../metrics/calls.js";
+import { wrapUnaryHandlers } from "../metrics/call-latency.js";
 import type { Replica } from "../replica/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import type { AppliedBatch } from "../workers/types.js";
+import type { AppliedBatch } from "../workers/runner-interfaces.js";
 
 export interface TracingOptions {
   readonly config: TracingConfig;

@@ -33,11 +33,11 @@ export interface Block {
   /** The block's keys in sorted order. They are computed only for a large block, when a second range is selected from the block. */
   sortedKeys: readonly KeyText[] | undefined;
   /** The events that were last selected from this block. Only one selection is cached, because each may be as large as the block. */
-  last: { readonly need: Need; readonly portion: Portion } | undefined;
+  last: { readonly need: CatchUpNeed; readonly portion: SelectedEvents } | undefined;
 }
 
 /** A watcher's part of a block: its events up to and including revision `through`. */
-export interface Portion {
+export interface SelectedEvents {
   readonly batch: EventBatch;
   readonly through: number;
 }
@@ -167,7 +167,7 @@ class BlockContent {
 }
 
 /** The events that a watcher still needs, and the size limit of one message. */
-export interface Need {
+export interface CatchUpNeed {
   readonly options: WatchOptions;
   /** The first revision that the watcher has not received. */
   readonly next: number;
@@ -175,14 +175,14 @@ export interface Need {
 }
 
 /** Selects a watcher's events from a block. Consecutive watchers that need the same events share the result. */
-export function* selectPortion(block: Block, need: Need, budget: Budget): Work<Portion> {
-  if (block.last === undefined || !isSame(block.last.need, need)) {
-    block.last = { need, portion: yield* pick(block, need, budget) };
+export function* selectEvents(block: Block, need: CatchUpNeed, budget: Budget): Work<SelectedEvents> {
+  if (block.last === undefined || !isSameNeed(block.last.need, need)) {
+    block.last = { need, portion: yield* collectEvents(block, need, budget) };
   }
   return block.last.portion;
 }
 
-function isSame(a: Need, b: Need): boolean {
+function isSameNeed(a: CatchUpNeed, b: CatchUpNeed): boolean {
   const [one, other] = [a.options, b.options];
   const isSameRange = one.interval.start === other.interval.start && one.interval.end === other.interval.end;
   const isSameKind = one.puts === other.puts && one.deletes === other.deletes && one.previousKv === other.previousKv;
@@ -190,7 +190,7 @@ function isSame(a: Need, b: Need): boolean {
 }
 
 /** Collects a watcher's events. Stops early, at a revision boundary, if the events reach the size limit. */
-function* pick(block: Block, { options, next, bytesMax }: Need, budget: Budget): Work<Portion> {
+function* collectEvents(block: Block, { options, next, bytesMax }: CatchUpNeed, budget: Budget): Work<SelectedEvents> {
   const { interval } = options;
   const batch = new EventBatch();
   let through = next - 1;

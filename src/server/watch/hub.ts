@@ -8,7 +8,7 @@ import { contains, type Interval, isSingleKey, type KeyText } from "../../base/k
 import type { Applied, AppliedChanges } from "../state/types.js";
 import { CatchUpReader, type WatchSource } from "./catch-up.js";
 import { deliver, type WatcherGroup, type WatcherGroups } from "./delivery.js";
-import { type StreamHost, WatchStream, type WatchTally } from "./stream.js";
+import { type SharedStreamState, WatchStream, type WatchTally } from "./stream.js";
 import { defaultWatchLimits, type Watcher, type WatchLimits } from "./watcher.js";
 import { type Work, WorkQueue } from "./work-queue.js";
 
@@ -45,13 +45,13 @@ export class WatchHub {
   readonly streamWork: WorkQueue;
   private readonly deliveries: WorkQueue;
   private readonly options: WatchHubOptions;
-  private readonly host: StreamHost;
+  private readonly host: SharedStreamState;
   /** Maps each open stream to the time of its next periodic progress notification, in monotonic ms. */
   private readonly streams = new Map<WatchStream, number>();
   /** The last fully delivered revision. The events up to this revision have been sent or queued for every synced watcher. */
-  private seen: number;
-  /** The revision being delivered, or `seen` if there is none. */
-  private started: number;
+  private deliveredRevision: number;
+  /** The revision being delivered, or `deliveredRevision` if there is none. */
+  private startedRevision: number;
   private lastApplied = 0;
   /** Total size of the queued revisions whose delivery has not started. */
   private backlogBytes = 0;
@@ -61,8 +61,8 @@ export class WatchHub {
 
   constructor(options: WatchHubOptions) {
     this.options = options;
-    this.seen = options.source.state.revision();
-    this.started = this.seen;
+    this.deliveredRevision = options.source.state.revision();
+    this.startedRevision = this.deliveredRevision;
     const limits = { ...defaultWatchLimits, ...options.limits };
     const slices = { schedule: options.schedule, sliceCostMax: limits.sliceCostMax };
     this.deliveries = new WorkQueue(slices);
@@ -74,8 +74,8 @@ export class WatchHub {
       work: this.streamWork,
       limits,
       tally: { watchers: 0, slowWatchers: 0, pendingEvents: 0 },
-      seenRevision: () => this.seen,
-      startedRevision: () => this.started,
+      deliveredRevision: () => this.deliveredRevision,
+      startedRevision: () => this.startedRevision,
       appliedRevision: () => this.lastApplied,
       awaitingProgress: new Set(),
       closed: (stream) => this.streams.delete(stream),
@@ -159,15 +159,15 @@ export class WatchHub {
 
   private *delivery(changes: AppliedChanges, bytes: number): Work {
     this.backlogBytes -= bytes;
-    this.started = Math.max(this.started, changes.revision);
+    this.startedRevision = Math.max(this.startedRevision, changes.revision);
     const events = yield* deliver(changes, this.host.index, this.deliveries);
     if (events > 0) this.options.onEvents?.(events);
     this.delivered(changes.revision);
   }
 
   private delivered(revision: number): void {
-    this.seen = Math.max(this.seen, revision);
-    this.started = this.seen;
+    this.deliveredRevision = Math.max(this.deliveredRevision, revision);
+    this.startedRevision = this.deliveredRevision;
     for (const stream of this.host.awaitingProgress) stream.sendRequestedProgress();
   }
 
@@ -274,7 +274,7 @@ export class IntervalTree<T> {
   }
 
   delete(interval: Interval): void {
-    this.root = without(this.root, interval);
+    this.root = removeInterval(this.root, interval);
   }
 
   /** Visits the value of every interval that contains `key`, ordered by start. */
@@ -289,7 +289,7 @@ export class IntervalTree<T> {
       if (contains(node.interval, key)) return true;
       // If the left subtree extends past the key, it is enough to search there. If no interval on the left contains the key, then some
       // interval on the left starts after the key. In that case, every interval on the right starts after the key too.
-      node = node.left !== undefined && reaches(node.left, key) ? node.left : node.right;
+      node = node.left !== undefined && extendsPast(node.left, key) ? node.left : node.right;
     }
     return false;
   }
@@ -310,19 +310,19 @@ function compare(a: Interval, b: Interval): number {
   return b.end === undefined || a.end < b.end ? -1 : 1;
 }
 
-function reaches<T>(node: Node<T>, key: KeyText): boolean {
+function extendsPast<T>(node: Node<T>, key: KeyText): boolean {
   return node.endMax === undefined || node.endMax > key;
 }
 
 function walk<T>(node: Node<T> | undefined, key: KeyText, visit: (value: T) => void): void {
-  if (node === undefined || !reaches(node, key)) return;
+  if (node === undefined || !extendsPast(node, key)) return;
   walk(node.left, key, visit);
   if (node.interval.start > key) return;
   if (contains(node.interval, key)) visit(node.value);
   walk(node.right, key, visit);
 }
 
-function updated<T>(node: Node<T>): Node<T> {
+function updateEndMax<T>(node: Node<T>): Node<T> {
   let endMax = node.interval.end;
   for (const child of [node.left, node.right]) {
     if (child === undefined || endMax === undefined) continue;
@@ -338,11 +338,11 @@ function split<T>(node: Node<T> | undefined, at: Interval): [Node<T> | undefined
   if (compare(node.interval, at) < 0) {
     const [middle, right] = split(node.right, at);
     node.right = middle;
-    return [updated(node), right];
+    return [updateEndMax(node), right];
   }
   const [left, middle] = split(node.left, at);
   node.left = middle;
-  return [left, updated(node)];
+  return [left, updateEndMax(node)];
 }
 
 /** Joins two trees. Every interval in `left` must sort before those in `right`. */
@@ -351,17 +351,17 @@ function join<T>(left: Node<T> | undefined, right: Node<T> | undefined): Node<T>
   if (right === undefined) return left;
   if (left.priority > right.priority) {
     left.right = join(left.right, right);
-    return updated(left);
+    return updateEndMax(left);
   }
   right.left = join(left, right.left);
-  return updated(right);
+  return updateEndMax(right);
 }
 
-function without<T>(node: Node<T> | undefined, interval: Interval): Node<T> | undefined {
+function removeInterval<T>(node: Node<T> | undefined, interval: Interval): Node<T> | undefined {
   if (node === undefined) return undefined;
   const order = compare(interval, node.interval);
   if (order === 0) return join(node.left, node.right);
-  if (order < 0) node.left = without(node.left, interval);
-  else node.right = without(node.right, interval);
-  return updated(node);
+  if (order < 0) node.left = removeInterval(node.left, interval);
+  else node.right = removeInterval(node.right, interval);
+  return updateEndMax(node);
 }

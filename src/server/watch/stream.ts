@@ -5,7 +5,7 @@
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
-import { type CatchUpReader, selectPortion, type WatchSource } from "./catch-up.js";
+import { type CatchUpReader, selectEvents, type WatchSource } from "./catch-up.js";
 import type { WatcherIndex } from "./hub.js";
 import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
 import type { Work, WorkQueue } from "./work-queue.js";
@@ -39,7 +39,7 @@ export interface EventsMessage {
 }
 
 /** State that the hub shares with all streams. */
-export interface StreamHost {
+export interface SharedStreamState {
   readonly source: WatchSource;
   readonly index: WatcherIndex;
   readonly reader: CatchUpReader;
@@ -47,7 +47,7 @@ export interface StreamHost {
   readonly limits: WatchLimits;
   readonly tally: WatchTally;
   /** Highest revision whose changes were offered to every synced watcher. */
-  seenRevision(): number;
+  deliveredRevision(): number;
   /** Highest revision whose delivery has started. A new watcher that needs this revision must read it from the state. */
   startedRevision(): number;
   /** Highest revision that the hub has received. */
@@ -67,7 +67,7 @@ export interface WatchTally {
 }
 
 export class WatchStream implements EventSink {
-  private readonly host: StreamHost;
+  private readonly host: SharedStreamState;
   private readonly onReady: () => void;
   private readonly watchers = new Map<bigint, Watcher>();
   private readonly behindWatchers = new Set<Watcher>();
@@ -83,7 +83,7 @@ export class WatchStream implements EventSink {
   /** The revision that must be delivered before the pending progress request gets its response. */
   private progressAfter = 0;
 
-  constructor(host: StreamHost, onReady: () => void) {
+  constructor(host: SharedStreamState, onReady: () => void) {
     this.host = host;
     this.onReady = onReady;
   }
@@ -118,7 +118,7 @@ export class WatchStream implements EventSink {
     }
     const { startRevision } = options;
     const watcher: Watcher = {
-      id: options.watchId === 0n ? this.freeId() : options.watchId,
+      id: options.watchId === 0n ? this.allocateId() : options.watchId,
       options,
       sink: this,
       next: startRevision === 0 ? revision + 1 : startRevision,
@@ -155,20 +155,20 @@ export class WatchStream implements EventSink {
   }
 
   sendRequestedProgress(): void {
-    const revision = this.host.seenRevision();
+    const revision = this.host.deliveredRevision();
     if (revision < this.progressAfter) return;
     this.host.awaitingProgress.delete(this);
     if (this.watchers.size === 0 || this.behind) return;
-    for (const watcher of this.watchers.values()) if (!reached(watcher, revision)) return;
+    for (const watcher of this.watchers.values()) if (!isUpToDate(watcher, revision)) return;
     this.push({ kind: "progress", watchId: allWatchersId, revision });
   }
 
   /** Queues a periodic progress message for each watcher that has `progressNotify` set and has had no events since the last call. */
   tickProgress(): void {
-    const revision = this.host.seenRevision();
+    const revision = this.host.deliveredRevision();
     for (const watcher of this.watchers.values()) {
       if (!watcher.options.progressNotify) continue;
-      const due = watcher.quiet && watcher.synced && reached(watcher, revision) && !this.full;
+      const due = watcher.quiet && watcher.synced && isUpToDate(watcher, revision) && !this.full;
       watcher.quiet = true;
       if (due) this.push({ kind: "progress", watchId: watcher.id, revision });
     }
@@ -217,10 +217,10 @@ export class WatchStream implements EventSink {
    * Called when the hub discards its undelivered revisions up to `head`. Each synced watcher then catches up from its own next revision.
    */
   resync(head: number): void {
-    const seen = this.host.seenRevision();
+    const delivered = this.host.deliveredRevision();
     for (const watcher of this.watchers.values()) {
       if (!watcher.synced) continue;
-      watcher.next = Math.max(watcher.next, seen + 1);
+      watcher.next = Math.max(watcher.next, delivered + 1);
       if (watcher.next <= head) this.fallBehind(watcher, watcher.next);
     }
   }
@@ -254,7 +254,7 @@ export class WatchStream implements EventSink {
     for (const watcher of waiting) {
       if (block === undefined || watcher.next > block.through || this.full) break;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
-      const { batch, through } = yield* selectPortion(block, need, work);
+      const { batch, through } = yield* selectEvents(block, need, work);
       if (!this.behindWatchers.has(watcher)) continue;
       watcher.next = through + 1;
       if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
@@ -264,23 +264,23 @@ export class WatchStream implements EventSink {
 
   /** The latest revision that a read would see. The state may be ahead of the hub. */
   private headRevision(): number {
-    return Math.max(this.host.seenRevision(), this.host.source.state.revision());
+    return Math.max(this.host.deliveredRevision(), this.host.source.state.revision());
   }
 
   private refusal({ startRevision, interval, watchId }: WatchOptions): Refusal | undefined {
     if (startRevision < 0) return "compacted";
     if (isEmpty(interval)) return "emptyRange";
-    return watchId === allWatchersId || (watchId !== 0n && this.taken(watchId)) ? "duplicateId" : undefined;
+    return watchId === allWatchersId || (watchId !== 0n && this.isIdInUse(watchId)) ? "duplicateId" : undefined;
   }
 
   /** Returns the next watch ID, skipping IDs chosen by clients. Freed IDs are never reused. */
-  private freeId(): bigint {
-    while (this.taken(this.nextId)) this.nextId += 1n;
+  private allocateId(): bigint {
+    while (this.isIdInUse(this.nextId)) this.nextId += 1n;
     this.nextId += 1n;
     return this.nextId - 1n;
   }
 
-  private taken(id: bigint): boolean {
+  private isIdInUse(id: bigint): boolean {
     return this.watchers.has(id) || this.compactedIds.has(id);
   }
 
@@ -339,6 +339,6 @@ export class WatchStream implements EventSink {
 }
 
 /** Whether a synced watcher is up to date with `revision`. False for a watcher whose start revision is later. */
-function reached(watcher: Watcher, revision: number): boolean {
+function isUpToDate(watcher: Watcher, revision: number): boolean {
   return watcher.options.startRevision <= revision && watcher.next <= revision + 1;
 }

@@ -89,27 +89,27 @@ export class EventBatch {
   }
 }
 
-const wireForms = new WeakMap<Event, Uint8Array>();
-const wireFormsTogether = new WeakMap<readonly Event[], Uint8Array>();
+const encodedByEvent = new WeakMap<Event, Uint8Array>();
+const encodedByList = new WeakMap<readonly Event[], Uint8Array>();
 
 /** Encodes events as fields of a WatchResponse. The result is cached and shared by all watchers. */
 export function encodeEventsCached(events: readonly Event[]): Uint8Array {
   const [first] = events;
-  if (events.length === 1 && first !== undefined) return wireForm(first);
-  const known = wireFormsTogether.get(events) ?? encodeEvents(events);
-  wireFormsTogether.set(events, known);
-  return known;
+  if (events.length === 1 && first !== undefined) return encodeEventCached(first);
+  const cached = encodedByList.get(events) ?? encodeEvents(events);
+  encodedByList.set(events, cached);
+  return cached;
 }
 
-const wireChunks = new WeakMap<readonly Event[], readonly Uint8Array[]>();
+const encodedChunksByList = new WeakMap<readonly Event[], readonly Uint8Array[]>();
 
 /** Bytes of events to encode without yielding. */
 export const chunkBytesMax: number = 128 * 1024;
 
 /** Like {@link encodeEventsCached}, but encodes a long list of events in chunks and can yield between chunks. */
 export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<readonly Uint8Array[]> {
-  const known = wireChunks.get(events);
-  if (known !== undefined) return known;
+  const cached = encodedChunksByList.get(events);
+  if (cached !== undefined) return cached;
   const chunks: Uint8Array[] = [];
   let start = 0;
   let bytes = 0;
@@ -122,14 +122,14 @@ export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<
     start = at + 1;
     bytes = 0;
   }
-  wireChunks.set(events, chunks);
+  encodedChunksByList.set(events, chunks);
   return chunks;
 }
 
-function wireForm(event: Event): Uint8Array {
-  const known = wireForms.get(event) ?? encodeEvents([event]);
-  wireForms.set(event, known);
-  return known;
+function encodeEventCached(event: Event): Uint8Array {
+  const cached = encodedByEvent.get(event) ?? encodeEvents([event]);
+  encodedByEvent.set(event, cached);
+  return cached;
 }
 
 function encodeEvents(events: readonly Event[]): Uint8Array {

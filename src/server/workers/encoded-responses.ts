@@ -7,7 +7,7 @@ import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code, WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
-import { orderLeases } from "../state/long-reads.js";
+import { orderLeases } from "../state/long-read-estimate.js";
 import { encodePairs } from "../state/range-chunks.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 

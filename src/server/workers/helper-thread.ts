@@ -3,19 +3,19 @@
  * block the event loop or the thread that applies entries. The helper thread has its own SQLite connection.
  */
 import type { CheckStep } from "../sqlite/database.js";
-import { ExportFailed } from "../sqlite/failure.js";
+import { ExportFailed } from "../sqlite/storage-errors.js";
 import { Counters } from "../state/counters.js";
 import { hashAll, hashCompaction, hashKv } from "../state/hash.js";
-import { receiveStateFile, type StateFileCheck } from "../state/inspect.js";
-import type { ReadPoint } from "../state/range.js";
+import { receiveStateFile, type StateFileCheck } from "../state/inspect-state-file.js";
+import { type CopyOptions, openCopy } from "../state/open-state.js";
+import type { ReadableRevisions } from "../state/range.js";
 import { SelfCheck } from "../state/self-check.js";
-import { type CopyOptions, openCopy } from "../state/state.js";
-import { type StateSource, StateStore } from "../state/store.js";
+import { type StateSource, StateStore } from "../state/state-file-connection.js";
 import type { Compaction, HashResult } from "../state/types.js";
-import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./inline.js";
-import { unpackEntries } from "./packing.js";
+import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./inline-runners.js";
+import { unpackEntries } from "./packed-batches.js";
+import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
 import { opened, serve } from "./thread-link.js";
-import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./types.js";
 
 /** The result of an export. A failure is a plain value, because an error loses its class when it is sent between threads. */
 export type ExportOutcome =
@@ -59,7 +59,7 @@ function exportTo(path: string): ExportOutcome {
 }
 
 /** Runs `work` on the state as of one SQLite commit, even if entries are applied concurrently. */
-function atOneCommit<T>(work: (source: StateSource, point: ReadPoint) => T): T {
+function atOneCommit<T>(work: (source: StateSource, readable: ReadableRevisions) => T): T {
   const source = opened(store);
   return source.readSnapshot(() => {
     const counters = new Counters();
@@ -97,10 +97,10 @@ serve<HelperWork>(
       return { response: undefined };
     },
     hashKv: (revision) => ({
-      response: hashOutcome(() => atOneCommit((source, point) => hashKv(source, point, revision))),
+      response: hashOutcome(() => atOneCommit((source, readable) => hashKv(source, readable, revision))),
     }),
     hashCompaction: (compaction) => ({
-      response: atOneCommit((source, point) => hashCompaction(source, point, compaction)),
+      response: atOneCommit((source, readable) => hashCompaction(source, readable, compaction)),
     }),
     hashAll: () => ({ response: atOneCommit(hashAll) }),
     receive: (path) => ({ response: receiveStateFile(path) }),

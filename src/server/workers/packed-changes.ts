@@ -3,10 +3,10 @@
  * million keys therefore costs the main thread nothing unless there are watchers.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
-import { revisionId } from "../state/revisions.js";
+import { type PreviousReader, StoredChange } from "../state/put-and-delete.js";
+import { revisionId } from "../state/revision-table.js";
 import type { AppliedChanges, Change, ChangeCounts } from "../state/types.js";
-import { type PreviousReader, StoredChange } from "../state/write.js";
-import type { SlotReader, SlotSize, SlotWriter } from "./slots.js";
+import type { SlotReader, SlotSize, SlotWriter } from "./transfer-buffer.js";
 
 /** Number of 8-byte slots for the counts: one per field of {@link ChangeCounts}. */
 const countSlots = 5;

@@ -68,7 +68,7 @@ function read(state: StateReaderHandle, { request, continuation }: RangeWork["re
   return {
     restarted,
     revision,
-    pairs: joined(rest, bytes()),
+    pairs: concatenate(rest, bytes()),
     taken: progress.taken,
     more,
     last: lastPairs.at(-1)?.slice(),
@@ -90,14 +90,14 @@ function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["requ
 }
 
 /** Concatenates the parts into a new, transferable buffer. */
-function joined(parts: readonly Uint8Array[], bytes: number): Uint8Array<ArrayBuffer> {
-  const all = new Uint8Array(bytes);
+function concatenate(parts: readonly Uint8Array[], bytes: number): Uint8Array<ArrayBuffer> {
+  const result = new Uint8Array(bytes);
   let at = 0;
   for (const part of parts) {
-    all.set(part, at);
+    result.set(part, at);
     at += part.length;
   }
-  return all;
+  return result;
 }
 
 serve<RangeWork>(

@@ -6,11 +6,11 @@
  * main thread reads the pinned pages directly from the state file and its WAL, so a slow snapshot transfer blocks no thread.
  */
 
-import type { Checkpoints } from "./checkpoints.js";
 import { PageReader, pageBytes } from "./page-reader.js";
+import type { StateImage } from "./runner-interfaces.js";
 import type { StoreWork } from "./store-thread.js";
 import type { ThreadLink } from "./thread-link.js";
-import type { StateImage } from "./types.js";
+import type { Checkpoints } from "./wal-checkpoints.js";
 
 interface ReadPoint {
   readonly id: number;
@@ -42,16 +42,16 @@ export class ReadPoints {
   hold(done: (image: StateImage | undefined) => void): void {
     this.lastId += 1;
     const id = this.lastId;
-    this.store.call("holdReadPoint", id, (facts) => {
-      if (facts === undefined || this.stopped) return done(undefined);
+    this.store.call("holdReadPoint", id, (info) => {
+      if (info === undefined || this.stopped) return done(undefined);
       // The store thread responds in request order, so the current state file is still the file in which the read point was opened.
       const checkpoints = this.currentCheckpoints();
-      const point = { id, checkpoints, pages: new PageReader(checkpoints.borrow(), facts) };
+      const point = { id, checkpoints, pages: new PageReader(checkpoints.retainDescriptors(), info) };
       this.held.add(point);
       done({
-        index: facts.index,
-        term: facts.term,
-        sizeBytes: facts.pageCount * pageBytes,
+        index: info.index,
+        term: info.term,
+        sizeBytes: info.pageCount * pageBytes,
         read: (target, position) => point.pages.read(target, position),
         close: () => this.release(point),
       });
@@ -69,7 +69,7 @@ export class ReadPoints {
 
   /** Releases the file descriptors of all remaining read points. Call after the store thread has closed. */
   closeFiles(): void {
-    for (const point of this.held) this.forget(point);
+    for (const point of this.held) this.untrack(point);
   }
 
   /**
@@ -82,7 +82,7 @@ export class ReadPoints {
     await pages.idle();
     if (this.stopped) return;
     await new Promise<void>((resolve) => this.store.call("releaseReadPoint", id, resolve));
-    this.forget(point);
+    this.untrack(point);
     if (!this.hasReadPointIn(checkpoints)) await new Promise<void>((resolve) => checkpoints.truncate(resolve));
   }
 
@@ -94,7 +94,7 @@ export class ReadPoints {
    * Stops tracking a read point, and drops its reference to the file descriptors. The descriptors are closed when the last reference is
    * dropped.
    */
-  private forget(point: ReadPoint): void {
-    if (this.held.delete(point)) point.checkpoints.giveBack();
+  private untrack(point: ReadPoint): void {
+    if (this.held.delete(point)) point.checkpoints.releaseDescriptors();
   }
 }

@@ -8,9 +8,9 @@
 import type { HardState, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, PipelinedLogStore } from "../raft-log/types.js";
-import { openState, type StateOptions } from "../state/state.js";
+import { openState, type StateOptions } from "../state/open-state.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
-import { compactKnown, timedCheck } from "./inline.js";
+import { compactUpToKnownRevision, timedCheck } from "./inline-runners.js";
 import {
   type PackedApplied,
   packApplied,
@@ -18,10 +18,16 @@ import {
   type RequestOrigin,
   transferList,
   unpackEntries,
-} from "./packing.js";
-import { Pipeline } from "./pipeline.js";
+} from "./packed-batches.js";
+import {
+  type ApplyTimes,
+  type CompactedStep,
+  type CompactionStep,
+  Stopwatch,
+  type TimedCheck,
+} from "./runner-interfaces.js";
+import { Pipeline } from "./sync-apply-pipeline.js";
 import { type HandlerResult, opened, serve } from "./thread-link.js";
-import { type ApplyTimes, type CompactedStep, type CompactionStep, Stopwatch, type TimedCheck } from "./types.js";
 
 /** A log batch in the form that is sent between threads. `entries` were packed by `packEntries`. */
 interface PackedBatch {
@@ -148,7 +154,7 @@ serve<StoreWork>(
     compactStep: (request) =>
       enqueueStateWork(() => {
         const stopwatch = new Stopwatch(0, nowMs);
-        const more = compactKnown(opened(state), request, stopwatch);
+        const more = compactUpToKnownRevision(opened(state), request, stopwatch);
         return { response: { more, step: stopwatch.compacted } };
       }),
     switchFile: (file) =>

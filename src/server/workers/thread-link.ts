@@ -4,8 +4,8 @@
  */
 import { parentPort, type Transferable, Worker } from "node:worker_threads";
 import { InvariantError, invariant } from "../../base/invariant.js";
-import { ensureWorkingDirectory } from "../runtime/process.js";
-import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/failure.js";
+import { ensureWorkingDirectory } from "../runtime/os-integration.js";
+import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 
 /** The request and response types of each operation that a thread supports. */
 type WorkTable<Work> = {
@@ -191,13 +191,13 @@ export function packError(error: unknown): PackedError {
 
 /** Recreates a packed error with the same class, message and stack. */
 export function unpackError(packed: PackedError): Error {
-  const error = withClass(packed);
+  const error = createError(packed);
   error.message = packed.message;
   if (packed.stack !== undefined) error.stack = packed.stack;
   return error;
 }
 
-function withClass({ kind, message, reason, details }: PackedError): Error {
+function createError({ kind, message, reason, details }: PackedError): Error {
   switch (kind) {
     case "failure":
       return new StorageFailure(reason as FailureReason, message);
@@ -241,9 +241,9 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
   };
   /** Requests whose responses have not been sent yet, in order. A finished response waits here until all earlier responses are sent. */
   const pending: { served?: HandlerResult<unknown> }[] = [];
-  const respond = (one: (typeof pending)[number], served: HandlerResult<unknown>): void => {
+  const respond = (pendingRequest: (typeof pending)[number], served: HandlerResult<unknown>): void => {
     if (failed) return;
-    one.served = served;
+    pendingRequest.served = served;
     for (let first = pending[0]?.served; first !== undefined; first = pending[0]?.served) {
       pending.shift();
       post({ kind: "response", response: first.response }, first.transfer);
@@ -259,11 +259,11 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
         return;
       }
       invariant(kind in handlers, "a thread received an unknown request kind", { kind });
-      const one = {};
-      pending.push(one);
+      const pendingRequest = {};
+      pending.push(pendingRequest);
       const served = handlers[kind as keyof Work](request);
-      if (served instanceof Promise) served.then((later) => respond(one, later)).catch(fail);
-      else respond(one, served);
+      if (served instanceof Promise) served.then((later) => respond(pendingRequest, later)).catch(fail);
+      else respond(pendingRequest, served);
     } catch (error) {
       fail(error);
     }

@@ -2,7 +2,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
 import { checks, diagnose } from "../../../src/admin/health/diagnosis.js";
-import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts.js";
+import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
 import { diagnosisExitCode, styledText, toReport } from "../../../src/cli/commands/doctor.js";
 import { cluster, dayMs, hash, member, metrics, nowMs, type StatusChange, silent, status } from "./fake-facts.js";
 
@@ -314,7 +314,7 @@ describe("an unreachable member", () => {
     [
       "leaves a five-member cluster able to tolerate one more failure",
       4,
-      "The cluster is available and can tolerate the loss of 1 more.",
+      "The cluster is available and can tolerate the loss of 1 more of its members.",
     ],
     [
       "leaves a three-member cluster without fault tolerance",
@@ -329,8 +329,8 @@ describe("an unreachable member", () => {
   it("may be unreachable only from this machine", () => {
     const { findings } = diagnose(cluster([member(1), silent(2), silent(3)]));
     expect(findings.map(({ level, meaning }) => [level, meaning])).toEqual([
-      ["warning", "The cluster has a quorum, so other members can reach this one."],
-      ["warning", "The cluster has a quorum, so other members can reach this one."],
+      ["warning", "The cluster has a quorum, so the other members can still reach this member."],
+      ["warning", "The cluster has a quorum, so the other members can still reach this member."],
     ]);
   });
 });

@@ -1,7 +1,7 @@
 /** Builders of synthetic cluster facts for the tests of `doctor`. Everything is healthy unless a test overrides it. */
 import { type DeepPartial, HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts.js";
-import { Metrics } from "../../../src/admin/members/metrics.js";
+import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
+import { Metrics } from "../../../src/admin/members/parse-metrics.js";
 
 export const nowMs = Date.parse("2026-06-01T12:00:00Z");
 export const dayMs = 86_400_000;

@@ -33,12 +33,12 @@ describe("a search", () => {
   it("stops on Ctrl-C in the middle of a match, and still delivers the signal to listeners", async () => {
     const signalled = once(process, "SIGINT");
     let attempts = 0;
-    const fits = (): boolean => {
+    const matches = (): boolean => {
       // The first attempt ends with its time slice. The second runs with the full timeout.
       if (++attempts === 2) process.kill(process.pid, "SIGINT");
       return true;
     };
-    const pattern = { ...compileGlob("**", "/"), fits };
+    const pattern = { ...compileGlob("**", "/"), matches };
     await expect(search({ a: endless }, { pattern, value: /^(a+)+$/, matchMsMax: 10_000 })).rejects.toMatchObject({
       exitCode: 130,
     });

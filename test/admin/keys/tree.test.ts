@@ -1,6 +1,6 @@
 /** Tests the counts and sizes that `tree` computes, and how few keys it reads for them. */
 import { describe, expect, it } from "vitest";
-import { type Branch, type Rest, Tree, type TreePlan } from "../../../src/admin/keys/tree.js";
+import { type Branch, type OmittedBranches, Tree, type TreePlan } from "../../../src/admin/keys/tree.js";
 import type { EtcdClient } from "../../../src/client/index.js";
 
 interface Range {
@@ -36,13 +36,13 @@ function store(keys: readonly string[], values: (key: string) => string = () => 
 
 const plan: TreePlan = { prefix: "", separator: "/", depth: 1, order: "name", withSizes: false };
 
-async function collectBranches(tree: Tree): Promise<(Branch | Rest)[]> {
-  const branches: (Branch | Rest)[] = [];
+async function collectBranches(tree: Tree): Promise<(Branch | OmittedBranches)[]> {
+  const branches: (Branch | OmittedBranches)[] = [];
   for await (const branch of tree.branches()) branches.push(branch);
   return branches;
 }
 
-function names(branches: readonly (Branch | Rest)[]): string[] {
+function names(branches: readonly (Branch | OmittedBranches)[]): string[] {
   return branches.map(
     (branch) => `${branch.kind === "rest" ? `${branch.branches} others` : branch.name} ${branch.keys}`,
   );

@@ -112,7 +112,7 @@ it.each([
   ["has a string in its list", '[{"key":"a","value":"b"},"c"]', /not an object/],
   ["has text in kvs", '{"kvs":[{"key":"a/b","value":"c","mod_revision":2}]}', /has no base64 key/],
   ["mixes base64 and text", JSON.stringify([...kvs, { key: "a/b", value: "c", mod_revision: 2 }]), /mixes base64 keys/],
-  ["was split into lines", JSON.stringify(kvs[0]), /could be text or an etcd key in base64/],
+  ["was split into lines", JSON.stringify(kvs[0]), /could be plain text or etcd's base64 format/],
   ["has Consul flags", '[{"key":"a","flags":42,"value":""}]', /Consul flags/],
   ["has null as Consul flags", '[{"key":"a","flags":null,"value":"Yg=="}]', /Consul flags/],
   ["has CR line endings", '{"key":"a","value":""}\r{"key":"b","value":""}', /separated by CR/],

@@ -1,7 +1,7 @@
 /** Tests exports and handwritten lines as editors save them: which changes are harmless, and how truncation and edits are detected. */
 import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
-import type { ContentRecord } from "../../../src/admin/transfer/export-file.js";
+import type { ContentRecord } from "../../../src/admin/transfer/export-format.js";
 import { type Findings, type ReadOptions, readExport } from "../../../src/admin/transfer/import-reader.js";
 
 /** Written by the first release with this format. Never regenerate it, because such files must stay readable. */

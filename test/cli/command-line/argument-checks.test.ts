@@ -10,7 +10,7 @@ import {
   singleMember,
   transfereeArgument,
 } from "../../../src/cli/command-line/argument-checks.js";
-import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
 import { deleteFlags, parseDeletion } from "../../../src/cli/commands/del.js";
 import { getFlags, getRequest } from "../../../src/cli/commands/get.js";
 import { putFlags, putRequest } from "../../../src/cli/commands/put.js";

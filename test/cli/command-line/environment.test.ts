@@ -1,7 +1,7 @@
 /** Tests how ETCDCTL_* environment variables set flags. */
 import { describe, expect, it } from "vitest";
 import { endpointGroupFlags, globalFlags } from "../../../src/cli/command-line/flags.js";
-import { readEnvironment } from "../../../src/cli/command-line/parse.js";
+import { readEnvironment } from "../../../src/cli/command-line/parse-flags.js";
 
 const none = new Map();
 

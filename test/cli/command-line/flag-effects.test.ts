@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { openConnection } from "../../../src/admin/connection/connection.js";
 import { globalFlags } from "../../../src/cli/command-line/flags.js";
-import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { litectl as program } from "../../support/member.js";
 import { type Captured, litectl } from "../captured.js";
@@ -101,7 +101,7 @@ describe("diff", () => {
     expect(await diff(server.endpoint)).toMatchObject(same);
     expect(await diff(server.endpoint, "--leases")).toMatchObject({
       exitCode: 1,
-      stdout: expect.stringMatching(/^~ a\/1\n/) as string,
+      stdout: expect.stringMatching(/^~ b\/1\n/) as string,
     });
   });
 

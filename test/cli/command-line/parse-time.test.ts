@@ -1,7 +1,7 @@
 /** Tests the time formats that `--at` accepts and rejects. */
 import { afterAll, expect, it, vi } from "vitest";
 import { parseTime } from "../../../src/cli/command-line/parse-time.js";
-import { exactTimeText, shortTimeText, timeText } from "../../../src/cli/output/times.js";
+import { exactTimeText, shortTimeText, timeText } from "../../../src/cli/output/format-time.js";
 
 vi.stubEnv("TZ", "Europe/Berlin");
 afterAll(() => vi.unstubAllEnvs());

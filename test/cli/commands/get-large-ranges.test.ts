@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { RangeRequest, type RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type Format, loadPrinter, ResultPrinter } from "../../../src/cli/output/formats.js";
 import type { RangePart } from "../../../src/cli/output/results.js";
-import { firstPageKeys } from "../../../src/cli/tasks/range-parts.js";
+import { firstPageKeys } from "../../../src/cli/tasks/read-range-in-parts.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { etcdIn, Member } from "../../support/member.js";

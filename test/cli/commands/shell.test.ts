@@ -5,11 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { escapeWord, splitLine, splitShellWords } from "../../../src/cli/command-line/split-line.js";
+import { escapeWord, splitLine, splitShellWords } from "../../../src/cli/command-line/split-shell-line.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
 import { isSafeToSave } from "../../../src/cli/shell/history.js";
 import { Connections, RunningCommand } from "../../../src/cli/shell/running-command.js";
-import { askPassword } from "../../../src/cli/terminal/passwords.js";
+import { promptForPassword } from "../../../src/cli/terminal/passwords.js";
 import { confirm } from "../../../src/cli/terminal/prompts.js";
 import { Member } from "../../support/member.js";
 import { writeStdin } from "../../support/write-stdin.js";
@@ -78,7 +78,7 @@ describe("an interrupted command", () => {
   it("cannot prompt, even if its code is still running", async () => {
     const running = new RunningCommand({ flags: new Map(), ask: undefined, input: undefined }, new Connections());
     running.end("SIGINT");
-    for (const ask of [() => confirm("Delete it?", { timeoutMs: 1 }), () => askPassword("Password: ")]) {
+    for (const ask of [() => confirm("Delete it?", { timeoutMs: 1 }), () => promptForPassword("Password: ")]) {
       await expect(running.runInContext<unknown>(ask)).rejects.toMatchObject({ exitCode: 130 });
     }
   });

@@ -1,6 +1,6 @@
 /** Tests how `watch` parses arguments, environment variables and interactive lines. */
 import { describe, expect, it } from "vitest";
-import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
 import { parseWatchLine, parseWatchSpec, watchEnvironment, watchFlags } from "../../../src/cli/commands/watch.js";
 import { readable } from "../readable.js";
 

@@ -3,7 +3,7 @@ import { createServer, type Server } from "node:net";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import type { CommandClass, Group, HelpNode, Leaf, Root } from "../../../src/cli/command-line/command-nodes.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
-import { argumentKind, argumentNames, valueKind } from "../../../src/cli/completion/word-kinds.js";
+import { argumentKind, argumentNames, valueKind } from "../../../src/cli/completion/argument-kinds.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { litectl } from "../captured.js";

@@ -4,7 +4,7 @@ import type { Member } from "../../../proto/gen/etcd/rpc.js";
 import { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type Format, loadPrinter, ResultPrinter } from "../../../src/cli/output/formats.js";
 import type { Result } from "../../../src/cli/output/results.js";
-import { cellWidth } from "../../../src/cli/terminal/width.js";
+import { cellWidth } from "../../../src/cli/terminal/display-width.js";
 
 const { isTTY, columns } = process.stdout;
 

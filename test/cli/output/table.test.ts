@@ -1,7 +1,7 @@
 /** Tests table rendering at any size, and the display width of text. */
 import { describe, expect, it } from "vitest";
 import { boxTable, libraryRowsMax, table } from "../../../src/cli/output/table.js";
-import { cellWidth, cutToWidth } from "../../../src/cli/terminal/width.js";
+import { cellWidth, cutToWidth } from "../../../src/cli/terminal/display-width.js";
 
 const withoutLibrary = (columns: readonly string[], rows: readonly (readonly string[])[]) =>
   [...boxTable(columns, rows)].join("");

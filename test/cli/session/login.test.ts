@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { openConnection } from "../../../src/admin/connection/connection.js";
 import { type GlobalValues, globalFlags } from "../../../src/cli/command-line/flags.js";
-import { flagValues } from "../../../src/cli/command-line/parse.js";
+import { flagValues } from "../../../src/cli/command-line/parse-flags.js";
 import { createClient } from "../../../src/client/index.js";
 import { Member } from "../../support/member.js";
 import { writeStdin } from "../../support/write-stdin.js";

@@ -63,7 +63,7 @@ describe("the snapshot directory", () => {
       }
     }
     await writeFile(join(directory, "mine.part"), "");
-    await opened.removeStrayParts(nowMs);
+    await opened.removePartialFiles(nowMs);
     expect((await readdir(directory)).toSorted()).toEqual([
       "mine.part",
       "snapshot-2026-03-01T12-00-00Z.db",

@@ -1,6 +1,6 @@
 /** Tests the progress line, which appears only on a terminal and is erased when the work is done. */
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
-import { byteMeter, humanSeconds, Meter, ProgressLine } from "../../../src/cli/terminal/progress-line.js";
+import { byteMeter, humanSeconds, ProgressLine, ProgressMeter } from "../../../src/cli/terminal/progress-line.js";
 import { writeError } from "../../../src/cli/terminal/streams.js";
 
 const { isTTY, columns } = process.stderr;
@@ -151,7 +151,7 @@ describe("a meter", () => {
   });
 
   it("omits values that cannot be estimated", async () => {
-    const meter = new Meter(String);
+    const meter = new ProgressMeter(String);
     await vi.advanceTimersByTimeAsync(1_000);
     expect(meter.text({ done: 0, total: 7 })).toBe("0 of 7");
     expect(meter.text({ done: 5, total: undefined })).toBe("5, 5/s");

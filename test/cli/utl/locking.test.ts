@@ -4,10 +4,10 @@ import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, symlink
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
-import { ReadLock } from "../../../src/server/offline/lock.js";
-import { type RestoreOptions, restoreSnapshot } from "../../../src/server/offline/restore.js";
+import { ReadLock } from "../../../src/server/offline/directory-lock.js";
+import { type RestoreOptions, restoreSnapshot } from "../../../src/server/offline/snapshot-restore.js";
 import { openLogDatabase, openLogStore } from "../../../src/server/raft-log/log-store.js";
-import { createScratchDirectory } from "../../../src/server/sqlite/files.js";
+import { createScratchDirectory } from "../../../src/server/sqlite/data-directory-files.js";
 import { litecd, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { fill, run } from "./filled-member.js";

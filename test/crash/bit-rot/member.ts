@@ -7,9 +7,9 @@ import type { Entry } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js";
 import { serverCaller } from "../../../src/server/state/auth-types.js";
-import { encodeCommand } from "../../../src/server/state/command.js";
+import { encodeCommand } from "../../../src/server/state/command-codec.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
 import type { Applied, CommandBody, State } from "../../../src/server/state/types.js";
 
 export const memberId = 0x8e9e05c52164694dn;

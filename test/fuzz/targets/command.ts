@@ -1,7 +1,7 @@
 /** Fuzzes the decoder of Raft log commands, which a member reads from disk and receives from peers. */
 import { isDeepStrictEqual } from "node:util";
 import { InvariantError } from "../../../src/base/invariant.js";
-import { decodeCommand, encodeCommand } from "../../../src/server/state/command.js";
+import { decodeCommand, encodeCommand } from "../../../src/server/state/command-codec.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { must, type Target, tryParse } from "../target.js";
 

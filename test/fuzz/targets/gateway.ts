@@ -23,7 +23,7 @@ import {
   encodeJson,
   enumType,
   messageType,
-} from "../../../src/server/json-gateway/messages.js";
+} from "../../../src/server/json-gateway/protobuf-json.js";
 import { assertSameResult, expandRepeats, type ParseResult, splitIntoChunks } from "../chunks.js";
 import { isSameMessage, isSameValue } from "../json-oracle.js";
 import { must, mustBePrintable, type Target, tryParsePrintable } from "../target.js";

@@ -7,7 +7,7 @@ import {
   type ExportRecord,
   formatRecord,
   parseRecord,
-} from "../../../src/admin/transfer/export-file.js";
+} from "../../../src/admin/transfer/export-format.js";
 import {
   type Findings,
   type Numbered,

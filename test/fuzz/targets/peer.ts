@@ -1,9 +1,9 @@
 /** Fuzzes the peer protocol: frames of Raft messages, snapshot streams and handshake headers. */
 import { isDeepStrictEqual } from "node:util";
 import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
-import { decodeFrame, FrameError } from "../../../src/server/peer/frames.js";
 import { checkHello, helloHeaders, readHello } from "../../../src/server/peer/handshake.js";
-import { receiveSnapshotParts, SnapshotBroken } from "../../../src/server/peer/snapshot-transfer.js";
+import { decodeFrame, FrameError } from "../../../src/server/peer/raft-message-codec.js";
+import { receiveSnapshotParts, SnapshotBroken } from "../../../src/server/peer/snapshot-chunk-transfer.js";
 import type { Message } from "../../../src/server/raft/types.js";
 import { encodeFrame } from "../../support/peer-frames.js";
 import { must, type Target, tryParse, tryParseAsync } from "../target.js";

@@ -22,8 +22,8 @@ import type {
 import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
 import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
 import { serverCaller } from "../../../src/server/state/auth-types.js";
-import { encodeCommand } from "../../../src/server/state/command.js";
-import { openState } from "../../../src/server/state/state.js";
+import { encodeCommand } from "../../../src/server/state/command-codec.js";
+import { openState } from "../../../src/server/state/open-state.js";
 import type { CommandBody, CommandResponse, Member, State } from "../../../src/server/state/types.js";
 import { createWatchHub, type WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";

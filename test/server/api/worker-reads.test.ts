@@ -3,7 +3,7 @@ import { afterEach, describe, expect, it, vi } from "vitest";
 import { Compare_CompareTarget } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext, Services } from "../../../src/server/api/types.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
-import { changesBackMax } from "../../../src/server/state/long-reads.js";
+import { changesBackMax } from "../../../src/server/state/long-read-estimate.js";
 import type { ReadOnWorker } from "../../../src/server/state/types.js";
 import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
 import { useFixtures } from "./fixture.js";
@@ -30,7 +30,7 @@ function openMember() {
     expect(serialize(response) === serialize(expected), "the responses are equal").toBe(true);
     return wasUsed;
   };
-  return { services, context, replica, isLong };
+  return { services, context, replica, isStalled: isLong };
 }
 
 /** Serializes a value independently of field order. Comparing the strings is much faster than a deep comparison of megabytes. */
@@ -63,7 +63,7 @@ const everyKey = { rangeEnd: Buffer.from("l") };
 
 describe("the range thread", () => {
   it("performs the reads that load many keys, and no others", async () => {
-    const { services, context, isLong } = openMember();
+    const { services, context, isStalled } = openMember();
     for (const ID of [7n, 8n]) await services.lease.leaseGrant({ ID, TTL: 60n }, context());
     await services.kv.put(put("other", "v", { lease: 8n }), context());
     for (let n = 0; n < 1200; n += 100) {
@@ -84,44 +84,44 @@ describe("the range thread", () => {
       "keys of a lease with many keys": [leaseKeysCall(7n), true],
       "keys of a lease with one key": [leaseKeysCall(8n), false],
     };
-    for (const [name, [call, expected]] of Object.entries(cases)) expect(await isLong(call), name).toBe(expected);
+    for (const [name, [call, expected]] of Object.entries(cases)) expect(await isStalled(call), name).toBe(expected);
   });
 
   it("performs the reads that load a few large values, including deleted values", async () => {
-    const { services, context, replica, isLong } = openMember();
+    const { services, context, replica, isStalled } = openMember();
     for (let n = 0; n < 5; n += 1) await services.kv.put(put(keyAt(n), "x".repeat(900_000)), context());
-    expect(await isLong(rangeCall("k", "l", { minModRevision: 1n }))).toBe(true);
-    expect(await isLong(txnCall({ success: times(5, (n) => op.range(keyAt(n))) }))).toBe(true);
-    expect(await isLong(txnCall({ success: [op.range(keyAt(0))] }))).toBe(false);
+    expect(await isStalled(rangeCall("k", "l", { minModRevision: 1n }))).toBe(true);
+    expect(await isStalled(txnCall({ success: times(5, (n) => op.range(keyAt(n))) }))).toBe(true);
+    expect(await isStalled(txnCall({ success: [op.range(keyAt(0))] }))).toBe(false);
     const values = compare("k", { ...everyKey, target: Compare_CompareTarget.VALUE });
-    expect(await isLong(txnCall({ compare: [values] }))).toBe(true);
+    expect(await isStalled(txnCall({ compare: [values] }))).toBe(true);
     const revision = BigInt(replica.state.revision());
     await services.kv.deleteRange(del("k", "l"), context());
-    expect(await isLong(rangeCall("k", "l", { sortOrder: 2 }))).toBe(false);
-    expect(await isLong(rangeCall("k", "l", { sortOrder: 2, revision }))).toBe(true);
+    expect(await isStalled(rangeCall("k", "l", { sortOrder: 2 }))).toBe(false);
+    expect(await isStalled(rangeCall("k", "l", { sortOrder: 2, revision }))).toBe(true);
   });
 
   it("lists leases if there are many, in expiry order", async () => {
-    const { services, context, isLong } = openMember();
+    const { services, context, isStalled } = openMember();
     const grant = (n: number) =>
       services.lease.leaseGrant({ ID: BigInt(2 * n - 201), TTL: BigInt(900 - n) }, context());
     for (let n = 0; n < 200; n += 1) await grant(n);
-    expect(await isLong(listLeasesCall)).toBe(false);
+    expect(await isStalled(listLeasesCall)).toBe(false);
     await grant(200);
-    expect(await isLong(listLeasesCall)).toBe(true);
+    expect(await isStalled(listLeasesCall)).toBe(true);
   });
 
   it("reads a key at a revision that is followed by a long history", async () => {
-    const { services, context, replica, isLong } = openMember();
+    const { services, context, replica, isStalled } = openMember();
     const rewrite = () => services.kv.put(put("k"), context());
     while (replica.state.revision() <= 2 + changesBackMax) await rewrite();
-    expect(await isLong(rangeCall("k", "", { revision: 2n }))).toBe(true);
-    expect(await isLong(rangeCall("k", "l", { revision: 2n }))).toBe(true);
-    expect(await isLong(rangeCall("k", "", { revision: 1000n }))).toBe(false);
+    expect(await isStalled(rangeCall("k", "", { revision: 2n }))).toBe(true);
+    expect(await isStalled(rangeCall("k", "l", { revision: 2n }))).toBe(true);
+    expect(await isStalled(rangeCall("k", "", { revision: 1000n }))).toBe(false);
   });
 
   it("reads every chunk of a range at a revision that is followed by many changes in few revisions", async () => {
-    const { services, context, replica, isLong } = openMember();
+    const { services, context, replica, isStalled } = openMember();
     const rewrite = () => services.kv.txn(txn({ success: times(125, (n) => op.put(keyAt(n))) }), context());
     for (let changes = 0; changes <= changesBackMax + 125; changes += 125) await rewrite();
     const calls = [
@@ -129,12 +129,12 @@ describe("the range thread", () => {
       rangeCall("k", "l", { revision: 2n, limit: 100n }),
       historicalStreamCall,
     ];
-    for (const call of calls) expect(await isLong(call)).toBe(true);
-    expect(await isLong(txnCall({ success: [op.range("k", "l", { revision: 2n })] }))).toBe(true);
+    for (const call of calls) expect(await isStalled(call)).toBe(true);
+    expect(await isStalled(txnCall({ success: [op.range("k", "l", { revision: 2n })] }))).toBe(true);
     const gets = (count: number) => txnCall({ success: times(count, (n) => op.range(keyAt(n), "", { revision: 2n })) });
-    expect([await isLong(gets(128)), await isLong(gets(100))]).toEqual([true, false]);
-    expect(await isLong(rangeCall("k", "l", { revision: 3n }))).toBe(false);
-    expect(await isLong(rangeCall(keyAt(0), "", { revision: 2n }))).toBe(false);
+    expect([await isStalled(gets(128)), await isStalled(gets(100))]).toEqual([true, false]);
+    expect(await isStalled(rangeCall("k", "l", { revision: 3n }))).toBe(false);
+    expect(await isStalled(rangeCall(keyAt(0), "", { revision: 2n }))).toBe(false);
 
     const onThread = Object.create(replica.state, {
       rangeChunk: { value: replica.state.rangeChunk.bind(replica.state) },

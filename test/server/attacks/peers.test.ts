@@ -1,7 +1,7 @@
 /** Bad input on a plaintext peer port is limited, while members still exchange Raft messages. */
 import { constants } from "node:http2";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
-import { methods } from "../../../src/server/peer/connection.js";
+import { methods } from "../../../src/server/peer/client-connection.js";
 import { heartbeat, linkAll, startTestPeer, type TestPeer } from "../peer/harness.js";
 import { block, flag, frame, grpcFields, headers, RawConnection, type } from "./frames.js";
 

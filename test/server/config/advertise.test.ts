@@ -3,7 +3,7 @@ import { isIPv4 } from "node:net";
 import { describe, expect, it } from "vitest";
 import type { ServerConfig } from "../../../src/server/config/config.js";
 import { parseConfig } from "../../../src/server/config/parse.js";
-import { defaultHost } from "../../../src/server/runtime/process.js";
+import { defaultHost } from "../../../src/server/runtime/os-integration.js";
 
 function configOn(host: string | undefined, line: string, content = ""): ServerConfig {
   const parsed = parseConfig({ argv: line.split(" "), env: {}, readFile: () => content, defaultHost: () => host });

@@ -106,7 +106,7 @@ describe("TLS", () => {
     ],
     [
       `${files} ${https} --client-crl-file crl`,
-      "allowed names or a revocation list are set, but client certificates are not required: " +
+      "allowed certificate names or a revocation list are set, but client certificates are not required: " +
         "every connection is accepted: client",
     ],
     [

@@ -14,7 +14,7 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { RpcServerOptions } from "../../../src/server/grpc/server.js";
-import { renderMetrics } from "../../../src/server/metrics/text.js";
+import { renderMetrics } from "../../../src/server/metrics/prometheus-text.js";
 import {
   flag,
   type as frameType,

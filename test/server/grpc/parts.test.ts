@@ -14,8 +14,8 @@ import {
   writeFrameHeader,
 } from "../../../src/grpc/frames.js";
 import { PingGuard } from "../../../src/server/grpc/connection.js";
-import { Inbox } from "../../../src/server/grpc/inbox.js";
 import { methodTable } from "../../../src/server/grpc/methods.js";
+import { Inbox } from "../../../src/server/grpc/request-queue.js";
 import { splitPath } from "../../../src/server/grpc/types.js";
 import { frame } from "./harness.js";
 

@@ -3,7 +3,7 @@
 import { describe, expect, it } from "vitest";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
 import { Counter, exponentialBounds, Family, Histogram } from "../../../src/server/metrics/instruments.js";
-import { renderMetrics } from "../../../src/server/metrics/text.js";
+import { renderMetrics } from "../../../src/server/metrics/prometheus-text.js";
 
 function lines(text: string, start: string): string[] {
   return text.split("\n").filter((line) => line.startsWith(start));

@@ -5,7 +5,7 @@ import { FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import { describe, expect, it } from "vitest";
 import { enums, type JsonField, messages } from "../../../proto/gen/etcd/json-fields.js";
 import { JsonSplitter, jsonDepthMax, parseJson } from "../../../src/server/json-gateway/json-parser.js";
-import { ChunkedMessage, decodeToJson, encodeJson } from "../../../src/server/json-gateway/messages.js";
+import { ChunkedMessage, decodeToJson, encodeJson } from "../../../src/server/json-gateway/protobuf-json.js";
 import { fc } from "../../support/fast-check.js";
 
 const build = [

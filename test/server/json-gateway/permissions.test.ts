@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { methods } from "../../../proto/gen/etcd/json-fields.js";
 import { gatewayPaths } from "../../../src/server/json-gateway/http-mapping.js";
 import { parseJson } from "../../../src/server/json-gateway/json-parser.js";
-import { decodeToJson, encodeJson } from "../../../src/server/json-gateway/messages.js";
+import { decodeToJson, encodeJson } from "../../../src/server/json-gateway/protobuf-json.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { callOn, frame } from "../grpc/harness.js";
 import { b64, post } from "./requests.js";

@@ -13,7 +13,7 @@ import {
   type ListenRequest,
   openListeners,
 } from "../../../src/server/listen/listen.js";
-import { parseListenUrl, sniffProtocol } from "../../../src/server/listen/port.js";
+import { parseListenUrl, sniffProtocol } from "../../../src/server/listen/multiplexed-port.js";
 
 let directory: string;
 const opened: Listeners[] = [];
@@ -109,7 +109,7 @@ describe("a port", () => {
     await open([{ url: `unix://${path}`, http1 }]);
     await expect(open([{ url: `unix://${path}`, http1: http2 }])).rejects.toMatchObject({
       code: "EADDRINUSE",
-      message: `listen ${path}: address already in use: another process is listening on it`,
+      message: `listen ${path}: address already in use: another process is listening on this socket`,
     });
     expect(await getHttp1({ socketPath: path })).toBe("one");
     const file = join(directory, "data");

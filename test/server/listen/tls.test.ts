@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { type ConnectionOptions, connect } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { type Listeners, type ListenRequest, openListeners } from "../../../src/server/listen/listen.js";
-import type { ClientIdentity, Secure } from "../../../src/server/listen/port.js";
+import type { ClientIdentity, Secure } from "../../../src/server/listen/multiplexed-port.js";
 import { RefusalLog, TlsAcceptor } from "../../../src/server/tls/acceptor.js";
 import { TestCa } from "../../support/certificates.js";
 import { freePort } from "../../support/free-ports.js";

@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { formatRemoteAddress } from "../../../src/base/sockets.js";
 import { openListeners } from "../../../src/server/listen/listen.js";
-import { listenAt } from "../../../src/server/listen/port.js";
+import { listenAt } from "../../../src/server/listen/multiplexed-port.js";
 import { onClusterTargets } from "../../support/cluster-targets.js";
 import { freePort } from "../../support/free-ports.js";
 import { Member } from "../../support/member.js";

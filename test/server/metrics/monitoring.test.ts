@@ -11,7 +11,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { parse } from "yaml";
 import { observePeers } from "../../../src/server/member/metrics.js";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
-import { renderMetrics } from "../../../src/server/metrics/text.js";
+import { renderMetrics } from "../../../src/server/metrics/prometheus-text.js";
 import { litecd, Member } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
 import { rawClient } from "../../support/raw-client.js";

@@ -1,8 +1,8 @@
 /** Metrics of events that a test cannot trigger reliably in a running cluster. */
 import { expect, it } from "vitest";
 import { createMetrics } from "../../../src/server/metrics/definitions.js";
+import { renderMetrics } from "../../../src/server/metrics/prometheus-text.js";
 import { observeReplica } from "../../../src/server/metrics/replica.js";
-import { renderMetrics } from "../../../src/server/metrics/text.js";
 import { HeartbeatMonitor } from "../../../src/server/replica/leadership.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { parseScrape } from "./scrape.js";

@@ -15,8 +15,8 @@ describe("AddressBook", () => {
   });
 
   it("lists a non-member caller until it disconnects, without treating it as a member", () => {
-    expect(book.called(2n, ["http://two"])).toBe(true);
-    expect(book.called(2n, ["http://two"])).toBe(false);
+    expect(book.recordCaller(2n, ["http://two"])).toBe(true);
+    expect(book.recordCaller(2n, ["http://two"])).toBe(false);
     expect(book.addresses()).toContainEqual({ id: 2n, peerUrls: ["http://two"] });
     expect(book.isMember(2n)).toBe(false);
     expect(book.removeCaller(2n)).toBe(true);
@@ -25,15 +25,15 @@ describe("AddressBook", () => {
   });
 
   it("lists both URLs of a member that moved, and drops the new URL when the member disconnects", () => {
-    expect(book.called(1n, ["http://one"])).toBe(false);
-    expect(book.called(1n, ["http://elsewhere"])).toBe(true);
+    expect(book.recordCaller(1n, ["http://one"])).toBe(false);
+    expect(book.recordCaller(1n, ["http://elsewhere"])).toBe(true);
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one", "http://elsewhere"] }]);
     expect(book.removeCaller(1n)).toBe(false);
     expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
   });
 
   it("keeps a single entry for a caller that becomes a member", () => {
-    book.called(2n, ["http://two"]);
+    book.recordCaller(2n, ["http://two"]);
     book.setMembers([{ id: 2n, peerUrls: ["http://two"] }]);
     expect(book.addresses()).toEqual([{ id: 2n, peerUrls: ["http://two"] }]);
     expect(book.removeCaller(2n)).toBe(false);
@@ -41,9 +41,9 @@ describe("AddressBook", () => {
   });
 
   it("ignores a caller that advertises no URLs, and limits the number of unknown callers", () => {
-    expect(book.called(2n, [])).toBe(false);
-    for (let id = 100n; id < 200n; id++) book.called(id, [`http://${id}`]);
+    expect(book.recordCaller(2n, [])).toBe(false);
+    for (let id = 100n; id < 200n; id++) book.recordCaller(id, [`http://${id}`]);
     expect(book.addresses()).toHaveLength(17);
-    expect(book.called(1n, ["http://elsewhere"])).toBe(true);
+    expect(book.recordCaller(1n, ["http://elsewhere"])).toBe(true);
   });
 });

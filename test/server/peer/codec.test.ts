@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from "vitest";
 import { EntryKind, Frame, ProposeRejectReason, type RaftMessage } from "../../../proto/gen/internal/raft.js";
-import { dataBytes, decodeFrame, encodeFrameChunks, FrameError } from "../../../src/server/peer/frames.js";
+import { dataBytes, decodeFrame, encodeFrameChunks, FrameError } from "../../../src/server/peer/raft-message-codec.js";
 import type { Message, RejectReason } from "../../../src/server/raft/types.js";
 import { fc } from "../../support/fast-check.js";
 import { encodeFrame } from "../../support/peer-frames.js";

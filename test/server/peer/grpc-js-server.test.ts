@@ -11,8 +11,8 @@ import {
 import { describe, expect, it } from "vitest";
 import { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Receipt, SnapshotPart } from "../../../proto/gen/internal/raft.js";
-import { methods } from "../../../src/server/peer/connection.js";
-import { decodeFrame } from "../../../src/server/peer/frames.js";
+import { methods } from "../../../src/server/peer/client-connection.js";
+import { decodeFrame } from "../../../src/server/peer/raft-message-codec.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import { memorySnapshot } from "../../support/snapshot-stream.js";
 import { append, heartbeat, sameBytes, startTestPeer } from "./harness.js";

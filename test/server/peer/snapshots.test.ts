@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { Client, credentials } from "@grpc/grpc-js";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
-import { methods } from "../../../src/server/peer/connection.js";
+import { methods } from "../../../src/server/peer/client-connection.js";
 import type { OutgoingSnapshot, SnapshotHead, SnapshotSink } from "../../../src/server/replica/types.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { memorySnapshot } from "../../support/snapshot-stream.js";
@@ -235,7 +235,7 @@ describe("a snapshot", () => {
         () => restarted.transport.sendSnapshot(2n, createSnapshot(1n)).catch((error: unknown) => String(error)),
         polling,
       )
-      .toContain("already receiving a snapshot from this member");
+      .toContain("a snapshot from the same sender is already being received");
     finish.open();
     await first;
     pair.sink.beforeFinish = () => Promise.resolve();
@@ -393,7 +393,7 @@ describe("snapshot stream validation", () => {
     ["a missing header", "the snapshot does not start with a header", [data, end]],
     [
       "a header with the wrong sender",
-      "the snapshot header has the wrong sender",
+      "the sender id in the snapshot header is not the id of the calling member",
       [{ $case: "start", value: { from: 7n, ...numbers } }],
     ],
     [

@@ -10,7 +10,7 @@ import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { Sentinel, type SentinelRecord } from "../../../src/server/raft-log/sentinel.js";
 import type { Bootstrap, LogBatch, PipelinedLogStore } from "../../../src/server/raft-log/types.js";
 import { entryChecksum } from "../../../src/server/sqlite/checksum.js";
-import { StorageFailure } from "../../../src/server/sqlite/failure.js";
+import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 
 const bootstrap: Bootstrap = {
   kind: "join",

@@ -1,7 +1,7 @@
 /** Tests each election rule, with the section of the Raft thesis where there is one. */
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
-import { Prng, RaftState } from "../../../src/server/raft/state.js";
+import { Prng, RaftState } from "../../../src/server/raft/core-state.js";
 import {
   config,
   durable,
@@ -41,7 +41,7 @@ describe("thesis 3.4, elections", () => {
 
   it("the randomized timeout takes every value from one to two election timeouts", () => {
     const state = new RaftState(config(1n), restored([1n, 2n]));
-    const drawn = new Set(Array.from({ length: 100 }, () => state.drawTimeout()));
+    const drawn = new Set(Array.from({ length: 100 }, () => state.randomElectionTimeout()));
     expect([...drawn].toSorted((a, b) => a - b)).toEqual([10, 11, 12, 13, 14, 15, 16, 17, 18, 19]);
   });
 

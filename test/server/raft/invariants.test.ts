@@ -2,8 +2,8 @@
 import { describe, expect, it } from "vitest";
 import { InvariantError } from "../../../src/base/invariant.js";
 import { RaftCore } from "../../../src/server/raft/core.js";
+import { RaftState } from "../../../src/server/raft/core-state.js";
 import { checkPeers, StepCheck } from "../../../src/server/raft/invariants.js";
-import { RaftState } from "../../../src/server/raft/state.js";
 import type { Membership, RestoredState } from "../../../src/server/raft/types.js";
 import { bytes, config, from, leading, proposeChange, restored, terms, threeMembers, ticks } from "./support.js";
 

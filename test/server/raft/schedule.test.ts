@@ -1,6 +1,6 @@
 /** Tests that small clusters keep Raft's safety properties under random schedules, and converge once the faults stop. */
 import { describe, expect, it } from "vitest";
-import { Prng } from "../../../src/server/raft/state.js";
+import { Prng } from "../../../src/server/raft/core-state.js";
 import { isNightly, seeds } from "../../support/settings.js";
 import { type Outcome, runScenario, type Scenario } from "./schedule.js";
 

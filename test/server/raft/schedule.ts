@@ -3,7 +3,7 @@
  * cut. Members crash and lose what is not durable, join, leave, need snapshots and transfer leadership. Step n of a seed does not depend on
  * how many steps follow.
  */
-import { Prng } from "../../../src/server/raft/state.js";
+import { Prng } from "../../../src/server/raft/core-state.js";
 import type { MemberId, MembershipChange, RaftConfig, RaftLimits } from "../../../src/server/raft/types.js";
 import { TestCluster } from "./cluster.js";
 import { describeMember, describeMembership } from "./describe.js";

@@ -1,6 +1,6 @@
 /** Tests the active clock, which is exact between ticks and excludes process pauses. */
 import { expect, it } from "vitest";
-import { ActiveClock } from "../../../src/server/replica/leases.js";
+import { ActiveClock } from "../../../src/server/replica/lease-renewal.js";
 
 it("follows the clock between ticks, to the millisecond", () => {
   let nowMs = 1000;

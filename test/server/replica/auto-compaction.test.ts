@@ -10,7 +10,7 @@ import {
   type AutoCompactorOptions,
   createAutoCompaction,
   RevisionHistoryFile,
-} from "../../../src/server/replica/compaction.js";
+} from "../../../src/server/replica/auto-and-log-compaction.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 
 const minuteMs = 60_000;

@@ -3,13 +3,16 @@ import { readdirSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../../proto/status.js";
 import type { Entry } from "../../../src/server/raft/types.js";
-import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/maintenance.js";
-import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
+import {
+  Defragmentation,
+  type DefragmentationOptions,
+} from "../../../src/server/replica/physical-compaction-and-defrag.js";
+import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
-import { ExportFailed } from "../../../src/server/sqlite/failure.js";
-import type { Durable } from "../../../src/server/workers/threaded.js";
-import type { StateRunner } from "../../../src/server/workers/types.js";
+import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
+import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
+import type { Durable } from "../../../src/server/workers/threaded-runners.js";
 import { apply, close, modes, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
 
 let directory: ReturnType<typeof newDirectory>;
@@ -60,7 +63,7 @@ function createDefragmentation(durable: Durable, more: Partial<DefragmentationOp
     dataDir: directory.dir,
     files: snapshotFilesIn(directory.dir, silentLogger),
     lock: new FileLock(),
-    reports: new Reports(),
+    reports: new RunnerCallbacks(),
     pauseApply: async () => {
       pauses += 1;
       return () => undefined;
@@ -198,7 +201,7 @@ describe("defragmentation", () => {
       diskSpace: async () => ({ freeBytes, totalBytes: 20 * mebibyte }),
     });
     const message =
-      "not enough disk space to defragment: it needs 1 MiB in addition to the old file, but 0 MiB are free";
+      "not enough disk space to defragment: the new file needs 1 MiB in addition to the old file, but only 0 MiB are free";
     await expect(defragmentation.run()).rejects.toMatchObject({ code: Code.UNAVAILABLE, message });
     freeBytes += 1;
     await defragmentation.run();
@@ -207,7 +210,7 @@ describe("defragmentation", () => {
 
   it("waits for the state file lock, and fails if the member stops in the meantime", async () => {
     const durable = await start("inline");
-    const [lock, reports] = [new FileLock(), new Reports()];
+    const [lock, reports] = [new FileLock(), new RunnerCallbacks()];
     const release = lock.tryTake();
     const running = createDefragmentation(durable, { lock, reports }).run();
     reports.close();

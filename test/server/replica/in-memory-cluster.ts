@@ -20,7 +20,7 @@ import type { LocalReplica } from "../../../src/server/replica/replica.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener, Peers } from "../../../src/server/replica/types.js";
 import type { Clock } from "../../../src/server/runtime/clock.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
-import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
+import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 import { seededRandom, synchronousFilesIn } from "./in-memory-fakes.js";
 import { defaultLimits, openStores, type Stores, sharedOptions } from "./one-member.js";
 

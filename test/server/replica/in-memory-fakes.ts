@@ -3,7 +3,7 @@ import { closeSync, openSync, readdirSync, readFileSync, writeSync } from "node:
 import { join } from "node:path";
 import type { SnapshotFiles } from "../../../src/server/replica/types.js";
 import type { Random } from "../../../src/server/runtime/clock.js";
-import { removeDatabase } from "../../../src/server/sqlite/files.js";
+import { removeDatabase } from "../../../src/server/sqlite/data-directory-files.js";
 
 /** Returns a PRNG that produces the same numbers in every run. */
 export function seededRandom(seed: number): Random {

@@ -10,7 +10,7 @@ function barrier() {
     next += 1;
     return next;
   };
-  const reads = new LinearizableReads({ timeoutMs: 7000, nextRequestId, ask: (id) => requested.push(id) });
+  const reads = new LinearizableReads({ timeoutMs: 7000, nextRequestId, requestReadIndex: (id) => requested.push(id) });
   return { reads, requested };
 }
 

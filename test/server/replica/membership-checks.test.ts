@@ -3,7 +3,11 @@
  */
 import { describe, expect, it } from "vitest";
 import { status, type WireStatus } from "../../../proto/status.js";
-import { type ChangeRequest, type ClusterFacts, prepareChange } from "../../../src/server/replica/membership-checks.js";
+import {
+  type ChangeRequest,
+  type ClusterStatus,
+  prepareChange,
+} from "../../../src/server/replica/membership-checks.js";
 import type { Member } from "../../../src/server/state/types.js";
 
 interface Shape {
@@ -23,7 +27,7 @@ function facts({
   learners = 0,
   connectedMs = 5000,
   strict = true,
-}: Shape): ClusterFacts {
+}: Shape): ClusterStatus {
   const member = (id: number, learner: boolean): Member => ({
     id: BigInt(id),
     name: !learner && id > voters - unstarted ? "" : `n${id}`,

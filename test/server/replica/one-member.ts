@@ -14,9 +14,9 @@ import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import type { Peers } from "../../../src/server/replica/types.js";
 import { systemClock, systemRandom } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import type { State } from "../../../src/server/state/types.js";
-import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
+import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 
 export interface OpenedMember extends AssembledMember {
   readonly initial: InitialState;

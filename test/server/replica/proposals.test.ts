@@ -15,7 +15,13 @@ function createFixture(heldBytesMax = 1000) {
   const proposed: number[] = [];
   const core = { term: 2 };
   const give = (requestId: number): void => void proposed.push(requestId);
-  const proposals = new Proposals({ timeoutMs, heldBytesMax, windowBytes: 20_000, term: () => core.term, give });
+  const proposals = new Proposals({
+    timeoutMs,
+    heldBytesMax,
+    windowBytes: 20_000,
+    term: () => core.term,
+    propose: give,
+  });
   const submit = (more: Partial<Submission> = {}, leaderKnown = true) => {
     const sequence = proposals.nextSequence();
     const submission = {

@@ -6,12 +6,12 @@ import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { status } from "../../../proto/status.js";
 import { workBytes } from "../../../src/server/replica/ballast.js";
-import { FileLock, Reports, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
+import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotReceiver } from "../../../src/server/replica/snapshot-receiver.js";
 import { SnapshotSource } from "../../../src/server/replica/snapshot-source.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { StateReader } from "../../../src/server/state/types.js";
-import type { StateImage, StateSummary } from "../../../src/server/workers/types.js";
+import type { StateImage, StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import { systemError } from "../../support/system-error.js";
 import { ManualClock } from "../grpc/harness.js";
 
@@ -57,7 +57,7 @@ function createSource(kind: "live" | "copy") {
       holdReadPoint: (done) => done(kind === "live" ? (image satisfies StateImage) : undefined),
       exportTo: (_path, done) => done({ appliedIndex: 1, appliedTerm: 1, sizeBytes: 100 } as StateSummary),
     },
-    reports: new Reports(),
+    reports: new RunnerCallbacks(),
     observer: undefined,
   });
   return { ...parts, image, source };
@@ -127,7 +127,7 @@ describe("the snapshot source", () => {
 });
 
 it("sends no request to the state runner after the member has stopped", async () => {
-  const reports = new Reports();
+  const reports = new RunnerCallbacks();
   const request = vi.fn((done: (value: number) => void) => done(1));
   reports.close();
   await expect(reports.wait(request)).rejects.toMatchObject(status.Stopped);

@@ -2,7 +2,7 @@
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
-import { Reports } from "../../../src/server/replica/snapshot-files.js";
+import { RunnerCallbacks } from "../../../src/server/replica/snapshot-files.js";
 import { longWalBytes, SnapshotSource, stallMs } from "../../../src/server/replica/snapshot-source.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { StateReader } from "../../../src/server/state/types.js";
@@ -37,7 +37,7 @@ function setUp(needsCopy = false) {
     dataDir: "/data",
     files: { names: () => [], remove: vi.fn(), open: vi.fn() },
     diskSpace: async () => ({ freeBytes: fake.freeBytes, totalBytes: 400 * mebibyte }),
-    reports: new Reports(),
+    reports: new RunnerCallbacks(),
     observer: undefined,
   });
   const advance = async (ms: number) => {

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
-import { notifySystemd } from "../../../src/server/runtime/process.js";
+import { notifySystemd } from "../../../src/server/runtime/os-integration.js";
 import { isInstalled } from "../../support/programs.js";
 
 let directory: string;

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { compareVersions } from "../../../src/base/versions.js";
 import { Database, type DatabaseOptions } from "../../../src/server/sqlite/database.js";
 import { assertLoadable } from "../../../src/server/sqlite/driver.js";
-import { asFailure, type FailureReason, StorageFailure } from "../../../src/server/sqlite/failure.js";
+import { asFailure, type FailureReason, StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 
 let dir: string;
 let open: Database[];

@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
+import { createScratchDirectory, reserveFreeSpace } from "../../../src/server/sqlite/data-directory-files.js";
 import { Database, type DatabaseOptions } from "../../../src/server/sqlite/database.js";
-import { createScratchDirectory, reserveFreeSpace } from "../../../src/server/sqlite/files.js";
 import { describeSystemError } from "../../../src/server/sqlite/system-errors.js";
 import { systemError, throwing } from "../../support/system-error.js";
 

@@ -5,15 +5,15 @@ import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { hashKvAt, snapshotStatus } from "../../../src/server/offline/read.js";
+import { hashKvAt, snapshotStatus } from "../../../src/server/offline/snapshot-status.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { logSchema } from "../../../src/server/raft-log/schema.js";
 import { Database } from "../../../src/server/sqlite/database.js";
 import { downgradeFile, upgradeFile } from "../../../src/server/sqlite/migrate-file.js";
 import { latestSchemaVersion, type MigrationConnection, type Schema } from "../../../src/server/sqlite/migrations.js";
-import { inspectStateFile, receiveStateFile } from "../../../src/server/state/inspect.js";
+import { inspectStateFile, receiveStateFile } from "../../../src/server/state/inspect-state-file.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
 import { StateFixture } from "../state/state-fixture.js";
 
 /** Data written by the first litecd: both files at schema version 1, keys `greeting` and `leased`, compacted at revision 3. */

@@ -2,7 +2,7 @@
 import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { anonymousCaller, type Caller } from "../../../src/server/state/auth-types.js";
-import { encodeCommand } from "../../../src/server/state/command.js";
+import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import type { Applied, CommandBody } from "../../../src/server/state/types.js";
 import { bytes, memberId, StateFixture } from "./state-fixture.js";
 

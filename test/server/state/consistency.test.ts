@@ -3,10 +3,10 @@ import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { checkStateFile } from "../../../src/server/state/inspect.js";
-import { restoreState, StateLoader } from "../../../src/server/state/restore.js";
+import { checkStateFile } from "../../../src/server/state/inspect-state-file.js";
+import { restoreState, StateLoader } from "../../../src/server/state/restore-and-import.js";
 import { SelfCheck } from "../../../src/server/state/self-check.js";
-import { StateStore } from "../../../src/server/state/store.js";
+import { StateStore } from "../../../src/server/state/state-file-connection.js";
 import { bytes, StateFixture } from "./state-fixture.js";
 
 let fixture: StateFixture;

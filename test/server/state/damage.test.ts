@@ -7,11 +7,11 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { StorageFailure } from "../../../src/server/sqlite/failure.js";
-import type { StagingLimits } from "../../../src/server/state/keys.js";
+import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
+import type { StagingLimits } from "../../../src/server/state/key-index.js";
 import { openStateReader } from "../../../src/server/state/reader.js";
 import { SelfCheck } from "../../../src/server/state/self-check.js";
-import { StateStore } from "../../../src/server/state/store.js";
+import { StateStore } from "../../../src/server/state/state-file-connection.js";
 import { range, StateFixture, toEnd } from "./state-fixture.js";
 
 let fixture: StateFixture;

@@ -7,9 +7,9 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { InvariantError } from "../../../src/base/invariant.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogStore } from "../../../src/server/raft-log/types.js";
-import { ExportFailed, type StorageFailure } from "../../../src/server/sqlite/failure.js";
-import { removeStrayStateFiles } from "../../../src/server/sqlite/files.js";
-import { defragState, openState } from "../../../src/server/state/state.js";
+import { removeStrayStateFiles } from "../../../src/server/sqlite/data-directory-files.js";
+import { ExportFailed, type StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
+import { defragState, openState } from "../../../src/server/state/open-state.js";
 import type { State } from "../../../src/server/state/types.js";
 import { clusterId, memberId, op, put, range, StateFixture, text, toEnd } from "./state-fixture.js";
 

@@ -3,7 +3,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
-import { ExportFailed, StorageFailure } from "../../../src/server/sqlite/failure.js";
+import { ExportFailed, StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 import { systemError, throwing } from "../../support/system-error.js";
 import { StateFixture } from "./state-fixture.js";
 

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
-import { KeyTable } from "../../../src/server/state/keys.js";
+import { KeyTable } from "../../../src/server/state/key-index.js";
 import { openStateReader } from "../../../src/server/state/reader.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
 import type { MembershipChange } from "../../../src/server/raft/types.js";
-import { checkStateFile } from "../../../src/server/state/inspect.js";
+import { checkStateFile } from "../../../src/server/state/inspect-state-file.js";
 import type { Applied, Change, CommandBody, RevisionChanges } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { isNightly } from "../../support/settings.js";

@@ -10,7 +10,7 @@ import { buildSync } from "esbuild";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
-import type { StorageFailure } from "../../../src/server/sqlite/failure.js";
+import type { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
 import { clusterId, memberId, op, range, StateFixture, text, toEnd, txn } from "./state-fixture.js";
 import type { WriterData } from "./writer-thread.js";

@@ -6,7 +6,7 @@ import { describe, expect, it } from "vitest";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogBatch, LogStore } from "../../../src/server/raft-log/types.js";
-import { openState } from "../../../src/server/state/state.js";
+import { openState } from "../../../src/server/state/open-state.js";
 import { fc } from "../../support/fast-check.js";
 import { seedOr } from "../../support/settings.js";
 import { command } from "./command-arbitraries.js";

@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { keySql } from "../../../src/server/state/keys.js";
-import { packed, revisionSql } from "../../../src/server/state/revisions.js";
-import { type Interval, type Scan, type ScanOrder, scanSql } from "../../../src/server/state/scan.js";
+import { keySql } from "../../../src/server/state/key-index.js";
+import { type Interval, type Scan, type ScanOrder, scanSql } from "../../../src/server/state/range-scan.js";
+import { packed, revisionSql } from "../../../src/server/state/revision-table.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
 import { timestampSql } from "../../../src/server/state/timestamp-table.js";
 

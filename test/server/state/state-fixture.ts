@@ -14,8 +14,8 @@ import {
 import { WireError } from "../../../proto/status.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MembershipChange } from "../../../src/server/raft/types.js";
-import { encodeCommand } from "../../../src/server/state/command.js";
-import { openState, type StateOptions } from "../../../src/server/state/state.js";
+import { encodeCommand } from "../../../src/server/state/command-codec.js";
+import { openState, type StateOptions } from "../../../src/server/state/open-state.js";
 import type { Applied, CommandBody, CommandResponse, State, StateReader } from "../../../src/server/state/types.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;

@@ -6,9 +6,9 @@ import { parentPort, workerData } from "node:worker_threads";
 import { PutRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { Database } from "../../../src/server/sqlite/database.js";
-import { encodeCommand } from "../../../src/server/state/command.js";
+import { encodeCommand } from "../../../src/server/state/command-codec.js";
+import { openState } from "../../../src/server/state/open-state.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
-import { openState } from "../../../src/server/state/state.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 
 /** The thread's `workerData`. The thread writes until `stop` is 1. */

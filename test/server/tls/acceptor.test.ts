@@ -6,7 +6,7 @@ import { connect as connectTcp, createServer, type Socket } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
 import { RefusalLog, type Secured, TlsAcceptor } from "../../../src/server/tls/acceptor.js";
-import type { TlsConfig } from "../../../src/server/tls/files.js";
+import type { TlsConfig } from "../../../src/server/tls/config-and-pem-parsing.js";
 import { TestCa } from "../../support/certificates.js";
 import { hourMs, useStallFreeClock } from "../../support/timing.js";
 import { identityFromFiles, logTo, mutualTls, openTestTls, plainTls } from "./tls-fixtures.js";

@@ -2,8 +2,8 @@
 
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { status, WireError } from "../../../proto/status.js";
+import { countChanges } from "../../../src/server/state/put-and-delete.js";
 import type { Applied, Change, ChangePage, ChangePosition, RevisionChanges } from "../../../src/server/state/types.js";
-import { countChanges } from "../../../src/server/state/write.js";
 import type { WatchSource } from "../../../src/server/watch/catch-up.js";
 
 export type Write =

@@ -3,8 +3,8 @@
 import { describe, expect, it } from "vitest";
 import { InvariantError } from "../../../src/base/invariant.js";
 import type { Entry } from "../../../src/server/raft/types.js";
-import { StorageFailure, StorageRefused } from "../../../src/server/sqlite/failure.js";
-import { packEntries, unpackEntries, unpackOwnEntries } from "../../../src/server/workers/packing.js";
+import { StorageFailure, StorageRefused } from "../../../src/server/sqlite/storage-errors.js";
+import { packEntries, unpackEntries, unpackOwnEntries } from "../../../src/server/workers/packed-batches.js";
 import { packError, unpackError } from "../../../src/server/workers/thread-link.js";
 import { fc } from "../../support/fast-check.js";
 

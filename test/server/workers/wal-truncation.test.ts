@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { Checkpoints } from "../../../src/server/workers/checkpoints.js";
+import { Checkpoints } from "../../../src/server/workers/wal-checkpoints.js";
 
 /** `started` holds the last step of each checkpoint, which the test completes. */
 function setUp() {

@@ -5,7 +5,7 @@
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { decodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MemberId } from "../../../src/server/raft/types.js";
-import { decodeCommand } from "../../../src/server/state/command.js";
+import { decodeCommand } from "../../../src/server/state/command-codec.js";
 import type { Applied, Change, CommandBody } from "../../../src/server/state/types.js";
 import type { LeaseValidator } from "../../checkers/lease-validators.js";
 import {

@@ -6,12 +6,12 @@ import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js"
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import type { Clock } from "../../../src/server/runtime/clock.js";
 import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
-import { StorageFailure } from "../../../src/server/sqlite/failure.js";
-import { removeStrayStateFiles } from "../../../src/server/sqlite/files.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/state.js";
+import { removeStrayStateFiles } from "../../../src/server/sqlite/data-directory-files.js";
+import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import type { State } from "../../../src/server/state/types.js";
-import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline.js";
-import type { StateRunner } from "../../../src/server/workers/types.js";
+import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
+import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import type { SimProcess } from "../world/process.js";
 import type { SimMember } from "./member.js";
 

@@ -10,7 +10,7 @@ import { hasData } from "../../../src/server/member/bootstrap.js";
 import { ClusterVersion } from "../../../src/server/member/cluster-version.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
 import type { Bootstrap } from "../../../src/server/raft-log/types.js";
-import { StorageFailure, StorageRefused } from "../../../src/server/sqlite/failure.js";
+import { StorageFailure, StorageRefused } from "../../../src/server/sqlite/storage-errors.js";
 import type { HistoryChecks } from "../checks/history-checks.js";
 import type { RaftChecks } from "../checks/raft-checks.js";
 import { name } from "../checks/raft-checks.js";

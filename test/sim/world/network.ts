@@ -4,7 +4,7 @@
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code, WireError } from "../../../proto/status.js";
-import { decodeFrame } from "../../../src/server/peer/frames.js";
+import { decodeFrame } from "../../../src/server/peer/raft-message-codec.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener, Peers } from "../../../src/server/replica/types.js";
 import { encodeFrame } from "../../support/peer-frames.js";

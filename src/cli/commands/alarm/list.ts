@@ -1,6 +1,6 @@
 /** `alarm list`: lists the active alarms. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 
 const flags = {} as const;
 

@@ -1,6 +1,6 @@
 /** `auth disable`: disables authentication. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;

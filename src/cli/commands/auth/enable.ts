@@ -1,6 +1,6 @@
 /** `auth enable`: enables authentication. First grants the root role to the root user, if the user lacks that role. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";
 

@@ -1,6 +1,6 @@
 /** `auth status`: prints whether authentication is enabled. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 
 const flags = {} as const;
 

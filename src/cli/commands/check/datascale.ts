@@ -1,6 +1,6 @@
 /** `check datascale`: measures how much memory a server needs for a data set. */
 import { ExitCode, quietFailure } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { checkFlags, dataLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("datascale");

@@ -1,9 +1,9 @@
 /** `context list`: lists the contexts and marks the active one. */
 import { type Context, readContexts } from "../../../admin/connection/contexts.js";
 import { badArguments, Failure } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
-import { resolveSettings } from "../../session/settings.js";
+import { resolveSettings } from "../../session/resolve-settings.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;
@@ -29,13 +29,14 @@ export default class ContextList extends BaseCommand<typeof flags> {
     const { contexts, current } = readContexts();
     const { used, remark } = await this.activeContext(current);
     const printer = await this.reportPrinter();
-    const all = Object.entries(contexts)
+    const entries = Object.entries(contexts)
       .toSorted(([left], [right]) => (left < right ? -1 : 1))
       .map(([name, context]): ContextEntry => ({ name, isUsed: name === used, context }));
-    const data = { contexts: all.map(toJson) };
-    await writeOut(printer.print({ kind: "report", text: formatList(all), data, ...toTable(all) }));
+    const data = { contexts: entries.map(toJson) };
+    await writeOut(printer.print({ kind: "report", text: formatList(entries), data, ...toTable(entries) }));
     if (!isStderrInteractive()) return;
-    if (all.length === 0) await writeError("No contexts yet. To learn how to add one, run: litectl help context add");
+    if (entries.length === 0)
+      await writeError("No contexts yet. To learn how to add one, run: litectl help context add");
     else if (remark !== undefined) await writeError(remark);
   }
 
@@ -54,9 +55,9 @@ export default class ContextList extends BaseCommand<typeof flags> {
   }
 }
 
-function formatList(all: readonly ContextEntry[]): string {
-  const width = Math.max(...all.map(({ name }) => name.length));
-  return all
+function formatList(entries: readonly ContextEntry[]): string {
+  const width = Math.max(...entries.map(({ name }) => name.length));
+  return entries
     .map(({ name, isUsed, context }) => {
       const user = context.user === undefined ? "" : `  as ${context.user}`;
       const mark = context.protected === true ? "  protected" : "";
@@ -70,8 +71,8 @@ function toJson({ name, isUsed, context }: ContextEntry) {
   return { name, used: isUsed, endpoints, ...(user === undefined ? {} : { user }), protected: isProtected };
 }
 
-function toTable(all: readonly ContextEntry[]) {
-  const rows = all.map(({ name, isUsed, context: { endpoints, user = "", protected: isProtected = false } }) => {
+function toTable(entries: readonly ContextEntry[]) {
+  const rows = entries.map(({ name, isUsed, context: { endpoints, user = "", protected: isProtected = false } }) => {
     return [name, String(isUsed), endpoints.join(","), user, String(isProtected)];
   });
   return { table: { columns: ["NAME", "USED", "ENDPOINTS", "USER", "PROTECTED"], rows } };

@@ -1,6 +1,6 @@
 /** `context remove`: deletes a context. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { recordClusterIdentity } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 

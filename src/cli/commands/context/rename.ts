@@ -1,6 +1,6 @@
 /** `context rename`: renames a context. etcdctl has no such command. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { checkContextName } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 

@@ -1,6 +1,6 @@
 /** `context set`: changes the settings of a context. etcdctl has no such command. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { buildContext, contextOwnFlags, recordClusterIdentity, unreachableNotice } from "../../tasks/context-flags.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 

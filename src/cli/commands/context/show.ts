@@ -1,9 +1,9 @@
 /** `context show`: prints the settings of a context. etcdctl has no such command. */
 import type { Context } from "../../../admin/connection/contexts.js";
 import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
-import { resolveSettings } from "../../session/settings.js";
+import { resolveSettings } from "../../session/resolve-settings.js";
 import { writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;
@@ -21,7 +21,7 @@ export default class ContextShow extends BaseCommand<typeof flags> {
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     if (args.length > 1) throw badArguments("context show takes at most one context");
     const printer = await this.reportPrinter();
-    const { name, ...context } = await this.chosen(args[0]);
+    const { name, ...context } = await this.selectContext(args[0]);
     const { passwordCommand, protected: isProtected = false, ...connection } = context;
     const data = { name, ...connection, password_command: passwordCommand, protected: isProtected };
     const lines = Object.entries({
@@ -35,7 +35,7 @@ export default class ContextShow extends BaseCommand<typeof flags> {
   }
 
   /** Returns the named context, or else the active one. Throws Failure (exit code 1) if none is active. */
-  private async chosen(named: string | undefined): Promise<Context & { readonly name: string }> {
+  private async selectContext(named: string | undefined): Promise<Context & { readonly name: string }> {
     const { getContext, readContexts } = await import("../../../admin/connection/contexts.js");
     if (named !== undefined) return { name: named, ...getContext(named, readContexts()) };
     const { context } = await resolveSettings(this.given, globalFlags);

@@ -1,5 +1,5 @@
 /** `downgrade cancel`: stops a downgrade; arguments are ignored. */
-import { BaseCommand, oclifFlags } from "../../command.js";
+import { BaseCommand, oclifFlags } from "../../base-command.js";
 
 const flags = {} as const;
 

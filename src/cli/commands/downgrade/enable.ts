@@ -1,5 +1,5 @@
 /** `downgrade enable`: starts a downgrade. */
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { downgradeTarget } from "../../command-line/argument-checks.js";
 
 const flags = {} as const;

@@ -1,5 +1,5 @@
 /** `downgrade validate`: checks whether a downgrade is possible. */
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { downgradeTarget } from "../../command-line/argument-checks.js";
 
 const flags = {} as const;

@@ -1,6 +1,6 @@
 /** `endpoint hashkv`: prints a hash of each member's key history. */
 import { ExitCode, type Failure } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { atFlag, endpointGroupFlags, integer } from "../../command-line/flags.js";
 import type { EndpointHash } from "../../output/results.js";
 import { chosenEndpoints } from "../../session/each-endpoint.js";

@@ -1,6 +1,6 @@
 /** `endpoint health`: checks that each endpoint can commit a proposal and has no active alarm. */
 import { ExitCode, Failure } from "../../../admin/failure.js";
-import { BaseCommand, oclifFlags } from "../../command.js";
+import { BaseCommand, oclifFlags } from "../../base-command.js";
 import { endpointGroupFlags } from "../../command-line/flags.js";
 import { alarmName } from "../../output/etcdctl-text.js";
 import type { EndpointHealth } from "../../output/results.js";

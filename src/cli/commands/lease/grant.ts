@@ -2,7 +2,7 @@
 
 import { badArguments, ExitCode } from "../../../admin/failure.js";
 import { InputError, parseInteger } from "../../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 
 const flags = {} as const;
 

@@ -2,7 +2,7 @@
 import { status } from "../../../../proto/status.js";
 import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
 import { leaseId } from "../../../base/format-numbers.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
 import { noDeadline } from "../../session/each-endpoint.js";

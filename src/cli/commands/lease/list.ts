@@ -1,6 +1,6 @@
 /** `lease list`: lists the IDs of all leases. */
 import { ExitCode } from "../../../admin/failure.js";
-import { BaseCommand, oclifFlags } from "../../command.js";
+import { BaseCommand, oclifFlags } from "../../base-command.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;

@@ -1,6 +1,6 @@
 /** `member add`: adds a member to the cluster, before that member is started. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { peerUrls } from "../../command-line/argument-checks.js";
 import { boolean, text } from "../../command-line/flags.js";
 
@@ -19,7 +19,7 @@ export default class MemberAdd extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: given }: Call<typeof flags>): Promise<void> {
     const [name] = args;
     if (name === undefined) throw badArguments("member name not provided");
-    if (args.length > 1) throw badArguments(tooMany(args));
+    if (args.length > 1) throw badArguments(tooManyArgumentsMessage(args));
     const peerURLs = peerUrls(given["peer-urls"]);
     await using session = await this.connect("memberAdd");
     const request = { peerURLs, isLearner: given.learner };
@@ -28,7 +28,7 @@ export default class MemberAdd extends BaseCommand<typeof flags> {
   }
 }
 
-function tooMany(args: readonly string[]): string {
+function tooManyArgumentsMessage(args: readonly string[]): string {
   const urls = args.filter((arg) => arg.toLowerCase().startsWith("http"));
   return ["too many arguments", ...urls.map((url) => `did you mean --peer-urls=${url}`)].join(", ");
 }

@@ -1,5 +1,5 @@
 /** `member list`: lists the members of the cluster. */
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { type FlagTable, text } from "../../command-line/flags.js";
 import { getFlags, isSerializable } from "../get.js";
 

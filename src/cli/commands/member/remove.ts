@@ -1,8 +1,8 @@
 /** `member remove`: removes a member from the cluster. */
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { memberIdArgument, singleMember } from "../../command-line/argument-checks.js";
 import { memberLine } from "../../output/etcdctl-text.js";
-import { memberId } from "../../session/member-argument.js";
+import { resolveMemberId } from "../../session/member-argument.js";
 
 const flags = {} as const;
 
@@ -15,7 +15,7 @@ export default class MemberRemove extends BaseCommand<typeof flags> {
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     const member = singleMember(args);
     await using session = await this.connect("memberChange");
-    const ID = await memberId(session, member, memberIdArgument);
+    const ID = await resolveMemberId(session, member, memberIdArgument);
     const response = await session.raw.cluster.memberRemove({ ID }, session.deadline());
     const message = memberLine(ID, "removed from", response.header?.clusterId ?? 0n);
     await session.print({ kind: "memberChange", response, message });

@@ -1,7 +1,7 @@
 /** `role grant-permission`: lets a role read or write keys. */
 import type { Permission } from "../../../../proto/gen/etcd/auth.js";
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { writeLog } from "../../terminal/streams.js";

@@ -2,7 +2,7 @@
 
 import { badArguments } from "../../../admin/failure.js";
 import { milliseconds } from "../../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean, durationWithDays, integer, text } from "../../command-line/flags.js";
 
 const flags = {
@@ -39,9 +39,9 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof flags> {
     if (values.interval <= 0n) throw badArguments("--interval must be longer than 0s");
     const command = values["after-save"];
     if (values["after-save-timeout"] <= 0n) throw badArguments("--after-save-timeout must be longer than 0s");
-    const facts = await this.sessionConfig("event");
+    const sessionConfig = await this.sessionConfig("event");
     const { startAgent } = await import("../../tasks/snapshot-agent.js");
-    await startAgent(facts, {
+    await startAgent(sessionConfig, {
       directory,
       intervalMs: milliseconds(values.interval),
       retention: { countMax: Number(values.keep), ageMsMax: milliseconds(values["keep-for"]) },

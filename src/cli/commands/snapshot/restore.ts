@@ -1,5 +1,5 @@
 /** `snapshot restore`: the same command as `utl snapshot restore`. It is also available here because etcdctl 3.5 has it. */
-import { oclifFlags } from "../../command.js";
+import { oclifFlags } from "../../base-command.js";
 import { type FlagTable, globalFlags } from "../../command-line/flags.js";
 import UtlSnapshotRestore, { restoreFlags } from "../utl/snapshot/restore.js";
 

@@ -2,7 +2,7 @@
 
 import { badArguments } from "../../../admin/failure.js";
 import { isStandardOutput } from "../../../base/file-names.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { saveSnapshot, selectSource, snapshotFailure, staleSource } from "../../tasks/save-snapshot.js";

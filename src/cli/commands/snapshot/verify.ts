@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
 import { utf8Path } from "../../../base/file-names.js";
 import { formatDuration } from "../../../base/go-formats.js";
-import { type Call, oclifFlags } from "../../command.js";
+import { type Call, oclifFlags } from "../../base-command.js";
 import { durationWithDays, type FlagTable, globalFlags } from "../../command-line/flags.js";
-import { offline } from "../../tasks/offline-files.js";
+import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { newestSnapshot, type SnapshotFile } from "../../tasks/snapshot-retention.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
@@ -44,7 +44,7 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
         `${name} is ${formatDuration(ageNs)} old, which exceeds --max-age ${formatDuration(ageNsMax)}`,
       );
     }
-    const status = await offline((tools) => tools.verifySnapshot(name));
+    const status = await withOfflineTools((tools) => tools.verifySnapshot(name));
     await writeOut(printer.print({ kind: "snapshotStatus", status }));
   }
 }

@@ -1,9 +1,9 @@
 /** `user add`: creates a user, with or without a password. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean, type FlagValues, text } from "../../command-line/flags.js";
 import { noDeadline } from "../../session/each-endpoint.js";
-import { askNewPassword, assertValidUtf8, readPassword } from "../../terminal/passwords.js";
+import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
 const flags = {
   interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
@@ -40,5 +40,5 @@ async function newUser(argument: string, given: FlagValues<typeof flags>) {
   const colon = argument.indexOf(":");
   if (colon === 0) throw badArguments("empty user name is not allowed");
   if (colon > 0) return { name: argument.slice(0, colon), password: argument.slice(colon + 1) };
-  return { name: argument, password: await (given.interactive ? askNewPassword(argument) : readPassword()) };
+  return { name: argument, password: await (given.interactive ? promptForNewPassword(argument) : readPassword()) };
 }

@@ -1,6 +1,6 @@
 /** `user get`: prints a user's roles and, with `--detail`, their permissions. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean } from "../../command-line/flags.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { writeOut } from "../../terminal/streams.js";

@@ -1,9 +1,9 @@
 /** `user passwd`: changes a user's password. */
 import { badArguments } from "../../../admin/failure.js";
-import { BaseCommand, type Call, oclifFlags } from "../../command.js";
+import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean } from "../../command-line/flags.js";
 import { noDeadline } from "../../session/each-endpoint.js";
-import { askNewPassword, assertValidUtf8, readPassword } from "../../terminal/passwords.js";
+import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
 const flags = {
   interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
@@ -23,7 +23,7 @@ export default class UserPasswd extends BaseCommand<typeof flags> {
     if (name === undefined || args.length !== 1) {
       throw badArguments("user passwd command requires user name as its argument");
     }
-    const password = await (interactive ? askNewPassword(name) : readPassword());
+    const password = await (interactive ? promptForNewPassword(name) : readPassword());
     assertValidUtf8(password);
     await using session = await this.connect("change");
     const response = await session.raw.auth.userChangePassword({ name, password }, noDeadline);

@@ -1,5 +1,5 @@
 /** `utl completion`: prints the shell completion script for `etcdutl`, used as an alias of `litectl utl`. */
-import { type Call, oclifFlags } from "../../command.js";
+import { type Call, oclifFlags } from "../../base-command.js";
 import { scriptFor } from "../../completion/shell-scripts.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";

@@ -1,8 +1,8 @@
 /** `utl defrag`: releases the unused disk space in a stopped member's database. */
 import { Failure } from "../../../admin/failure.js";
-import { type Call, oclifFlags } from "../../command.js";
+import { type Call, oclifFlags } from "../../base-command.js";
 import { text } from "../../command-line/flags.js";
-import { offline } from "../../tasks/offline-files.js";
+import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
 
@@ -19,7 +19,7 @@ export default class UtlDefrag extends UtlCommand<typeof flags> {
   protected async execute({ flags: { "data-dir": dataDir } }: Call<typeof flags>): Promise<void> {
     await this.requireFlags("data-dir");
     try {
-      await offline((tools) => tools.defragDirectory(dataDir, { waitMs: this.waitMs }));
+      await withOfflineTools((tools) => tools.defragDirectory(dataDir, { waitMs: this.waitMs }));
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       const message = `Failed to defragment etcd data[${dataDir}] (${error.message})`;

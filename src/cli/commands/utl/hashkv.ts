@@ -1,8 +1,8 @@
 /** `utl hashkv`: prints a hash of the key history in a file or in a stopped member's data directory. */
 import { utf8Path } from "../../../base/file-names.js";
-import { type Call, oclifFlags } from "../../command.js";
+import { type Call, oclifFlags } from "../../base-command.js";
 import { integer } from "../../command-line/flags.js";
-import { offline } from "../../tasks/offline-files.js";
+import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
 
@@ -22,7 +22,7 @@ export default class UtlHashKv extends UtlCommand<typeof flags> {
     if (path === undefined || args.length !== 1)
       throw await this.usageError(`accepts 1 arg(s), received ${args.length}`);
     const printer = await this.printer("hashKv");
-    const hash = await offline((tools) => tools.hashKvAt(utf8Path(path), Number(rev)), "stat");
+    const hash = await withOfflineTools((tools) => tools.hashKvAt(utf8Path(path), Number(rev)), "stat");
     await writeOut(printer.print({ kind: "hashKv", hash }));
   }
 }

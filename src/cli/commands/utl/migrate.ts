@@ -1,8 +1,8 @@
 /** `utl migrate`: converts the data of a stopped member for an older litecd. */
-import { type Call, oclifFlags } from "../../command.js";
+import { type Call, oclifFlags } from "../../base-command.js";
 import { targetVersion } from "../../command-line/argument-checks.js";
 import { boolean, text } from "../../command-line/flags.js";
-import { offline } from "../../tasks/offline-files.js";
+import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
 
@@ -26,7 +26,7 @@ export default class UtlMigrate extends UtlCommand<typeof flags> {
   protected async execute({ flags: values }: Call<typeof flags>): Promise<void> {
     await this.requireFlags("data-dir", "target-version");
     const target = targetVersion(values["target-version"]);
-    const version = await offline((tools) => tools.migrateDirectory(values["data-dir"], target));
+    const version = await withOfflineTools((tools) => tools.migrateDirectory(values["data-dir"], target));
     await writeLog("info", "storage version up-to-date", { "storage-version": version });
   }
 }

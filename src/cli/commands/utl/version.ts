@@ -1,5 +1,5 @@
 /** `utl version`: prints the versions. */
-import { oclifFlags } from "../../command.js";
+import { oclifFlags } from "../../base-command.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
 import { versionText } from "../../version.js";

@@ -3,8 +3,8 @@
  */
 
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
-import { listed, shellQuote } from "../../../admin/health/check.js";
-import type { Measurement, MemberLoad } from "../../../admin/members/load.js";
+import { listed, shellQuote } from "../../../admin/health/check-support.js";
+import type { Measurement, MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
 import type { Alert } from "../../messages.js";

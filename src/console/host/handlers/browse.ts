@@ -5,7 +5,7 @@
  */
 
 import { compileGlob, type Glob } from "../../../admin/keys/glob.js";
-import { borrowed, intervalRange } from "../../../admin/keys/ranges.js";
+import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
 import { matchIn, Search } from "../../../admin/keys/search.js";
 import { Tree } from "../../../admin/keys/tree.js";
 import { byteText, byteTextToBytes } from "../../../base/go-formats.js";
@@ -14,8 +14,8 @@ import { type Interval, type KeyText, keyAfter, keyText, prefixInterval } from "
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { bytes, type ScanPage } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, Branch, Level, SearchPage, Sizes, Span } from "../../messages.js";
+import { previewValue } from "../format-values.js";
 import { asByteText, asKeyText, type RequestContext, readableBelow } from "../request-context.js";
-import { previewValue } from "../values.js";
 
 /** Time and size limits of one response. */
 const limits = { ms: 250, branches: 5_000, found: 200 };
@@ -110,7 +110,9 @@ async function scan(
   const endMs = performance.now() + limits.ms;
   const intervals: readonly Interval[] = readableBelow(scope, prefix, from);
   for (const interval of intervals) {
-    const reading = client.as(borrowed).scan(intervalRange(interval), { ...options, revision, keysOnly: !withValues });
+    const reading = client
+      .as(borrowed)
+      .scan(intervalToKeyRange(interval), { ...options, revision, keysOnly: !withValues });
     for await (const page of reading.pages()) {
       const last = page.kvs.at(-1);
       if ((await take(page)) === "more" && performance.now() < endMs) continue;

@@ -2,15 +2,15 @@
  * The console's live feed of key changes. While a page is polling, watches all keys that the user may read and buffers the latest events.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { summarizeEvent } from "../../../admin/keys/history.js";
-import { borrowed, intervalRange } from "../../../admin/keys/ranges.js";
+import { summarizeEvent } from "../../../admin/keys/key-history.js";
+import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
 import { byteText } from "../../../base/go-formats.js";
 import { contains, type Interval } from "../../../base/keys.js";
 import { type EtcdClient, isEtcdError, isHistoryGone, type Watch, type WatchEvent } from "../../../client/index.js";
 import type { ApiRequest, KeyEvent, Updates } from "../../messages.js";
-import type { Quorum } from "../quorum.js";
+import { previewValue } from "../format-values.js";
+import type { Quorum } from "../quorum-fallback.js";
 import { asKeyText, describeError } from "../request-context.js";
-import { previewValue } from "../values.js";
 import { toChangeOrigin } from "./historical-reads.js";
 
 const bufferedEventsMax = 5_000;
@@ -88,14 +88,14 @@ export class ChangeFeed implements AsyncDisposable {
     // Fetching timestamps needs a quorum. Skip it during an outage, because waiting would delay the response that reports the outage.
     if (unknown.length === 0 || !this.hasServerTimestamps || this.quorum.isLost) return events;
     for (const interval of this.intervals) {
-      const here = unknown.filter(({ key }) => contains(interval, asKeyText(key)));
-      if (here.length === 0) continue;
+      const inInterval = unknown.filter(({ key }) => contains(interval, asKeyText(key)));
+      if (inInterval.length === 0) continue;
       try {
         const known = await this.client.moments(
-          intervalRange(interval),
-          here.map(({ revision }) => revision),
+          intervalToKeyRange(interval),
+          inInterval.map(({ revision }) => revision),
         );
-        for (const event of here) {
+        for (const event of inInterval) {
           const timestamp = known.get(BigInt(event.revision));
           this.timestamped.add(event);
           if (timestamp?.time !== undefined) Object.assign(event, toChangeOrigin(timestamp));
@@ -142,7 +142,7 @@ export class ChangeFeed implements AsyncDisposable {
     const { revisions } = this.paused !== undefined && Date.now() < this.paused.untilMs ? this.paused : {};
     if (revisions === undefined) this.markGap();
     const watches = this.intervals.map((interval, at) => {
-      return this.client.as(borrowed).watch(intervalRange(interval), { from: revisions?.[at] });
+      return this.client.as(borrowed).watch(intervalToKeyRange(interval), { from: revisions?.[at] });
     });
     this.watches = watches;
     for (const watch of watches) void this.read(watch);

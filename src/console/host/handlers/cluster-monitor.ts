@@ -5,8 +5,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
-import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-report.js";
-import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load.js";
+import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-from-metrics.js";
+import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
 import type { ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../messages.js";
@@ -63,7 +63,7 @@ export class ClusterMonitor implements Disposable {
   /** True if the latest sample failed, or if it found a responding voter that cannot serve a linearizable read. */
   get isQuorumInDoubt(): boolean {
     const { members = [] } = this.latest?.measurement ?? {};
-    return this.problem !== undefined || members.some(isStuck);
+    return this.problem !== undefined || members.some(cannotServeReads);
   }
 
   since(timeMs: number): ClusterResponse {
@@ -104,14 +104,14 @@ export class ClusterMonitor implements Disposable {
    * succeed.
    */
   private async run(signal: AbortSignal): Promise<void> {
-    let measurer: LoadSampler | undefined;
+    let sampler: LoadSampler | undefined;
     while (!signal.aborted) {
       try {
-        measurer ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
+        sampler ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
         // Take the first sample after only 100 ms, so that the page has data to show immediately.
         await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
-        const measuring = measurer.measure();
-        this.record(...(await Promise.all([measuring, this.alarms(measuring)])));
+        const pendingMeasurement = sampler.measure();
+        this.record(...(await Promise.all([pendingMeasurement, this.alarms(pendingMeasurement)])));
         this.problem = undefined;
       } catch (error) {
         if (signal.aborted) return;
@@ -134,11 +134,11 @@ export class ClusterMonitor implements Disposable {
   }
 
   /** Returns the active alarms, or the error message if the request fails. Listing alarms needs a quorum. */
-  private async alarms(measuring: Promise<Measurement>): Promise<Alarms> {
+  private async alarms(pendingMeasurement: Promise<Measurement>): Promise<Alarms> {
     const { maintenance } = this.cluster.client;
     const alarms = await maintenance.alarms({ timeoutMs: intervalMs }).catch(describeError);
     if (typeof alarms === "string") return alarms;
-    const { members } = await measuring;
+    const { members } = await pendingMeasurement;
     return alarms.map(({ alarm, memberId }) => {
       return { alarm, member: memberName(members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" }) };
     });
@@ -159,9 +159,9 @@ export class ClusterMonitor implements Disposable {
     // Leave a sample out of the charts if it covers less than a second. In such a short interval, the console's own requests would appear
     // as a high request rate.
     if (measurement.seconds < 1) return;
-    const calls = defined(members.map(({ callsPerSecond }) => callsPerSecond));
-    const reads = defined(members.map(({ readMs }) => readMs));
-    const sizes = defined(members.map(({ sizeBytes }) => toNumber(sizeBytes)));
+    const calls = withoutUndefined(members.map(({ callsPerSecond }) => callsPerSecond));
+    const reads = withoutUndefined(members.map(({ readMs }) => readMs));
+    const sizes = withoutUndefined(members.map(({ sizeBytes }) => toNumber(sizeBytes)));
     this.samples.push({
       timeMs: time.getTime(),
       callsPerSecond: calls.length === 0 ? undefined : calls.reduce((sum, rate) => sum + rate, 0),
@@ -174,11 +174,11 @@ export class ClusterMonitor implements Disposable {
   }
 }
 
-function isStuck({ role, isLearner, readMs }: MemberLoad): boolean {
+function cannotServeReads({ role, isLearner, readMs }: MemberLoad): boolean {
   return role !== "silent" && !isLearner && readMs === undefined;
 }
 
-function defined<T>(values: readonly (T | undefined)[]): T[] {
+function withoutUndefined<T>(values: readonly (T | undefined)[]): T[] {
   return values.filter((value) => value !== undefined);
 }
 
@@ -198,8 +198,8 @@ function describeProblems(members: readonly MemberLoad[]): readonly string[] {
     ...members.flatMap((member) => (member.role === "silent" ? [`${memberName(member)} is unreachable`] : [])),
     ...(areKnown && !hasLeader ? ["No leader"] : []),
     ...members.flatMap((member) => {
-      const share = quotaUsage(member);
-      return share > quotaWarningUsage ? [`${memberName(member)} uses ${Math.round(share * 100)} % of its quota`] : [];
+      const usage = quotaUsage(member);
+      return usage > quotaWarningUsage ? [`${memberName(member)} uses ${Math.round(usage * 100)} % of its quota`] : [];
     }),
   ];
 }

@@ -1,15 +1,15 @@
 /** Handlers for historical reads: finding the revision at a given time, and comparing a past revision with the current one. */
 
-import { Comparison, type Difference } from "../../../admin/keys/comparison.js";
-import { intervalRange } from "../../../admin/keys/ranges.js";
+import { Comparison, type Difference } from "../../../admin/keys/compare-keys.js";
+import { intervalToKeyRange } from "../../../admin/keys/ranges.js";
 import { changeSummary } from "../../../admin/values/change-summary.js";
 import { leaseId } from "../../../base/format-numbers.js";
 import { byteText } from "../../../base/go-formats.js";
 import { findRevision } from "../../../base/revision-at.js";
 import { isEtcdError, type Moment } from "../../../client/index.js";
 import type { ApiRequest, ChangeOrigin, Differences, KeyEvent, RevisionAtTime } from "../../messages.js";
+import { formatForDisplay } from "../format-values.js";
 import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
-import { formatForDisplay } from "../values.js";
 
 function format(time: Date): string {
   return time.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
@@ -49,7 +49,7 @@ export async function compareWithRevision(
   const endMs = performance.now() + limits.ms;
   const differences: Differences["differences"][number][] = [];
   for (const interval of readableBelow(scope, asKeyText(prefix), from === undefined ? undefined : asKeyText(from))) {
-    const range = intervalRange(interval);
+    const range = intervalToKeyRange(interval);
     const then = { client, range, options: { ...options, revision } };
     const comparison = new Comparison(then, { client, range, options });
     for await (const found of comparison.run()) {

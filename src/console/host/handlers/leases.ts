@@ -6,8 +6,8 @@ import { prefixInterval } from "../../../base/keys.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { bytes, type LeaseInfo } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, LeasesResponse, LeaseView, WaitQueue } from "../../messages.js";
+import { previewValue } from "../format-values.js";
 import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
-import { previewValue } from "../values.js";
 
 const leasesMax = 1_000;
 const keysMax = 20;

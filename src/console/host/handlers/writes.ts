@@ -2,8 +2,8 @@
 
 import { errorText } from "../../../admin/error-text.js";
 import { ExitCode, Failure } from "../../../admin/failure.js";
-import { intervalRange, scanRange } from "../../../admin/keys/ranges.js";
-import { progressBefore, type RevertPlan, revertKeys } from "../../../admin/keys/revert.js";
+import { intervalToKeyRange, scanRange } from "../../../admin/keys/ranges.js";
+import { describePartialRevert, type RevertPlan, revertKeys } from "../../../admin/keys/revert.js";
 import { splitIfTooLarge } from "../../../admin/transfer/batch-writer.js";
 import { syntaxProblem } from "../../../admin/values/syntax.js";
 import { byteText, byteTextToBytes, InputError } from "../../../base/go-formats.js";
@@ -20,7 +20,7 @@ import type {
   Step,
 } from "../../messages.js";
 import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
-import { toKeyView } from "./key.js";
+import { toKeyView } from "./key-details.js";
 
 export async function put(
   context: RequestContext,
@@ -30,8 +30,8 @@ export async function put(
   if (problem !== undefined) return { kind: "malformed", problem: `Invalid ${syntax}: ${problem}` };
   const { client, options } = context;
   const lease = ttl === undefined ? undefined : await client.leases.grant(ttl, { ...options, keepAlive: false });
-  const bound: PutOptions = lease === undefined ? (ifRevision === 0 ? {} : { lease: "keep" }) : { lease };
-  const guarded = { ...options, ...bound, ifRevision: BigInt(ifRevision) };
+  const leaseOptions: PutOptions = lease === undefined ? (ifRevision === 0 ? {} : { lease: "keep" }) : { lease };
+  const guarded = { ...options, ...leaseOptions, ifRevision: BigInt(ifRevision) };
   try {
     const { header } = await client.as(bytes).put(byteTextToBytes(key), byteTextToBytes(value), guarded);
     return { kind: "done", revision: Number(header.revision) };
@@ -48,12 +48,12 @@ export async function put(
 const firstMax = 8;
 
 export async function count({ client, options }: RequestContext, request: ApiRequest<"count">): Promise<Count> {
-  const [head, ...others] = requestedParts(request);
-  if (head === undefined) throw new RangeError("no keys selected");
+  const [firstPart, ...others] = requestedParts(request);
+  if (firstPart === undefined) throw new RangeError("no keys selected");
   const list = (part: KeyPart, revision: bigint) => {
     return client.as(bytes).list(toKeyRange(part), { ...options, revision, limit: firstMax, keysOnly: true });
   };
-  const first = await list(head, 0n);
+  const first = await list(firstPart, 0n);
   const { revision } = first.header;
   const lists = [first, ...(await mapConcurrently(others, (part) => list(part, revision)))];
   return {
@@ -119,7 +119,7 @@ export function revert(
   context: RequestContext,
   { prefix, revision, deletesNew }: ApiRequest<"revert">,
 ): Promise<RevertResponse> {
-  const ranges = readableBelow(context.scope, asKeyText(prefix)).map(intervalRange);
+  const ranges = readableBelow(context.scope, asKeyText(prefix)).map(intervalToKeyRange);
   return runReverts(
     context,
     ranges.map((range) => ({ range, revision: BigInt(revision), deletesNew })),
@@ -151,7 +151,7 @@ async function runReverts(
       }
     }
   } catch (error) {
-    const progress = progressBefore(error, written + deleted);
+    const progress = describePartialRevert(error, written + deleted);
     if (progress === undefined) throw error;
     throw new Failure(ExitCode.Error, `${progress} Retry to finish. Cause: ${errorText(error)}`, {
       cause: error,

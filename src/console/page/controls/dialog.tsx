@@ -130,9 +130,9 @@ export function ConfirmDialog({
   }, []);
   const { isBusy, problem, begin } = work;
   const { words, variant, act, about } = action;
-  const stay = (event: Event): unknown => isBusy && event.preventDefault();
+  const preventCloseWhileBusy = (event: Event): unknown => isBusy && event.preventDefault();
   return (
-    <dialog ref={dialog} aria-label={title} aria-busy={isBusy} onClose={onClose} onCancel={stay}>
+    <dialog ref={dialog} aria-label={title} aria-busy={isBusy} onClose={onClose} onCancel={preventCloseWhileBusy}>
       <form onSubmit={(event) => event.preventDefault()}>
         <h2>{title}</h2>
         {children}

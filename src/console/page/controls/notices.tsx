@@ -35,13 +35,13 @@ export function notifyDone(text: string, steps: readonly Step[]): void {
 const namesMax = 5;
 
 export function revertText({ written, deleted, conflicts, skipped }: RevertResponse): string {
-  const left =
+  const skippedText =
     namesSentence("Skipped, because another client has changed them", conflicts) +
     namesSentence(
       "Skipped, because their lease has expired or changed, or they belong to a lock or an election",
       skipped,
     );
-  return `${counted(written, "key")} restored${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${left}`;
+  return `${counted(written, "key")} restored${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${skippedText}`;
 }
 
 function namesSentence(lead: string, keys: readonly string[]): string {

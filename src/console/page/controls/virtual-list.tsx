@@ -75,7 +75,11 @@ function handleKeyDown<T>(
   viewport: Viewport,
 ): void {
   if (event.target !== event.currentTarget) return;
-  const next = target(event.key, { chosen, count: items.length, page: Math.floor(viewport.height / heightPx) - 1 });
+  const next = navigationTarget(event.key, {
+    chosen,
+    count: items.length,
+    page: Math.floor(viewport.height / heightPx) - 1,
+  });
   if (next === undefined) return onKeyDown?.(event);
   event.preventDefault();
   if (items.length > 0) onStep(Math.min(Math.max(next, 0), items.length - 1));
@@ -150,7 +154,7 @@ function nextTop<T>(
   const [was, is] = [before.items[before.chosen], items[chosen]];
   if (before.order !== now.order) return 0;
   if (is !== undefined && (was === undefined || !isSame(was, is)))
-    return isVisible(chosen) ? viewport.top : topFor(chosen * heightPx, heightPx, viewport);
+    return isVisible(chosen) ? viewport.top : scrollTopForRow(chosen * heightPx, heightPx, viewport);
   if (before.items === items) return viewport.top;
   const pointed = pointerY === undefined ? Infinity : Math.floor((viewport.top + pointerY) / heightPx);
   const isPointed = pointed < before.items.length;
@@ -168,13 +172,16 @@ function nextTop<T>(
  * Returns the scroll position that brings a row into view. A nearby row is placed at the nearest edge, and a distant row a third of the way
  * down.
  */
-function topFor(linePx: number, heightPx: number, { top, height }: Viewport): number {
+function scrollTopForRow(linePx: number, heightPx: number, { top, height }: Viewport): number {
   if (linePx < top - height || linePx > top + 2 * height) return Math.max(0, Math.round(linePx - height / 3));
   return linePx < top ? linePx : linePx + heightPx - height;
 }
 
 /** Returns the row index that a navigation key moves to, possibly out of bounds. Returns undefined for other keys. */
-function target(key: string, { chosen, count, page }: Record<"chosen" | "count" | "page", number>): number | undefined {
+function navigationTarget(
+  key: string,
+  { chosen, count, page }: Record<"chosen" | "count" | "page", number>,
+): number | undefined {
   switch (key) {
     case "ArrowDown":
       return chosen + 1;

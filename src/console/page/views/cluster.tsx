@@ -169,15 +169,15 @@ interface ChartProps {
 }
 
 function Chart({ title, now, points, most, format }: ChartProps): JSX.Element {
-  const own = Math.max(0, ...points.map(({ value }) => value ?? 0));
-  const curves = toCurves(points, Math.max(1, most ?? own) * 1.1);
+  const peak = Math.max(0, ...points.map(({ value }) => value ?? 0));
+  const curves = toCurves(points, Math.max(1, most ?? peak) * 1.1);
   const lines = curves.map((curve) => curve.map(([x, y]) => `${x.toFixed(2)} ${y.toFixed(1)}`).join("L"));
   const areas = curves.map((curve, at) => `M${curve[0]?.[0]} 100L${lines[at]}V100z`);
   return (
     <div class="chart">
       <p>
         <span>{title}</span> <b>{now === undefined ? "–" : format(now)}</b>
-        {own > (now ?? 0) && <span class="peak">peak {format(own)}</span>}
+        {peak > (now ?? 0) && <span class="peak">peak {format(peak)}</span>}
       </p>
       <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
         <path class="area" d={areas.join("")} />

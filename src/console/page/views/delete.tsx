@@ -44,7 +44,7 @@ export function DeleteDialog({ parts, within, revision, onClose, onDone }: Delet
   const about = `${round} ${count?.revision}`;
   const act = (): Promise<void> => remove({ revision: seen ?? count?.revision ?? 0 });
   // Offer an unconditional delete. A key that is rewritten constantly, such as a heartbeat, would make every conditional delete fail.
-  const anyway = {
+  const forceDeleteAction = {
     words: "Delete anyway",
     warning:
       "If the writes continue, you can delete without this check. That includes keys and values that you have not seen.",
@@ -57,7 +57,7 @@ export function DeleteDialog({ parts, within, revision, onClose, onDone }: Delet
       action={action}
       work={useWork()}
       objection={problem || refusal}
-      override={round > 0 && keys > 0 ? anyway : undefined}
+      override={round > 0 && keys > 0 ? forceDeleteAction : undefined}
       onClose={onClose}
     >
       {count !== undefined && keys > 0 && <FirstNames count={count} />}

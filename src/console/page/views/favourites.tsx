@@ -9,7 +9,7 @@ import { Icon } from "../controls/icon.js";
 import { Name } from "../controls/names.js";
 import { notifyFailure } from "../controls/notices.js";
 import { useRequest } from "../hooks.js";
-import { isSameEntry } from "../level.js";
+import { isSameEntry } from "../key-tree-level.js";
 import type { NavigationProps } from "./tree.js";
 
 interface FavouritesState extends PartList {

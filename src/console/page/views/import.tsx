@@ -44,8 +44,8 @@ function useImport({ prefix, onClose }: ImportProps) {
   const act = async (): Promise<void> => {
     const request = { prefix, content: dryRun?.content ?? "", withLeases: form.withLeases };
     const done = await callApi("import", { ...request, existing: overwrites ? "overwrite" : "skip" });
-    const left = done.conflicts === 0 ? "" : `, ${number(done.conflicts)} skipped`;
-    notify({ text: `${counted(done.written + done.replaced, "key")} imported${left}.`, stays: true });
+    const skippedText = done.conflicts === 0 ? "" : `, ${number(done.conflicts)} skipped`;
+    notify({ text: `${counted(done.written + done.replaced, "key")} imported${skippedText}.`, stays: true });
     onClose();
   };
   const change = (changed: Partial<ImportForm>): void => work.begin(() => preview({ ...form, ...changed }));

@@ -70,7 +70,7 @@ export function KeyPanel({ name, isNew }: PanelProps): JSX.Element {
           <Tools name={name} response={{ ...response, canWrite }} isEditing={draft !== undefined} onEdit={edit} />
         )}
       </div>
-      {kv !== undefined && <Facts kv={kv} />}
+      {kv !== undefined && <KeyMetadata kv={kv} />}
       <ErrorMessage text={problem} />
       {response?.isStale === true && (
         <p class="caution">
@@ -155,7 +155,7 @@ function ValueCard({ kv: { key, value } }: { readonly kv: KeyView }): JSX.Elemen
   );
 }
 
-function Facts({ kv }: { readonly kv: KeyView }): JSX.Element {
+function KeyMetadata({ kv }: { readonly kv: KeyView }): JSX.Element {
   const { modRevision, createRevision, version, lease } = kv;
   return (
     <p class="facts">

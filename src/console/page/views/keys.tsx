@@ -123,8 +123,8 @@ function useKeyTree(): KeyTree {
   const past = usePast().past?.revision;
   const [, rerender] = useState({});
   const [tree, abort] = useMemo(() => {
-    const ending = new AbortController();
-    return [new KeyTree({ separator, past }, () => rerender({}), ending.signal), ending] as const;
+    const controller = new AbortController();
+    return [new KeyTree({ separator, past }, () => rerender({}), controller.signal), controller] as const;
   }, [separator, past]);
   useEffect(() => () => abort.abort(), [abort]);
   useChannel(liveUpdates, ({ events, isWhole }) => {

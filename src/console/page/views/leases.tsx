@@ -73,7 +73,7 @@ interface TableProps {
 
 function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): JSX.Element {
   if (count === 0) return <p class="empty">There are no leases.</p>;
-  const left = new Map(latest.leases.map(({ id, ttl }) => [id, duration(ttl)]));
+  const remainingTtls = new Map(latest.leases.map(({ id, ttl }) => [id, duration(ttl)]));
   return (
     <>
       <table class="card" {...pointer}>
@@ -94,7 +94,7 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
                   {id}
                 </a>
               </td>
-              <td class="figure">{left.get(id) ?? "expired"}</td>
+              <td class="figure">{remainingTtls.get(id) ?? "expired"}</td>
               <td class="figure faint wide">{duration(grantedTtl)}</td>
               <td class="figure">{number(keyCount)}</td>
               <td class="rest spaced wide">

@@ -10,7 +10,7 @@ import { notify } from "../controls/notices.js";
 import { List } from "../controls/virtual-list.js";
 import { counted, number, printable, size } from "../format.js";
 import type { KeyTree } from "../key-tree.js";
-import { type Entry, isSameEntry } from "../level.js";
+import { type Entry, isSameEntry } from "../key-tree-level.js";
 import { usePreviews } from "../previews.js";
 import { navigate, partRoute, routeHash } from "../route.js";
 import { gapText } from "./tree.js";
@@ -101,7 +101,9 @@ export function Listing(props: ListingProps): JSX.Element {
       onToggle={toggle}
     />
   );
-  const head = <Head {...props} {...{ entries, order }} isMeasuring={level?.measuring !== "done"} onOrder={setOrder} />;
+  const head = (
+    <TableHeader {...props} {...{ entries, order }} isMeasuring={level?.measuring !== "done"} onOrder={setOrder} />
+  );
   return (
     <div class="card listing">
       <List
@@ -120,14 +122,14 @@ export function Listing(props: ListingProps): JSX.Element {
   );
 }
 
-interface HeadProps extends ListingProps {
+interface TableHeaderProps extends ListingProps {
   readonly entries: readonly Entry[];
   readonly order: Order;
   readonly isMeasuring: boolean;
   readonly onOrder: (order: Order) => void;
 }
 
-function Head({ entries, order, isMeasuring, selection, onSelect, onOrder }: HeadProps): JSX.Element {
+function TableHeader({ entries, order, isMeasuring, selection, onSelect, onOrder }: TableHeaderProps): JSX.Element {
   const column = (name: Order, direction: "ascending" | "descending"): JSX.Element => (
     <span role="columnheader" class={name === "Size" ? "size" : ""} aria-sort={order === name ? direction : "none"}>
       <button type="button" title={`Sort by ${name.toLowerCase()}`} onClick={() => onOrder(name)}>

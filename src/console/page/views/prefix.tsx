@@ -41,7 +41,7 @@ export function PrefixPanel({ prefix, tree, onNew }: PanelProps): JSX.Element {
           <PartActions part={part} writes={writes} exists />
         </div>
       </div>
-      <Facts prefix={prefix} tree={tree} />
+      <PrefixSummary prefix={prefix} tree={tree} />
       <div class="toolbar">
         <Switch label="View mode" modes={["Contents", changes]} mode={mode} onMode={setMode} />
         {mode === "Contents" && (
@@ -62,7 +62,7 @@ export function PrefixPanel({ prefix, tree, onNew }: PanelProps): JSX.Element {
   );
 }
 
-function Facts({ prefix, tree }: Omit<PanelProps, "onNew">): JSX.Element {
+function PrefixSummary({ prefix, tree }: Omit<PanelProps, "onNew">): JSX.Element {
   const { limits } = useAbout();
   const level = tree.getLevel(prefix);
   const bytes = useMemo(() => {

@@ -36,7 +36,7 @@ export function SearchBox({ text, onText, onShortcut }: BoxProps): JSX.Element {
     addEventListener("keydown", listen);
     return () => removeEventListener("keydown", listen);
   }, []);
-  const take = (typed: string): void => {
+  const handleInput = (typed: string): void => {
     const link = toLocalLink(typed);
     onText(link === undefined ? typed : "");
     if (link === undefined || box.current === null) return;
@@ -53,7 +53,7 @@ export function SearchBox({ text, onText, onShortcut }: BoxProps): JSX.Element {
         placeholder="Search names and values"
         aria-label="Search names and values"
         spellcheck={false}
-        onInput={(event) => take(event.currentTarget.value)}
+        onInput={(event) => handleInput(event.currentTarget.value)}
         onKeyDown={(event) => (event.key === "Escape" ? onText("") : focusList(event))}
       />
       <kbd aria-hidden="true">/</kbd>
@@ -86,7 +86,7 @@ const isPattern = (text: string): boolean => /^\S*\*\S*$/.test(text);
 const wordsIn = (text: string): readonly string[] => [...new Set(text.split(/\s+/))];
 
 /** Runs a search. Names are searched before values, since names are fast to read and usually what the user wants. */
-async function run(
+async function runSearch(
   { text, revision }: { readonly text: string; readonly revision: number | undefined },
   onProgress: (found: Found) => void,
   signal: AbortSignal,
@@ -116,7 +116,7 @@ function useFound(text: string): Found {
     const abort = new AbortController();
     setFound(initial);
     runWithRetry(
-      () => run({ text, revision }, setFound, abort.signal),
+      () => runSearch({ text, revision }, setFound, abort.signal),
       (problem) => setFound({ ...initial, problem }),
       abort.signal,
     );

@@ -8,7 +8,7 @@ import { Name } from "../controls/names.js";
 import { List } from "../controls/virtual-list.js";
 import { counted, number, size } from "../format.js";
 import { branchesMax, type KeyTree, type Row } from "../key-tree.js";
-import { type Gap, isSameEntry } from "../level.js";
+import { type Gap, isSameEntry } from "../key-tree-level.js";
 import type { Route } from "../route.js";
 
 /** The current selection, and the two callbacks that change it. */
@@ -42,7 +42,7 @@ export function TreePanel(props: TreeProps): JSX.Element {
   };
   return (
     <>
-      <Top {...props} />
+      <AllKeysButton {...props} />
       <List
         items={rows}
         isSame={(one, other) => isSameEntry(one.entry, other.entry)}
@@ -64,7 +64,7 @@ export function TreePanel(props: TreeProps): JSX.Element {
   );
 }
 
-function Top({ tree, route, onEnter }: TreeProps): JSX.Element {
+function AllKeysButton({ tree, route, onEnter }: TreeProps): JSX.Element {
   const level = tree.getLevel("");
   const enter = ({ detail }: MouseEvent): void =>
     onEnter({ kind: "prefix", name: "" }, detail === 0 ? "keyboard" : "pointer");

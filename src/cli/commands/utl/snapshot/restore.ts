@@ -5,10 +5,10 @@ import { utf8Path } from "../../../../base/file-names.js";
 import { hexId } from "../../../../base/format-numbers.js";
 import { goQuote } from "../../../../base/go-formats.js";
 import { abortOnInterrupt, reraiseSignal } from "../../../../base/signals.js";
-import { type Call, oclifFlags } from "../../../command.js";
+import { type Call, oclifFlags } from "../../../base-command.js";
 import { peerUrlProblem } from "../../../command-line/argument-checks.js";
 import { boolean, type FlagValues, integer, text } from "../../../command-line/flags.js";
-import { type Offline, offline } from "../../../tasks/offline-files.js";
+import { type OfflineTools, withOfflineTools } from "../../../tasks/offline-tools.js";
 import { type Amount, byteMeter, ProgressLine } from "../../../terminal/progress-line.js";
 import { writeLog } from "../../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../../utl-command.js";
@@ -72,7 +72,7 @@ export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
 
 /** Shows progress while the snapshot is copied, which is the slowest step for a large snapshot. */
 async function withProgress<T>(
-  work: (tools: Offline, onProgress: (done: number, total: number) => void, signal: AbortSignal) => Promise<T>,
+  work: (tools: OfflineTools, onProgress: (done: number, total: number) => void, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const meter = byteMeter();
   let amount: Amount = { done: 0, total: undefined };
@@ -88,7 +88,7 @@ async function withProgress<T>(
   try {
     return await ProgressLine.during(
       progressText,
-      () => offline((tools) => work(tools, onProgress, signal)),
+      () => withOfflineTools((tools) => work(tools, onProgress, signal)),
       "ends-itself",
     );
   } catch (error) {

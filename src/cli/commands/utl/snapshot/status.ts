@@ -2,8 +2,8 @@
 
 import { badArguments } from "../../../../admin/failure.js";
 import { utf8Path } from "../../../../base/file-names.js";
-import { type Call, oclifFlags } from "../../../command.js";
-import { offline } from "../../../tasks/offline-files.js";
+import { type Call, oclifFlags } from "../../../base-command.js";
+import { withOfflineTools } from "../../../tasks/offline-tools.js";
 import { writeOut } from "../../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../../utl-command.js";
 
@@ -24,7 +24,7 @@ export default class UtlSnapshotStatus extends UtlCommand<typeof flags> {
       throw badArguments("snapshot status requires exactly one argument");
     }
     const printer = await this.printer("snapshotStatus");
-    const status = await offline((tools) => tools.snapshotStatus(utf8Path(path)), "stat");
+    const status = await withOfflineTools((tools) => tools.snapshotStatus(utf8Path(path)), "stat");
     await writeOut(printer.print({ kind: "snapshotStatus", status }));
   }
 }

@@ -1,0 +1,146 @@
+/** The `Check` type, and the functions that checks use to iterate over members and format findings. */
+
+import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { humanSize } from "../../base/format-numbers.js";
+import { memberName } from "../members/member-name.js";
+import {
+  type Facts,
+  type Fetched,
+  type Finding,
+  known,
+  type MemberFacts,
+  type Outcome,
+  unknown,
+} from "./facts-and-findings.js";
+
+/** A `doctor` check. It is a pure function of the facts, which are the data that `doctor` has collected from the cluster beforehand. */
+export interface Check {
+  /** The check's ID. Scripts rely on it, so it must not change. */
+  readonly name: string;
+  /**
+   * "api" if the check needs only the gRPC API, or "more" if it also needs other data, such as /metrics. The cluster can be declared
+   * healthy even if a "more" check is skipped.
+   */
+  readonly needs: "api" | "more";
+  readonly run: (facts: Facts) => Outcome;
+}
+
+export const noFindings: Outcome = { findings: [], unseen: [] };
+
+export function found(...findings: readonly (Finding | undefined)[]): Outcome {
+  return { findings: findings.filter((finding) => finding !== undefined), unseen: [] };
+}
+
+/**
+ * Runs `evaluate` on the value that `getFact` selects, for each responding member. Members that do not respond are reported by another
+ * check.
+ */
+export function checkEachMember<T>(
+  { members }: Facts,
+  getFact: (member: MemberFacts) => Fetched<T>,
+  evaluate: (value: T, member: MemberFacts) => Finding | undefined,
+): Outcome {
+  const outcomes = members.filter(isResponding).map((member): Outcome => {
+    const fact = getFact(member);
+    if (fact.kind === "known") return found(evaluate(fact.value, member));
+    return { findings: [], unseen: [{ member: memberName(member), why: fact.why }] };
+  });
+  return {
+    findings: outcomes.flatMap(({ findings }) => findings),
+    unseen: outcomes.flatMap(({ unseen }) => unseen),
+  };
+}
+
+export function isResponding({ endpoint }: MemberFacts): boolean {
+  return endpoint !== undefined;
+}
+
+/**
+ * Wraps a check that needs each member's status. If a member responds but its status is unavailable, the check is reported as skipped for
+ * that member.
+ */
+export function withStatus(run: Check["run"]): Check["run"] {
+  return (facts) => {
+    const { findings, unseen } = run(facts);
+    const silent = checkEachMember(
+      facts,
+      ({ status }) => status,
+      () => undefined,
+    );
+    return { findings, unseen: [...silent.unseen, ...unseen] };
+  };
+}
+
+/** Returns the members whose status is known. */
+export function statuses({ members }: Facts): readonly (readonly [member: MemberFacts, status: StatusResponse])[] {
+  return members.flatMap((member) => (member.status.kind === "known" ? [[member, member.status.value] as const] : []));
+}
+
+/** Returns the highest commit index that any member reports. */
+export function highestCommitIndex(members: readonly MemberFacts[]): bigint {
+  const indexes = members.flatMap(({ status }) => (status.kind === "known" ? [status.value.raftIndex] : []));
+  return indexes.reduce((newest, one) => (one > newest ? one : newest), 0n);
+}
+
+/** Returns the command that compacts all history. */
+export function compactionCommand(facts: Facts): string {
+  const revisions = statuses(facts).map(([, { header }]) => header?.revision ?? 0n);
+  return `'litectl compaction ${revisions.reduce((newest, one) => (one > newest ? one : newest), 0n)}'`;
+}
+
+export function freeSpaceAdvice(facts: Facts): string {
+  return (
+    `Run ${compactionCommand(facts)} to discard old revisions and 'litectl defrag --cluster' to reclaim their space. If that ` +
+    "is not enough, restart the members with a larger --quota-backend-bytes."
+  );
+}
+
+/** The advice to show instead of a fix that needs a quorum, while the cluster has none. */
+export const restoreQuorumAdvice = "Fixing this requires a quorum, so restart the missing members first.";
+
+const quotaShareMax = 0.8;
+
+/** Returns the fraction of its quota that a member uses, or undefined if it is below the warning threshold. */
+export function highQuotaUsage({ status, metrics }: MemberFacts): Fetched<number | undefined> {
+  const quota = getQuota({ status, metrics });
+  if (status.kind === "unknown") return status;
+  if (quota.kind === "unknown") return quota;
+  const share = Number(status.value.dbSize) / quota.value;
+  return known(share < quotaShareMax ? undefined : share);
+}
+
+/** Returns a member's quota in bytes. Servers before 3.6 report the quota only in their metrics. */
+export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metrics">): Fetched<number> {
+  if (status.kind === "unknown") return status;
+  if (status.value.dbSizeQuota > 0n) return known(Number(status.value.dbSizeQuota));
+  if (metrics.kind === "unknown") return metrics;
+  const quota = metrics.value.sum("etcd_server_quota_backend_bytes") ?? 0;
+  return quota > 0 ? known(quota) : unknown("the member does not report its quota");
+}
+
+/** Returns a sentence that lists the largest prefixes, or an empty string if they are unknown. */
+export function describeLargestPrefixes({ largest }: Facts): string {
+  if (largest?.kind !== "known" || largest.value.length === 0) return "";
+  const parts = largest.value.map(({ prefix, bytes }) => `${shellQuote(prefix)} (about ${humanSize(BigInt(bytes))})`);
+  return ` The most space, including history, is used by ${listed(parts)}; see 'litectl tree --sort history'.`;
+}
+
+/** Quotes text for a shell. Names and URLs come from the member list and are untrusted. */
+export function shellQuote(text: string): string {
+  return /^[\w@%+=:,./[\]-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
+}
+
+/** Joins names into a list: "m1", "m1 and m2", "m1, m2 and m3". */
+export function listed(names: readonly string[]): string {
+  const last = names.at(-1) ?? "";
+  return names.length < 2 ? last : `${names.slice(0, -1).join(", ")} and ${last}`;
+}
+
+/** Formats a number with thousands separators. */
+export function grouped(count: number | bigint): string {
+  return count.toLocaleString("en-US");
+}
+
+export function percent(share: number): string {
+  return `${Math.round(share * 100)} %`;
+}

@@ -1,0 +1,92 @@
+/** Diagnoses a cluster that accepts no login or does not list its members, using only the metrics of the configured endpoints. */
+import { describeShortage } from "../../base/disk-shortage.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
+import { diagnoseConnection } from "../members/endpoint-probe.js";
+import { describeLostQuorum, type EndpointMetrics, hasLeader, metricsAt } from "../members/leader-from-metrics.js";
+import { type Finding, unknown } from "./facts-and-findings.js";
+
+type NamedFinding = Finding & { readonly name: string };
+
+/**
+ * Returns findings for endpoints that have no leader or are paused for lack of disk space. Returns undefined if there are no such
+ * endpoints. The login or member list request then failed for another reason, such as a wrong password.
+ */
+export async function findWithoutLogin(
+  cluster: ConnectedCluster,
+): Promise<{ readonly findings: readonly NamedFinding[]; readonly memberCount: number } | undefined> {
+  const endpoints = [...new Set(cluster.endpoints)];
+  const reports = await Promise.all(endpoints.map((endpoint) => probeEndpoint(cluster, endpoint)));
+  const paused = reports.flatMap(pausedFindings);
+  const leaderless = reports.filter((report) => hasLeader(report) === false && pausedFindings(report).length === 0);
+  if (paused.length === 0 && leaderless.length === 0) return undefined;
+  const lostQuorum = leaderless.length === 0 ? undefined : describeLostQuorum(reports);
+  const leaders = lostQuorum === undefined ? leaderless.map(partitionedFinding) : [noQuorum(lostQuorum)];
+  return {
+    findings: [...leaders, ...paused, ...reports.flatMap(unreachableFindings)],
+    memberCount: Math.max(...reports.map(memberCountAt)),
+  };
+}
+
+async function probeEndpoint(cluster: ConnectedCluster, endpoint: string): Promise<EndpointMetrics> {
+  const web = cluster.web(endpoint);
+  const report = await metricsAt(endpoint, web, cluster.deadline().timeoutMs);
+  const problem = report.metrics.kind === "unknown" ? await diagnoseConnection(web.url) : undefined;
+  return problem === undefined ? report : { endpoint, metrics: unknown(problem) };
+}
+
+/** Returns the number of members that an endpoint reports in its metrics, or 0 if the metric is missing, as in etcd 3.4. */
+function memberCountAt({ metrics }: EndpointMetrics): number {
+  return (metrics.kind === "known" ? metrics.value.sum("etcd_network_known_peers") : undefined) ?? 0;
+}
+
+function noQuorum(what: string): NamedFinding {
+  return {
+    name: "no-quorum",
+    level: "critical",
+    what,
+    meaning: "Writes, linearizable reads and logins fail until a majority of the members is connected.",
+    help:
+      "Start the missing members and check the network between the members. If a majority is permanently lost, restart " +
+      "one surviving member with --force-new-cluster to make it a single-member cluster. Remove that flag before the " +
+      "next restart.",
+  };
+}
+
+function partitionedFinding({ endpoint }: EndpointMetrics): NamedFinding {
+  return {
+    name: "no-leader",
+    level: "critical",
+    what: `${endpoint} has no leader, although other endpoints have one`,
+    meaning: "The member is partitioned from the others. Its clients cannot write or log in.",
+    help: "Check the network between the members and this member's log.",
+  };
+}
+
+function pausedFindings({ endpoint, metrics }: EndpointMetrics): readonly NamedFinding[] {
+  const member = { status: unknown("not logged in"), metrics };
+  const shortage = isPaused(member) ? getDiskShortage(member) : undefined;
+  if (shortage === undefined) return [];
+  return [
+    {
+      name: "disk-full",
+      level: "critical",
+      what: `The member at ${endpoint} is paused because its disk is nearly full: ${describeShortage(shortage)}`,
+      meaning: "The member accepts no writes or logins, and does not count towards the quorum.",
+      help: "Free up space on the member's disk. The member then resumes automatically.",
+    },
+  ];
+}
+
+function unreachableFindings({ endpoint, metrics }: EndpointMetrics): readonly NamedFinding[] {
+  if (metrics.kind === "known") return [];
+  return [
+    {
+      name: "endpoint-silent",
+      level: "warning",
+      what: `${endpoint} is not responding: ${metrics.why}`,
+      meaning: "If this endpoint is a member, the cluster may need it for a quorum.",
+      help: "Restart the member and check its log.",
+    },
+  ];
+}

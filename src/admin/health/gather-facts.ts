@@ -1,0 +1,291 @@
+/**
+ * Collects the data ("facts") that the `doctor` checks evaluate. Every request has a timeout. A member that does not respond gets no
+ * further requests.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { status as errors } from "../../../proto/status.js";
+import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { largestPrefixes } from "../keys/history-size.js";
+import { certificatesAt, ownCertificate } from "../members/certificates.js";
+import { isPaused } from "../members/disk-shortage.js";
+import { type Page, readPage } from "../members/http-pages.js";
+import {
+  type Probe,
+  type Survey,
+  type SurveyedMember,
+  surveyMembers,
+  timeRead,
+  tryFetch,
+} from "../members/member-reachability.js";
+import { Metrics } from "../members/parse-metrics.js";
+import { highestCommitIndex, highQuotaUsage, isResponding } from "./check-support.js";
+import {
+  type Facts,
+  type Fetched,
+  known,
+  type MemberFacts,
+  type SeparateStores,
+  unknown,
+} from "./facts-and-findings.js";
+import { findSeparateStores } from "./separate-stores.js";
+
+/** Keys are counted only if there are at least this many leases. */
+const leaseCountThreshold = 1_000;
+
+/** Collects the facts. Each request is limited to `--command-timeout`. Throws Failure if no endpoint returns the member list. */
+export async function gather(cluster: ConnectedCluster): Promise<Facts> {
+  const probe = { cluster, timeoutMs: cluster.deadline().timeoutMs };
+  const [survey, separateStores] = await Promise.all([
+    surveyMembers(probe),
+    findSeparateStores(cluster, cluster.endpoints),
+  ]);
+  const first = separateStores[0]?.endpoints[0];
+  await using client = first === undefined ? undefined : cluster.loginAt?.(first);
+  if (first === undefined || client === undefined) return await gatherFrom(probe, survey, separateStores);
+  // The endpoints are separate stores, and an auth token is valid only in the store that issued it. Examine only the first store.
+  const singleStoreProbe = { ...probe, cluster: withSingleEndpoint(cluster, first, client) };
+  return await gatherFrom(singleStoreProbe, await surveyMembers(singleStoreProbe), separateStores);
+}
+
+function withSingleEndpoint(cluster: ConnectedCluster, endpoint: string, client: EtcdClient): ConnectedCluster {
+  return {
+    client,
+    endpoints: [endpoint],
+    name: cluster.name,
+    user: cluster.user,
+    deadline: () => cluster.deadline(),
+    longDeadline: () => cluster.longDeadline(),
+    at: (target, options) => cluster.at(target, options),
+    web: (target) => cluster.web(target),
+  };
+}
+
+async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly SeparateStores[]): Promise<Facts> {
+  const { cluster } = probe;
+  const { members, clusters, unreachableEndpoints } = survey;
+  const first = await Promise.all(members.map((surveyed) => probeMember(probe, surveyed)));
+  const quorumEndpoint = first.find(({ read }) => read.kind === "known")?.endpoint;
+  const writes =
+    quorumEndpoint === undefined
+      ? unknown("there is no quorum")
+      : await tryFetch(sendProbeWrites(probe, quorumEndpoint));
+  const rescraped = await Promise.all(first.map((member) => rescrapeMetrics(probe, member)));
+  const hashed = await withHashes(probe, rescraped);
+  const queryEndpoint = quorumEndpoint ?? rescraped.find(isResponding)?.endpoint;
+  const callOptions = queryEndpoint === undefined ? undefined : cluster.at(queryEndpoint, cluster.deadline());
+  const leases =
+    callOptions === undefined ? unknown("no member is responding") : await tryFetch(countLeases(cluster, callOptions));
+  const isMany = leases.kind === "known" && leases.value >= leaseCountThreshold;
+  return {
+    nowMs: Date.now(),
+    members: await recheckLaggingMembers(probe, hashed),
+    clusters,
+    separateStores,
+    unreachableEndpoints,
+    leases,
+    writes,
+    largest:
+      callOptions !== undefined && rescraped.some(isShortOfSpace)
+        ? await tryFetch(largestPrefixes(cluster.client, 3, callOptions))
+        : undefined,
+    keys: isMany && callOptions !== undefined ? await tryFetch(countKeys(cluster, callOptions)) : undefined,
+    ownCertificate: ownCertificate(cluster.web(cluster.endpoints[0] ?? "")),
+  };
+}
+
+async function probeMember(probe: Probe, { member, urls, endpoint, status }: SurveyedMember): Promise<MemberFacts> {
+  const { ID: id, name, isLearner } = member;
+  const silent = unknown("the member is not responding");
+  const isVoter = endpoint !== undefined && !isLearner;
+  const [certificates, read, page] = await Promise.all([
+    fetchCertificates(probe, [...member.clientURLs, ...member.peerURLs]),
+    isVoter ? tryFetch(timeRead(probe, endpoint)) : silent,
+    endpoint === undefined ? undefined : scrapeMetrics(probe, endpoint),
+  ]);
+  return {
+    id,
+    name,
+    isLearner,
+    urls,
+    endpoint,
+    status,
+    read,
+    certificates,
+    later: undefined,
+    hash: silent,
+    agreementMs:
+      isVoter && read.kind === "known" ? await tryFetch(measureLinearizableOverhead(probe, endpoint)) : silent,
+    metrics: page?.metrics ?? silent,
+    earlierMetrics: silent,
+    clockAheadMs: page?.clockAheadMs ?? silent,
+  };
+}
+
+/** Number of reads to time. The fastest is used, since a single read can be delayed by unrelated work. */
+const agreementReads = 3;
+
+/** Returns how much longer a linearizable read takes than a serializable read, in ms. */
+async function measureLinearizableOverhead(probe: Probe, endpoint: string): Promise<number> {
+  const [linearizableMs, serializableMs]: [number[], number[]] = [[], []];
+  for (let at = 0; at < agreementReads; at++) {
+    serializableMs.push(await timeRead(probe, endpoint, { serializable: true }));
+    linearizableMs.push(await timeRead(probe, endpoint));
+  }
+  return Math.max(0, Math.min(...linearizableMs) - Math.min(...serializableMs));
+}
+
+const writesMsMin = 1_000;
+const writesMsMax = 3_000;
+const writePauseMs = 100;
+
+/**
+ * Makes the members write to disk for a few seconds, so that even an idle cluster has fsync metrics. Each write revokes lease 0, which
+ * cannot exist. The request goes through the Raft log but changes no data.
+ */
+async function sendProbeWrites({ cluster, timeoutMs }: Probe, endpoint: string): Promise<true> {
+  const startedMs = performance.now();
+  const passedMs = (): number => performance.now() - startedMs;
+  for (let writes = 0; passedMs() < writesMsMin || (writes < 2 && passedMs() < writesMsMax); writes++) {
+    await cluster.client.raw.lease.leaseRevoke({ ID: 0n }, cluster.at(endpoint, { timeoutMs })).catch((error) => {
+      if (!isEtcdError(error, "LeaseNotFound")) throw error;
+    });
+    await delay(writePauseMs);
+  }
+  return true;
+}
+
+/** Scrapes the metrics a second time. */
+async function rescrapeMetrics(probe: Probe, member: MemberFacts): Promise<MemberFacts> {
+  const { endpoint, metrics: earlierMetrics } = member;
+  if (endpoint === undefined || earlierMetrics.kind === "unknown") return member;
+  return { ...member, earlierMetrics, metrics: (await scrapeMetrics(probe, endpoint)).metrics };
+}
+
+function isShortOfSpace(member: MemberFacts): boolean {
+  const share = highQuotaUsage(member);
+  const isAlarmed =
+    member.status.kind === "known" && member.status.value.errors.some((text) => text.includes("NOSPACE"));
+  return isAlarmed || (share.kind === "known" && share.value !== undefined);
+}
+
+function fetchCertificates(
+  { cluster, timeoutMs }: Probe,
+  urls: readonly string[],
+): Promise<MemberFacts["certificates"]> {
+  const secure = [...new Set(urls)].filter((url) => url.startsWith("https://"));
+  const { tls } = cluster.web(cluster.endpoints[0] ?? "");
+  return Promise.all(
+    secure.map(async (url) => {
+      return { url, chain: await tryFetch(certificatesAt({ url, tls }, timeoutMs)) };
+    }),
+  );
+}
+
+async function scrapeMetrics(
+  { cluster, timeoutMs }: Probe,
+  endpoint: string,
+): Promise<Pick<MemberFacts, "metrics" | "clockAheadMs">> {
+  const sentMs = Date.now();
+  const page = await tryFetch(readPage(cluster.web(endpoint), "/metrics", timeoutMs));
+  if (page.kind === "unknown") {
+    const why = unknown(`/metrics: ${page.why}`);
+    return { metrics: why, clockAheadMs: why };
+  }
+  return {
+    metrics: known(new Metrics(page.value.text)),
+    clockAheadMs: aheadMs(page.value, (sentMs + Date.now()) / 2),
+  };
+}
+
+/** Returns how far the member's clock is ahead, in ms. The Date header is rounded down to whole seconds, so half a second is added. */
+function aheadMs({ dateMs }: Page, nowMs: number): Fetched<number> {
+  return dateMs === undefined ? unknown("/metrics has no Date header") : known(dateMs + 500 - nowMs);
+}
+
+/** Adds each member's HashKV result. Members are hashed one at a time, since hashing reads the whole store and can block writes. */
+async function withHashes(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
+  if (members.filter(isResponding).length < 2) return members;
+  // Skip members that are paused for lack of disk space. Their latest revision may already be compacted on the other members.
+  if (members.some(isPaused)) {
+    const others = await withHashes(
+      probe,
+      members.filter((member) => !isPaused(member)),
+    );
+    return members.map(
+      (member) => others.find(({ id }) => id === member.id) ?? { ...member, hash: unknown("the member is paused") },
+    );
+  }
+  const first = await hashesAt(probe, members);
+  const compactions = new Set(first.map(({ hash }) => (hash.kind === "known" ? hash.value.compactRevision : hash.why)));
+  // Hashes are comparable only if the compact revisions are equal. All members finish a compaction quickly, so retry once.
+  const isCompacting = compactions.size > 1 || compactions.has(errors.Compacted.message);
+  return isCompacting ? hashesAt(probe, members) : first;
+}
+
+async function hashesAt(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
+  const revisions = members.flatMap(({ status }) => {
+    return status.kind === "known" ? [status.value.header?.revision ?? 0n] : [];
+  });
+  const revision = revisions.reduce((least, one) => (one < least ? one : least), revisions[0] ?? 0n);
+  const hashed: MemberFacts[] = [];
+  for (const member of members) {
+    const { endpoint, status } = member;
+    // A member without a status may not have reached `revision`, which is the lowest revision among the known statuses.
+    const canHash = endpoint !== undefined && status.kind === "known";
+    hashed.push(
+      canHash ? { ...member, hash: await hashAt(probe, endpoint, revision) } : { ...member, hash: unknownHash(status) },
+    );
+  }
+  return hashed;
+}
+
+function unknownHash(status: MemberFacts["status"]): MemberFacts["hash"] {
+  return status.kind === "unknown" ? status : unknown("the member is not responding");
+}
+
+function hashAt({ cluster, timeoutMs }: Probe, endpoint: string, revision: bigint): Promise<Fetched<HashKVResponse>> {
+  return tryFetch(cluster.client.raw.maintenance.hashKV({ revision }, cluster.at(endpoint, { timeoutMs })));
+}
+
+async function countLeases(cluster: ConnectedCluster, options: CallOptions): Promise<number> {
+  return (await cluster.client.raw.lease.leaseLeases({}, options)).leases.length;
+}
+
+async function countKeys(cluster: ConnectedCluster, options: CallOptions): Promise<number> {
+  const every = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
+  const { count } = await cluster.client.raw.kv.range({ ...every, countOnly: true, serializable: true }, options);
+  return Number(count);
+}
+
+/** Long enough for a healthy member to catch up, in ms. */
+const catchUpMs = 1_000;
+
+/**
+ * Fetches the status of lagging members again, first immediately and then after a pause. Every member of a busy cluster lags slightly, so a
+ * single sample does not show a problem.
+ */
+async function recheckLaggingMembers(probe: Probe, members: readonly MemberFacts[]): Promise<readonly MemberFacts[]> {
+  const newest = highestCommitIndex(members);
+  const isBehind = ({ status, later }: MemberFacts): boolean => {
+    const latest = later ?? (status.kind === "known" ? status.value : undefined);
+    return latest !== undefined && latest.raftAppliedIndex < newest;
+  };
+  let current = members;
+  for (const pauseMs of [0, catchUpMs]) {
+    if (!current.some(isBehind)) break;
+    await delay(pauseMs);
+    current = await Promise.all(
+      current.map(async (member) => {
+        return isBehind(member) ? { ...member, later: await fetchStatus(probe, member.endpoint ?? "") } : member;
+      }),
+    );
+  }
+  return current;
+}
+
+async function fetchStatus({ cluster, timeoutMs }: Probe, endpoint: string): Promise<StatusResponse | undefined> {
+  const result = await tryFetch(cluster.client.raw.maintenance.status({}, cluster.at(endpoint, { timeoutMs })));
+  return result.kind === "known" ? result.value : undefined;
+}

@@ -1,0 +1,383 @@
+/** The `doctor` checks of quorum, leadership, membership, alarms, data consistency, replication lag and versions. */
+
+import { hexId } from "../../base/format-numbers.js";
+import { isPaused } from "../members/disk-shortage.js";
+import { memberName } from "../members/member-name.js";
+import {
+  type Check,
+  checkEachMember,
+  describeLargestPrefixes,
+  found,
+  freeSpaceAdvice,
+  grouped,
+  highestCommitIndex,
+  highQuotaUsage,
+  isResponding,
+  listed,
+  noFindings,
+  restoreQuorumAdvice,
+  statuses,
+  withStatus,
+} from "./check-support.js";
+import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
+
+/** Whether the cluster has a quorum: a linearizable read succeeded, or enough voters respond. */
+export function hasQuorum(facts: Facts): boolean {
+  const { there: responding, quorum, isReadable } = countVoters(facts);
+  return isReadable || responding >= quorum;
+}
+
+/**
+ * Returns the number of voters, the number of available voters and the quorum size. A voter is available if it responds and is not paused
+ * for lack of disk space.
+ */
+function countVoters({ members }: Facts) {
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const responding = voters.filter((voter) => isResponding(voter) && !isPaused(voter)).length;
+  const quorum = Math.floor(voters.length / 2) + 1;
+  return {
+    voters: voters.length,
+    there: responding,
+    quorum,
+    isReadable: voters.some(({ read }) => read.kind === "known"),
+  };
+}
+
+function noQuorum(facts: Facts): Outcome {
+  if (hasQuorum(facts)) return noFindings;
+  const { voters, there: responding, quorum } = countVoters(facts);
+  const paused = facts.members.filter((member) => !member.isLearner && isPaused(member)).map(memberName);
+  const without = paused.length === 0 ? "" : `, not counting ${paused.join(", ")} (paused for lack of disk space)`;
+  const free = paused.length === 0 ? "" : "Free disk space on a paused member. ";
+  return found({
+    level: "critical",
+    what: `${responding} of ${voters} voters ${responding === 1 ? "is" : "are"} responding${without}; a quorum needs ${quorum}`,
+    meaning: "All writes and linearizable reads fail. Only serializable reads, which may be stale, still work.",
+    help:
+      `${free}Restart the missing members. If they are permanently lost, restart one surviving member with ` +
+      "--force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.",
+  });
+}
+
+function noLeader(facts: Facts): Outcome {
+  const { there: responding, quorum, isReadable } = countVoters(facts);
+  if (responding < quorum && !isReadable) return noFindings; // reported by noQuorum
+  const partitioned = facts.members.flatMap((member): Finding[] => {
+    if (!isResponding(member) || member.isLearner || member.read.kind === "known" || isPaused(member)) return [];
+    return [
+      {
+        level: "critical",
+        member: memberName(member),
+        what: `${memberName(member)} responds, but a linearizable read failed: ${member.read.why}`,
+        meaning: "The member is partitioned from the others, or there is no leader. Its clients cannot write.",
+        help: "Check the network between the members and this member's log. 'litectl endpoint status --cluster' shows the leader.",
+      },
+    ];
+  });
+  return found(...partitioned);
+}
+
+function clustersDiffer({ clusters }: Facts): Outcome {
+  const [first, ...others] = clusters;
+  const otherEndpoints = others.filter(({ clusterId }) => clusterId !== first?.clusterId);
+  if (first === undefined || otherEndpoints.length === 0) return noFindings;
+  return found({
+    level: "critical",
+    what: `${listed(otherEndpoints.map(({ endpoint }) => endpoint))} and ${first.endpoint} belong to different clusters`,
+    meaning:
+      "Clients that use all of these endpoints see different keys depending on the endpoint. " +
+      `This report covers the cluster of ${first.endpoint}.`,
+    help:
+      "Use the endpoints of only one cluster. If these members should form one cluster, they were bootstrapped " +
+      "separately: check --initial-cluster.",
+  });
+}
+
+function separateStores({ separateStores: pairs = [] }: Facts): Outcome {
+  const [first, ...more] = pairs;
+  if (first === undefined) return noFindings;
+  const others = more.map(({ endpoints }) => endpoints.join(" and ")).join("; ");
+  return found({
+    level: "critical",
+    what:
+      `${first.endpoints.join(" and ")} are separate stores with the same cluster id: ${first.reason}` +
+      (others === "" ? "" : `. The same applies to ${others}`),
+    meaning:
+      "A write reaches only one store, so reads from the other stores miss it. Usually each member was first started " +
+      "alone, and a member with existing data ignores --initial-cluster. Using --force-new-cluster can also split a cluster.",
+    help:
+      "Back up each store with 'litectl snapshot save'. Then keep one store and add the other members to it with " +
+      "'litectl member add' and empty data directories, or restore all members from one snapshot.",
+  });
+}
+
+function endpointSilent({ unreachableEndpoints: otherEndpoints }: Facts): Outcome {
+  return found(
+    ...otherEndpoints.map(({ endpoint, why }): Finding => {
+      return {
+        level: "warning",
+        what: `The configured endpoint ${endpoint} is not responding: ${why}`,
+        meaning: "No member advertises this endpoint. Clients that use it lose time on failed connection attempts.",
+        help: "'litectl member list' shows the members' endpoints.",
+      };
+    }),
+  );
+}
+
+function memberSilent(facts: Facts): Outcome {
+  const silent = facts.members.filter((member) => !isResponding(member) && member.name !== "");
+  return found(
+    ...silent.map((member): Finding => {
+      const urls = listed(member.urls.map(({ url }) => url)) || "any URL";
+      return {
+        ...impactOfLosing(facts, member),
+        member: member.name,
+        what: `${member.name} is not responding at ${urls}: ${member.status.kind === "unknown" ? member.status.why : ""}`,
+        help:
+          `Restart the member and check its log. If its data is lost, run 'litectl member remove ${hexId(member.id)}', ` +
+          "then 'litectl member add'.",
+        helpWithoutQuorum: "Restart the member and check its log.",
+      };
+    }),
+  );
+}
+
+/** Returns the severity and impact of losing this member. */
+function impactOfLosing(facts: Facts, { isLearner }: MemberFacts): Pick<Finding, "level" | "meaning"> {
+  const { there: responding, quorum, isReadable } = countVoters(facts);
+  if (isLearner) return { level: "warning", meaning: "The member is a learner, so the cluster works without it." };
+  if (!isReadable) return { level: "critical", meaning: "The cluster needs this member for a quorum." };
+  if (responding < quorum)
+    return { level: "warning", meaning: "The cluster has a quorum, so the other members can still reach this member." };
+  return responding === quorum
+    ? { level: "critical", meaning: "The cluster is available, but loses its quorum if one more member fails." }
+    : {
+        level: "warning",
+        meaning: `The cluster is available and can tolerate the loss of ${responding - quorum} more of its members.`,
+      };
+}
+
+const joinHelp =
+  "If the member is not running, start it with the settings that 'litectl member add' printed. Otherwise check the " +
+  "logs of the member and of the leader. Possible causes are data restored from a different snapshot, or a disk " +
+  "that is too small for the leader's snapshot.";
+
+function memberUnstarted({ members }: Facts): Outcome {
+  return found(
+    ...members.map((member): Finding | undefined => {
+      if (member.name !== "" || isResponding(member)) return undefined;
+      const id = hexId(member.id);
+      return {
+        level: "warning",
+        member: id,
+        what: `Member ${id} has not joined the cluster yet`,
+        meaning: member.isLearner
+          ? "The member is a learner, so it does not affect the quorum."
+          : "Until it joins, it counts as a failed voter.",
+        help: `${joinHelp} To remove the member, run 'litectl member remove ${id}'.`,
+        helpWithoutQuorum: joinHelp,
+      };
+    }),
+  );
+}
+
+function urlUnreachable({ members }: Facts): Outcome {
+  const wrong = members.filter(isResponding).flatMap((member) => {
+    return member.urls.flatMap(({ url, problem }): Finding[] => {
+      if (problem === undefined) return [];
+      return [
+        {
+          level: "warning",
+          member: memberName(member),
+          what: `${memberName(member)} advertises ${url}, which is unreachable from this machine: ${problem}`,
+          meaning: "Clients that discover endpoints from the member list cannot reach the member at this URL.",
+          help: "Set --advertise-client-urls to an address that clients can reach, not localhost or 0.0.0.0.",
+        },
+      ];
+    });
+  });
+  return found(...wrong);
+}
+
+function twoVoters(facts: Facts): Outcome {
+  if (countVoters(facts).voters !== 2) return noFindings;
+  return found({
+    level: "warning",
+    what: "The cluster has two voters",
+    meaning: "The cluster loses its quorum if either voter fails, so it is less available than a single member.",
+    help: "Add a third member with 'litectl member add'.",
+    helpWithoutQuorum: restoreQuorumAdvice,
+  });
+}
+
+function learner(facts: Facts): Outcome {
+  const newest = highestCommitIndex(facts.members);
+  const ready = statuses(facts).filter(([member, { raftAppliedIndex }]) => {
+    return member.isLearner && !isPaused(member) && raftAppliedIndex * 10n >= newest * 9n;
+  });
+  return found(
+    ...ready.map(([member]): Finding => {
+      return {
+        level: "warning",
+        member: memberName(member),
+        what: `${memberName(member)} is a learner and has caught up`,
+        meaning: "A learner has the data but does not vote, so it adds no fault tolerance.",
+        help: `Make it a voter with 'litectl member promote ${hexId(member.id)}'.`,
+        helpWithoutQuorum: restoreQuorumAdvice,
+      };
+    }),
+  );
+}
+
+type AlarmHelp = Pick<Finding, "meaning" | "help">;
+
+/**
+ * Returns the advice for a NOSPACE alarm. The alarm does not record its cause. It normally means that the quota was exceeded, but older
+ * versions of litecd also raised it for a nearly full disk.
+ */
+function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
+  const share = member === undefined ? undefined : highQuotaUsage(member);
+  const refusal = "The whole cluster refuses writes until the alarm is disarmed.";
+  if (share?.kind === "known" && share.value === undefined) {
+    return {
+      meaning:
+        `${refusal} The member's database is well below its quota: either it has since shrunk, or an older litecd raised ` +
+        `the alarm because the disk was nearly full.${describeLargestPrefixes(facts)}`,
+      help: "Check the free space on the disk of the member's data directory. Then run 'litectl alarm disarm'.",
+    };
+  }
+  return {
+    meaning: `The member has run out of space. ${refusal}${describeLargestPrefixes(facts)}`,
+    help: `${freeSpaceAdvice(facts)} Then run 'litectl alarm disarm'.`,
+  };
+}
+
+const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | undefined) => AlarmHelp>> = {
+  NOSPACE: noSpaceHelp,
+  CORRUPT: () => ({
+    meaning:
+      "The member's data differs from that of the other members. The cluster refuses all writes to keys and leases " +
+      "until the alarm is disarmed.",
+    help:
+      "Find the corrupt member with 'litectl endpoint hashkv --cluster', remove it, and add it again with an empty data " +
+      "directory. Then run 'litectl alarm disarm'.",
+  }),
+};
+
+/**
+ * Reports active alarms. They are parsed from the `errors` field of Status responses, which is available even without a quorum. Every
+ * member lists all alarms there, in protobuf text format.
+ */
+function alarm(facts: Facts): Outcome {
+  const texts = statuses(facts).flatMap(([, { errors }]) => errors);
+  const alarms = new Map<string, Finding>();
+  for (const text of texts) {
+    const [, kind] = /\balarm:\s*(\w+)/.exec(text) ?? [];
+    if (kind === undefined) continue;
+    const id = BigInt(/\bmemberID:\s*(\d+)/.exec(text)?.[1] ?? 0);
+    const alarmed = facts.members.find((one) => one.id === id);
+    const member = memberName(alarmed ?? { id, name: "" });
+    const advice = alarmHelp[kind]?.(facts, alarmed) ?? {
+      meaning: "The cluster may reject requests.",
+      help: "See 'litectl alarm list'.",
+    };
+    const what = `${member} has an active ${kind} alarm`;
+    alarms.set(`${id} ${kind}`, { level: "critical", member, what, ...advice, helpWithoutQuorum: restoreQuorumAdvice });
+  }
+  return found(...alarms.values());
+}
+
+function dataDiffers(facts: Facts): Outcome {
+  const compared = facts.members.filter((member) => isResponding(member) && !isPaused(member));
+  if (compared.length < 2) return noFindings;
+  const { unseen } = checkEachMember(
+    { ...facts, members: compared },
+    ({ hash }) => hash,
+    () => undefined,
+  );
+  const groups = new Map<string, MemberFacts[]>();
+  for (const member of facts.members) {
+    if (member.hash.kind === "unknown") continue;
+    const { hash, compactRevision } = member.hash.value;
+    const group = `${compactRevision} ${hash}`;
+    groups.set(group, [...(groups.get(group) ?? []), member]);
+  }
+  const compactions = new Set([...groups.keys()].map((group) => group.split(" ")[0]));
+  // Identical data can hash differently while a compaction is in progress.
+  if (compactions.size > 1) return { findings: [], unseen: [{ why: "a compaction is in progress" }] };
+  const [largestGroup = [], ...others] = [...groups.values()].toSorted((left, right) => right.length - left.length);
+  if (others.length === 0) return { findings: [], unseen };
+  const differingNames = others.flat().map(memberName);
+  const finding: Finding = {
+    level: "critical",
+    what: `The data of ${listed(differingNames)} differs from that of ${listed(largestGroup.map(memberName))} at the same revision`,
+    meaning:
+      "Reads return different results depending on the member. This indicates corruption and does not repair itself.",
+    help:
+      "Back up each member with 'litectl snapshot save'. Then remove the corrupt member and add it again with an empty " +
+      "data directory.",
+    helpWithoutQuorum: `Back up each member with 'litectl snapshot save'. ${restoreQuorumAdvice}`,
+  };
+  return { findings: [finding], unseen };
+}
+
+function memberLags({ members }: Facts): Outcome {
+  const newest = highestCommitIndex(members);
+  return found(
+    ...members.map((member): Finding | undefined => {
+      const { later } = member;
+      if (later === undefined || later.raftAppliedIndex >= newest || isPaused(member)) return undefined;
+      return {
+        level: "warning",
+        member: memberName(member),
+        what:
+          `${memberName(member)} lags the other members by more than a second: ` +
+          `${grouped(newest - later.raftAppliedIndex)} log entries`,
+        meaning: "Its watches and serializable reads return stale data, and it cannot help if another member fails.",
+        help: "Check the member's disk, CPU and network. If it never catches up, one of them is a bottleneck.",
+      };
+    }),
+  );
+}
+
+function versionsDiffer(facts: Facts): Outcome {
+  const known = statuses(facts);
+  if (new Set(known.map(([, { version }]) => version)).size < 2) return noFindings;
+  return found({
+    level: "warning",
+    what: `The members run different versions: ${known.map(([member, { version }]) => `${memberName(member)} ${version}`).join(", ")}`,
+    meaning:
+      "This is expected only during an upgrade. The cluster uses only the features that its oldest member supports.",
+    help: "Upgrade the remaining members one at a time. 'litectl endpoint status --cluster' shows their versions.",
+  });
+}
+
+function downgradeOpen(facts: Facts): Outcome {
+  const target = statuses(facts).find(([, { downgradeInfo }]) => downgradeInfo?.enabled === true)?.[1].downgradeInfo;
+  if (target === undefined) return noFindings;
+  return found({
+    level: "warning",
+    what: `A downgrade to ${target.targetVersion} is in progress`,
+    meaning: "Until the downgrade ends, the cluster version is not upgraded and newer features are disabled.",
+    help: "Restart the members on the previous version one at a time, or cancel with 'litectl downgrade cancel'.",
+    helpWithoutQuorum: restoreQuorumAdvice,
+  });
+}
+
+export const clusterChecks: readonly Check[] = [
+  { name: "no-quorum", needs: "api", run: noQuorum },
+  { name: "no-leader", needs: "api", run: noLeader },
+  { name: "alarm", needs: "api", run: withStatus(alarm) },
+  { name: "clusters-differ", needs: "api", run: clustersDiffer },
+  { name: "separate-stores", needs: "api", run: separateStores },
+  { name: "data-differs", needs: "api", run: dataDiffers },
+  { name: "endpoint-silent", needs: "api", run: endpointSilent },
+  { name: "member-silent", needs: "api", run: memberSilent },
+  { name: "member-unstarted", needs: "api", run: memberUnstarted },
+  { name: "member-lags", needs: "api", run: withStatus(memberLags) },
+  { name: "learner", needs: "api", run: withStatus(learner) },
+  { name: "two-voters", needs: "api", run: twoVoters },
+  { name: "url-unreachable", needs: "api", run: urlUnreachable },
+  { name: "versions-differ", needs: "api", run: withStatus(versionsDiffer) },
+  { name: "downgrade-open", needs: "api", run: withStatus(downgradeOpen) },
+];

@@ -1,0 +1,187 @@
+/** Samples a cluster repeatedly and reports each member's load since the previous sample, from its metrics and the API. */
+import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import type { PrefixWrites, WriteCounter } from "../keys/write-counter.js";
+import { readPage } from "./http-pages.js";
+import { type Probe, type SurveyedMember, surveyMembers, timeRead, tryFetch } from "./member-reachability.js";
+import { Metrics } from "./parse-metrics.js";
+
+/** The source of per-prefix write counts. */
+type Counter = Pick<WriteCounter, "problem" | "take">;
+
+/** The load and status of one member. Undefined fields are unknown. */
+export interface MemberLoad {
+  readonly id: bigint;
+  /** Empty for a member that has never started. */
+  readonly name: string;
+  readonly isLearner: boolean;
+  /** The client URLs that the member advertises in the member list. */
+  readonly clientUrls: readonly string[];
+  readonly peerUrls: readonly string[];
+  /** "silent": the member does not respond. "unknown": it responds but refuses this user's status request. */
+  readonly role: "leader" | "follower" | "learner" | "silent" | "unknown";
+  /** The reason why the role is "silent" or "unknown". */
+  readonly problem: string | undefined;
+  readonly version: string | undefined;
+  /** The index of the last applied Raft log entry. */
+  readonly appliedIndex: bigint | undefined;
+  readonly callsPerSecond: number | undefined;
+  /** Latency of a linearizable read. */
+  readonly readMs: number | undefined;
+  /** Mean WAL fsync latency. */
+  readonly fsyncMs: number | undefined;
+  readonly sizeBytes: bigint | undefined;
+  readonly inUseBytes: bigint | undefined;
+  readonly quotaBytes: bigint | undefined;
+}
+
+export interface Measurement {
+  readonly time: Date;
+  /** Length of the measured interval. */
+  readonly seconds: number;
+  readonly revision: bigint | undefined;
+  /** The rate of write transactions. */
+  readonly revisionsPerSecond: number | undefined;
+  readonly members: readonly MemberLoad[];
+  readonly parts: readonly PrefixWrites[];
+  /** The reason why writes per prefix cannot be counted, or undefined if they are counted. */
+  readonly partsProblem: string | undefined;
+}
+
+interface MemberSample {
+  readonly surveyed: SurveyedMember;
+  readonly readMs: number | undefined;
+  readonly metrics: Metrics | undefined;
+  readonly atMs: number;
+}
+
+interface Sample {
+  readonly atMs: number;
+  readonly revision: bigint | undefined;
+  readonly members: ReadonlyMap<bigint, MemberSample>;
+  readonly parts: readonly PrefixWrites[];
+}
+
+/** A member that takes longer than this counts as unresponsive, so that it does not delay the results of the other members. */
+const responseTimeoutMs = 2_000;
+
+export class LoadSampler {
+  private readonly probe: Probe;
+  private readonly counter: Counter;
+  private before: Sample;
+
+  private constructor(probe: Probe, counter: Counter, before: Sample) {
+    this.probe = probe;
+    this.counter = counter;
+    this.before = before;
+  }
+
+  /** Takes the first sample. Throws Failure if no endpoint returns the member list. */
+  static async start(cluster: ConnectedCluster, counter: Counter): Promise<LoadSampler> {
+    const probe = { cluster, timeoutMs: Math.min(responseTimeoutMs, cluster.deadline().timeoutMs) };
+    return new LoadSampler(probe, counter, await takeSample(probe, counter));
+  }
+
+  /** Returns the activity since the previous measurement, or since the start. */
+  async measure(): Promise<Measurement> {
+    const { before } = this;
+    const now = await takeSample(this.probe, this.counter);
+    this.before = now;
+    const seconds = (now.atMs - before.atMs) / 1_000;
+    const isKnown = now.revision !== undefined && before.revision !== undefined;
+    const revisions = isKnown ? Number(now.revision - before.revision) : undefined;
+    return {
+      time: new Date(),
+      seconds,
+      revision: now.revision,
+      revisionsPerSecond: revisions === undefined ? undefined : Math.max(0, revisions) / seconds,
+      members: [...now.members].map(([id, member]) => toMemberLoad(member, before.members.get(id))),
+      parts: now.parts,
+      partsProblem: this.counter.problem,
+    };
+  }
+}
+
+async function takeSample(probe: Probe, counter: Counter): Promise<Sample> {
+  const { members } = await surveyMembers(probe);
+  const revisions = members.flatMap(({ status }) => {
+    return status.kind === "known" ? [status.value.header?.revision ?? 0n] : [];
+  });
+  const [atMs, parts] = [performance.now(), counter.take()];
+  const samples = await Promise.all(members.map((surveyed) => sampleMember(probe, surveyed)));
+  return {
+    atMs,
+    revision: revisions.toSorted((left, right) => Number(right - left))[0],
+    members: new Map(samples.map((sample) => [sample.surveyed.member.ID, sample])),
+    parts,
+  };
+}
+
+async function sampleMember(probe: Probe, surveyed: SurveyedMember): Promise<MemberSample> {
+  const { endpoint, member } = surveyed;
+  if (endpoint === undefined) return { surveyed, readMs: undefined, metrics: undefined, atMs: performance.now() };
+  const read = member.isLearner ? undefined : await tryFetch(timeRead(probe, endpoint));
+  const page = await tryFetch(readPage(probe.cluster.web(endpoint), "/metrics", probe.timeoutMs));
+  return {
+    surveyed,
+    readMs: read?.kind === "known" ? read.value : undefined,
+    metrics: page.kind === "known" ? new Metrics(page.value.text) : undefined,
+    atMs: performance.now(),
+  };
+}
+
+function toMemberLoad(now: MemberSample, before: MemberSample | undefined): MemberLoad {
+  const { member, status } = now.surveyed;
+  const known = status.kind === "known" ? status.value : undefined;
+  const quota = known?.dbSizeQuota || now.metrics?.sum("etcd_server_quota_backend_bytes");
+  return {
+    id: member.ID,
+    name: member.name,
+    isLearner: member.isLearner,
+    clientUrls: member.clientURLs,
+    peerUrls: member.peerURLs,
+    role: getRole(now.surveyed, known),
+    problem: status.kind === "unknown" ? status.why : undefined,
+    version: known?.version,
+    appliedIndex: known?.raftAppliedIndex,
+    callsPerSecond: callsPerSecond(now, before),
+    readMs: now.readMs,
+    fsyncMs: fsyncMs(now, before),
+    sizeBytes: known?.dbSize,
+    inUseBytes: known?.dbSizeInUse,
+    quotaBytes: known === undefined || !quota ? undefined : BigInt(quota),
+  };
+}
+
+function getRole({ member, endpoint }: SurveyedMember, status: StatusResponse | undefined): MemberLoad["role"] {
+  if (status === undefined) return endpoint === undefined ? "silent" : "unknown";
+  if (member.isLearner) return "learner";
+  return status.leader === member.ID ? "leader" : "follower";
+}
+
+/** Returns the increase of a counter. Undefined if either value is missing or the member restarted in between. */
+function counterIncrease(
+  now: MemberSample,
+  before: MemberSample | undefined,
+  of: (metrics: Metrics) => number | undefined,
+) {
+  const [late, early] = [now.metrics && of(now.metrics), before?.metrics && of(before.metrics)];
+  return late === undefined || early === undefined || late < early ? undefined : late - early;
+}
+
+/** Matches the labels of all RPCs except Status and MemberList, which the sampler itself sends. */
+const clientCallLabels = /^(?!.*grpc_method="(?:Status|MemberList)")/;
+
+function callsPerSecond(now: MemberSample, before: MemberSample | undefined): number | undefined {
+  const count = counterIncrease(now, before, (metrics) => metrics.sum("grpc_server_started_total", clientCallLabels));
+  if (count === undefined || before === undefined) return undefined;
+  const ownReads = now.readMs === undefined ? 0 : 1;
+  return Math.max(0, count - ownReads) / ((now.atMs - before.atMs) / 1_000);
+}
+
+function fsyncMs(now: MemberSample, before: MemberSample | undefined): number | undefined {
+  const name = "etcd_disk_wal_fsync_duration_seconds";
+  const count = counterIncrease(now, before, (metrics) => metrics.sum(`${name}_count`));
+  const seconds = counterIncrease(now, before, (metrics) => metrics.sum(`${name}_sum`));
+  return count === undefined || count === 0 || seconds === undefined ? undefined : (seconds * 1_000) / count;
+}

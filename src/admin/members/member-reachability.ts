@@ -1,0 +1,223 @@
+/**
+ * Finds the members of a cluster and checks which of them respond. Fetches the member list from the configured endpoints, then queries each
+ * member at its advertised URLs. An unresponsive member delays the result by one call timeout.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { Member, MemberListResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { CallOptions } from "../../client/index.js";
+import { isEtcdError } from "../../client/index.js";
+import type { ConnectedCluster } from "../connected-cluster.js";
+import { deadlineCause, deadlineText, errorText } from "../error-text.js";
+import { ExitCode, Failure } from "../failure.js";
+import { type Fetched, known, unknown } from "../health/facts-and-findings.js";
+import { diagnoseConnection, diagnoseEndpoint } from "./endpoint-probe.js";
+
+export interface SurveyedMember {
+  readonly member: Member;
+  /** The advertised client URLs. `problem` is undefined if the member responds at that URL. */
+  readonly urls: readonly { readonly url: string; readonly problem: string | undefined }[];
+  /** An endpoint at which the member responds: an advertised URL, or else a configured endpoint. */
+  readonly endpoint: string | undefined;
+  readonly status: Fetched<StatusResponse>;
+}
+
+export interface Survey {
+  readonly members: readonly SurveyedMember[];
+  /** The configured endpoints that respond, with their cluster IDs. The endpoint that supplied the member list comes first. */
+  readonly clusters: readonly { readonly endpoint: string; readonly clusterId: bigint }[];
+  /** The configured endpoints that do not respond and that no member advertises. Advertised endpoints are reported in `members` instead. */
+  readonly unreachableEndpoints: readonly { readonly endpoint: string; readonly why: string }[];
+}
+
+/** Returns the result of a call, or the reason why it failed. */
+export async function tryFetch<T>(call: Promise<T>): Promise<Fetched<T>> {
+  try {
+    return known(await call);
+  } catch (error) {
+    return unknown(describeError(error));
+  }
+}
+
+/** Returns the cause of a timeout as the client reports it, or else the server's error text. */
+function describeError(error: unknown): string {
+  const cause = deadlineCause(error)?.replace(/^\S+: (?=\S)/, "");
+  return cause ?? errorText(error);
+}
+
+/** The cluster being probed, and the timeout of one request to one member. */
+export interface Probe {
+  readonly cluster: ConnectedCluster;
+  readonly timeoutMs: number;
+}
+
+/**
+ * If a call takes longer than this, a second connection is opened to diagnose the endpoint. It is not opened right away, because TLS
+ * servers log a warning about it.
+ */
+const fastResponseMs = 250;
+
+/**
+ * Retries a call as the client does, but not after a "no leader" error. A member that is paused for lack of disk space returns that error
+ * immediately, for a linearizable read or for an auth token that is newer than its state. Retrying until the deadline would make the member
+ * look unreachable.
+ */
+async function retryUnlessNoLeader<T>(
+  options: CallOptions & { readonly timeoutMs: number },
+  send: (options: CallOptions) => Promise<T>,
+): Promise<T> {
+  const startedMs = performance.now();
+  try {
+    return await send({ ...options, retry: "none" });
+  } catch (error) {
+    const timeoutMs = Math.floor(options.timeoutMs - (performance.now() - startedMs));
+    const isTransient = isEtcdError(error) && error.retryable && error.code !== "NoLeader";
+    if (!isTransient || timeoutMs <= 0 || errorText(error) === deadlineText) throw error;
+    return send({ ...options, timeoutMs });
+  }
+}
+
+/** Calls one endpoint. A connection failure is detected in about a second and gets a specific error message. */
+async function callEndpoint<T>(
+  { cluster, timeoutMs }: Probe,
+  endpoint: string,
+  send: (options: CallOptions) => Promise<T>,
+): Promise<Fetched<T>> {
+  const { url } = cluster.web(endpoint);
+  const abort = new AbortController();
+  let failure: unknown;
+  const options = { ...cluster.at(endpoint, { timeoutMs }), timeoutMs, signal: abort.signal };
+  const call = retryUnlessNoLeader(options, send).then(known, (error: unknown) => {
+    failure = error;
+    return undefined;
+  });
+  const isFast = await Promise.race([call.then(() => true), delay(fastResponseMs, false, { ref: false })]);
+  const connectProblem = isFast ? undefined : await diagnoseConnection(url);
+  if (connectProblem !== undefined) abort.abort();
+  const reason = isFast || connectProblem !== undefined ? connectProblem : diagnoseEndpoint(url);
+  const result = await call;
+  if (result !== undefined) return result;
+  if (connectProblem !== undefined) return unknown(connectProblem);
+  if (errorText(failure) === deadlineText) return unknown((await reason) ?? describeError(failure));
+  return { ...unknown(describeError(failure)), isRefusal: true };
+}
+
+/** The member list from one configured endpoint. */
+interface EndpointMemberList {
+  readonly endpoint: string;
+  readonly list: Fetched<MemberListResponse>;
+}
+
+/** Lists the members and fetches the status of each. Throws Failure (exit code 1) if no endpoint returns the member list. */
+export async function surveyMembers(probe: Probe): Promise<Survey> {
+  const { client, endpoints } = probe.cluster;
+  const lists = endpoints.map(async (endpoint): Promise<EndpointMemberList> => {
+    // Any member returns its local member list, even without a quorum.
+    const list = await callEndpoint(probe, endpoint, (options) =>
+      client.raw.cluster.memberList({ linearizable: false }, options),
+    );
+    return { endpoint, list };
+  });
+  const { endpoint: first, members } = await firstList(lists);
+  // A gRPC proxy returns a list of proxies, which have no member IDs. Treating them as members would wrongly report a lost quorum.
+  if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
+    const help = 'Use a member as the endpoint, or start litecd grpc-proxy with --advertise-client-url "".';
+    throw new Failure(ExitCode.Error, `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
+  }
+  const allLists = Promise.all(lists);
+  const surveyed = await Promise.all(members.toSorted(byName).map((member) => surveyMember(probe, member, allLists)));
+  const clusters = (await allLists).flatMap(({ endpoint, list }) => {
+    return list.kind === "known" ? [{ endpoint, clusterId: list.value.header?.clusterId ?? 0n }] : [];
+  });
+  const isFirst = ({ endpoint }: { readonly endpoint: string }): number => (endpoint === first ? 0 : 1);
+  const toUrl = (endpoint: string): string => probe.cluster.web(endpoint).url;
+  const advertised = new Set(members.flatMap(({ clientURLs }) => clientURLs.map(toUrl)));
+  const unreachableEndpoints = (await allLists).flatMap(({ endpoint, list }) => {
+    return list.kind === "known" || advertised.has(toUrl(endpoint)) ? [] : [{ endpoint, why: list.why }];
+  });
+  return {
+    unreachableEndpoints,
+    members: surveyed,
+    clusters: clusters.toSorted((left, right) => isFirst(left) - isFirst(right)),
+  };
+}
+
+/** Returns the member list of the first endpoint to respond, without waiting for the others. */
+async function firstList(
+  lists: readonly Promise<EndpointMemberList>[],
+): Promise<Pick<MemberListResponse, "members"> & Pick<EndpointMemberList, "endpoint">> {
+  const successfulLists = lists.map(async (one) => {
+    const { endpoint, list } = await one;
+    if (list.kind === "unknown") throw new Error(list.why);
+    return { endpoint, members: list.value.members };
+  });
+  try {
+    return await Promise.any(successfulLists);
+  } catch {
+    const reasons = (await Promise.all(lists)).map(({ endpoint, list }) => {
+      return `${endpoint}: ${list.kind === "unknown" ? list.why : ""}`;
+    });
+    throw new Failure(ExitCode.Error, `failed to get the member list from any endpoint\n${reasons.join("\n")}`);
+  }
+}
+
+/** Compares members by name in natural order, so m2 sorts before m10. Members that have never started have no name and sort last. */
+function byName(left: Member, right: Member): number {
+  if (left.name === "" || right.name === "") return right.name.length - left.name.length;
+  return left.name.localeCompare(right.name, "en", { numeric: true });
+}
+
+async function surveyMember(
+  probe: Probe,
+  member: Member,
+  lists: Promise<readonly EndpointMemberList[]>,
+): Promise<SurveyedMember> {
+  const results = await Promise.all(member.clientURLs.map((url) => statusAt(probe, url, member.ID)));
+  const urlStatuses = member.clientURLs.map((url, at) => ({ url, status: results[at] ?? unlisted }));
+  const urls = urlStatuses.map(({ url, status }) => ({
+    url,
+    problem: isReachable(status) ? undefined : failureReason(status),
+  }));
+  const best =
+    urlStatuses.find(({ status }) => status.kind === "known") ?? urlStatuses.find(({ status }) => isReachable(status));
+  if (best !== undefined) return { member, urls, endpoint: best.url, status: best.status };
+  const named = (await lists).find(({ list }) => list.kind === "known" && list.value.header?.memberId === member.ID);
+  const other = named === undefined ? undefined : await statusAt(probe, named.endpoint, member.ID);
+  if (other !== undefined && isReachable(other)) return { member, urls, endpoint: named?.endpoint, status: other };
+  return { member, urls, endpoint: undefined, status: results[0] ?? unlisted };
+}
+
+const unlisted = unknown("the member advertises no client URL");
+
+function isReachable(result: Fetched<unknown>): boolean {
+  return result.kind === "known" || result.isRefusal === true;
+}
+
+function failureReason(result: Fetched<unknown>): string | undefined {
+  return result.kind === "unknown" ? result.why : undefined;
+}
+
+/** Fetches the status and verifies the member ID. If all members advertise `localhost`, a different member may respond. */
+async function statusAt(probe: Probe, endpoint: string, memberId: bigint): Promise<Fetched<StatusResponse>> {
+  const result = await callEndpoint(probe, endpoint, (options) =>
+    probe.cluster.client.raw.maintenance.status({}, options),
+  );
+  if (result.kind === "unknown" || result.value.header?.memberId === memberId) return result;
+  return unknown("a different member responds at this address");
+}
+
+/** Returns the latency of a linearizable or serializable read, in ms. A permission error counts as a successful read. */
+export async function timeRead(
+  { cluster, timeoutMs }: Probe,
+  endpoint: string,
+  { serializable = false } = {},
+): Promise<number> {
+  const startedMs = performance.now();
+  const request = { key: Buffer.from("health"), serializable };
+  try {
+    const targetedOptions = { ...cluster.at(endpoint, { timeoutMs }), timeoutMs };
+    await retryUnlessNoLeader(targetedOptions, (options) => cluster.client.raw.kv.range(request, options));
+  } catch (error) {
+    if (!isEtcdError(error, "PermissionDenied")) throw error;
+  }
+  return performance.now() - startedMs;
+}

@@ -1,0 +1,141 @@
+/** Recognizes keys in the JSON output of etcd and Consul, and handles fields that `import` does not support. */
+import { isUtf8 } from "node:buffer";
+import { InputError } from "../../base/go-formats.js";
+import { type ExportRecord, fieldName, isBase64, type JsonFields, type KeyRecord } from "./export-format.js";
+
+/** Where an object was found: on its own line, in a top-level array, or in `kvs` of an etcd response. */
+export type Container = "line" | "array" | "kvs";
+
+/**
+ * Whether the object is a key in etcd's JSON format, with key and value in base64. A line of a litectl export has the same field names but
+ * holds text, and is recognized by its field order. Throws InputError if the format is ambiguous.
+ */
+export function isEtcdKey(members: JsonFields, container: Container): boolean {
+  if (container === "kvs") return true;
+  if ("value_base64" in members) return false;
+  const { key, value = "" } = members;
+  if (!("mod_revision" in members || "modRevision" in members) || !isBase64(key) || !isBase64(value)) return false;
+  if (/^key,value,(?:lease,)?create_revision,/.test(Object.keys(members).join())) return false;
+  if (container === "array") return true;
+  throw new InputError(
+    "could be plain text or etcd's base64 format: import the complete output of get -w json, " +
+      "or remove mod_revision if the line is plain text",
+  );
+}
+
+/**
+ * Parses a key in etcd's format. The lease ID is read from `text`, the raw JSON, because a 64-bit ID exceeds the precision of a JavaScript
+ * number.
+ */
+export function etcdKey(members: JsonFields, text: string): KeyRecord {
+  const { key, value = "" } = members;
+  if (!isBase64(key) || key === "") throw new InputError("has no base64 key, which etcd's JSON format requires");
+  if (!isBase64(value)) throw new InputError("has a value that is not base64, which etcd's JSON format requires");
+  const [, lease] = /"lease"\s*:\s*"?(-?\d+)"?\s*[,}]/.exec(text) ?? [];
+  if (lease === undefined && "lease" in members) throw new InputError("has a lease that is not a decimal ID");
+  return {
+    kind: "key",
+    key: Buffer.from(key, "base64"),
+    value: Buffer.from(value, "base64"),
+    lease: BigInt(lease ?? 0),
+    createRevision: BigInt(readNumber(members, "create_revision")),
+    modRevision: BigInt(readNumber(members, "mod_revision")),
+    version: readNumber(members, "version"),
+  };
+}
+
+/** Reads a non-negative integer field. Also accepts a string, because the JSON gateway prints 64-bit numbers as strings. */
+function readNumber(members: JsonFields, name: string): number {
+  const value = Number(members[name] ?? 0);
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new InputError(`needs a non-negative integer in the field ${name}`);
+}
+
+/**
+ * Whether the object is an entry of `consul kv export`, which writes an array. Throws InputError for an object on its own line whose value
+ * could be either base64 or text.
+ */
+export function isConsulKey(members: JsonFields, container: Container): boolean {
+  if (container === "kvs" || !("key" in members && "flags" in members) || "value_base64" in members) return false;
+  if (container === "array") return true;
+  const { value } = members;
+  if (value === "" || !isBase64(value)) return false;
+  throw new InputError(
+    "could be text or a consul kv export entry with a base64 value: import Consul's complete array, " +
+      "or remove flags if it is text",
+  );
+}
+
+const isZero = (flags: unknown): boolean => flags === 0 || flags === "0";
+
+/** Converts an entry of `consul kv export` (text key, base64 value) to the fields of an export line. */
+export function fromConsul({ flags, value, namespace, partition, ...others }: JsonFields): JsonFields {
+  if (!isZero(flags))
+    throw new InputError("has Consul flags other than 0, which etcd cannot store: set them to 0 to import it");
+  if (![namespace, partition].every((name) => name === undefined || name === "" || name === "default")) {
+    throw new InputError("is in a Consul namespace or partition, which etcd does not have: move the name into the key");
+  }
+  if (value === undefined) throw new InputError('has no value: write an empty value as "value": ""');
+  if (!isBase64(value)) throw new InputError("has flags, as in consul kv export, but its value is not base64");
+  return { ...others, value_base64: value };
+}
+
+const fields = (names: string): ReadonlySet<string> => new Set(names.split(" "));
+const knownFields: Readonly<Record<ExportRecord["kind"], ReadonlySet<string>>> = {
+  header: fields("format format_version cluster_id revision prefix prefix_base64 time"),
+  key: fields(
+    "key key_base64 value value_base64 lease create_revision mod_revision createRevision modRevision version mod_time mod_user",
+  ),
+  lease: fields("lease_id granted_ttl remaining_ttl"),
+  role: fields("role permissions"),
+  user: fields("user roles"),
+  end: fields("end keys leases sha256"),
+};
+
+/**
+ * Words that mark an unknown field as unsafe to ignore. They suggest expiry, encoding, namespacing, or a record that is not a plain key and
+ * value.
+ */
+const meaningfulWords = [
+  "ttls?|expir(?:e[sd]?|y|ing|ations?)|lease[sd]?|sessions?",
+  "encod(?:e[dr]?|ings?)|base64|b64|compress(?:ed|ion)?|encrypt(?:ed|ion)?",
+  "namespace[sd]?|partition(?:s|ed)?|prefix(?:e[sd])?",
+  "delet(?:e[sd]?|ion)|tombstone[sd]?|passwords?|truncat(?:ed?|ion)",
+].join("|");
+/** Matches one of `meaningfulWords`, including common lower-case compounds such as `isdeleted` or `leaseid`. */
+const meaningfulWord = new RegExp(
+  `^(?:is|key|value)?(?:${meaningfulWords})(?:id|at|in|ms|secs?|seconds|time|\\d+)?$`,
+  "i",
+);
+/** Names that are unsafe to ignore only if they are the entire field name. */
+const meaningfulName = /^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values?)$/i;
+/** Word boundaries in snake_case, kebab-case, camelCase and names like TTLSeconds. */
+const wordBreak = /[^A-Za-z\d]+|(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
+
+const plainKind = /^(?:(?:type|encoding)=(?:string|text|utf-?8)|(?:type|op|action)=put)$/i;
+
+function isMeaningful(name: string, value: unknown): boolean {
+  // Fields such as "ttl": 0, "deleted": false and "type": "string" are safe to ignore, because they describe what an import does anyway.
+  const isPlain = typeof value === "string" && plainKind.test(`${name}=${value}`);
+  const isDefault = isPlain || isZero(value) || value === false || value === null || value === "";
+  if (isDefault && !/^(?:keys?|values?)$/i.test(name)) return false;
+  return meaningfulName.test(name) || name.split(wordBreak).some((word) => meaningfulWord.test(word));
+}
+
+/** Whether the text looks like a value from etcd's or Consul's JSON: base64 that has padding or decodes to printable text. */
+export function looksEncoded(text: unknown): boolean {
+  if (!isBase64(text)) return false;
+  if (text.endsWith("=")) return true;
+  const decoded = Buffer.from(text, "base64");
+  return isUtf8(decoded) && !/[^\P{Cc}\t\n\r]/u.test(decoded.toString());
+}
+
+/** Returns the fields that the import drops. Throws InputError if dropping a field would change the meaning of the data. */
+export function ignoredFields(members: JsonFields, kind: ExportRecord["kind"]): readonly string[] {
+  const unknown = Object.keys(members).filter((name) => !knownFields[kind].has(name));
+  const refused = unknown.find((name) => isMeaningful(name, members[name]));
+  if (refused === undefined) return unknown;
+  throw new InputError(
+    `has the field ${fieldName(refused)}, whose meaning would be lost on import: convert or remove it`,
+  );
+}

@@ -1,0 +1,311 @@
+/** Hints for known errors, looked up by error message. Hints that need to query the servers are in `explain-failure.ts`. */
+import { status } from "../../../proto/status.js";
+import { closestMatch } from "../../base/did-you-mean.js";
+import { formats } from "../output/formats.js";
+
+/** Details of the failed command line that hints can use. */
+export interface FailedCommand {
+  /** The unabbreviated command path; empty if the line names no command. */
+  readonly path: readonly string[];
+  readonly args: readonly string[];
+  /** Long names of all flags that the command accepts. */
+  readonly flags: readonly string[];
+  /** Values of `--write-out` and `--user`. */
+  readonly format: string;
+  readonly user: string;
+}
+
+/** Returns the hint for an error message, or undefined if there is none. */
+export function findHint(text: string, circumstances: FailedCommand): string | undefined {
+  for (const [problem, remedy] of remedies) {
+    const parts = typeof problem === "string" ? text.includes(problem) && [text] : problem.exec(text);
+    if (parts) return typeof remedy === "string" ? remedy : remedy(parts, circumstances);
+  }
+  return undefined;
+}
+
+/** A substring or pattern of an error message, and its hint. `parts` is the regex match with its groups. */
+type Remedy = readonly [
+  problem: string | RegExp,
+  remedy: string | ((parts: readonly string[], failed: FailedCommand) => string),
+];
+
+const help = ({ path }: FailedCommand): string => `'litectl ${["help", ...path].join(" ")}'`;
+
+const usage: readonly Remedy[] = [
+  [/^unknown flag: --(.*)$/s, ([, name = ""], failed) => unknownFlagHint(name, failed)],
+  [
+    /^unknown shorthand flag: '.*' in (-.*)$/s,
+    ([, word], failed) => `Run ${help(failed)} to list the flags. To pass ${word} as a key or value, put -- before it.`,
+  ],
+  [/^flag needs an argument: (.*)$/s, ([, flag]) => `Give a value after ${flag}.`],
+  [/missing unit in duration "(.*)"$/s, ([, number]) => `Add a unit, such as ${number}s or ${number}m.`],
+  [/invalid duration ".*"$/s, "A duration is a number with a unit: 500ms, 5s, 1m30s."],
+  [
+    /^txn input ended in the (.*)$/,
+    ([, section]) =>
+      `Nothing was sent: the input ended before the blank line that closes the ${section}.\n` +
+      "The format is: compares, a blank line, success requests, a blank line, and then any failure requests.",
+  ],
+  [/unknown unit "d" in duration/, "As in etcdctl, this flag does not accept days: write 24h instead of 1d."],
+  [
+    /^invalid argument .* for ".*" flag: strconv.Parse(?:Int|Uint): /s,
+    "The value must be an integer, such as 10 or 0x0a.",
+  ],
+  [/^invalid argument .* for ".*" flag: strconv.ParseBool: /s, "The value must be true or false."],
+  [
+    /^conflicting environment variable .* (ETCDCTL_(\S+))$/,
+    ([, variable, name = ""]) =>
+      `--${name.toLowerCase().replaceAll("_", "-")} and ${variable} are both set. Remove the flag, or run: unset ${variable}`,
+  ],
+  [/^required flag\(s\) (.*) not set$/, (_, failed) => `Run ${help(failed)} for a description of the flags.`],
+  ["unsupported output format", (_, failed) => choiceHint("--write-out", failed.format, formats)],
+  [/ not supported as output format$/, "-w json works with every command that prints a response."],
+  [/^bad sort order (.*)$/s, ([, typed = ""]) => choiceHint("--order", typed, ["ASCEND", "DESCEND"])],
+  [
+    /^bad sort target (.*)$/s,
+    ([, typed = ""]) => choiceHint("--sort-by", typed, ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"]),
+  ],
+  [
+    /^unknown consistency flag /,
+    "--consistency must be l (linearizable, the default) or s (serializable, which needs no quorum).",
+  ],
+  [/^unknown load option (.*)$/s, ([, typed = ""]) => choiceHint("--load", typed, ["s", "m", "l", "xl"])],
+  [
+    /^invalid permission type: (.*)$/s,
+    ([, typed = ""]) => choiceHint("the permission", typed, ["read", "write", "readwrite"]),
+  ],
+  [/bad lease ID/, "Lease IDs are hexadecimal, as printed by 'litectl lease list'."],
+  [/bad member ID/, "Give a member's hexadecimal ID or its name. To see both, run: litectl member list"],
+  [/--count-only is only for/, "Add -w fields, which prints the count."],
+  [/^print-value-only is only for/, "Remove either -w or --print-value-only."],
+];
+
+const authentication: readonly Remedy[] = [
+  [status.UserEmpty.message, "Authentication is enabled. Log in with --user NAME[:PASSWORD] or ETCDCTL_USER."],
+  [
+    status.AuthFailed.message,
+    (_, { user }) =>
+      `Wrong user name or password${user === "" ? "" : ` (user ${quoted(userName(user))})`}. Check --user and --password.`,
+  ],
+  [
+    status.InvalidAuthToken.message,
+    "The token is invalid or has expired. Log in with --user, or pass a new token in --auth-jwt-token.",
+  ],
+  [status.PermissionDenied.message, (_, failed) => permissionHint(failed)],
+  [status.AuthNotEnabled.message, "Remove --user, or enable authentication with 'litectl auth enable'."],
+  [status.RootUserNotExist.message, "Authentication requires the root user. To create it, run: litectl user add root"],
+  [status.RootRoleNotExist.message, "To grant the role, run: litectl user grant-role root root"],
+  [status.UserNotFound.message, "To list the users, run: litectl user list"],
+  [status.UserAlreadyExist.message, "To change the password of an existing user, use 'litectl user passwd'."],
+  [status.RoleNotFound.message, "List the roles with 'litectl role list', or create one with 'litectl role add'."],
+  [status.RoleNotGranted.message, "Use 'litectl user get' to see a user's roles."],
+  [
+    status.PermissionNotGranted.message,
+    "The range must exactly match the granted range. Use 'litectl role get' to see a role's permissions.",
+  ],
+];
+
+const data: readonly Remedy[] = [
+  [
+    status.KeyNotFound.message,
+    "--ignore-value and --ignore-lease need an existing key. First put the key without these flags.",
+  ],
+  [status.EmptyKey.message, 'A key cannot be empty. To select all keys, use "" with --prefix.'],
+  [status.LeaseProvided.message, "--ignore-lease keeps the key's current lease, so remove --lease."],
+  [status.DuplicateKey.message, "A transaction may put or delete a key only once."],
+  [status.TooManyOps.message, "Split the transaction, or raise --max-txn-ops on the server."],
+  [
+    status.Compacted.message,
+    (_, { path }) =>
+      `That revision was compacted: ${path[0] === "revert" ? "" : "remove --rev, or "}choose a later one.`,
+  ],
+  [status.FutureRev.message, "The store has not reached that revision yet."],
+  [
+    status.NoSpace.message,
+    "The database has reached its quota and rejects writes. Compact the history up to a recent revision\n" +
+      "(\"Revision\" in 'litectl endpoint status -w fields'), defragment, and disarm the alarm:\n" +
+      "  litectl compaction REVISION && litectl defrag --cluster && litectl alarm disarm\n" +
+      "To raise the quota, set --quota-backend-bytes on the server. A nearly full disk also causes this error;\n" +
+      "run 'litectl doctor' to find the cause.",
+  ],
+  [
+    status.RequestTooLarge.message,
+    "To allow larger requests, raise --max-request-bytes on the server (1.5 MiB by default).",
+  ],
+  [/trying to send message larger than max/, "Raise litectl's --max-request-bytes. The server has its own limit too."],
+  [/received message larger than max/i, "Raise --max-recv-bytes, or request fewer keys with --limit."],
+  [
+    status.LeaseNotFound.message,
+    "The lease has expired or was revoked. To list active leases, run: litectl lease list",
+  ],
+  [status.LeaseTTLTooLarge.message, "The TTL is in seconds, and the maximum is 9000000000."],
+  [/^session expired$/, "The lock's lease was revoked, or was not renewed within --ttl."],
+];
+
+const cluster: readonly Remedy[] = [
+  [
+    / already exists at the destination and differs/,
+    "Use --existing skip to keep existing keys, or --existing overwrite to replace them.",
+  ],
+  [
+    status.NoLeader.message,
+    "A majority of the members must be up. To see which are down, run: litectl endpoint health --cluster\n" +
+      "To read this member's local data, use 'litectl get --consistency=s'.",
+  ],
+  [
+    /^etcdserver: (?:request timed out|leader changed)/,
+    "The request may still have been applied. Check before you retry it.",
+  ],
+  [status.Stopped.message, "The member is shutting down. Try again, or use another member with --endpoints."],
+  [
+    status.NotSupportedForLearner.message,
+    "A learner serves few requests until it is promoted. Use a voting member with --endpoints.",
+  ],
+  [status.MemberNotFound.message, "To list the members and their IDs, run: litectl member list"],
+  [
+    status.MemberNotEnoughStarted.message,
+    (_, { path }) =>
+      path[1] === "add"
+        ? "A member that was added earlier has not started, so adding another would lose the quorum. Start that member\n" +
+          "first, or find it with 'litectl member list' and remove it with 'litectl member remove ID'."
+        : "Too few members would remain for a quorum. Start the stopped members, or add a member first.",
+  ],
+  [
+    status.Unhealthy.message,
+    "A member counts as healthy 5 s after it connects. To check, run: litectl endpoint health --cluster",
+  ],
+  [status.LearnerNotReady.message, "The learner is still catching up. Try again shortly."],
+  [
+    status.BadLeaderTransferee.message,
+    "Only a started voting member can become the leader. To check, run: litectl member list",
+  ],
+  [
+    /^no leader endpoint given at /,
+    "Include the leader in --endpoints. To find it, run: litectl endpoint status --cluster -w table",
+  ],
+  [
+    /^snapshot must be requested to one selected node/,
+    "Select one member with --member NAME, or give a single endpoint in --endpoints.",
+  ],
+  [/^etcdclient: no available endpoints$/, "--endpoints (or ETCDCTL_ENDPOINTS) is empty."],
+  [
+    /^dns lookup errors: /,
+    "--discovery-srv must be a domain with SRV records. To connect without them, use --endpoints.",
+  ],
+  [/Received HTTP status code (\d+)/i, "The endpoint is not an etcd server. Check --endpoints (or ETCDCTL_ENDPOINTS)."],
+  [
+    /unknown (?:method|service)/i,
+    "The server is too old for this command, or is not etcd. To see its version, run: litectl endpoint status",
+  ],
+];
+
+const files: readonly Remedy[] = [
+  [
+    /^(?:stat|open) (.*): no such file or directory$/s,
+    ([, file = ""]) => `${file} does not exist (the working directory is ${process.cwd()}).`,
+  ],
+  [/^invalid database$/, "The file is not a litecd snapshot. To create one, run: litectl snapshot save FILE"],
+  [/^snapshot missing hash but /, "A file copied from a data directory has no hash. Add --skip-hash-check."],
+  [
+    /^(?:expected sha256|seek .*: invalid argument|read .*: unexpected EOF)/,
+    "The file is corrupt or truncated. Save the snapshot again.",
+  ],
+  [/^data-dir .* not empty/, "Choose another --data-dir: a restore never overwrites existing data."],
+];
+
+const remedies: readonly Remedy[] = [...usage, ...authentication, ...data, ...cluster, ...files];
+
+/** Returns the hint for an unknown subcommand. `parent` is the command typed before `word`, and `known` lists its subcommands. */
+export function unknownCommandHint(word: string, parent: string, known: readonly string[]): string {
+  const closest = closestMatch(word, known);
+  return `'${parent}' has no command ${quoted(word)}${closest === undefined ? "" : `; did you mean '${parent} ${closest}'?`}`;
+}
+
+function unknownFlagHint(name: string, failed: FailedCommand): string {
+  const closest = closestMatch(name, failed.flags);
+  return closest === undefined
+    ? `Run ${help(failed)} for this command's flags, or 'litectl options' for the global flags.`
+    : `Did you mean --${closest}?`;
+}
+
+function choiceHint(what: string, typed: string, known: readonly string[]): string {
+  const closest = closestMatch(typed, known);
+  const suggestion = closest === undefined ? "" : `Did you mean ${closest}? `;
+  return `${suggestion}${what[0]?.toUpperCase()}${what.slice(1)} must be ${known.slice(0, -1).join(", ")} or ${known.at(-1)}.`;
+}
+
+const permissionByCommand: ReadonlyMap<string, string> = new Map([
+  ["get", "read"],
+  ["watch", "read"],
+  ["put", "write"],
+  ["del", "write"],
+  ["wait", "read"],
+]);
+/** Commands that need both read and write permission. */
+const readWriteCommands: readonly string[] = ["copy", "edit", "move", "revert", "txn"];
+
+/**
+ * Returns the hint for "permission denied". The hint names the user only if `--user` is set, because litectl does not know which user a
+ * certificate or token belongs to.
+ */
+function permissionHint({ path, args, user }: FailedCommand): string {
+  const name = user === "" ? undefined : userName(user);
+  const who = name === undefined ? "The user of the certificate or token" : `User ${quoted(name)}`;
+  const command = path.join(" ");
+  const permission = permissionByCommand.get(command);
+  const [key = ""] = args;
+  const inspectHint = `To see the user's permissions, run: litectl user get ${name ?? "NAME"} --detail`;
+  if (permission !== undefined) {
+    const grant = `litectl role grant-permission ROLE ${permission} ${key === "" ? '"" --prefix' : key}`;
+    return `${who} has no ${permission} permission on ${key === "" ? "the whole keyspace" : key}. As root, run: ${grant}\n${inspectHint}`;
+  }
+  if (readWriteCommands.includes(command))
+    return `${who} lacks read or write permission on one of the keys.\n${inspectHint}`;
+  return `${who} has no permission for this command. Cluster-wide operations require the root role.\n${inspectHint}`;
+}
+
+function userName(user: string): string {
+  return user.split(":")[0] ?? user;
+}
+
+function quoted(text: string): string {
+  return JSON.stringify(text);
+}
+
+/** Returns the hint for a TLS error, or undefined if `text` is not a known TLS error. */
+export function tlsAdvice(text: string): string | undefined {
+  if (!text.includes("TLS: ")) return undefined;
+  return tlsRemedies.find(([finding]) => finding.test(text))?.[1];
+}
+
+const clientCertificateHint = "Set the client certificate with --cert and --key (ETCDCTL_CERT, ETCDCTL_KEY).";
+const caHint =
+  "Set the trusted CA with --cacert FILE (ETCDCTL_CACERT). For tests only, --insecure-skip-tls-verify skips the check.";
+
+const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
+  [/was not issued by a CA in|was not signed with the key of/, caHint],
+  [
+    /is not valid for .*, only for/,
+    "Use one of those names in --endpoints, or issue a certificate that includes the name you use.",
+  ],
+  [
+    /the server's certificate .* (?:has expired|is not a server certificate|was revoked)|issuer's certificate .* has expired/,
+    "The server needs a new certificate. For tests only, --insecure-skip-tls-verify skips the check.",
+  ],
+  [
+    /is not valid yet: check the clocks/,
+    "Check the clocks of this machine and of the machine that issued the certificate.",
+  ],
+  [/the server requires a client certificate|may require a client certificate/, clientCertificateHint],
+  [/the client certificate /, clientCertificateHint],
+  [/the server uses TLS/, `Add https:// to the endpoint. ${caHint}`],
+  [
+    /does not use TLS|it may use plaintext/,
+    "Use http:// in the endpoint, and remove --cacert, --cert, --key and --insecure-transport=false.",
+  ],
+  [
+    /holds no certificate|cannot be read|is not the key of|holds no private key/,
+    "The file has changed or is not in PEM format. Check --cacert, --cert and --key.",
+  ],
+];

@@ -1,0 +1,140 @@
+/**
+ * Prints hints about a failure on stderr, after the etcdctl-compatible error message. A terminal gets plain text. A script gets a hint only
+ * for a timeout or an "EOF" error. That hint is formatted like etcdctl's log lines, so that the script ignores it.
+ */
+import { status } from "../../../proto/status.js";
+import { CertificateFileProblem } from "../../admin/connection/certificate-files.js";
+import { deadlineAdvice, deadlineCause, deadlineText, errorText } from "../../admin/error-text.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { isEtcdError } from "../../client/index.js";
+import type { Root } from "../command-line/command-nodes.js";
+import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
+import { findHint, tlsAdvice } from "./error-hints.js";
+import type { FailedLine } from "./failure-diagnostics.js";
+
+const pauseAdvice =
+  "The member stays paused until it has disk space. Free some space, or use another member with --endpoints.";
+const quorumAdvice = "Start the missing members, or check the network between them. For details, run: litectl doctor";
+
+/** Prints the hints for `error`. `argv` is the command line that failed. */
+export async function explain(error: unknown, tree: Root, argv: readonly string[]): Promise<void> {
+  if (!isStderrInteractive()) {
+    const logFields = await timeoutLogFields(error, tree, argv);
+    if (logFields !== undefined) await writeLog("warn", "the request timed out", logFields);
+    const cause = error instanceof Failure && error.message === "EOF" ? errorMessages(error)[1] : undefined;
+    if (cause !== undefined)
+      await writeLog("warn", cause, { hint: "a blank line must end the compares and the success requests" });
+    return;
+  }
+  const { parseFailedLine } = await import("./failure-diagnostics.js");
+  const lines = await hints(error, await parseFailedLine(tree, argv));
+  if (lines.length > 0) await writeError(lines.join("\n").replace(/^/gm, "  "));
+}
+
+/** Returns the log fields that explain a timeout, or undefined if the error is not a timeout or its cause is unknown. */
+async function timeoutLogFields(
+  error: unknown,
+  tree: Root,
+  argv: readonly string[],
+): Promise<Record<"error" | "hint", string> | undefined> {
+  const failed = error instanceof Failure ? error.cause : error;
+  if (errorText(failed) !== deadlineText) return undefined;
+  const cause = deadlineCause(failed);
+  // `memberCause` fetches the members' metrics. Skip it if the connection failed, because that fetch would fail too.
+  const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(tree, argv);
+  return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice });
+}
+
+async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<"error" | "hint", string> | undefined> {
+  const { parseFailedLine } = await import("./failure-diagnostics.js");
+  const found = await pauseOrLostQuorum(await parseFailedLine(tree, argv));
+  return found && { error: found.lines.join(" "), hint: found.hint };
+}
+
+/**
+ * Checks for a member that is paused for lack of disk space, and for a lost quorum. In both cases the client retries a login or request
+ * until its deadline. A paused member also reports that it has no leader, so a pause is reported in preference to a lost quorum.
+ */
+async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly string[]; hint: string } | undefined> {
+  const { diagnoseLostQuorum, diagnosePausedEndpoints } = await import("./failure-diagnostics.js");
+  const [paused, quorum] = await Promise.all([diagnosePausedEndpoints(line), diagnoseLostQuorum(line)]);
+  if (paused.length > 0) return { lines: paused, hint: pauseAdvice };
+  return quorum === undefined ? undefined : { lines: [quorum], hint: quorumAdvice };
+}
+
+async function hints(error: unknown, line: FailedLine): Promise<readonly string[]> {
+  if (error instanceof Failure && error.cause instanceof CertificateFileProblem) return [error.cause.message];
+  const texts = errorMessages(error);
+  if (texts.some((text) => text.includes(deadlineText)) || isPerEndpointFailure(error, line)) {
+    const reasons = await timeoutHints(error, line);
+    if (reasons.length > 0) return reasons;
+  }
+  for (const text of texts) {
+    const knownHint = findHint(text, line.circumstances);
+    if (knownHint === undefined) continue;
+    const member = text.includes(status.Timeout.message) ? await pauseOrLostQuorum(line) : undefined;
+    if (member !== undefined) return [knownHint, ...member.lines, member.hint];
+    return (await diskHints(text, knownHint, line)) ?? [knownHint, ...(await revisionHints(text, line))];
+  }
+  const isUsage =
+    error instanceof Failure && error.exitCode === ExitCode.BadArguments && !error.message.startsWith("exit status");
+  return isUsage ? [`For usage, run: litectl ${["help", ...line.circumstances.path].join(" ")}`] : [];
+}
+
+/** Returns the messages of an error and of its cause. */
+function errorMessages(error: unknown): readonly string[] {
+  const texts = [errorText(error)];
+  if (error instanceof Error && error.cause instanceof Error) texts.push(errorText(error.cause));
+  return texts.filter((text) => text !== "");
+}
+
+/** Whether the failure comes from `endpoint` or `defrag`. These commands have already printed which endpoints failed, but not why. */
+function isPerEndpointFailure(error: unknown, { circumstances: { path } }: FailedLine): boolean {
+  const isByEndpoint = path[0] === "endpoint" || path[0] === "defrag";
+  return isByEndpoint && error instanceof Failure && error.exitCode === ExitCode.Error && error.cause === undefined;
+}
+
+/** Explains a timeout by probing the endpoints. If the probes find nothing, uses the cause that the client recorded. */
+async function timeoutHints(error: unknown, line: FailedLine): Promise<readonly string[]> {
+  const cause = deadlineCause(error instanceof Failure ? error.cause : error);
+  // For a failed TLS handshake, the client's own error is the most precise.
+  if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? deadlineAdvice];
+  const { probeEndpoints } = await import("./failure-diagnostics.js");
+  const memberCheck = pauseOrLostQuorum(line);
+  const endpointProblems = await probeEndpoints(line);
+  const member = await memberCheck;
+  if (member !== undefined) return [...endpointProblems, ...member.lines, member.hint];
+  if (endpointProblems.length === 0 && cause === undefined)
+    return isPerEndpointFailure(error, line) ? [] : [deadlineAdvice];
+  return [...(endpointProblems.length > 0 ? endpointProblems : [cause ?? ""]), deadlineAdvice];
+}
+
+/**
+ * Returns hints if a nearly full disk caused the error, and undefined otherwise. The disks must be checked because a full disk causes the
+ * same errors as an exceeded quota or a lost quorum.
+ */
+async function diskHints(text: string, defaultHint: string, line: FailedLine): Promise<readonly string[] | undefined> {
+  const isNoSpace = text.includes(status.NoSpace.message);
+  if (!isNoSpace && !text.includes(status.NoLeader.message)) return undefined;
+  const { findFullDisks, diagnosePausedEndpoints } = await import("./failure-diagnostics.js");
+  const disks = await findFullDisks(line);
+  if (disks === undefined) {
+    const paused = isNoSpace ? [] : await diagnosePausedEndpoints(line);
+    return paused.length > 0 ? [...paused, pauseAdvice] : undefined;
+  }
+  if (disks.lines.length === 0) return undefined;
+  const { lines, isAnyPaused, hasAlarm } = disks;
+  if (!isNoSpace) return isAnyPaused ? [...lines, pauseAdvice] : undefined;
+  return hasAlarm
+    ? [...lines, defaultHint]
+    : [...lines, "Free some space or enlarge the disk. Writes then resume automatically."];
+}
+
+async function revisionHints(text: string, line: FailedLine): Promise<readonly string[]> {
+  const isCompacted = text.includes(status.Compacted.message);
+  if (!isCompacted && !text.includes(status.FutureRev.message)) return [];
+  const { oldestRevision, currentRevision } = await import("./failure-diagnostics.js");
+  const revision = await (isCompacted ? oldestRevision(line) : currentRevision(line));
+  if (revision === undefined) return [];
+  return [`The ${isCompacted ? "oldest readable revision" : "current revision"} is ${revision}.`];
+}

@@ -1,0 +1,191 @@
+/**
+ * Diagnostics for a failed command: parses its command line again, probes its endpoints, and looks up the cluster's revisions and disk
+ * usage.
+ */
+
+import { openConnection } from "../../admin/connection/connection.js";
+import { endpointUrls, needsTerminal } from "../../admin/connection/endpoints.js";
+import { describePause, getDiskShortage, isPaused } from "../../admin/members/disk-shortage.js";
+import { diagnoseEndpoint } from "../../admin/members/endpoint-probe.js";
+import { type HttpTarget, readPage } from "../../admin/members/http-pages.js";
+import { describeLostQuorum, metricsAt } from "../../admin/members/leader-from-metrics.js";
+import { memberName } from "../../admin/members/member-name.js";
+import { tryFetch } from "../../admin/members/member-reachability.js";
+import { Metrics } from "../../admin/members/parse-metrics.js";
+import { describeShortage } from "../../base/disk-shortage.js";
+import { createClient, type RawClient } from "../../client/index.js";
+import { acceptedFlags, type Root, type TreeNode } from "../command-line/command-nodes.js";
+import { type FlagTable, type FlagValue, type GlobalValues, globalFlags } from "../command-line/flags.js";
+import { type CommandLine, flagValues, parseCommandLine, tryParse } from "../command-line/parse-flags.js";
+import { type Resolved, resolveCommand } from "../command-line/resolve-command.js";
+import { resolveSettings } from "../session/resolve-settings.js";
+import type { FailedCommand } from "./error-hints.js";
+
+/** The parts of a failed command line that could be parsed. */
+export interface FailedLine {
+  readonly circumstances: FailedCommand;
+  readonly values: GlobalValues;
+  /** Flags set on the command line or in the environment. */
+  readonly given: ReadonlyMap<string, FlagValue>;
+  /** Whether the command's target cluster is known. If not, no server may be contacted. */
+  readonly hasTarget: boolean;
+}
+
+/** Parses the command line again, ignoring errors. */
+export async function parseFailedLine(tree: Root, argv: readonly string[]): Promise<FailedLine> {
+  const { node, path, words } = tryParse(() => resolveCommand<TreeNode>(tree, argv)) ?? resolvedToRoot(tree);
+  const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
+  const table = acceptedFlags(tree, path, CommandClass);
+  const { given: onLine, args } = tryParse(() => parseCommandLine(words, table)) ?? emptyLine;
+  // If the context (a saved connection) is invalid, the command has already reported that error. Treat the target cluster as unknown.
+  const { given, conflicts } = await resolveSettings(onLine, globalFlags).catch(() => ({
+    given: onLine,
+    conflicts: [""],
+  }));
+  const values = flagValues(globalFlags, given);
+  const { user, "write-out": format } = values;
+  return {
+    circumstances: { path, args, flags: flagNames(table), user, format },
+    values,
+    given,
+    hasTarget: conflicts.length === 0,
+  };
+}
+
+function resolvedToRoot(tree: Root): Resolved<TreeNode> {
+  return { node: tree, path: [], words: [] };
+}
+
+const emptyLine: CommandLine = { given: new Map(), args: [], argsBeforeDashes: undefined, wantsHelp: false };
+
+function flagNames(table: FlagTable): readonly string[] {
+  return [...Object.keys(table), "help"];
+}
+
+/** Timeout of each probe. It is short because the user is waiting. */
+const timeoutMs = 1_000;
+/** Maximum endpoints to probe. More lines of output would not help. */
+const endpointCountMax = 5;
+
+/** Probes the endpoints and returns one line for each that has a problem. */
+export async function probeEndpoints({ values, hasTarget }: FailedLine): Promise<readonly string[]> {
+  if (!hasTarget) return [];
+  const addresses = endpointUrls(values).slice(0, endpointCountMax);
+  const problems = await Promise.all(
+    addresses.map(async ({ endpoint, url }) => ({ endpoint, what: await diagnoseEndpoint(url) })),
+  );
+  return problems.flatMap(({ endpoint, what }) => (what === undefined ? [] : [`${endpoint}: ${what}`]));
+}
+
+/**
+ * Returns the HTTP address of each endpoint. Does not log in, because a login needs a quorum, and a member that is paused for lack of disk
+ * space rejects logins.
+ */
+async function httpTargets({
+  values,
+  given,
+  hasTarget,
+}: FailedLine): Promise<readonly (readonly [string, HttpTarget])[]> {
+  const anonymous = { ...values, user: "" };
+  if (!hasTarget || needsTerminal(anonymous)) return [];
+  // If the connection flags are invalid, the command has already reported that error, so ignore it here.
+  const connection = await openConnection(anonymous, given).catch(() => undefined);
+  if (connection === undefined) return [];
+  const { endpoints, options, address } = connection;
+  return endpoints
+    .slice(0, endpointCountMax)
+    .map((endpoint) => [endpoint, { url: address(endpoint), tls: options.tls ?? {} }]);
+}
+
+/** Returns a sentence for each endpoint whose member is paused for lack of disk space. */
+export async function diagnosePausedEndpoints(line: FailedLine): Promise<readonly string[]> {
+  const pauses = await Promise.all((await httpTargets(line)).map(([, target]) => describePause(target)));
+  return pauses.flatMap((text) => (text === undefined ? [] : [`${text.charAt(0).toUpperCase()}${text.slice(1)}.`]));
+}
+
+/** Returns a sentence that reports a lost quorum. Returns undefined if any endpoint has a leader, or if no endpoint responds. */
+export async function diagnoseLostQuorum(line: FailedLine): Promise<string | undefined> {
+  const targets = await httpTargets(line);
+  const text = describeLostQuorum(
+    await Promise.all(targets.map(([endpoint, target]) => metricsAt(endpoint, target, timeoutMs))),
+  );
+  return text === undefined ? undefined : `${text}.`;
+}
+
+/** The key for revision lookups. Any key works, because only the revision in the response is used. */
+const anyKey = Uint8Array.of(0);
+
+/** Returns the oldest revision that compaction has left readable, or undefined if the lookup fails. */
+export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
+  return tryQuery(line, async (raw) => {
+    // The API reports the compact revision only when it cancels a watch on a compacted revision, so start a watch at revision 1.
+    const limit = { signal: AbortSignal.timeout(timeoutMs) };
+    for await (const { compactRevision } of raw.watch({ key: anyKey, startRevision: 1n }, limit)) {
+      if (compactRevision !== 0n) return compactRevision;
+    }
+    return undefined;
+  });
+}
+
+/** Returns the current revision, or undefined if the lookup fails. */
+export function currentRevision(line: FailedLine): Promise<bigint | undefined> {
+  return tryQuery(line, async (raw) => {
+    const { header } = await raw.kv.range({ key: anyKey, countOnly: true }, { timeoutMs });
+    return header?.revision;
+  });
+}
+
+export interface FullDisks {
+  /** A sentence for each member whose disk is nearly full. */
+  readonly lines: readonly string[];
+  /** Whether any of those members is paused for lack of disk space. `hasAlarm` is whether any member reports the NOSPACE alarm. */
+  readonly isAnyPaused: boolean;
+  readonly hasAlarm: boolean;
+}
+
+/** Finds the members whose disks are nearly full. Returns undefined if the member list is unavailable. */
+export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> {
+  return tryQuery(line, async (raw, httpTarget) => {
+    const { members } = await raw.cluster.memberList({ linearizable: false }, { timeoutMs });
+    const reports = await Promise.all(
+      members.flatMap((member) =>
+        member.clientURLs.slice(0, 1).map(async (url) => {
+          const target = httpTarget(url);
+          const [status, metrics] = await Promise.all([
+            tryFetch(raw.maintenance.status({}, { timeoutMs, target: { endpoint: target.url } })),
+            tryFetch(readPage(target, "/metrics", timeoutMs).then(({ text }) => new Metrics(text))),
+          ]);
+          return { name: memberName({ id: member.ID, name: member.name }), status, metrics };
+        }),
+      ),
+    );
+    const errors = reports.flatMap(({ status }) => (status.kind === "known" ? status.value.errors : []));
+    return {
+      lines: reports.flatMap((report) => {
+        const shortage = getDiskShortage(report);
+        return shortage === undefined
+          ? []
+          : [`The disk of ${report.name} is nearly full: ${describeShortage(shortage)}.`];
+      }),
+      isAnyPaused: reports.some(isPaused),
+      hasAlarm: errors.some((text) => text.includes("alarm:NOSPACE")),
+    };
+  });
+}
+
+/**
+ * Runs a query with the failed command's connection flags. Returns undefined if connecting would prompt for a password, or on any error.
+ */
+async function tryQuery<T>(
+  line: FailedLine,
+  query: (raw: RawClient, httpTarget: (endpoint: string) => HttpTarget) => Promise<T>,
+): Promise<T | undefined> {
+  if (!line.hasTarget || needsTerminal(line.values)) return undefined;
+  try {
+    const { endpoints, options, address } = await openConnection(line.values, line.given);
+    await using client = createClient({ ...options, endpoints: endpoints.map(address) });
+    return await query(client.raw, (endpoint) => ({ url: address(endpoint), tls: options.tls ?? {} }));
+  } catch {
+    return undefined;
+  }
+}

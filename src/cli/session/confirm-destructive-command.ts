@@ -1,0 +1,188 @@
+/**
+ * Confirmation before destructive commands. A context is a saved connection, and `context add --protected` marks it as protected. To change
+ * the cluster of a protected context, the user must type the context's name. In `litectl shell`, `del` also shows a yes/no prompt for other
+ * clusters.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { ExitCode, Failure, quietFailure } from "../../admin/failure.js";
+import { virtualProcess } from "../../base/command-process.js";
+import type { EtcdClient } from "../../client/index.js";
+import type { FlagValue } from "../command-line/flags.js";
+import { promptForLine, requireConfirmation } from "../terminal/prompts.js";
+import { isStderrInteractive, writeError } from "../terminal/streams.js";
+import type { Session, SessionConfig } from "./session.js";
+
+/** The confirmation that a change requires. */
+type Confirmation =
+  /** No confirmation. */
+  | { readonly kind: "none" }
+  /** A yes/no prompt. Used in the interactive shell, where a typo would otherwise take effect immediately. */
+  | { readonly kind: "yes" }
+  /** The user must type the name of the protected context. */
+  | { readonly kind: "name"; readonly name: string };
+
+/** Returns the confirmation that a change requires. A protected context needs none if `--confirm-context` names it. */
+function requiredConfirmation({ context, given }: Pick<SessionConfig, "context" | "given">): Confirmation {
+  if (context?.protected === true) {
+    return given.get("confirm-context") === context.name ? { kind: "none" } : { kind: "name", name: context.name };
+  }
+  return virtualProcess()?.ask !== undefined ? { kind: "yes" } : { kind: "none" };
+}
+
+/**
+ * Commands that never delete or overwrite existing data. All others, including commands added later, need confirmation in a protected
+ * context.
+ */
+const nonDestructiveCommands: ReadonlySet<string> = new Set(
+  [
+    ["alarm list", "auth status", "diff", "downgrade validate", "elect", "export", "get", "lock", "make-mirror"],
+    ["endpoint hashkv", "endpoint health", "endpoint status", "member list", "snapshot agent", "snapshot save"],
+    ["lease grant", "lease keep-alive", "lease list", "lease timetolive", "watch"],
+    ["console", "doctor", "find", "history", "role get", "role list", "top", "tree", "user get", "user list", "wait"],
+  ].flat(),
+);
+
+/** The parts of a command line that determine the confirmation. */
+interface CommandInvocation {
+  /** The command's usage line, which starts with its name. */
+  readonly usage: string;
+  readonly args: readonly string[];
+  readonly given: ReadonlyMap<string, FlagValue>;
+}
+
+/** Whether the command may delete or overwrite data. `console --write` counts as destructive. */
+function isDestructive({ usage, given }: CommandInvocation): boolean {
+  // With `--dest-context`, this cluster is only read.
+  if (given.get("dry-run") === true || given.has("dest-context")) return false;
+  return !nonDestructiveCommands.has(commandName(usage)) || given.get("write") === true;
+}
+
+function commandName(usage: string): string {
+  return /^[a-z-]+(?: [a-z-]+)*/.exec(usage)?.[0] ?? "";
+}
+
+/** Prompts for confirmation if required. Throws Failure if the command must not proceed. */
+export async function confirmChange(line: CommandInvocation, config: SessionConfig): Promise<void> {
+  const confirmation = requiredConfirmation(config);
+  const isDeletion = commandName(line.usage) === "del";
+  if (confirmation.kind === "none" || !isDestructive(line)) return;
+  const action = isDeletion ? describeDeletion(line.args, line.given) : "";
+  if (confirmation.kind === "name") await promptForName({ name: confirmation.name, action, isNamed: true });
+  else if (isDeletion) await requireConfirmation({ description: action, isConfirmed: line.given.get("yes") === true });
+}
+
+/**
+ * Like `confirmChange`, for a cluster selected by address instead of by context. Returns the session, or closes it and throws if the
+ * command must not proceed.
+ */
+export async function confirmChangeByAddress(line: CommandInvocation, session: Session): Promise<Session> {
+  try {
+    if (session.isNamed) await recordIdentity(session);
+    else if (isDestructive(line)) {
+      const action = commandName(line.usage) === "del" ? describeDeletion(line.args, line.given) : "";
+      await confirmIfProtected(session, line.given, action);
+    }
+    return session;
+  } catch (error) {
+    await session.close();
+    throw error;
+  }
+}
+
+/** Prompts for confirmation if a command's destination cluster, given by context or by address, is protected. */
+export async function confirmDestinationChange(destination: Session, given: CommandInvocation["given"]): Promise<void> {
+  const { context } = destination;
+  if (context === undefined) return confirmIfProtected(destination, given, "");
+  if (context.protected !== true || given.get("confirm-context") === context.name) return;
+  await promptForName({ name: context.name, action: "", isNamed: true });
+}
+
+/**
+ * Caches the names of the protected contexts that match a client's cluster. The commands in `litectl shell` share a client, so the lookup
+ * runs only once.
+ */
+const protectedContextCache = new WeakMap<EtcdClient, readonly string[]>();
+
+async function confirmIfProtected(session: Session, given: CommandInvocation["given"], action: string): Promise<void> {
+  if (session.endpoints.length === 0) return;
+  const { fetchIdentity: fetchClusterIdentity, findProtectedContexts } = await import(
+    "../../admin/connection/protected-clusters.js"
+  );
+  const { readContexts } = await import("../../admin/connection/contexts.js");
+  const fetchIdentity = (): ReturnType<typeof fetchClusterIdentity> =>
+    fetchClusterIdentity(session.client, session.deadline());
+  const names =
+    protectedContextCache.get(session.client) ??
+    (await findProtectedContexts(session.endpoints, readContexts(), fetchIdentity));
+  protectedContextCache.set(session.client, names);
+  const [name] = names;
+  if (name === undefined || names.includes(String(given.get("confirm-context")))) return;
+  await promptForName({ name, action, isNamed: false });
+}
+
+const identityTimeoutMs = 1_000;
+
+/**
+ * Records the identity (such as the cluster ID) of a protected context's cluster, if it is still missing. It is missing if the cluster was
+ * unreachable when the context was added.
+ */
+async function recordIdentity(session: Session): Promise<void> {
+  const { context } = session;
+  if (context?.protected !== true) return;
+  const { fetchIdentity, isIdentityMissing, rememberCluster } = await import(
+    "../../admin/connection/protected-clusters.js"
+  );
+  const { name, ...rest } = context;
+  if (!isIdentityMissing(name, rest)) return;
+  // If the cluster is still unreachable, the command itself reports the error.
+  const identity = await fetchIdentity(session.client, { timeoutMs: identityTimeoutMs }).catch(() => undefined);
+  if (identity !== undefined) await rememberCluster(name, rest, identity);
+}
+
+/** The parameters of the prompt for a protected context's name. */
+interface NamePrompt {
+  readonly name: string;
+  /** Description of the action, shown before the prompt; may be empty. */
+  readonly action: string;
+  /** Whether the cluster was selected by context name instead of by address. */
+  readonly isNamed: boolean;
+}
+
+async function promptForName({ name, action, isNamed: wasNamed }: NamePrompt): Promise<void> {
+  if (!process.stdin.isTTY || !isStderrInteractive()) {
+    const quoted = JSON.stringify(name);
+    const what = wasNamed
+      ? `context ${quoted} is protected`
+      : `this cluster belongs to the protected context ${quoted}`;
+    throw new Failure(ExitCode.Error, `${what}: pass --confirm-context ${name} to change it`);
+  }
+  const what = wasNamed ? `Context ${name} is protected.` : `This cluster belongs to the protected context ${name}.`;
+  const typed = await withPromptTimeout(
+    promptForLine(`${action === "" ? "" : `${action}? `}${what} Type its name to continue: `),
+  );
+  if (typed === name) return;
+  if (typed === undefined) {
+    const hint = `use --confirm-context ${name} to skip it`;
+    throw new Failure(ExitCode.Error, `the prompt timed out, so nothing was changed (${hint})`);
+  }
+  await writeError("The name does not match. Nothing was changed.");
+  throw quietFailure(ExitCode.Error);
+}
+
+/**
+ * Timeout of the prompt for the context's name. Without it, a script that runs in a terminal would wait forever. The timeout does not apply
+ * in `litectl shell`.
+ */
+const promptTimeoutMs = 60_000;
+
+function withPromptTimeout(input: Promise<string>): Promise<string | undefined> {
+  if (virtualProcess() !== undefined) return input;
+  return Promise.race([input, delay(promptTimeoutMs, undefined)]);
+}
+
+function describeDeletion([key = "", end]: readonly string[], given: CommandInvocation["given"]): string {
+  if (key === "" && (given.get("prefix") === true || given.get("from-key") === true)) return "Delete all keys";
+  if (given.get("prefix") === true) return `Delete every key that starts with ${key}`;
+  if (given.get("from-key") === true) return `Delete every key from ${key} on`;
+  return end === undefined ? `Delete ${key}` : `Delete every key from ${key} up to ${end}`;
+}

@@ -1,0 +1,77 @@
+/**
+ * Resolves a command's settings. In order of precedence, they come from the command's own flags, the flags of `litectl shell`, ETCDCTL_*
+ * variables, and the context (a saved connection).
+ *
+ * If endpoints are set in any way that etcdctl supports, the default context is ignored. litectl then behaves exactly like etcdctl.
+ */
+import { existsSync } from "node:fs";
+import type { NamedContext } from "../../admin/connection/contexts.js";
+import { privateFilePath } from "../../admin/connection/private-files.js";
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { exactEnvironment } from "../../base/raw-arguments.js";
+import { connectionFlags, environmentName, type FlagTable, type FlagValue } from "../command-line/flags.js";
+import { readEnvironment } from "../command-line/parse-flags.js";
+import { currentShellState } from "./shell-state.js";
+
+type Given = ReadonlyMap<string, FlagValue>;
+
+export interface Settings {
+  /** Flags set by the command line, the shell, the environment or the context. */
+  readonly given: Given;
+  /** The active context, if any. */
+  readonly context: NamedContext | undefined;
+  /**
+   * ETCDCTL_* variables whose flag is also on the command line. If there are any, no context is loaded. `unknown` lists unrecognized
+   * ETCDCTL_* variables.
+   */
+  readonly conflicts: readonly string[];
+  readonly unknown: readonly string[];
+}
+
+/** The environment variable that selects the context for commands that set neither `--context` nor endpoints. */
+const contextVariable = "LITECTL_CONTEXT";
+
+/**
+ * Resolves the settings for the command-line flags `onLine`. `inherited` lists the flags that have environment variables. Throws Failure if
+ * the context cannot be used.
+ */
+export async function resolveSettings(onLine: Given, inherited: FlagTable): Promise<Settings> {
+  const typed = withShellFlags(onLine);
+  const { values, ...problems } = readEnvironment(exactEnvironment(), inherited, onLine);
+  const given = new Map([...values, ...typed]);
+  const context = problems.conflicts.length > 0 ? undefined : await selectContext(typed, given);
+  if (context === undefined) return { given, context, ...problems };
+  const { mergeContext } = await import("../../admin/connection/contexts.js");
+  return { ...mergeContext(context, given), ...problems };
+}
+
+/** Adds the shell's flags. A line that selects its own cluster inherits none of the shell's connection flags. */
+function withShellFlags(onLine: Given): Given {
+  const flags = currentShellState()?.flags ?? new Map<string, FlagValue>();
+  if (flags.size === 0) return onLine;
+  const selectsCluster = ["endpoints", "discovery-srv", "context"].some((name) => onLine.has(name));
+  return new Map([...[...flags].filter(([name]) => !selectsCluster || !connectionFlags.includes(name)), ...onLine]);
+}
+
+async function selectContext(typed: Given, given: Given): Promise<NamedContext | undefined> {
+  const onLine = typed.get("context");
+  // A variable counts as setting the endpoints even if its value is invalid. etcdctl then uses its default endpoint, so litectl must too.
+  const variables = ["endpoints", "discovery-srv"]
+    .map(environmentName)
+    .filter((name) => (process.env[name] ?? "") !== "");
+  const hasEndpoints = given.has("endpoints") || given.has("discovery-srv") || variables.length > 0;
+  if (onLine === "" || (onLine === undefined && hasEndpoints)) return undefined;
+  if (onLine !== undefined && variables.length > 0) {
+    throw new Failure(
+      ExitCode.Error, // the same exit code as for a flag that conflicts with its ETCDCTL_* variable
+      `--context conflicts with ${variables[0]}: unset the variable or remove the flag`,
+    );
+  }
+  const wanted = String(onLine ?? process.env[contextVariable] ?? "");
+  // Fast path: this runs for every command, and most users have no contexts.
+  if (wanted === "" && !existsSync(privateFilePath("config", "contexts.json") ?? "")) return undefined;
+  const { getContext, readContexts } = await import("../../admin/connection/contexts.js");
+  const contexts = readContexts();
+  const name = wanted === "" ? contexts.current : wanted;
+  return name === undefined ? undefined : { name, ...getContext(name, contexts) };
+}

@@ -1,0 +1,153 @@
+/** Prints the diff and the outcome of a key change, for `edit` and `revert`, and runs `revert --prefix`. */
+
+import { ExitCode, quietFailure } from "../../admin/failure.js";
+import { isSameValue, type KeyChange, type State } from "../../admin/keys/compare-and-swap.js";
+import { scanRange } from "../../admin/keys/ranges.js";
+import type { RevertPlan } from "../../admin/keys/revert.js";
+import { diffLines, diffStyles } from "../../admin/values/line-diff.js";
+import { editedForm } from "../../admin/values/one-line-json.js";
+import { readableText } from "../../admin/values/report-json.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { onFatalSignal } from "../../base/signals.js";
+import { printReport, type TextFormatter } from "../output/report.js";
+import type { Session } from "../session/session.js";
+import { styled } from "../terminal/colours.js";
+import { escapeControls } from "../terminal/control-characters.js";
+import { writeError, writeStyled } from "../terminal/streams.js";
+
+/** Reads a key at `revision`, or at the latest revision. */
+export function readKeyState(session: Session, key: Uint8Array, revision?: bigint): Promise<State> {
+  const at = revision === undefined ? {} : { revision };
+  return session.store.get(key, { ...session.deadline(), ...at });
+}
+
+/** Returns a line diff of two values. Single-line JSON is indented first, and for binary values only the sizes are shown. */
+export function changeLines(before: Uint8Array | undefined, after: Uint8Array | undefined): readonly string[] {
+  const [old, next] = [before, after].map((value) => (value === undefined ? "" : readableText(value)));
+  if (old !== undefined && next !== undefined) return diffLines(...indentJsonPair(old, next));
+  return isSameValue(before, after) ? [] : [...sizeLine("-", before), ...sizeLine("+", after)];
+}
+
+/** Indents single-line JSON as the editor does, but only if both values are single-line JSON or empty. */
+function indentJsonPair(before: string, after: string): [string, string] {
+  const forms = [editedForm(before).text, editedForm(after).text] as const;
+  const areBothJson = (before === "" || forms[0] !== before) && (after === "" || forms[1] !== after);
+  return areBothJson ? [...forms] : [before, after];
+}
+
+function sizeLine(mark: string, value: Uint8Array | undefined): readonly string[] {
+  return value === undefined ? [] : [`${mark}(${value.length} bytes)`];
+}
+
+interface ChangeResult {
+  /** The revision at which the key has the intended value. */
+  readonly revision: bigint;
+  /** "dry-run" writes nothing. */
+  readonly mode: "done" | "dry-run";
+}
+
+/** Prints the diff and the outcome. */
+export async function reportChange(
+  session: Session,
+  change: KeyChange,
+  { revision, mode }: ChangeResult,
+): Promise<void> {
+  const { key, before, after } = change;
+  const isSame = isSameValue(before?.value, after);
+  const outcome = isSame ? "unchanged" : after === undefined ? "deleted" : "written";
+  const lines = [...changeLines(before?.value, after), outcomeTexts[mode][outcome]];
+  if (session.isHumanReadable)
+    return await writeStyled(lines.map((line) => `${paintedLine(session, line)}\n`).join(""));
+  const data = { key, outcome, revision, ...(mode === "dry-run" ? { dry_run: true } : {}) };
+  await session.print({ kind: "report", text: lines.map((line) => `${line}\n`).join(""), data });
+}
+
+const outcomeTexts = {
+  done: { written: "OK", deleted: "OK, deleted", unchanged: "No change" },
+  "dry-run": { written: "Would write this", deleted: "Would delete the key", unchanged: "No change" },
+} as const;
+
+/** Formats a diff line, in colour on a terminal. */
+export function paintedLine({ isHumanReadable }: Pick<Session, "isHumanReadable">, line: string): string {
+  if (!isHumanReadable) return byteText(Buffer.from(line));
+  const colour = diffStyles[line[0] as "-"];
+  return colour === undefined ? escapeControls(byteTextToBytes(line)) : styled(colour, line);
+}
+
+/**
+ * Reverts a prefix, printing each key as it is processed and then a summary. Throws Failure (exit code 1) if a key changed concurrently.
+ */
+export async function revertPrefix(
+  session: Session,
+  { prefix, ...rest }: Omit<RevertPlan, "range"> & { readonly prefix: Uint8Array },
+): Promise<void> {
+  const { describePartialRevert, revertKeys } = await import("../../admin/keys/revert.js");
+  const plan = { ...rest, range: scanRange(prefix) };
+  const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
+  const { isDryRun, revision: targetRevision } = plan;
+  // Suggest `--to` with the revision, because a relative `--at` such as "10m" would select a different revision on the next attempt.
+  const advice = `To finish it, repeat the command with --to ${targetRevision}.`;
+  using _ = reportingInterruption(() => {
+    const done = formatCount(counts.written + counts.deleted, "key");
+    if (!isDryRun) void writeError(`The revert was interrupted after at least ${done}. ${advice}`);
+  });
+  try {
+    for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
+      counts[outcome]++;
+      const isDone = outcome === "written" || outcome === "deleted";
+      const lines = isDone ? changeLines(before?.value, after).filter((line) => !line.startsWith("@@")) : [];
+      const shown = lines.map((line) => `${paintedLine(session, line)}\n`).join("");
+      const text = (pen: TextFormatter): string => `${pen(key, "bold")}${outcomeNotes[outcome]}\n${shown}`;
+      await printReport(session, [{ text, data: { key, outcome, revision, ...(isDryRun ? { dry_run: true } : {}) } }]);
+    }
+  } catch (error) {
+    const progress = isDryRun ? undefined : describePartialRevert(error, counts.written + counts.deleted);
+    if (progress !== undefined) await writeError(`${progress} ${advice}`);
+    throw error;
+  }
+  if (session.printer.format === "simple") {
+    const keys = `${formatCount(counts.written, "key")} restored to revision ${targetRevision}, and ${formatCount(counts.deleted, "key")} deleted`;
+    const isSame = counts.written + counts.deleted === 0;
+    const text = isSame ? "No change" : isDryRun ? `Dry run: ${keys}` : `OK, ${keys}`;
+    const skipped = counts.expired + counts.lock + counts.taken;
+    const note =
+      skipped === 0 ? "" : `; skipped ${formatCount(skipped, "key")} with a lease (--no-leases restores such keys)`;
+    const held =
+      counts.held === 0 ? "" : `; skipped ${formatCount(counts.held, "key")} in use by a lock or an election`;
+    const conflicts =
+      counts.conflict === 0 ? "" : `; skipped ${formatCount(counts.conflict, "key")} changed concurrently`;
+    await session.print({ kind: "report", text: `${text}${note}${held}${conflicts}\n`, data: {} });
+  }
+  if (counts.conflict > 0) throw quietFailure(ExitCode.Error);
+}
+
+/** Until disposed, calls `warn` before a signal or a closed stdout ends the process. */
+function reportingInterruption(warn: () => void): Disposable {
+  const unregister = onFatalSignal(warn);
+  process.once("exit", warn);
+  return {
+    [Symbol.dispose]: () => {
+      unregister();
+      process.off("exit", warn);
+    },
+  };
+}
+
+export const skipTexts = {
+  expired: "its lease has ended",
+  lock: "it belonged to a lock or an election, and its lease holder would not release it",
+  held: "a lock or an election is using it",
+  taken: "it now belongs to another lease",
+} as const;
+
+const outcomeNotes = {
+  written: "",
+  deleted: "",
+  kept: ": kept, because it was created later (--delete-new deletes it)",
+  conflict: ": skipped, because it was changed concurrently",
+  expired: `: skipped, because ${skipTexts.expired}`,
+  lock: `: skipped, because ${skipTexts.lock}`,
+  held: `: skipped, because ${skipTexts.held}`,
+  taken: `: skipped, because ${skipTexts.taken}`,
+} as const;

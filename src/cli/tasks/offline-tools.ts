@@ -1,0 +1,39 @@
+/** Loads the offline tools for data directories and snapshots, and converts their errors to CLI failures. */
+
+import { ExitCode, Failure } from "../../admin/failure.js";
+import { systemErrorMessage } from "../../base/system-errors.js";
+
+/** The module of offline tools. */
+export type OfflineTools = typeof import("../../server/offline/index.js");
+
+/**
+ * Imports the offline tools, which loads SQLite, and passes the tools to `work`. Throws Failure with etcdutl's messages. `operation` names
+ * the file operation in the message for a system error.
+ */
+export async function withOfflineTools<T>(
+  work: (tools: OfflineTools) => T | Promise<T>,
+  operation = "open",
+): Promise<T> {
+  const tools = await import("../../server/offline/index.js");
+  try {
+    return await work(tools);
+  } catch (error) {
+    throw offlineFailure(tools, error, operation);
+  }
+}
+
+/** Converts an error to a Failure. Strips the "etcdserver: " prefix, which etcdutl's messages do not have. */
+function offlineFailure(tools: OfflineTools, error: unknown, operation: string): unknown {
+  if (error instanceof tools.WireError) return new Failure(ExitCode.Error, error.message.replace(/^etcdserver: /, ""));
+  if (error instanceof tools.OfflineRefused) {
+    const isForeign = error.reason === "bbolt" || error.reason === "unsupported";
+    return new Failure(isForeign ? ExitCode.BadFeature : ExitCode.Error, error.message, { cause: error });
+  }
+  if (error instanceof tools.StorageRefused || error instanceof tools.StorageFailure) {
+    return new Failure(ExitCode.Error, error.message, { cause: error });
+  }
+  if (!(error instanceof Error) || !("syscall" in error)) return error;
+  const path = "path" in error ? ` ${String(error.path)}` : "";
+  const failed = path === "" && error.syscall === "write" ? "write" : operation;
+  return new Failure(ExitCode.Error, `${failed}${path}: ${systemErrorMessage(error)}`, { cause: error });
+}

@@ -1,0 +1,69 @@
+/** The deadline (on a monotonic clock) and abort signals of one call. */
+import { type LinkedSignal, linkSignals, onAbort, sleep } from "../../base/abort.js";
+import { timerMsMax } from "../../base/timers.js";
+import type { MonotonicClock } from "../options.js";
+
+/** The time limit of a call. If `endless` is true, the call may make any number of attempts and may wait indefinitely for a leader. */
+export interface CallTime {
+  readonly timeoutMs: number;
+  readonly endless: boolean;
+  /** The call's start time on the client's clock. Defaults to the current time. */
+  readonly startedMs?: number;
+}
+
+export class CallScope {
+  /** Aborts when the caller's signal aborts or the client closes. */
+  readonly signal: AbortSignal;
+  readonly timeoutMs: number;
+  readonly endless: boolean;
+  private readonly clock: MonotonicClock;
+  private readonly startedMs: number;
+  private readonly link: LinkedSignal;
+
+  constructor(clock: MonotonicClock, time: CallTime, signals: { closing: AbortSignal; caller?: AbortSignal }) {
+    this.clock = clock;
+    this.timeoutMs = time.timeoutMs;
+    this.endless = time.endless;
+    this.startedMs = time.startedMs ?? clock.now();
+    this.link = linkSignals(signals.closing, signals.caller);
+    this.signal = this.link.signal;
+  }
+
+  /** Returns the remaining time, which is never negative. Infinity if there is no deadline. */
+  remainingMs(): number {
+    return Math.max(0, this.timeoutMs - (this.clock.now() - this.startedMs));
+  }
+
+  /** Settles like `promise`, or resolves with undefined if the deadline passes or the signal aborts first. */
+  within<T>(promise: Promise<T>): Promise<T | undefined> {
+    return new Promise((resolve, reject) => {
+      let timer: NodeJS.Timeout | undefined;
+      let unsubscribe: (() => void) | undefined;
+      const settle = (act: () => void): void => {
+        clearTimeout(timer);
+        unsubscribe?.();
+        act();
+      };
+      const stopWaiting = (): void => settle(() => resolve(undefined));
+      // Recheck the clock, because timers can fire a fraction of a millisecond early and are capped at `timerMsMax`.
+      const arm = (): void => {
+        if (this.remainingMs() === 0) stopWaiting();
+        else timer = setTimeout(arm, Math.min(this.remainingMs(), timerMsMax));
+      };
+      arm();
+      unsubscribe = onAbort(this.signal, stopWaiting);
+      promise.then(
+        (value) => settle(() => resolve(value)),
+        (error: unknown) => settle(() => reject(error)),
+      );
+    });
+  }
+
+  async sleep(ms: number): Promise<void> {
+    await sleep(Math.min(ms, this.remainingMs()), this.signal);
+  }
+
+  dispose(): void {
+    this.link.dispose();
+  }
+}

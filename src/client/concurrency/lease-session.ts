@@ -1,0 +1,160 @@
+/**
+ * A session is the lease under which locks, semaphore permits and leadership are held. This file opens sessions, and provides the
+ * in-process mutex that serializes lock holders that share a lease.
+ */
+import { onAbort } from "../../base/abort.js";
+import { globalSingleton } from "../../base/global-singleton.js";
+import { logCallback, optionNames } from "../../base/option-names.js";
+import { throwIfAborted } from "../../base/stack-traces.js";
+import { conflictBackoffMs } from "../../base/timers.js";
+import { getViewInternals } from "../../base/view-internals.js";
+import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases, type LogEntry } from "../index.js";
+import type { LockOptions } from "./types.js";
+import { keyIdentity, type WaitScope } from "./wait-scope.js";
+
+/** Default session TTL in seconds, the same as for `etcdctl lock`. Other waiters are blocked this long if a holder dies. */
+const ttlDefault = 10;
+
+/** Options of `session`. */
+export interface SessionOptions {
+  /** TTL in seconds, after which the lease expires if this process dies. Default: 10. */
+  readonly ttl?: number | undefined;
+  /** An existing lease to keep alive, instead of granting a new one. */
+  readonly leaseId?: bigint | undefined;
+  /** Cancels the call, which then rejects with code "Aborted". */
+  readonly signal?: AbortSignal | undefined;
+  /** Timeout of the call, in ms. Default: the client's `timeoutMs`. */
+  readonly timeoutMs?: number | undefined;
+}
+
+const optionsChecker = optionNames<SessionOptions>()("session()", ["ttl", "leaseId", "signal", "timeoutMs"]).forWrite({
+  expiry: "to set an expiry, pass { ttl } in seconds",
+  condition: "sessions do not support conditions",
+});
+
+/** Creates a lease under which several locks, permits or leaderships can be held. Disposing the lease releases all of them. */
+export async function session(client: Kv<unknown>, options: SessionOptions = {}): Promise<Lease> {
+  optionsChecker.checkArguments(options);
+  optionsChecker.check(options);
+  const { leaseId, ttl = ttlDefault, ...call } = options;
+  const { leases } = getViewInternals<Leases>(client);
+  return leaseId === undefined ? await leases.grant(ttl, call) : await leases.attach(leaseId, call);
+}
+
+/**
+ * The session of a claim. An "own" session is created for the claim and ends with the claim. A "shared" session is supplied by the caller.
+ */
+export interface Session {
+  readonly lease: Lease;
+  readonly ownership: "own" | "shared";
+}
+
+export async function openSession(client: Kv, options: LockOptions, scope: WaitScope): Promise<Session> {
+  if (options.lease !== undefined) {
+    throwIfAborted(options.lease.signal);
+    return { lease: options.lease, ownership: "shared" };
+  }
+  const ttl = options.ttl ?? ttlDefault;
+  const { leases } = getViewInternals<Leases>(client);
+  return { lease: await scope.call((call) => leases.grant(ttl, call)), ownership: "own" };
+}
+
+/** Like `openSession`, but retries until an outage ends. */
+export async function awaitSession(client: Kv, options: LockOptions, scope: WaitScope): Promise<Session> {
+  const log = Reflect.get(client, logCallback) as ((entry: LogEntry) => void) | undefined;
+  for (let attempts = 1; ; attempts++) {
+    try {
+      return await openSession(client, options, scope);
+    } catch (cause) {
+      if (scope.signal.aborted || !isEtcdError(cause) || !cause.retryable) throw cause;
+      if (attempts === 1)
+        log?.({ level: "warn", message: `${scope.what}: waiting for the cluster: ${cause.message}`, cause });
+      await scope.sleep(conflictBackoffMs(attempts));
+    }
+  }
+}
+
+/**
+ * Whether the session's lease was lost because the cluster was unreachable or this process was suspended. Always false for a session that
+ * the caller supplied.
+ */
+export function isLostToOutage({ lease, ownership }: Session): boolean {
+  const reason: unknown = lease.signal.reason;
+  return ownership === "own" && isEtcdError(reason, "LeaseLost") && reason.reason === "unreachable";
+}
+
+/**
+ * Revokes the lease of a lost session. A new leader restarts the TTL of all leases, so the session's key could otherwise block the queue
+ * for another `ttl` seconds.
+ */
+export async function revokeLostSession(client: Kv, { lease }: Session, scope: WaitScope): Promise<void> {
+  const { leases } = getViewInternals<Leases>(client);
+  try {
+    await scope.callWithRetry((call) => leases.revoke(lease.id, { ...call, retry: "idempotent" }));
+  } catch (error) {
+    if (!isEtcdError(error, "LeaseNotFound")) throw error;
+  }
+}
+
+/** Releases the in-process mutex and wakes the next waiter. */
+export type UnlockLocal = () => void;
+
+/**
+ * In-process FIFO mutexes, by lease and key. Holders that share a lease also share the lock's key. The server cannot distinguish such
+ * holders, so the client serializes them. A map entry exists while the mutex is held, and lists the mutex's waiters.
+ */
+const localMutexes = globalSingleton("turns", () => new WeakMap<Lease, Map<string, (() => void)[]>>());
+
+/** Takes the in-process mutex for this lease and key, or returns undefined if it is already held. */
+export function tryLockLocal(client: Kv, lease: Lease, key: Key): UnlockLocal | undefined {
+  const waiting = localMutexes.get(lease) ?? new Map<string, (() => void)[]>();
+  localMutexes.set(lease, waiting);
+  const id = mutexId(client, key);
+  if (waiting.has(id)) return undefined;
+  waiting.set(id, []);
+  return makeUnlock(waiting, id);
+}
+
+/** Waits for the in-process mutex. Rejects with the abort reason of `scope`. */
+export async function lockLocal(client: Kv, lease: Lease, key: Key, scope: WaitScope): Promise<UnlockLocal> {
+  const free = tryLockLocal(client, lease, key);
+  if (free !== undefined) return free;
+  const id = mutexId(client, key);
+  const waiting = localMutexes.get(lease);
+  const queue = waiting?.get(id);
+  if (waiting === undefined || queue === undefined)
+    throw new Error("the in-process mutex is held but has no wait queue");
+  const isAcquired = await new Promise<boolean>((resolve) => {
+    const begin = (): void => {
+      unsubscribe();
+      resolve(true);
+    };
+    queue.push(begin);
+    const unsubscribe = onAbort(scope.signal, () => {
+      const position = queue.indexOf(begin);
+      if (position >= 0) queue.splice(position, 1);
+      resolve(false);
+    });
+  });
+  if (!isAcquired) throwIfAborted(scope.signal);
+  return makeUnlock(waiting, id);
+}
+
+/**
+ * Returns the map key for a lock's key. The result includes the namespace prefix, because one lease can hold locks of the same name in
+ * several namespaces.
+ */
+function mutexId(client: Kv, key: Key): string {
+  return keyIdentity(Buffer.concat([getViewInternals(client).prefix, keyBytes(key)]));
+}
+
+function makeUnlock(waiting: Map<string, (() => void)[]>, id: string): UnlockLocal {
+  let ended = false;
+  return () => {
+    if (ended) return;
+    ended = true;
+    const next = waiting.get(id)?.shift();
+    if (next === undefined) waiting.delete(id);
+    else next();
+  };
+}

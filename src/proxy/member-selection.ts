@@ -1,0 +1,491 @@
+/**
+ * Tracks the health of the members behind a proxy, and selects the member that receives calls. All calls go to one member while that member
+ * is healthy. As with a direct connection, clients then do not see revisions go backwards.
+ */
+import { randomInt } from "node:crypto";
+import {
+  type MemberListResponse,
+  RangeRequest,
+  type ResponseHeader,
+  type WatchRequest,
+  type WatchResponse,
+} from "../../proto/gen/etcd/rpc.js";
+import { Code, status, WireError } from "../../proto/status.js";
+import { linkSignals, onAbort, sleep } from "../base/abort.js";
+import { proveSeparate, type StoreCalls, separateStoresMessage } from "../base/separate-stores.js";
+import {
+  authMethods,
+  clusterMethods,
+  kvMethods,
+  maintenanceMethods,
+  streamMethods,
+} from "../client/calls/rpc-table.js";
+import { withoutSecrets } from "../client/transport/endpoint-urls.js";
+import { connectGrpc } from "../client/transport/grpc.js";
+import {
+  type Connection,
+  type ConnectionSettings,
+  type Duplex,
+  type Method,
+  TransportError,
+} from "../client/transport/transport.js";
+import { CheckedProgress, statusMsMax } from "../client/watch/progress-verification.js";
+import { abortError } from "../server/replica/cancellation.js";
+import type { Logger } from "../server/runtime/logger.js";
+import { type Caller, isFromLearner, type Metadata, toWireError } from "./caller-metadata.js";
+import { isLoop, viaThisProxy } from "./grpc-proxy-loop-detection.js";
+
+export interface MembersOptions {
+  readonly endpoints: readonly string[];
+  readonly settings: ConnectionSettings;
+  /** Interval for replacing the endpoints with the cluster's member list. 0 disables the updates. */
+  readonly syncMs: number;
+  readonly logger: Logger;
+}
+
+export interface ForwardOptions {
+  readonly metadata: Metadata;
+  readonly signal: AbortSignal;
+  /** How many of a connection's {@link callsMax} slots the call occupies. Defaults to 1. */
+  readonly slots?: number;
+}
+
+/** Member states, in order of preference. */
+const states = ["healthy", "learner", "leaderless", "unreachable"] as const;
+type State = (typeof states)[number];
+
+/**
+ * Maximum calls per connection to a member. A member limits the memory that each connection can use, so the proxy spreads its calls over
+ * several connections.
+ */
+export const callsMax = 1_000;
+const probe = { intervalMs: 1_000, unhealthyIntervalMs: 250, timeoutMs: 2_000 };
+/**
+ * How long a member may be unhealthy before its calls are aborted. This applies only if another member is healthy. The time is longer than
+ * an election.
+ */
+const unhealthyMsMax = 3_000;
+/** Maximum wait for a usable member. */
+const waitMs = 5_000;
+/** A request with an auth token counts as stalled if a healthy member has not responded within `msMax`. */
+const stall = { msMax: 5_000, pollMs: 250 };
+
+/** etcd's Go client matches this text to conclude that a write was not sent. */
+const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection available" };
+
+interface PooledConnection {
+  readonly connection: Connection;
+  usedSlots: number;
+}
+
+class Member {
+  /** The member id. Updated by the probe whenever the member becomes healthy. */
+  id: bigint | undefined;
+  state: State = "unreachable";
+  /** Whether the endpoint leads back to this proxy. Such an endpoint counts as unreachable. */
+  isLooping = false;
+  /** The last time that the member was seen healthy. */
+  lastHealthyMs = performance.now();
+  readonly endpoint: string;
+  /** A separate connection for probes, so that a large response does not make the member appear dead. */
+  readonly probing: Connection;
+  readonly gone = new AbortController();
+  private readonly settings: ConnectionSettings;
+  private pool: PooledConnection[] = [];
+
+  constructor(endpoint: string, settings: ConnectionSettings) {
+    this.endpoint = endpoint;
+    this.settings = settings;
+    this.probing = connectGrpc(endpoint, settings);
+  }
+
+  acquire(slots: number): PooledConnection {
+    let pooled = this.pool.find(({ usedSlots }) => usedSlots + slots <= callsMax);
+    if (pooled === undefined)
+      this.pool.push((pooled = { connection: connectGrpc(this.endpoint, this.settings), usedSlots: 0 }));
+    pooled.usedSlots += slots;
+    return pooled;
+  }
+
+  closeConnections(isDue: (pooled: PooledConnection, at: number) => boolean): void {
+    const due = this.pool.filter(isDue);
+    this.pool = this.pool.filter((pooled) => !due.includes(pooled));
+    for (const { connection } of due) connection.close();
+  }
+
+  /** Reads the member list over the probe connection. Rejects with a TransportError. */
+  async list({ metadata, signal }: ForwardOptions): Promise<MemberListResponse> {
+    const { timeoutMs } = probe;
+    await this.probing.ready({ timeoutMs, signal });
+    const wire = { metadata, deadlineMs: timeoutMs, signal };
+    return this.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
+  }
+
+  /**
+   * Returns the calls used to check whether two endpoints are separate clusters. The calls resolve with undefined if the member is down or
+   * requires a token. Errors can be ignored here, because the probes report a member that is down.
+   */
+  storeCalls(): StoreCalls {
+    const wire = { metadata: {}, deadlineMs: probe.timeoutMs, signal: this.gone.signal };
+    const { probing } = this;
+    return {
+      status: () => probing.unary(maintenanceMethods.status, {}, wire).catch(() => undefined),
+      memberList: (linearizable) =>
+        probing.unary(clusterMethods.memberList, { linearizable }, wire).catch(() => undefined),
+    };
+  }
+
+  close(): void {
+    this.gone.abort();
+    this.probing.close();
+    this.closeConnections(() => true);
+  }
+}
+
+export class Members {
+  /** Header of the latest probe response. */
+  header: ResponseHeader | undefined;
+  private readonly options: MembersOptions;
+  private readonly closing = new AbortController();
+  private readonly waiting = new Set<() => void>();
+  private readonly allUnreachableListeners = new Set<() => void>();
+  /** When a member last responded to a probe, with or without a leader. */
+  private reachedMs = performance.now();
+  private all: Member[];
+  private selected: Member | undefined;
+  /** The last time that the selected member or its state changed. */
+  private selectionChangedMs = performance.now();
+  private syncedMs = performance.now();
+
+  /** Throws a TypeError for an invalid endpoint. */
+  constructor(options: MembersOptions) {
+    this.options = options;
+    this.all = [...new Set(options.endpoints)].map((endpoint) => new Member(endpoint, options.settings));
+  }
+
+  /** Resolves when every member has been probed once, regardless of the results. */
+  async start(): Promise<void> {
+    await Promise.all(this.all.map((member) => this.probe(member, "first")));
+    for (const member of this.all) void this.keepProbing(member);
+  }
+
+  /**
+   * Returns the configured endpoints that do not lead back to this proxy. If every endpoint leads back, returns them all. The proxy must
+   * already be serving requests.
+   */
+  async endpointsWithoutLoops(): Promise<readonly string[]> {
+    const { endpoints } = this.options;
+    const loops = await Promise.all(
+      this.all.map(async (member) => ((await this.loopError(member)) === undefined ? [] : [member.endpoint])),
+    );
+    const others = endpoints.filter((endpoint) => !loops.flat().includes(endpoint));
+    return others.length > 0 ? others : endpoints;
+  }
+
+  /** The endpoint that currently receives calls. */
+  get endpoint(): string | undefined {
+    return this.select()?.endpoint;
+  }
+
+  /**
+   * False only if the members report that there is no leader. Unreachable members do not count, because clients give up on a "no leader"
+   * error but retry on a connection error.
+   */
+  mayHaveLeader(): boolean {
+    const has = (wanted: State): boolean => this.all.some(({ state }) => state === wanted);
+    return has("healthy") || has("learner") || !has("leaderless");
+  }
+
+  /**
+   * Registers a listener that is called after each probe once no member has been reachable for `unhealthyMsMax`. Returns a function that
+   * removes the listener.
+   */
+  onAllUnreachable(listener: () => void): () => void {
+    this.allUnreachableListeners.add(listener);
+    return () => void this.allUnreachableListeners.delete(listener);
+  }
+
+  /**
+   * Starts a timer that detects a stalled request. Returns a function that stops the timer, which the caller calls when the response
+   * arrives. Calls `listener` if the member has been healthy for `stall.msMax` without responding.
+   *
+   * After a restore, etcd blocks every request whose simple token is newer than the backup. Only the client can get a new token.
+   */
+  onStalled({ metadata }: Caller, listener: () => void): () => void {
+    if (Object.keys(metadata).length === 0) return () => {};
+    const startedMs = performance.now();
+    const timer = setInterval(() => {
+      if (this.select()?.state !== "healthy") return;
+      if (performance.now() - Math.max(startedMs, this.selectionChangedMs) < stall.msMax) return;
+      clearInterval(timer);
+      listener();
+    }, stall.pollMs).unref();
+    return () => clearInterval(timer);
+  }
+
+  /** Forwards a unary call. Rejects with a WireError. A request is retried only if it was definitely not sent. */
+  async unary<Req, Res>(method: Method<Req, Res>, request: Req, callOptions: ForwardOptions): Promise<Res> {
+    // If no member is reachable, fail with "no leader", which every client treats as proof that a write was not applied. Authenticate is an
+    // exception. etcd's Go client logs in before it reopens a stream, and a "no leader" error at that point would end the stream
+    // permanently.
+    const failsAsLeaderless =
+      callOptions.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
+    if (failsAsLeaderless && this.select() === undefined) throw new WireError(status.NoLeader);
+    return this.attempt(callOptions, async ({ connection }, release) => {
+      try {
+        return await connection.unary(method, request, { ...callOptions, deadlineMs: undefined });
+      } finally {
+        release();
+      }
+    });
+  }
+
+  /**
+   * Resolves when the selected member has applied all committed entries. An auth error also counts as success, because the member checks
+   * permissions only after it has caught up.
+   */
+  async catchUp(signal: AbortSignal): Promise<void> {
+    const request = RangeRequest.create({ key: Uint8Array.of(0), countOnly: true });
+    await this.unary(kvMethods.range, request, { metadata: withLeader, signal }).catch((error: unknown) => {
+      if (!(error instanceof WireError && authErrorCodes.includes(error.code))) throw error;
+    });
+  }
+
+  /** Forwards another proxy's probe to the selected member. Rejects immediately with a WireError if no member is reachable. */
+  async checkRoute(callOptions: ForwardOptions): Promise<void> {
+    const member = this.select();
+    if (member === undefined) throw new WireError(noConnection);
+    try {
+      await member.list(callOptions);
+    } catch (error) {
+      if (stateFromProbeError(error) !== "healthy") throw toWireError(error);
+    }
+  }
+
+  /**
+   * Opens a stream. The stream occupies its connection slots until the signal aborts, so the caller must abort the signal when done. Stream
+   * failures are TransportErrors.
+   */
+  duplex<Req, Res>(method: Method<Req, Res>, callOptions: ForwardOptions): Promise<Duplex<Req, Res>> {
+    return this.attempt(callOptions, async ({ connection }, release) => {
+      const stream = connection.duplex(method, { ...callOptions, deadlineMs: undefined });
+      onAbort(callOptions.signal, release);
+      return stream;
+    });
+  }
+
+  /** Like {@link duplex}, for a watch stream whose progress notifications are reliable with any member version. */
+  watch(callOptions: ForwardOptions): Promise<Duplex<WatchRequest, WatchResponse>> {
+    return this.attempt(callOptions, async ({ connection }, release) => {
+      const stream = connection.duplex(unpooledWatch, { ...callOptions, deadlineMs: undefined });
+      onAbort(callOptions.signal, release);
+      const wire = { ...callOptions, deadlineMs: statusMsMax };
+      return new CheckedProgress(stream, { status: () => connection.unary(maintenanceMethods.status, {}, wire) });
+    });
+  }
+
+  close(): void {
+    this.closing.abort();
+    for (const member of this.all) member.close();
+    this.wakeWaiters();
+  }
+
+  private async attempt<Result>(
+    { signal, metadata, slots = 1 }: ForwardOptions,
+    use: (pooled: PooledConnection, release: () => void) => Promise<Result>,
+  ): Promise<Result> {
+    for (const untilMs = performance.now() + waitMs; performance.now() < untilMs; ) {
+      if (signal.aborted) throw abortError(signal);
+      if (this.closing.signal.aborted) break;
+      const member = this.select();
+      if (member === undefined) {
+        // Do not wait if the client requires a leader. Such a client can try another endpoint instead.
+        if (metadata["hasleader"] === "true") break;
+        await this.waitForChange(untilMs, signal);
+        continue;
+      }
+      const pooled = member.acquire(slots);
+      let held = slots;
+      const release = (): void => {
+        pooled.usedSlots -= held;
+        held = 0;
+      };
+      try {
+        if (!pooled.connection.isReady()) await pooled.connection.ready({ timeoutMs: probe.timeoutMs, signal });
+        return await use(pooled, release);
+      } catch (error) {
+        release();
+        const isUnsent = error instanceof TransportError && !error.sent && error.grpcStatus === Code.UNAVAILABLE;
+        if (!isUnsent && !isLoop(error)) throw toWireError(error);
+        if (!signal.aborted) this.setState(member, "unreachable", error);
+      }
+    }
+    throw new WireError(noConnection);
+  }
+
+  /** Selects a member in the best available state. Ties are broken randomly, to spread many proxies across the members. */
+  private select(): Member | undefined {
+    if (this.selected?.state === "healthy") return this.selected;
+    const best = states.find((state) => state !== "unreachable" && this.all.some((member) => member.state === state));
+    if (best === undefined) return undefined;
+    if (this.selected?.state === best) return this.selected;
+    const equals = this.all.filter(({ state }) => state === best);
+    this.selected = equals[randomInt(equals.length)];
+    this.selectionChangedMs = performance.now();
+    this.options.logger.info("routing calls to member", { endpoint: this.selected?.endpoint });
+    return this.selected;
+  }
+
+  /** Resolves when a member's state changes, at `untilMs`, or when the signal aborts. */
+  private async waitForChange(untilMs: number, signal: AbortSignal): Promise<void> {
+    const changed = new AbortController();
+    const wake = (): void => changed.abort();
+    const either = linkSignals(changed.signal, signal);
+    this.waiting.add(wake);
+    await sleep(untilMs - performance.now(), either.signal);
+    this.waiting.delete(wake);
+    either.dispose();
+  }
+
+  private wakeWaiters(): void {
+    for (const wake of this.waiting) wake();
+  }
+
+  private async keepProbing(member: Member): Promise<void> {
+    const { signal } = member.gone;
+    for (;;) {
+      await sleep(member.state === "healthy" ? probe.intervalMs : probe.unhealthyIntervalMs, signal);
+      if (signal.aborted) return;
+      await this.probe(member);
+      if (this.all.some(({ state }) => state !== "unreachable")) this.reachedMs = performance.now();
+      else if (performance.now() - this.reachedMs > unhealthyMsMax)
+        for (const listener of this.allUnreachableListeners) listener();
+      const shouldFailOver =
+        performance.now() - member.lastHealthyMs > unhealthyMsMax && this.select()?.state === "healthy";
+      member.closeConnections(
+        ({ usedSlots }, at) => (shouldFailOver && member.state !== "healthy") || (usedSlots === 0 && at > 0),
+      );
+    }
+  }
+
+  /** Probes a member with MemberList. This call is served from memory, and is rejected by a learner or a member without a leader. */
+  private async probe(member: Member, occasion?: "first"): Promise<void> {
+    const { signal } = member.gone;
+    try {
+      const list = await member.list({ metadata: withLeader, signal }).catch(async (error: unknown) => {
+        // Check for a loop separately. A proxy reports "no leader" before it checks for a loop, so two proxies that point at each other
+        // would keep reporting "no leader" forever.
+        throw (stateFromProbeError(error) === "leaderless" ? await this.loopError(member) : undefined) ?? error;
+      });
+      this.header = list.header;
+      if (member.state !== "healthy" || member.id === undefined)
+        this.reportSeparateStores(member, list.header?.memberId);
+      this.setState(member, "healthy");
+      this.sync(list);
+    } catch (error) {
+      if (!signal.aborted) this.setState(member, stateFromProbeError(error), error, occasion);
+    }
+  }
+
+  /**
+   * Resolves with the loop error if the endpoint leads back to this proxy, and with undefined otherwise. Other errors are left for the
+   * probes to report.
+   */
+  private loopError(member: Member): Promise<unknown> {
+    return member.list({ metadata: viaThisProxy, signal: member.gone.signal }).then(
+      () => undefined,
+      (error: unknown) => (isLoop(error) ? error : undefined),
+    );
+  }
+
+  /**
+   * Logs an error if two endpoints belong to separately bootstrapped clusters. The check runs when two endpoints report the same member id,
+   * which can also just mean that one member has two addresses.
+   */
+  private reportSeparateStores(member: Member, id: bigint | undefined): void {
+    member.id = id;
+    const sameIdMember = this.all.find((other) => other !== member && other.id === id && other.state === "healthy");
+    if (sameIdMember === undefined || id === undefined) return;
+    void proveSeparate([sameIdMember.storeCalls(), member.storeCalls()], false).then((reason) => {
+      if (reason !== undefined)
+        this.options.logger.error(separateStoresMessage([sameIdMember.endpoint, member.endpoint], reason));
+    });
+  }
+
+  private setState(member: Member, state: State, error?: unknown, occasion?: "first"): void {
+    if (state === "healthy") member.lastHealthyMs = performance.now();
+    const isLooping = isLoop(error);
+    if (member.state === state && occasion === undefined && (member.isLooping || !isLooping)) return;
+    member.state = state;
+    member.isLooping = isLooping;
+    // Close the connections of a looping endpoint. Shared watches and lease renewals carry no loop-detection header, so in a loop they
+    // would wait for each other forever.
+    if (isLooping) member.closeConnections(() => true);
+    if (member === this.selected) this.selectionChangedMs = performance.now();
+    const { logger } = this.options;
+    const { endpoint } = member;
+    if (state === "healthy") logger.info("member is healthy", { endpoint });
+    else if (isLooping) logger.warn("endpoint leads back to this proxy and is not used", { endpoint });
+    else logger.warn("member is unavailable", { endpoint, state, error: error instanceof Error ? error.message : "" });
+    this.wakeWaiters();
+  }
+
+  /**
+   * Updates the endpoints from the member list. A cluster may advertise addresses that are unreachable from this proxy, or the proxy's own
+   * address. Some endpoints are therefore retained even if they are not in the member list:
+   *
+   * - Any endpoint, while it is healthy.
+   * - A configured endpoint, while no listed endpoint is healthy or a listed endpoint leads back to this proxy.
+   */
+  private sync({ members }: MemberListResponse): void {
+    const { endpoints, syncMs, settings, logger } = this.options;
+    if (syncMs === 0 || performance.now() - this.syncedMs < syncMs) return;
+    this.syncedMs = performance.now();
+    const listed = new Set(
+      members.flatMap(({ isLearner, clientURLs }) => (isLearner ? [] : clientURLs.map(withoutSecrets))),
+    );
+    const known = this.all.filter(({ endpoint }) => listed.has(endpoint));
+    const isUsable = known.some(({ state }) => state === "healthy") && !known.some(({ isLooping }) => isLooping);
+    const retained = this.all.filter(
+      ({ endpoint, state }) =>
+        listed.delete(endpoint) || state === "healthy" || (!isUsable && endpoints.includes(endpoint)),
+    );
+    const added = [...listed].flatMap((endpoint) => {
+      try {
+        return [new Member(endpoint, settings)];
+      } catch (error) {
+        logger.warn("member advertises an invalid endpoint", { endpoint, error: String(error) });
+        return [];
+      }
+    });
+    for (const member of this.all) if (!retained.includes(member)) member.close();
+    this.all = [...retained, ...added];
+    for (const member of added) void this.keepProbing(member);
+  }
+}
+
+const authErrorCodes: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
+const withLeader: Metadata = { ...viaThisProxy, hasleader: "true" };
+
+/**
+ * The Watch method, with a decoder that copies each message out of Node's shared buffer pool. Events are views of their message, so a
+ * buffered event would otherwise keep a whole 8 KiB pool buffer alive.
+ */
+const unpooledWatch: typeof streamMethods.watch = {
+  ...streamMethods.watch,
+  decode: (bytes) =>
+    streamMethods.watch.decode(
+      bytes.length === bytes.buffer.byteLength ? bytes : Buffer.from(new Uint8Array(bytes).buffer),
+    ),
+};
+
+/**
+ * Returns the member state that a probe error implies. An auth error means "healthy", because the member checks for learner status and for
+ * a leader first.
+ */
+function stateFromProbeError(error: unknown): State {
+  if (!(error instanceof TransportError)) return "unreachable";
+  if (isFromLearner(error)) return "learner";
+  if (error.message === status.NoLeader.message) return "leaderless";
+  return authErrorCodes.includes(error.grpcStatus) ? "healthy" : "unreachable";
+}

@@ -1,0 +1,45 @@
+/**
+ * Detects an endpoint that leads back to the TCP gateway itself. The gateway forwards raw bytes, so it cannot tag its connections. In a
+ * loop, connections pile up and none gets a response. When that happens, the gateway sends a probe with a random token to the endpoint. If
+ * the probe arrives at the gateway's own port, the endpoint is a loop.
+ */
+import { randomUUID } from "node:crypto";
+import { connect, type Socket } from "node:net";
+import type { Address } from "./addresses.js";
+
+/** Number of open connections without a response that triggers a probe. */
+const connectionsWithoutResponseMax = 64;
+const probeMsMax = 5_000;
+
+/** Monitors one endpoint. */
+export class LoopDetector {
+  private readonly address: Address;
+  /** The probe: an HTTP request that is harmless to a member. */
+  private readonly request = Buffer.from(`GET /version HTTP/1.0\r\nLitecd-Gateway-Probe: ${randomUUID()}\r\n\r\n`);
+  /** Connections opened since the endpoint's last response or the last probe. */
+  private readonly connectionsWithoutResponse = new Set<Socket>();
+
+  constructor(address: Address) {
+    this.address = address;
+  }
+
+  /** Registers a new connection to the endpoint. The caller must start reading from the connection in the same event-loop iteration. */
+  track(connection: Socket): void {
+    this.connectionsWithoutResponse.add(connection);
+    connection
+      .once("data", () => this.connectionsWithoutResponse.clear())
+      .once("close", () => this.connectionsWithoutResponse.delete(connection));
+    if (this.connectionsWithoutResponse.size < connectionsWithoutResponseMax) return;
+    this.connectionsWithoutResponse.clear();
+    const probe = connect({ ...this.address, signal: AbortSignal.timeout(probeMsMax) });
+    // Ignore errors, because only the probe's arrival at this gateway matters. An unreachable endpoint is reported when client connections
+    // fail.
+    probe.on("error", () => probe.destroy()).unref();
+    probe.resume().write(this.request);
+  }
+
+  /** Whether a client's first bytes are the probe, which proves a loop. */
+  isProbe(firstBytes: Buffer): boolean {
+    return firstBytes.equals(this.request);
+  }
+}

@@ -1,0 +1,312 @@
+/**
+ * A feed is one upstream watch, on its own stream to a member, with a buffer of its latest events. Several client watches can read the same
+ * feed. Each reader consumes the buffer at its own pace, and the feed never waits for a reader. If a reader's next event has already left
+ * the buffer, the reader continues on another feed.
+ */
+import type { Event } from "../../proto/gen/etcd/kv.js";
+import {
+  type ResponseHeader,
+  type WatchCreateRequest,
+  type WatchRequest,
+  type WatchResponse,
+} from "../../proto/gen/etcd/rpc.js";
+import { sleep } from "../base/abort.js";
+import { after } from "../base/timers.js";
+import type { Duplex } from "../client/transport/transport.js";
+import { eventBytes } from "../server/watch/watcher.js";
+import { type Caller, isTransient, toWireError, unavailable } from "./caller-metadata.js";
+import type { Members } from "./member-selection.js";
+import { Coalescer } from "./request-coalescer.js";
+import { Lineage } from "./restore-detection.js";
+
+/** The shape of a watch: the parameters that must be equal for watches to share a feed. */
+export interface Shape extends Pick<WatchCreateRequest, "key" | "rangeEnd" | "filters" | "prevKv" | "fragment"> {
+  readonly id: string;
+}
+
+/** The events of one or more complete revisions. `parts` has one entry for each message or fragment that the member sent. */
+export interface Batch {
+  readonly header: ResponseHeader | undefined;
+  readonly parts: readonly (readonly Event[])[];
+  readonly first: number;
+  readonly last: number;
+  /** Estimated memory use. */
+  readonly bytes: number;
+}
+
+export interface Reader {
+  /** The lowest revision that the reader has not consumed. */
+  readonly next: number;
+  /** Called when there is new data or the feed has ended. */
+  wake(reason?: "progress"): void;
+}
+
+export type Ending =
+  /** Readers can resume on another feed. */
+  | { readonly kind: "stopped" }
+  | { readonly kind: "compacted"; readonly response: WatchResponse }
+  /** The failure applies only to readers that use the same token as `caller`. If `caller` is absent, the failure applies to all readers. */
+  | { readonly kind: "failed"; readonly error: unknown; readonly caller?: Caller };
+
+export interface FeedHost {
+  readonly members: Members;
+  /** Reports a change, positive or negative, in the size of the feed's buffer. */
+  onBufferChange(feed: Feed, bytes: number): void;
+  /** Reports that readers are switching to another feed until `work` settles. */
+  trackResume(work: Promise<unknown>): void;
+  /** Removes the namespace from the keys of a member's events. */
+  stripNamespace(response: WatchResponse): void;
+}
+
+export const feedBytesMax = 4 << 20;
+/** Timeout of a progress request. A member does not respond to progress requests while the watch is catching up. */
+const progressMsMax = 1_000;
+const createdMsMax = 10_000;
+const pauseAfterBreakMs = 100;
+/** Heap overhead per object, excluding keys and values, measured on Node 20. */
+const objectBytes = { batch: 600, event: 500 };
+
+export class Feed {
+  readonly shape: Shape;
+  readonly readers = new Set<Reader>();
+  /** Every event from this revision on is either buffered or has yet to arrive. */
+  from: number;
+  /** Every event up to this revision has arrived. */
+  through: number;
+  /** Whether the feed is known to have caught up with the member. */
+  isLive = false;
+  header: ResponseHeader | undefined;
+  ending: Ending | undefined;
+  /** True once the stream has broken. The feed ends after a pause, and accepts no new readers meanwhile. */
+  isBroken = false;
+  /** True if the connection failed after the request was sent to a member. */
+  wasInterrupted = false;
+  readonly lineage = new Lineage();
+  /** The last time that the feed had a reader. */
+  readMs = performance.now();
+  private readonly host: FeedHost;
+  private readonly caller: Caller;
+  private readonly ended = new AbortController();
+  private readonly progressRequests = new Coalescer<boolean>();
+  private stream: Duplex<WatchRequest, WatchResponse> | undefined;
+  private batches: Batch[] = [];
+  private fragments: Event[][] = [];
+  private bytes = 0;
+  private onProgress: ((hasResponded: boolean) => void) | undefined;
+  /** Resolves with the member's first response, or with undefined if there was none. */
+  readonly created: Promise<WatchResponse | undefined>;
+
+  /** Watches from revision `start`, or from the next revision if `start` is 0. */
+  constructor(host: FeedHost, shape: Shape, { caller, start }: { readonly caller: Caller; readonly start: bigint }) {
+    this.host = host;
+    this.shape = shape;
+    this.caller = caller;
+    this.from = start > 0n ? Number(start) : Infinity;
+    this.through = start > 0n ? Number(start) - 1 : 0;
+    this.created = new Promise((resolve) => void this.run(start, resolve));
+  }
+
+  /** Returns up to `countMax` batches that have events at or after `revision`. */
+  since(revision: number, countMax: number): readonly Batch[] {
+    const { batches } = this;
+    let [low, high] = [0, batches.length];
+    // Fast path: nearly all readers need only the last batch, or none.
+    if ((batches[high - 2]?.last ?? Infinity) < revision) low = high - 1;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((batches[middle]?.last ?? 0) < revision) low = middle + 1;
+      else high = middle;
+    }
+    return batches.slice(low, low + countMax);
+  }
+
+  /**
+   * Requests progress, which advances {@link through} to at least the member's revision at the time of the call. Resolves with false if the
+   * member did not respond.
+   */
+  progress(): Promise<boolean> {
+    return this.progressRequests.run("", async () => {
+      await this.created;
+      if (this.ending !== undefined) return false;
+      const timer = after(progressMsMax, () => this.onProgress?.(false));
+      const hasResponded = await new Promise<boolean>((resolve) => {
+        this.onProgress = resolve;
+        this.stream?.write({ requestUnion: { $case: "progressRequest", value: {} } });
+      });
+      timer.cancel();
+      return hasResponded;
+    });
+  }
+
+  /** Empties the buffer. */
+  clearBuffer(): void {
+    this.drop(this.batches.length);
+  }
+
+  end(ending: Ending): void {
+    if (this.ending !== undefined) return;
+    this.ending = ending;
+    this.fragments = [];
+    this.ended.abort();
+    this.onProgress?.(false);
+    this.wake();
+  }
+
+  private async run(start: bigint, onCreated: (response: WatchResponse | undefined) => void): Promise<void> {
+    const { signal } = this.ended;
+    let isCreated = false;
+    const timer = after(createdMsMax, () => this.end({ kind: "stopped" }));
+    const stopWaiting = this.host.members.onStalled(this.caller, () => this.end(stalledTokenEnding()));
+    try {
+      this.stream = await this.host.members.watch({ metadata: this.caller.metadata, signal });
+      const value = { ...this.shape, startRevision: start, watchId: 0n, progressNotify: true };
+      this.stream.write({ requestUnion: { $case: "createRequest", value } });
+      for await (const response of this.stream) {
+        if (isCreated) this.handleResponse(response);
+        else {
+          isCreated = true;
+          timer.cancel();
+          stopWaiting();
+          this.begin(response, start);
+          onCreated(response);
+        }
+        if (signal.aborted) break;
+      }
+    } catch (error) {
+      const failure = { kind: "failed", error: toWireError(error) } as const;
+      if (!isTransient(error)) this.end(isCreated ? failure : { ...failure, caller: this.caller });
+      this.wasInterrupted = this.stream !== undefined && !signal.aborted;
+    }
+    timer.cancel();
+    stopWaiting();
+    this.isBroken = true;
+    this.lineage.interrupt();
+    const pause = sleep(pauseAfterBreakMs, signal);
+    if (!signal.aborted && this.readers.size > 0) this.host.trackResume(pause);
+    await pause;
+    this.end({ kind: "stopped" });
+    onCreated(undefined);
+  }
+
+  private begin(response: WatchResponse, start: bigint): void {
+    const { header, canceled, cancelReason } = response;
+    const revision = Number(header?.revision ?? 0n);
+    this.header = header;
+    this.lineage.record(response);
+    if (canceled) {
+      // The token expired after the watch was authorized. Only the client can get a new token.
+      this.end({
+        kind: "failed",
+        error: unavailable(`the watch cannot continue: ${cancelReason}`),
+        caller: this.caller,
+      });
+    } else if (start <= 0n) {
+      this.from = revision + 1;
+      this.through = revision;
+      this.isLive = true;
+    } else if (revision < this.through) {
+      // The member is behind, or was restored from a backup. Fail the clients' streams, so that clients run their own restore check, as
+      // they would without a proxy.
+      this.end({ kind: "failed", error: unavailable(`the member's revision went back to ${revision}`) });
+    } else this.isLive = revision === this.through;
+  }
+
+  private handleResponse(response: WatchResponse): void {
+    const { header, events } = response;
+    if (response.canceled) {
+      const error = unavailable(`the member canceled the watch: ${response.cancelReason}`);
+      return this.end(response.compactRevision > 0n ? { kind: "compacted", response } : { kind: "failed", error });
+    }
+    this.header = header;
+    this.lineage.record(response);
+    if (events.length === 0) return this.handleProgress(response);
+    this.host.stripNamespace(response);
+    this.fragments.push(events);
+    // Detach the events from the response. The `for await` loops over the stream retain their last response, which would keep the events in
+    // memory after their batch is dropped.
+    response.events = [];
+    if (!response.fragment) this.append(createBatch(header, this.fragments.splice(0)));
+  }
+
+  private handleProgress({ header, watchId }: WatchResponse): void {
+    // Ignore a progress notification that arrives between the fragments of a revision.
+    if (this.fragments.length > 0) return;
+    this.through = Math.max(this.through, Number(header?.revision ?? 0n));
+    this.isLive = true;
+    if (watchId === -1n) this.onProgress?.(true);
+    else this.wake("progress");
+  }
+
+  private append(batch: Batch): void {
+    if (this.bytes > feedBytesMax) this.trim();
+    if (this.bytes > feedBytesMax) return this.end({ kind: "stopped" });
+    this.batches.push(batch);
+    this.through = Math.max(this.through, batch.last);
+    this.isLive ||= batch.last >= Number(batch.header?.revision ?? 0n);
+    this.bytes += batch.bytes;
+    this.host.onBufferChange(this, batch.bytes);
+    this.wake();
+  }
+
+  /** Drops about a quarter of the buffer, oldest first. Never drops a batch that the fastest reader still needs. */
+  private trim(): void {
+    let fastestReaderNext = this.readers.size === 0 ? Infinity : 0;
+    for (const { next } of this.readers) fastestReaderNext = Math.max(fastestReaderNext, next);
+    let [count, left] = [0, this.bytes];
+    for (const { last, bytes } of this.batches) {
+      if (last >= fastestReaderNext || left <= feedBytesMax * 0.75) break;
+      count += 1;
+      left -= bytes;
+    }
+    this.drop(count);
+  }
+
+  private drop(count: number): void {
+    const dropped = this.batches.splice(0, count);
+    const bytes = dropped.reduce((sum, batch) => sum + batch.bytes, 0);
+    this.from = Math.max(this.from, (dropped.at(-1)?.last ?? 0) + 1);
+    this.bytes -= bytes;
+    this.host.onBufferChange(this, -bytes);
+  }
+
+  private wake(reason?: "progress"): void {
+    for (const reader of this.readers) reader.wake(reason);
+  }
+}
+
+/**
+ * Returns the failure for a member that does not respond to requests with a client's token. The failure applies to all readers, because
+ * trying each reader's token in sequence would take too long.
+ */
+export function stalledTokenEnding(): Extract<Ending, { readonly kind: "failed" }> {
+  const why =
+    "the member does not respond to requests with a client's token, which can happen after a restore from a backup";
+  return { kind: "failed", error: unavailable(`the watch cannot continue: ${why}`) };
+}
+
+export function eventRevision(event: Event | undefined): number {
+  return Number(event?.kv?.modRevision ?? 0n);
+}
+
+export function createBatch(header: ResponseHeader | undefined, parts: readonly (readonly Event[])[]): Batch {
+  // Each event is stored twice: as received, and encoded for clients.
+  const bytes = parts.flat().reduce((sum, event) => sum + 2 * eventBytes(event) + objectBytes.event, objectBytes.batch);
+  return { header, parts, bytes, first: eventRevision(parts[0]?.[0]), last: eventRevision(parts.at(-1)?.at(-1)) };
+}
+
+/** Normalizes a request: filters become a set, and an empty key becomes "\0". Copies the keys, so that the request is not retained. */
+export function toShape(request: Pick<Shape, "key" | "rangeEnd"> & Partial<Shape>): Shape {
+  const { prevKv = false, fragment = false } = request;
+  const key = Uint8Array.from(request.key.length === 0 ? [0] : request.key);
+  const rangeEnd = Uint8Array.from(request.rangeEnd);
+  const filters = ([0, 1] as const).filter((filter) => request.filters?.includes(filter) === true);
+  const range = Buffer.concat([key, rangeEnd]).toString("latin1");
+  return {
+    key,
+    rangeEnd,
+    filters,
+    prevKv,
+    fragment,
+    id: `${filters.join("")} ${prevKv} ${fragment} ${key.length} ${range}`,
+  };
+}

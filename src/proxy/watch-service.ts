@@ -1,0 +1,338 @@
+/**
+ * The proxy's Watch service. Each client stream has its own watch ids, start revisions and progress. Events come from feeds, which are
+ * upstream watches that many clients can share.
+ */
+import { encoded } from "../../proto/encoded.js";
+import { ResponseHeader, type WatchCreateRequest, type WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { status, watchCancelReason } from "../../proto/status.js";
+import { onAbort } from "../base/abort.js";
+import { after } from "../base/timers.js";
+import { type CallContext, type Duplex, Encoded } from "../server/api/types.js";
+import type { Counter } from "../server/metrics/instruments.js";
+import { abortErrorOr, WakeUp } from "../server/replica/cancellation.js";
+import { allWatchersId } from "../server/watch/stream.js";
+import { encodeEventsCached } from "../server/watch/watcher.js";
+import { type Caller, getCaller, getForwardableMetadata, unavailable } from "./caller-metadata.js";
+import { type Batch, type Shape, toShape } from "./upstream-watch.js";
+import { type Feeds, Subscription, type WatchUpdate } from "./watch-coalescing.js";
+import { WatchMemory } from "./watch-memory.js";
+
+export interface WatchOptions {
+  readonly feeds: Feeds;
+  /** Adds the namespace to a client's watch request. */
+  readonly enter: (request: WatchCreateRequest) => WatchCreateRequest;
+  /** Counts events that were delivered to additional watchers from a shared feed. */
+  readonly sharedEvents: Counter;
+  /** Has an entry for each connection with a watch stream. */
+  readonly memoryByConnection: Map<string, WatchMemory>;
+}
+
+const tooManyWatchesReason =
+  "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
+/** Maximum queued responses before the stream stops reading requests. */
+const queuedResponsesMax = 128;
+/** Maximum time that events are held back during a progress request, while the proxy waits for progress from all feeds of the stream. */
+const holdMsMax = 250;
+
+type OutgoingResponse = WatchResponse | Encoded;
+
+export function createWatch(options: WatchOptions): Duplex<WatchRequest, OutgoingResponse> {
+  return (requests, context) => new ClientStream(options, context).responses(requests);
+}
+
+interface Watcher {
+  readonly id: bigint;
+  readonly shape: Shape;
+  /** The encoded `watch_id` field. */
+  readonly idField: Uint8Array;
+  /** Undefined after the watch failed with a compaction. As in etcd, the watch id stays in use until the client cancels the watch. */
+  subscription: Subscription | undefined;
+}
+
+class ClientStream {
+  private readonly shared: WatchOptions;
+  private readonly context: CallContext;
+  private readonly caller: Caller;
+  private readonly memory: WatchMemory;
+  private readonly watchers = new Map<bigint, Watcher>();
+  /** Watchers that may have updates, served round-robin. */
+  private readonly ready = new Set<Watcher>();
+  private readonly queue: OutgoingResponse[] = [];
+  private readonly arrived = new WakeUp();
+  private readonly taken = new WakeUp();
+  private header: ResponseHeader | undefined;
+  private nextId = 0n;
+  /** The highest revision sent so far, in an event or as progress. `limit` is the highest revision that may currently be sent. */
+  private highest = 0;
+  private limit = Infinity;
+  private isProgressDue = false;
+  private failure: { readonly error: unknown } | undefined;
+  private isOver = false;
+
+  constructor(shared: WatchOptions, context: CallContext) {
+    this.shared = shared;
+    this.context = context;
+    this.caller = getCaller(context);
+    this.memory = shared.memoryByConnection.get(context.remote) ?? new WatchMemory();
+  }
+
+  async *responses(requests: AsyncIterable<WatchRequest>): AsyncGenerator<OutgoingResponse> {
+    const { signal, remote } = this.context;
+    this.shared.memoryByConnection.set(remote, this.memory);
+    this.memory.countStream(1);
+    const stopListening = onAbort(signal, () => this.fail(abortErrorOr(signal, status.WatchCanceled)));
+    // If the client requires a leader, end its stream when no member is reachable. The client can then resume on this proxy or on another
+    // endpoint.
+    const stopMonitoring =
+      getForwardableMetadata(this.context)["hasleader"] === "true"
+        ? this.shared.feeds.members.onAllUnreachable(() => this.fail(unavailable("no member is reachable")))
+        : undefined;
+    this.read(requests).catch((error: unknown) => this.fail(error));
+    try {
+      for (;;) {
+        if (this.queue.length === 0 && this.failure === undefined) this.queueNextUpdate();
+        const response = this.queue.shift();
+        if (response !== undefined) {
+          this.taken.wake();
+          yield response;
+        } else if (this.failure === undefined) await this.arrived.wait();
+        else throw this.failure.error;
+      }
+    } finally {
+      stopListening();
+      stopMonitoring?.();
+      this.isOver = true;
+      for (const watcher of this.watchers.values()) this.remove(watcher);
+      this.memory.countStream(-1);
+      if (this.memory.bytes === 0) this.shared.memoryByConnection.delete(remote);
+      this.taken.wake();
+    }
+  }
+
+  private fail(error: unknown): void {
+    this.failure ??= { error };
+    this.arrived.wake();
+  }
+
+  private send(response: Partial<WatchResponse>): void {
+    this.queue.push({ ...emptyResponse, ...response });
+    this.arrived.wake();
+  }
+
+  /** Handles requests sequentially, to keep the responses in order. The watchers continue after the client half-closes the stream. */
+  private async read(requests: AsyncIterable<WatchRequest>): Promise<void> {
+    for await (const { requestUnion: request } of requests) {
+      if (request?.$case === "createRequest") await this.create(request.value);
+      else if (request?.$case === "cancelRequest") this.cancel(request.value.watchId);
+      else if (request?.$case === "progressRequest") await this.requestProgress();
+      while (!this.isOver && (this.queue.length >= queuedResponsesMax || this.isProgressDue)) await this.taken.wait();
+      if (this.isOver) return;
+    }
+  }
+
+  private async create(request: WatchCreateRequest): Promise<void> {
+    const { feeds, enter } = this.shared;
+    const { caller } = this;
+    const shape = toShape(enter(request));
+    // Check the memory limit here as well as below, because `feeds.check` opens a feed.
+    if (!this.memory.fits(shape)) return this.refuse(tooManyWatchesReason);
+    const response = await feeds.check(shape, caller, request.startRevision);
+    const { header } = response;
+    this.header = header;
+    if (response.canceled) return this.send(response);
+    if (request.startRevision < -1n) {
+      // Old etcd versions accept a start revision below -1, which the SDK uses to verify their progress notifications. Reject the watch, so
+      // that the SDK skips this verification for the proxy.
+      return this.refuse(status.Compacted.message);
+    }
+    const revision = Number(header?.revision ?? 0n);
+    const start = request.startRevision < 0n ? 1 : Number(request.startRevision);
+    const mayShare = start === 0 || start > revision || (await feeds.mayShare(shape, caller, start));
+    if (this.isOver) return;
+    const cancelReason = this.rejectionReason(request.watchId, shape);
+    if (cancelReason !== undefined) return this.refuse(cancelReason);
+    const watcher = this.add(request.watchId === 0n ? this.nextFreeId() : request.watchId, shape);
+    const { progressNotify } = request;
+    const onUpdate = (): void => this.wake(watcher);
+    this.send({ header, watchId: watcher.id, created: true });
+    watcher.subscription = new Subscription(feeds, {
+      shape,
+      caller,
+      start,
+      revision,
+      progressNotify,
+      mayShare,
+      servesClient: true,
+      memory: this.memory,
+      onUpdate,
+    });
+    onUpdate();
+  }
+
+  private rejectionReason(id: bigint, shape: Shape): string | undefined {
+    if (id === allWatchersId || (id !== 0n && this.watchers.has(id))) return watchCancelReason.duplicateId;
+    return this.memory.fits(shape) ? undefined : tooManyWatchesReason;
+  }
+
+  private refuse(cancelReason: string): void {
+    const header = this.header ?? this.shared.feeds.members.header ?? ResponseHeader.create();
+    this.send({ header, watchId: allWatchersId, created: true, canceled: true, cancelReason });
+  }
+
+  /** Returns the next id, skipping ids that the client chose. Generated ids are never reused. */
+  private nextFreeId(): bigint {
+    while (this.watchers.has(this.nextId)) this.nextId += 1n;
+    return this.nextId++;
+  }
+
+  private add(id: bigint, shape: Shape): Watcher {
+    const watcher = { id, shape, idField: encodeFields({ watchId: id }), subscription: undefined };
+    this.watchers.set(id, watcher);
+    this.memory.countWatcher(shape, 1);
+    return watcher;
+  }
+
+  private remove(watcher: Watcher): void {
+    watcher.subscription?.close();
+    this.watchers.delete(watcher.id);
+    this.ready.delete(watcher);
+    this.memory.countWatcher(watcher.shape, -1);
+  }
+
+  private cancel(watchId: bigint): void {
+    const watcher = this.watchers.get(watchId);
+    if (watcher === undefined) return;
+    const headers = [this.header, watcher.subscription?.feed.header, this.shared.feeds.members.header];
+    const header = headers.reduce((one, other) => ((other?.revision ?? 0n) > (one?.revision ?? 0n) ? other : one));
+    this.remove(watcher);
+    this.send({ header, watchId, canceled: true });
+  }
+
+  private wake(watcher: Watcher): void {
+    this.ready.add(watcher);
+    this.arrived.wake();
+  }
+
+  private subscriptions(): readonly Subscription[] {
+    return [...this.watchers.values()].flatMap(({ subscription }) => subscription ?? []);
+  }
+
+  /**
+   * Handles a progress request. Clients resume after the revision in a progress notification. Every watcher must therefore have reached
+   * that revision, and no event already sent may have a higher revision. Feeds advance independently, so events are held back until the
+   * revision is known. As in etcd, the request may get no response.
+   */
+  private async requestProgress(): Promise<void> {
+    const feeds = new Set(this.subscriptions().map(({ feed }) => feed));
+    if (feeds.size === 0) return;
+    if (feeds.size > 1) this.holdAbove(this.highest);
+    const timer = after(holdMsMax, () => this.holdAbove(Infinity));
+    const responded = await Promise.all([...feeds].map((feed) => feed.progress()));
+    timer.cancel();
+    const subscriptions = this.subscriptions();
+    const revision = subscriptions.reduce((lowest, { feed }) => Math.min(lowest, feed.through), Infinity);
+    const canReport = subscriptions.length > 0 && revision >= this.highest && !responded.includes(false);
+    this.isProgressDue = canReport;
+    this.holdAbove(canReport ? revision : Infinity);
+  }
+
+  private holdAbove(revision: number): void {
+    this.limit = revision;
+    for (const watcher of this.watchers.values()) this.ready.add(watcher);
+    this.arrived.wake();
+  }
+
+  /** Queues the next update, if there is one. */
+  private queueNextUpdate(): void {
+    for (const watcher of this.ready) {
+      this.ready.delete(watcher);
+      const update = watcher.subscription?.take(this.limit);
+      if (update !== undefined) return this.deliver(watcher, update);
+    }
+    if (!this.isProgressDue) return;
+    const revision = this.limit;
+    const subscriptions = this.subscriptions();
+    const header = headerAt(subscriptions[0]?.feed.header, revision);
+    const isReached = subscriptions.every((subscription) => subscription.hasReached(revision));
+    if (isReached && subscriptions.length > 0) this.send({ header, watchId: allWatchersId });
+    this.isProgressDue = false;
+    this.holdAbove(Infinity);
+    this.taken.wake();
+  }
+
+  private deliver(watcher: Watcher, update: WatchUpdate): void {
+    const { id: watchId, subscription } = watcher;
+    switch (update.kind) {
+      case "events":
+        this.highest = Math.max(this.highest, update.batches.at(-1)?.last ?? 0);
+        this.queueEvents(watcher, update.batches, update.header);
+        this.ready.add(watcher);
+        return;
+      case "progress":
+        this.highest = Math.max(this.highest, update.revision);
+        return this.send({ header: headerAt(update.header, update.revision), watchId });
+      case "compacted":
+        subscription?.close();
+        watcher.subscription = undefined;
+        return this.send({ ...update.response, watchId });
+      case "failed":
+        return this.fail(update.error);
+    }
+  }
+
+  /**
+   * Queues events for one watcher. Only the watch id differs between watchers, so the header and the events are encoded once and shared.
+   */
+  private queueEvents({ idField }: Watcher, batches: readonly Batch[], header: ResponseHeader | undefined): void {
+    const head = headerField(header);
+    for (const batch of batches) {
+      if (!delivered.has(batch)) delivered.add(batch);
+      else for (const { length } of batch.parts) this.shared.sharedEvents.inc(length);
+    }
+    const parts = batches.length === 1 ? (batches[0]?.parts.map(encodeEventsCached) ?? []) : [concatBatches(batches)];
+    for (const [at, events] of parts.entries()) {
+      this.queue.push(
+        new Encoded(at < parts.length - 1 ? [head, idField, fragmentField, events] : [head, idField, events]),
+      );
+    }
+  }
+}
+
+/** The result of the last `concatBatches` call. Watchers usually fall behind together, so consecutive calls often have the same batches. */
+let lastJoined: { readonly batches: readonly Batch[]; readonly bytes: Uint8Array } | undefined;
+
+/**
+ * Concatenates the encoded batches into one buffer. Otherwise each batch would become a separate HTTP/2 frame, and the per-frame cost for
+ * the client exceeds the cost of the bytes.
+ */
+function concatBatches(batches: readonly Batch[]): Uint8Array {
+  const known = lastJoined?.batches;
+  if (
+    lastJoined === undefined ||
+    known?.length !== batches.length ||
+    known.some((batch, at) => batch !== batches[at])
+  ) {
+    lastJoined = { batches, bytes: Buffer.concat(batches.flatMap(({ parts }) => parts.map(encodeEventsCached))) };
+  }
+  return lastJoined.bytes;
+}
+
+const emptyResponse = WatchResponse.create();
+const fragmentField = encodeFields({ fragment: true });
+const headerFields = new WeakMap<ResponseHeader, Uint8Array>();
+/** Batches that have been sent to at least one client. */
+const delivered = new WeakSet<Batch>();
+
+function encodeFields(fields: Partial<WatchResponse>): Uint8Array {
+  return Uint8Array.from(encoded((writer) => WatchResponse.encode({ ...emptyResponse, ...fields }, writer)));
+}
+
+function headerField(header: ResponseHeader = ResponseHeader.create()): Uint8Array {
+  let field = headerFields.get(header);
+  if (field === undefined) headerFields.set(header, (field = encodeFields({ header })));
+  return field;
+}
+
+function headerAt(header: ResponseHeader | undefined, revision: number): ResponseHeader {
+  return { ...(header ?? ResponseHeader.create()), revision: BigInt(revision) };
+}

@@ -1,0 +1,371 @@
+/** A gRPC call on one HTTP/2 stream: the handler's context, incoming and outgoing messages, the deadline and the final status. */
+
+import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
+import { InvariantError } from "../../base/invariant.js";
+import { timerMsMax } from "../../base/timers.js";
+import {
+  type Codec,
+  encodeFrame,
+  frameChunks,
+  frameHeaderBytes,
+  MessageReader,
+  okStatus,
+  parseMetadata,
+  parseTimeoutMs,
+  responseFields,
+  statusFields,
+} from "../../grpc/frames.js";
+import type { ParsedHeaders } from "../../http2/headers.js";
+import type { Stream, StreamListener } from "../../http2/stream.js";
+import type { CallContext } from "../api/types.js";
+import type { MethodCounts } from "./metrics.js";
+import type { CallHost, Method } from "./types.js";
+
+/**
+ * The stream operations that a call uses. A gRPC call has an HTTP/2 stream. The JSON gateway supplies its own implementation, so that its
+ * calls get the same checks, metrics and limits as gRPC calls.
+ */
+export type CallStream = Pick<
+  Stream,
+  "isOver" | "hasBackpressure" | "listen" | "pause" | "resume" | "respond" | "write" | "end"
+>;
+
+/** A new stream and its request headers. */
+export interface IncomingStream extends ParsedHeaders {
+  readonly stream: CallStream;
+}
+
+/** Consumes the client's messages. */
+export interface Receiver {
+  /** Handles a complete message. Throwing a WireError fails the call. */
+  message(bytes: Uint8Array): void;
+  /** Called when the client half-closes the stream, possibly in the middle of a message. */
+  end(where: "between messages" | "within a message"): void;
+  /** Called when the call is aborted. */
+  abort(reason: WireError): void;
+}
+
+/**
+ * Minimum size of a response that counts against the connection's memory limit. The limit on concurrent calls already bounds the memory of
+ * smaller responses.
+ */
+const largeResponseBytes = 4 * 1024;
+
+/**
+ * Extra time after the client's deadline before the server ends a call, so that the client's own timer fires first. If etcd's Go client
+ * receives DEADLINE_EXCEEDED before its timer fires, it retries a write that may have been applied. The client's timer can be late on a
+ * busy machine, and its clock can run slower than the server's.
+ */
+const graceMs = (timeoutMs: number): number => 50 + timeoutMs / 1000;
+
+export class Call implements CallContext, StreamListener {
+  private readonly incoming: IncomingStream;
+  private readonly host: CallHost;
+  private readonly method: Method;
+  private readonly counts: MethodCounts;
+  private readonly reader: MessageReader;
+  private readonly startedMs: number;
+  private receiver: Receiver | undefined;
+  private knownMetadata: ReadonlyMap<string, readonly string[]> | undefined;
+  private controller: AbortController | undefined;
+  private abortReason: WireError | undefined;
+  private cancelDeadline: (() => void) | undefined;
+  /**
+   * Request bytes of this call that count against the connection's memory limit. `waitingBytes` is the part that belongs to a queued
+   * request.
+   */
+  private chargedBytes = 0;
+  private waitingBytes = 0;
+  private wasDequeued = false;
+  private whenDrained: (() => void) | undefined;
+  private responding = false;
+  /** Whether the handler has paused delivery of requests. */
+  private isPaused = false;
+  private hasEnded = false;
+
+  constructor(incoming: IncomingStream, host: CallHost, method: Method) {
+    this.incoming = incoming;
+    this.host = host;
+    this.method = method;
+    const counts = host.metrics.of(method);
+    this.counts = counts;
+    const encoding = incoming.headers["grpc-encoding"];
+    this.reader = new MessageReader({
+      encoding: typeof encoding === "string" ? encoding : undefined,
+      bytesMax: host.messageBytesMax,
+    });
+    this.startedMs = counts.handlingSeconds === undefined ? 0 : host.clock.monotonicMs();
+    counts.started += 1;
+    host.callStarted(this);
+  }
+
+  /** Whether the call has a final status or the client has disconnected. */
+  get finished(): boolean {
+    return this.hasEnded;
+  }
+
+  /** Whether this is a streaming call, which may run indefinitely. */
+  get streaming(): boolean {
+    return this.method.kind !== "unary";
+  }
+
+  get metadata(): ReadonlyMap<string, readonly string[]> {
+    this.knownMetadata ??= parseMetadata(this.incoming.rawHeaders);
+    return this.knownMetadata;
+  }
+
+  /** Returns the first value of a metadata key. Avoids building the metadata map if the key is absent. */
+  firstMetadata(key: string): string | undefined {
+    return this.incoming.headers[key] === undefined ? undefined : this.metadata.get(key)?.[0];
+  }
+
+  get userAgent(): string {
+    return this.incoming.headers["user-agent"] ?? "";
+  }
+
+  /** Created lazily, since most handlers never use the signal. */
+  get signal(): AbortSignal {
+    if (this.controller === undefined) {
+      this.controller = new AbortController();
+      if (this.abortReason !== undefined) this.controller.abort(this.abortReason);
+    }
+    return this.controller.signal;
+  }
+
+  get isAborted(): boolean {
+    return this.abortReason !== undefined;
+  }
+
+  get remote(): string {
+    return this.host.remote;
+  }
+
+  get certificateName(): string | undefined {
+    return this.host.certificateName;
+  }
+
+  /** Starts delivering the client's messages to `receiver`, and starts the deadline timer. */
+  receive(receiver: Receiver): void {
+    this.receiver = receiver;
+    const { stream, headers } = this.incoming;
+    stream.listen(this);
+    const timeout = headers["grpc-timeout"];
+    if (typeof timeout === "string") this.startDeadline(parseTimeoutMs(timeout) ?? timerMsMax);
+  }
+
+  onData(chunk: Buffer): void {
+    if (this.hasEnded) return;
+    this.reader.push(chunk);
+    this.deliver();
+  }
+
+  onEnd(): void {
+    if (!this.hasEnded) this.receiver?.end(this.reader.bufferedBytes === 0 ? "between messages" : "within a message");
+  }
+
+  onDrain(): void {
+    this.whenDrained?.();
+  }
+
+  onClose(): void {
+    if (this.hasEnded) return;
+    this.settle(status.Canceled);
+    this.notifyAborted(status.Canceled);
+  }
+
+  pause(): void {
+    this.isPaused = true;
+    this.incoming.stream.pause();
+  }
+
+  resume(): void {
+    this.isPaused = false;
+    // Deliver buffered requests before resuming the stream: a single frame may hold thousands, which can pause the call again.
+    this.deliver();
+    if (!this.isPaused) this.incoming.stream.resume();
+  }
+
+  /** Sends one message of a stream. Returns false under backpressure: await {@link drained} before sending the next. */
+  send<Message>(codec: Codec<Message>, message: Message): boolean {
+    if (this.gone) return true;
+    const frame = this.frame(codec, message);
+    this.respond();
+    return this.incoming.stream.write(frame, this.trackResponse(frame));
+  }
+
+  /** {@link send} for a message that is already encoded. */
+  sendEncoded(chunks: readonly Uint8Array[]): boolean {
+    if (this.gone) return true;
+    const frame = frameChunks(chunks);
+    this.count(frame.reduce((sum, { length }) => sum + length, 0));
+    this.respond();
+    return frame.map((chunk) => this.incoming.stream.write(chunk, this.trackResponse(chunk))).at(-1) ?? true;
+  }
+
+  /** Resolves when more can be sent or the call has ended. */
+  drained(): Promise<void> {
+    if (this.hasEnded || !this.incoming.stream.hasBackpressure) return Promise.resolve();
+    return new Promise((resolve) => {
+      this.whenDrained = resolve;
+    });
+  }
+
+  /** Sends the single response and ends the call with OK. */
+  finishWith<Message>(codec: Codec<Message>, message: Message): void {
+    if (this.gone) return; // counted as cancelled when the stream closes
+    const frame = this.frame(codec, message);
+    this.respond();
+    this.settle(okStatus);
+    const { stream } = this.incoming;
+    stream.write(frame, this.trackResponse(frame));
+    stream.end(statusFields(okStatus));
+  }
+
+  /** {@link finishWith} for a message that is already encoded. */
+  finishWithEncoded(chunks: readonly Uint8Array[]): void {
+    if (this.gone) return;
+    const frame = frameChunks(chunks);
+    this.count(frame.reduce((sum, { length }) => sum + length, 0));
+    this.respond();
+    this.settle(okStatus);
+    const { stream } = this.incoming;
+    for (const chunk of frame) stream.write(chunk, this.trackResponse(chunk));
+    stream.end(statusFields(okStatus));
+  }
+
+  /** Ends the call with a status. Does nothing if the call has already ended. */
+  finish(wireStatus: WireStatus): void {
+    if (this.hasEnded) return;
+    this.settle(wireStatus);
+    const { stream } = this.incoming;
+    if (this.responding) stream.end(statusFields(wireStatus));
+    else stream.respond([...responseFields, ...statusFields(wireStatus)], "end of stream");
+  }
+
+  /** Ends the call with an error. A WireError is sent unchanged; any other error is a server bug and becomes UNKNOWN. */
+  fail(error: unknown): void {
+    if (error instanceof WireError) return this.finish(error);
+    if (error instanceof InvariantError) this.host.onFatal(error);
+    this.host.logger.error("gRPC call failed with an unexpected error", {
+      ...this.counts.labels,
+      error: describe(error),
+    });
+    this.finish(unknownStatus(error));
+  }
+
+  /** Ends the call early and notifies the handler. */
+  abort(wireStatus: WireStatus): void {
+    if (this.hasEnded) return;
+    this.finish(wireStatus);
+    this.notifyAborted(wireStatus);
+  }
+
+  /** Counts a handler as running. Call the returned function when the handler finishes. */
+  trackHandler(): () => void {
+    return this.host.load.trackHandler();
+  }
+
+  /** Whether the client has too many unread responses for another request to be handled. */
+  get mustWait(): boolean {
+    return this.host.load.full;
+  }
+
+  /** Queues a request of `requestBytes` bytes until the client has read its responses. Rejects if too many bytes are queued. */
+  async waitForCapacity(requestBytes: number): Promise<void> {
+    const { load } = this.host;
+    this.waitingBytes = requestBytes;
+    this.setChargedBytes(this.chargedBytes + requestBytes);
+    await load.waitForCapacity();
+    this.waitingBytes = 0;
+    if (this.hasEnded) return load.next();
+    this.setChargedBytes(this.chargedBytes - requestBytes);
+    this.wasDequeued = true;
+  }
+
+  private deliver(): void {
+    if (this.hasEnded) return;
+    const { reader } = this;
+    try {
+      for (let bytes = reader.next(); bytes !== undefined; bytes = this.isPaused ? undefined : reader.next()) {
+        this.counts.received += 1;
+        this.host.metrics.receivedBytes.inc(bytes.length);
+        this.receiver?.message(bytes);
+        if (this.hasEnded) return;
+      }
+      reader.detach();
+      this.setChargedBytes(this.waitingBytes + reader.bufferedBytes);
+    } catch (error) {
+      this.host.metrics.countReceiveFailure(this.method);
+      this.fail(error);
+      this.notifyAborted(error instanceof WireError ? error : unknownStatus(error));
+    }
+  }
+
+  private setChargedBytes(bytes: number): void {
+    const more = bytes - this.chargedBytes;
+    this.chargedBytes = bytes;
+    if (more !== 0) this.host.load.chargeRequest(more);
+  }
+
+  /** Counts a response against the connection's memory limit. Returns a callback to run when the response has been sent or dropped. */
+  private trackResponse({ length }: Uint8Array): (() => void) | undefined {
+    if (length < largeResponseBytes) return undefined;
+    this.host.load.chargeResponse(length);
+    return () => this.host.load.releaseResponse(length);
+  }
+
+  private get gone(): boolean {
+    return this.hasEnded || this.incoming.stream.isOver;
+  }
+
+  private respond(): void {
+    if (this.responding) return;
+    this.responding = true;
+    this.incoming.stream.respond(responseFields);
+  }
+
+  private settle(wireStatus: WireStatus): void {
+    this.hasEnded = true;
+    this.cancelDeadline?.();
+    this.whenDrained?.();
+    this.setChargedBytes(0); // cannot throw
+    const { handled, handlingSeconds } = this.counts;
+    handled[wireStatus.code] = (handled[wireStatus.code] ?? 0) + 1;
+    handlingSeconds?.observe((this.host.clock.monotonicMs() - this.startedMs) / 1000);
+    this.host.callEnded(this);
+    if (this.wasDequeued) this.host.load.next();
+  }
+
+  private frame<Message>(codec: Codec<Message>, message: Message): Uint8Array {
+    const frame = encodeFrame(codec, message);
+    this.count(frame.length);
+    return frame;
+  }
+
+  private count(frameBytes: number): void {
+    this.counts.sent += 1;
+    this.host.metrics.sentBytes.inc(frameBytes - frameHeaderBytes);
+  }
+
+  private startDeadline(timeoutMs: number): void {
+    if (timeoutMs >= timerMsMax) return;
+    // The deadline expired before any work started, so a retry is safe.
+    if (timeoutMs <= 0) return this.abort(status.ContextDeadlineExceeded);
+    const endMs = timeoutMs + graceMs(timeoutMs);
+    this.cancelDeadline = this.host.clock.after(endMs, () => this.abort(status.ContextDeadlineExceeded));
+  }
+
+  private notifyAborted(wireStatus: WireStatus): void {
+    this.abortReason = new WireError(wireStatus);
+    this.controller?.abort(this.abortReason);
+    this.receiver?.abort(this.abortReason);
+  }
+}
+
+function unknownStatus(error: unknown): WireStatus {
+  return { code: Code.UNKNOWN, message: error instanceof Error ? error.message : String(error) };
+}
+
+function describe(error: unknown): string {
+  return error instanceof Error ? (error.stack ?? error.message) : String(error);
+}

@@ -1,0 +1,124 @@
+/** Maintenance of a stopped member's data: schema downgrade for an older litecd, and defragmentation. */
+import { setTimeout as pause } from "node:timers/promises";
+import {
+  compareVersions,
+  memberVersion,
+  serverVersion,
+  storageVersionFor,
+  versionForClients,
+  versionFromClient,
+} from "../../base/versions.js";
+import { openLogDatabase, openLogStore } from "../raft-log/log-store.js";
+import type { LogStore } from "../raft-log/types.js";
+import { removeStrayStateFiles } from "../sqlite/data-directory-files.js";
+import { downgradeFile } from "../sqlite/migrate-file.js";
+import { StorageRefused } from "../sqlite/storage-errors.js";
+import { readStateSummary } from "../state/inspect-state-file.js";
+import { defragState, openState, stateBootstrapFromLog } from "../state/open-state.js";
+import { dropNewerCommands } from "../state/rewrite-log.js";
+import { stateSchema } from "../state/schema.js";
+import { currentStateFile } from "./directory-lock.js";
+import { memberDirectory, OfflineRefused } from "./snapshot-files.js";
+import { readState } from "./snapshot-status.js";
+
+/**
+ * Downgrades the files in a member directory to the format that `release` (x.y or x.y.z) reads. Does nothing if `release` is the current
+ * version or later. If the downgrade is interrupted, the current version can still open the files. Throws StorageRefused or StorageFailure.
+ *
+ * A member calls this function on every clean shutdown. If the member was killed instead, the operator must start and stop it again, or run
+ * `litectl utl migrate`.
+ */
+export function downgradeMemberFiles(release: string, dir: string): void {
+  if (compareVersions(release, memberVersion) >= 0) return;
+  downgradeUnderLock(release, dir, () => undefined);
+}
+
+/**
+ * Locks the directory, calls `check` with the state file's path, and then downgrades the files. `check` may throw to prevent the downgrade.
+ * The lock is held throughout.
+ */
+function downgradeUnderLock(release: string, dir: string, check: (stateFile: string) => void): void {
+  const database = openLogDatabase({ dir });
+  let log: LogStore | undefined;
+  try {
+    const state = currentStateFile(database, dir);
+    check(state);
+    log = openLogStore({ dir }, database);
+    dropNewerCommands(log, readStateSummary(state)?.appliedIndex ?? 0);
+    downgradeFile(release, state, stateSchema);
+    database.downgradeTo(release);
+  } finally {
+    (log ?? database).close();
+  }
+}
+
+/** The `memberVersion` of the earliest litecd releases. Files can be downgraded to this version or any later version. */
+const firstRelease = "3.7.0";
+
+/**
+ * Downgrades a data directory for `litectl utl migrate`, and returns the resulting storage version as x.y.z. `release` is the target
+ * version in the x.y form that clients see.
+ *
+ * Throws OfflineRefused if the directory has no litecd data or no such litecd version exists. Also throws if the cluster version is newer
+ * than `release`, because a member of that release could not join the cluster.
+ */
+export function migrateDirectory(dataDir: string, release: string): string {
+  const dir = memberDirectory(dataDir);
+  const target = versionFromClient(release);
+  const exists =
+    target !== undefined && compareVersions(firstRelease, target) <= 0 && compareVersions(target, memberVersion) <= 0;
+  if (!exists) {
+    const known = `storage versions ${versionForClients(firstRelease)} to ${serverVersion}`;
+    throw new OfflineRefused("unsupported", `cannot migrate to ${release}: litecd's SQLite store supports ${known}`);
+  }
+  if (compareVersions(target, memberVersion) < 0)
+    downgradeUnderLock(target, dir, (state) => assertClusterNotNewer(state, target, release));
+  return storageVersionFor(target);
+}
+
+function assertClusterNotNewer(stateFile: string, target: string, release: string): void {
+  const clusterVersion = readState(stateFile, (reader) => reader.clusterVersion());
+  if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return;
+  const problem = `the cluster version is ${versionForClients(clusterVersion)}, so a ${release} member cannot join`;
+  throw new OfflineRefused("unsupported", `${problem}: enable a downgrade first (litectl downgrade enable)`);
+}
+
+const retryMs = 100;
+
+/**
+ * Defragments a stopped member's state in the same way as a running member does. The state is copied to a new file without free pages, and
+ * the Raft log is pointed at that file. Waits up to `waitMs` if a member has the directory open.
+ *
+ * Rejects with OfflineRefused, StorageRefused (`inUse`), StorageFailure or ExportFailed. After a rejection, either nothing has changed or
+ * the message says how to repair the directory.
+ */
+export async function defragDirectory(dataDir: string, { waitMs }: { readonly waitMs: number }): Promise<void> {
+  const dir = memberDirectory(dataDir);
+  const log = await openWhenUnlocked(() => openLogStore({ dir }), waitMs);
+  try {
+    const { stateFile, identity } = log.initial;
+    removeStrayStateFiles(dir, stateFile);
+    const bootstrap = stateBootstrapFromLog(log.initial);
+    const state = openState({ dir, file: stateFile, clusterId: identity.clusterId, bootstrap });
+    try {
+      defragState(state, log, dir);
+    } finally {
+      state.close();
+    }
+  } finally {
+    log.close();
+  }
+}
+
+async function openWhenUnlocked(open: () => LogStore, waitMs: number): Promise<LogStore> {
+  const endMs = performance.now() + waitMs;
+  for (;;) {
+    try {
+      return open();
+    } catch (error) {
+      const isBusy = error instanceof StorageRefused && error.reason === "inUse";
+      if (!isBusy || performance.now() >= endMs) throw error;
+    }
+    await pause(Math.min(retryMs, Math.max(1, endMs - performance.now())));
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * The data directory that a snapshot restore creates. The directory is locked as soon as its first file exists, and is removed if the
+ * restore fails.
+ */
+import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { logFile, openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
+import type { Bootstrap } from "../raft-log/types.js";
+import { linkLog } from "../raft-log/wal-directory.js";
+import { createDirectory } from "../sqlite/data-directory-files.js";
+import type { Database } from "../sqlite/database.js";
+import { isSystemError } from "../sqlite/system-errors.js";
+import { OfflineRefused } from "./snapshot-files.js";
+
+export interface NewDirectoryPaths {
+  /** Created if it is missing; must be empty. */
+  readonly dataDir: string;
+  /** Directory for the Raft log, if separate from the data directory. Must not exist. */
+  readonly walDir: string | undefined;
+}
+
+export class NewDirectory {
+  /** The member directory. */
+  readonly dir: string;
+  readonly #paths: NewDirectoryPaths;
+  /** Directories that did not exist before, innermost first. */
+  readonly #created: readonly string[];
+  #log: Database | undefined;
+
+  /** Changes nothing yet. Throws OfflineRefused if the data directory is not empty or the WAL directory exists. */
+  constructor(paths: NewDirectoryPaths) {
+    const { dataDir, walDir } = paths;
+    if (existsSync(dataDir) && !isEmptyDirectory(dataDir)) throw notEmptyError(dataDir);
+    if (walDir !== undefined && existsSync(walDir)) {
+      throw new OfflineRefused("path", `wal-dir ${JSON.stringify(walDir)} exists`);
+    }
+    this.dir = join(dataDir, "member");
+    this.#paths = paths;
+    this.#created = [...(walDir === undefined ? [] : [walDir]), this.dir, dataDir].filter((path) => !existsSync(path));
+  }
+
+  /**
+   * Creates the directory with an empty Raft log, and locks the directory by keeping that log open. Throws if a member has started in the
+   * directory since the constructor ran.
+   */
+  lock(): void {
+    const { dataDir, walDir } = this.#paths;
+    createDirectory(this.dir);
+    if (walDir !== undefined) linkLog(this.dir, walDir);
+    const log = openLogDatabase({ dir: this.dir });
+    if (existsSync(join(this.dir, sentinelFile))) {
+      log.close();
+      throw notEmptyError(dataDir);
+    }
+    this.#log = log;
+  }
+
+  /** Writes the member's identity and releases the lock. A directory without an identity is never treated as a member. */
+  finish(bootstrap: Bootstrap): void {
+    openLogStore({ dir: this.dir, bootstrap }, this.#log).close();
+  }
+
+  /** Deletes the files that were written under the lock. Then deletes the directories that this restore created, if they are empty. */
+  discard(): void {
+    const { walDir } = this.#paths;
+    if (this.#log !== undefined) {
+      for (const name of readdirSync(this.dir)) if (!name.startsWith(logFile)) rmSync(join(this.dir, name));
+      // Windows cannot delete an open file, so close the log first. Other systems keep the lock until the log is deleted.
+      if (process.platform === "win32") this.#log.abandon();
+      if (walDir !== undefined) removeLog(walDir);
+      removeLog(this.dir);
+      this.#log.abandon();
+    }
+    for (const path of this.#created) removeIfEmpty(path);
+  }
+}
+
+/** Deletes the Raft log. Its SQLite WAL is deleted first, because a member may recreate both files as soon as raft.db is gone. */
+function removeLog(dir: string): void {
+  for (const name of [`${logFile}-wal`, logFile]) rmSync(join(dir, name), { force: true });
+}
+
+function removeIfEmpty(path: string): void {
+  if (isEmptyDirectory(path)) rmdirSync(path);
+}
+
+function isEmptyDirectory(path: string): boolean {
+  try {
+    return readdirSync(path).length === 0;
+  } catch (error) {
+    // The path is missing, is a file, or is not readable.
+    if (isSystemError(error)) return false;
+    throw error;
+  }
+}
+
+function notEmptyError(dataDir: string): OfflineRefused {
+  return new OfflineRefused("path", `data-dir ${JSON.stringify(dataDir)} not empty or could not be read`);
+}

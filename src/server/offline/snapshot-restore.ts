@@ -1,0 +1,160 @@
+/** Snapshot restore: creates the data directory for one member of a new cluster, with the snapshot's keys, leases and users. */
+import { existsSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { setImmediate as nextTick } from "node:timers/promises";
+import { compareVersions, serverVersion } from "../../base/versions.js";
+import { computeClusterId, computeMemberId } from "../config/bootstrap-checks.js";
+import type { InitialMember } from "../config/config.js";
+import { restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
+import type { Bootstrap } from "../raft-log/types.js";
+import { firstStateFile, syncDirectory } from "../sqlite/data-directory-files.js";
+import { copyWal } from "../sqlite/read-offline.js";
+import { findDamage, migrateStateFile } from "../state/inspect-state-file.js";
+import { RevisionLimit, restoreState } from "../state/restore-and-import.js";
+import type { Member } from "../state/types.js";
+import { lockContainingDirectory } from "./directory-lock.js";
+import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd-backend.js";
+import { NewDirectory } from "./restore-directory.js";
+import { assertLitecdFile, copyDatabase, hasDigest, isBboltFile, OfflineRefused } from "./snapshot-files.js";
+import { damagedError } from "./snapshot-status.js";
+
+export interface RestoreOptions {
+  /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
+  readonly snapshot: string;
+  /** Created if it is missing; must be empty. */
+  readonly dataDir: string;
+  /** Directory for the Raft log, if separate from the data directory. Must not exist. */
+  readonly walDir: string | undefined;
+  /** All members of the new cluster. */
+  readonly initialCluster: readonly InitialMember[];
+  /** Name of the member to restore; must be in `initialCluster`. */
+  readonly name: string;
+  readonly clusterToken: string;
+  readonly hashCheck: "check" | "skip";
+  /** Amount to add to the revision. If not 0, all history is also marked as compacted. */
+  readonly bumpRevision: bigint;
+  /** Called with the number of bytes copied so far. */
+  readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
+  /** Aborts the restore. An aborted restore removes everything that it has written. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Identity of the restored member. */
+export interface Restored {
+  readonly clusterId: bigint;
+  readonly memberId: bigint;
+}
+
+/**
+ * Creates the data directory, and leaves nothing behind on failure. Every member of the new cluster must be restored from the same snapshot
+ * with the same flags. Rejects with OfflineRefused, StorageRefused, StorageFailure or a system error.
+ */
+export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
+  const target = new NewDirectory(options);
+  try {
+    await copyState(target, options);
+    return await restoreInto(target, options);
+  } catch (error) {
+    target.discard();
+    throw error instanceof RevisionLimit ? new OfflineRefused("unsupported", error.message, { cause: error }) : error;
+  }
+}
+
+/** Locks the new directory, and copies or converts the snapshot into its first state file. */
+async function copyState(target: NewDirectory, options: RestoreOptions): Promise<void> {
+  const { snapshot, hashCheck, signal } = options;
+  const path = join(target.dir, firstStateFile);
+  const onProgress = (doneBytes: number, totalBytes: number): void => {
+    signal?.throwIfAborted();
+    options.onProgress?.(doneBytes, totalBytes);
+  };
+  const prepare = (): string | undefined => {
+    const isEtcdSnapshot = isBboltFile(snapshot);
+    target.lock();
+    return isEtcdSnapshot ? undefined : path;
+  };
+  using _ = lockContainingDirectory(snapshot);
+  await copyDatabase({ from: snapshot, hashCheck, onProgress, prepare });
+  if (!existsSync(path)) {
+    return await withBackend(snapshot, (backend) =>
+      convert(backend, { dir: target.dir, file: firstStateFile, onProgress }),
+    );
+  }
+  // A file without a digest may be the state file of a killed member, whose newest commits are still in the WAL.
+  if (!hasDigest(statSync(snapshot).size)) copyWal(snapshot, path);
+  assertLitecdFile(path);
+}
+
+/**
+ * Rewrites the copied state for a member of the new cluster. The member's identity is written last, so that an interrupted restore is never
+ * mistaken for a member.
+ */
+async function restoreInto(target: NewDirectory, options: RestoreOptions): Promise<Restored> {
+  const { snapshot, bumpRevision, signal } = options;
+  const { dir } = target;
+  const { identity, members } = newCluster(options);
+  const path = join(dir, firstStateFile);
+  if (!migrateStateFile(path)) throw damagedError(snapshot);
+  // Check the file before rewriting it. Bumping the revision would hide one kind of damage: changes that are newer than the stored
+  // revision.
+  const why = findDamage(path);
+  if (why !== undefined) throw damagedError(snapshot, why);
+  await throwIfInterrupted(signal);
+  const digest = restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
+  writeOriginRecord(dir, { origin: restoredOrigin(digest) });
+  syncDirectory(dir);
+  await throwIfInterrupted(signal);
+  target.finish(restoredBootstrap(identity, members));
+  return identity;
+}
+
+/**
+ * Throws if the restore was aborted. Waits two event-loop iterations first, because an OS signal that arrived during synchronous work can
+ * take that long to be delivered.
+ */
+async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void> {
+  await nextTick();
+  await nextTick();
+  signal?.throwIfAborted();
+}
+
+/** Converts an etcd snapshot. A snapshot from a newer etcd is rejected, because the conversion could silently drop some of its data. */
+async function convert(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
+  const { storageVersion: version } = backend.meta;
+  if (version !== "" && compareVersions(majorMinor(version), majorMinor(serverVersion)) > 0) {
+    const limit = `this litectl supports snapshots of etcd ${majorMinor(serverVersion)} and older`;
+    throw new OfflineRefused("unsupported", `the snapshot has storage version ${version}; ${limit}`);
+  }
+  await convertBackend(backend, options);
+}
+
+/** Returns the x.y part of x.y.z. */
+function majorMinor(version: string): string {
+  return version.split(".", 2).join(".");
+}
+
+function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { identity: Restored; members: Member[] } {
+  const self = initialCluster.find((member) => member.name === name);
+  if (self === undefined) {
+    throw new OfflineRefused("unsupported", `${JSON.stringify(name)} is not a member of the initial cluster`);
+  }
+  const members = initialCluster.map(({ peerUrls }) => ({
+    id: computeMemberId(peerUrls, clusterToken),
+    name: "",
+    peerUrls,
+    clientUrls: [],
+    learner: false,
+  }));
+  const clusterId = computeClusterId(initialCluster, clusterToken);
+  return { identity: { clusterId, memberId: computeMemberId(self.peerUrls, clusterToken) }, members };
+}
+
+/**
+ * Returns the settings that bootstrap the Raft log. They are those of an initial member, except that the list of initial members is empty.
+ * With that list, a lost state file would be recreated from the log, and would lack the snapshot's keys.
+ */
+function restoredBootstrap(identity: Restored, members: readonly Member[]): Bootstrap {
+  const membership = { voters: members.map(({ id }) => id), learners: [] };
+  const createdSeconds = Math.floor(Date.now() / 1000);
+  return { kind: "initial", identity, membership, initialMembers: [], createdSeconds };
+}

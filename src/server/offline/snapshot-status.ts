@@ -1,0 +1,117 @@
+/** Offline inspection of a snapshot, state file or data directory: status, verification and HashKV. */
+import { existsSync, statSync } from "node:fs";
+import { basename, dirname } from "node:path";
+import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { storageVersionFor } from "../../base/versions.js";
+import { readOffline } from "../sqlite/read-offline.js";
+import { checkStateFile } from "../state/inspect-state-file.js";
+import { openStateReader } from "../state/reader.js";
+import { stateSchema } from "../state/schema.js";
+import type { HashResult, StateReader } from "../state/types.js";
+import { lockContainingDirectory, ReadLock } from "./directory-lock.js";
+import { backendStatus, type EtcdBackend, withBackend, withBackendReader } from "./etcd-backend.js";
+import {
+  assertLitecdFile,
+  copyDatabase,
+  etcdDatabasePath,
+  isBboltFile,
+  memberDirectory,
+  OfflineRefused,
+} from "./snapshot-files.js";
+
+/** Result of `snapshot status`. */
+export interface SnapshotStatus {
+  /** CRC-32C of the whole state. Equal states have equal hashes, regardless of file layout. */
+  readonly hash: number;
+  readonly revision: number;
+  /** Number of live keys. */
+  readonly keys: number;
+  /** Size of the database, excluding the trailing digest. */
+  readonly sizeBytes: number;
+  /** Storage version in etcd's numbering, x.y.z. */
+  readonly version: string;
+}
+
+/**
+ * Checks a snapshot, state file or etcd database and returns its status. For an etcd database, the result is the same as etcdutl's. The
+ * file is not modified. Rejects with OfflineRefused, StorageRefused, StorageFailure, or a system error if the file cannot be opened.
+ */
+export async function snapshotStatus(path: string): Promise<SnapshotStatus> {
+  if (!statSync(path).isDirectory() && isBboltFile(path)) return withBackend(path, etcdSnapshotStatus);
+  using _ = lockContainingDirectory(path);
+  assertLitecdFile(path);
+  return readOffline({ path, schema: stateSchema }, (current) => {
+    const checked = checkStateFile(current);
+    if (checked.kind === "refused") throw damagedError(path, checked.why);
+    return withStateReader(current, (reader) => ({
+      hash: reader.hashAll(),
+      revision: reader.revision(),
+      keys: reader.range(countAll).count,
+      sizeBytes: reader.size().allocatedBytes,
+      version: storageVersionFor(reader.clusterVersion()),
+    }));
+  });
+}
+
+/**
+ * Like {@link snapshotStatus}, but also verifies the trailing digest against the bytes on disk. Rejects with the same errors, or with the
+ * signal's reason.
+ */
+export async function verifySnapshot(path: string, signal?: AbortSignal): Promise<SnapshotStatus> {
+  const onProgress = (): void => signal?.throwIfAborted();
+  await copyDatabase({ from: path, hashCheck: "check", onProgress, prepare: () => undefined });
+  return snapshotStatus(path);
+}
+
+async function etcdSnapshotStatus(backend: EtcdBackend): Promise<SnapshotStatus> {
+  const { keys, ...status } = backendStatus(backend);
+  return { ...status, keys: keys ?? (await withBackendReader(backend, (reader) => reader.range(countAll).count)) };
+}
+
+/**
+ * Computes HashKV as the server does. `path` is a snapshot, a state file, an etcd database, or the data directory of a stopped member.
+ * Revision 0 means the latest revision. Rejects like {@link snapshotStatus}, or with WireError FutureRev or Compacted.
+ */
+export async function hashKvAt(path: string, revision: number): Promise<HashResult> {
+  const isDirectory = statSync(path).isDirectory();
+  if (isDirectory && !existsSync(etcdDatabasePath(path))) {
+    using lock = new ReadLock(memberDirectory(path));
+    return hashStateFile(lock.stateFile(), revision);
+  }
+  const file = isDirectory ? etcdDatabasePath(path) : path;
+  if (isBboltFile(file)) {
+    return withBackend(file, (backend) => withBackendReader(backend, (reader) => reader.hashKv(revision)));
+  }
+  using _ = lockContainingDirectory(file);
+  return hashStateFile(file, revision);
+}
+
+function hashStateFile(file: string, revision: number): HashResult {
+  assertLitecdFile(file);
+  return readState(file, (reader) => reader.hashKv(revision));
+}
+
+/**
+ * Reads a state file of any supported schema version. If the file is in a data directory, the caller must hold that directory's lock.
+ * Throws StorageRefused or StorageFailure.
+ */
+export function readState<T>(file: string, work: (reader: StateReader) => T): T {
+  return readOffline({ path: file, schema: stateSchema }, (current) => withStateReader(current, work));
+}
+
+/** Returns the error for a file that failed its integrity check. `why` is a clause such as "it is inconsistent: …". */
+export function damagedError(path: string, why = "it is damaged or not a state file"): OfflineRefused {
+  return new OfflineRefused("damaged", `snapshot file integrity check failed. ${path} cannot be used: ${why}`);
+}
+
+const everyKey = Uint8Array.of(0);
+const countAll = RangeRequest.fromPartial({ key: everyKey, rangeEnd: everyKey, countOnly: true });
+
+function withStateReader<T>(path: string, work: (reader: StateReader) => T): T {
+  const handle = openStateReader({ dir: dirname(path), file: basename(path) });
+  try {
+    return work(handle.reader);
+  } finally {
+    handle.close();
+  }
+}

@@ -1,0 +1,209 @@
+/**
+ * The client side of peer connections: dialing, peer URL parsing and unary RPCs. gRPC is implemented directly on HTTP/2, because a gRPC
+ * library takes twice the CPU time per message and each replicated put needs several messages.
+ */
+import { connect, type Socket } from "node:net";
+import { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import { PeerDefinition } from "../../../proto/gen/internal/raft.js";
+import { methodsOf } from "../../../proto/methods.js";
+import { Code, WireError } from "../../../proto/status.js";
+import { decodeUrlHost, withoutZone } from "../../base/ipv6-zones.js";
+import { encodeFrame } from "../../grpc/frames.js";
+import { ClientConnection } from "../../http2/client.js";
+import type { Stream } from "../../http2/stream.js";
+import { type Clock, systemClock } from "../runtime/clock.js";
+import type { PeerProtocol, TlsDialer } from "../tls/dialer.js";
+import { probeEtcdVersion } from "./etcd-probe.js";
+import { OutgoingCall } from "./grpc-call.js";
+import { helloHeaders } from "./handshake.js";
+
+export const methods = methodsOf(PeerDefinition);
+
+/** HTTP/2 flow control window. It allows 40 MB/s on a link with 100 ms of latency, where the default of 64 KiB would allow 640 KB/s. */
+export const flowControlWindowBytes = 4 * 1024 * 1024;
+/** Maximum total size of a call's headers. The longest header is the list of peer URLs. */
+export const headerListBytesMax = 64 * 1024;
+
+/** A connection that is open or still connecting. The code that opened it must close it. */
+export interface Connection {
+  /** Starts a call. Writes are buffered until the connection is open. Throws if the connection is closed. */
+  call(path: string, headers: Readonly<Record<string, string>>): Stream;
+  /** Closes the connection and aborts all calls. */
+  close(): void;
+}
+
+export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Connection {
+  const connection = new ClientConnection(dial(endpoint, dialer, "h2"), {
+    streamWindowBytes: flowControlWindowBytes,
+    connectionWindowBytes: flowControlWindowBytes,
+    headerListBytesMax,
+    // No action is needed here, because every call on the connection is notified when the connection closes.
+    onClose: () => undefined,
+  });
+  const pseudoHeaders = {
+    ":method": "POST",
+    ":scheme": endpoint.secure ? "https" : "http",
+    ":authority": formatAuthority(endpoint),
+  };
+  return {
+    call: (path, headers) =>
+      connection.request(
+        Object.entries({
+          ...pseudoHeaders,
+          ":path": path,
+          "content-type": "application/grpc",
+          te: "trailers",
+          ...headers,
+        }).flat(),
+      ),
+    close: () => connection.destroy(),
+  };
+}
+
+function connectPlaintext({ address }: PeerEndpoint): Socket {
+  const socket = connect({ ...address, noDelay: true });
+  // An unhandled error event would crash the process. The error can be ignored: the socket also closes, which ends all calls on it.
+  socket.on("error", () => undefined);
+  return socket;
+}
+
+function dial(endpoint: PeerEndpoint, dialer: TlsDialer, protocol: PeerProtocol): Socket {
+  const { address } = endpoint;
+  const socket = connectPlaintext(endpoint);
+  if (!endpoint.secure) return socket;
+  const secure = dialer.secure(socket, "path" in address ? "localhost" : endpoint.name, protocol);
+  secure.once("close", () => socket.destroy());
+  return secure;
+}
+
+function formatAuthority({ address }: PeerEndpoint): string {
+  if ("path" in address) return "localhost";
+  return `${address.host.includes(":") ? `[${withoutZone(address.host)}]` : address.host}:${address.port}`;
+}
+
+/** Thrown for a URL that is not `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. */
+export class PeerUrlError extends Error {
+  override readonly name = "PeerUrlError";
+}
+
+export interface PeerEndpoint {
+  readonly secure: boolean;
+  /** The address in the form that node:net expects. An IPv6 address has no brackets. */
+  readonly address: { readonly host: string; readonly port: number } | { readonly path: string };
+  /** The host from the URL, or the path of a Unix socket. For a host, the peer's certificate must match this name. */
+  readonly name: string;
+}
+
+/** Throws {@link PeerUrlError}. */
+export function parsePeerUrl(url: string): PeerEndpoint {
+  const [, scheme = "", afterScheme = ""] = /^([a-z]+):\/\/(.+)$/.exec(url) ?? [];
+  switch (scheme) {
+    case "unix":
+    case "unixs":
+      return { secure: scheme === "unixs", address: { path: afterScheme }, name: afterScheme };
+    case "http":
+    case "https":
+      return { secure: scheme === "https", ...hostAndPort(url, afterScheme) };
+  }
+  throw new PeerUrlError(`invalid peer URL ${url}: the scheme must be http, https, unix or unixs`);
+}
+
+function hostAndPort(url: string, afterScheme: string): Pick<PeerEndpoint, "address" | "name"> {
+  const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/]+)):(\d{1,5})\/?$/.exec(afterScheme) ?? [];
+  const host = ipv6 ?? name;
+  if (host === undefined || port === undefined || Number(port) > 65_535) {
+    throw new PeerUrlError(`invalid peer URL ${url}: expected scheme://host:port`);
+  }
+  // "localhost" can resolve to IPv4 or IPv6. Map it to 127.0.0.1, so that listener and dialer always use the same address.
+  const address = { host: host === "localhost" ? "127.0.0.1" : decodeUrlHost(host), port: Number(port) };
+  return { address, name: withoutZone(host) };
+}
+
+/** Returns the error for a peer RPC whose request or response was lost. */
+export function peerUnreachable(cause?: unknown): WireError {
+  return new WireError({ code: Code.UNAVAILABLE, message: "peer unreachable" }, { cause });
+}
+
+export interface PeerRequestOptions {
+  readonly connection: Connection;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly clock: Pick<Clock, "after">;
+  readonly timeoutMs: number;
+}
+
+/** Maximum size of a unary response. The largest real response, the member list, is far smaller. */
+const responseBytesMax = 4 * 1024 * 1024;
+
+/** Sends a unary RPC to a peer, without retries. Rejects with WireError Unavailable. */
+export async function sendPeerRequest(
+  request: Question,
+  { connection, headers, clock, timeoutMs }: PeerRequestOptions,
+): Promise<Answer> {
+  let response: Uint8Array | undefined;
+  const call = new OutgoingCall({
+    connection,
+    path: methods.ask.path,
+    headers: { "grpc-timeout": `${Math.max(1, Math.ceil(timeoutMs))}m`, ...headers },
+    bytesMax: responseBytesMax,
+    onMessage: (bytes) => {
+      response = bytes;
+    },
+  });
+  call.write(encodeFrame(Question, request), () => undefined);
+  call.end();
+  const cancel = clock.after(timeoutMs, () => call.cancel("timed out waiting for a response"));
+  const status = await call.ended;
+  cancel();
+  if (status.code !== Code.OK || response === undefined) throw peerUnreachable(status);
+  try {
+    return Answer.decode(response);
+  } catch (error) {
+    throw peerUnreachable(error);
+  }
+}
+
+/**
+ * Sends a unary RPC to a peer URL without identifying as a member, as a server does when it joins a cluster. A non-member may request only
+ * the cluster view (the cluster id, members and versions). Rejects with WireError Unavailable or PeerUrlError.
+ */
+export async function requestAsNonMember(
+  url: string,
+  request: Question,
+  { timeoutMs, dialer }: { readonly timeoutMs: number; readonly dialer: TlsDialer },
+): Promise<Answer> {
+  const connection = openConnection(parsePeerUrl(url), dialer);
+  try {
+    return await sendPeerRequest(request, { connection, headers: helloHeaders(), clock: systemClock, timeoutMs });
+  } finally {
+    connection.close();
+  }
+}
+
+/** Thrown if the server at a peer URL is an etcd member. etcd and litecd use different peer protocols. */
+export class PeerIsEtcd extends Error {
+  override readonly name = "PeerIsEtcd";
+
+  constructor(url: string, version: string) {
+    super(`the member at ${url} runs etcd ${version}: litecd and etcd members cannot be in the same cluster`);
+  }
+}
+
+/** Binds {@link requestAsNonMember} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server is an etcd. */
+export function createPeerUrlRequester(dialer: TlsDialer) {
+  return async (url: string, request: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> => {
+    const endpoint = parsePeerUrl(url);
+    const deadlineMs = systemClock.monotonicMs() + timeoutMs;
+    try {
+      return await requestAsNonMember(url, request, { timeoutMs, dialer });
+    } catch (error) {
+      const remainingMs = deadlineMs - systemClock.monotonicMs();
+      if (remainingMs <= 0) throw error;
+      const version = await probeEtcdVersion(
+        dial(endpoint, dialer, "http/1.1"),
+        formatAuthority(endpoint),
+        remainingMs,
+      );
+      throw version === undefined ? error : new PeerIsEtcd(url, version);
+    }
+  };
+}

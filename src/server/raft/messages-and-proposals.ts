@@ -1,0 +1,205 @@
+/**
+ * Handles peer messages and proposals in the Raft core. The term of each message is checked here before its handler runs. A leader appends
+ * proposals to its log, and a follower forwards them to the leader.
+ */
+
+import type { RaftState } from "./core-state.js";
+import { spaceRefusal } from "./disk-space.js";
+import { denyPreVote, isSticky, onVoteReply, onVoteRequest } from "./election.js";
+import { onTimeoutNow } from "./leadership-transfer.js";
+import { encodeChange, nextMembership } from "./membership.js";
+import { onReadForward, onReadReply } from "./read-index.js";
+import { onAppend, onAppendReply, onHeartbeat, onHeartbeatReply, replyToStaleLeader } from "./replication.js";
+import { becomeFollower } from "./roles.js";
+import type { EntryKind, MembershipChange, Message, RaftEvent, RejectReason } from "./types.js";
+
+export function onMessage(state: RaftState, message: Message): void {
+  if (message.to !== state.id) return;
+  if (message.term < state.term) {
+    handleOlderTerm(state, message);
+    return;
+  }
+  if (message.term > state.term && (isReplyFromNonMember(state, message) || !enterNewerTerm(state, message))) return;
+  handle(state, message);
+}
+
+/**
+ * Handles a message from an older term. A stale leader or pre-candidate gets a reply, because it needs the current term to make progress.
+ * All other messages are ignored.
+ */
+function handleOlderTerm(state: RaftState, message: Message): void {
+  if (message.kind === "append" || message.kind === "heartbeat") replyToStaleLeader(state, message.from);
+  else if (message.kind === "preVote") {
+    denyPreVote(state, message.from);
+  }
+}
+
+/** Whether the message is a late reply from a removed member. A higher term in such a reply must not make the leader step down. */
+function isReplyFromNonMember(state: RaftState, { kind, from }: Message): boolean {
+  return state.role === "leader" && (kind === "appendReply" || kind === "heartbeatReply") && !state.peers.has(from);
+}
+
+/**
+ * Adopts the sender's higher term, and returns whether the message should be handled. The term of a pre-vote, or of a granted pre-vote
+ * reply, is not adopted, because that term has not started yet.
+ */
+function enterNewerTerm(state: RaftState, message: Message): boolean {
+  switch (message.kind) {
+    case "preVote":
+      return !isSticky(state);
+    case "vote":
+      // A forced vote is part of a leadership transfer, which the leader itself requested.
+      if (isSticky(state) && !message.forced) return false;
+      break;
+    case "preVoteReply":
+      if (message.granted) return true;
+      break;
+    case "append":
+    case "heartbeat":
+      becomeFollower(state, message.term, message.from);
+      return true;
+    case "timeoutNow":
+    case "voteReply":
+    case "appendReply":
+    case "heartbeatReply":
+    case "readForward":
+    case "readReply":
+    case "proposeForward":
+    case "proposeRejected":
+  }
+  becomeFollower(state, message.term, undefined);
+  return true;
+}
+
+function handle(state: RaftState, message: Message): void {
+  switch (message.kind) {
+    case "preVote":
+    case "vote":
+      onVoteRequest(state, message);
+      return;
+    case "timeoutNow":
+      onTimeoutNow(state, message);
+      return;
+    case "preVoteReply":
+    case "voteReply":
+      onVoteReply(state, message);
+      return;
+    case "append":
+      onAppend(state, message);
+      return;
+    case "appendReply":
+      onAppendReply(state, message);
+      return;
+    case "heartbeat":
+      onHeartbeat(state, message);
+      return;
+    case "heartbeatReply":
+      onHeartbeatReply(state, message);
+      return;
+    case "readForward":
+      onReadForward(state, message);
+      return;
+    case "readReply":
+      onReadReply(state, message);
+      return;
+    case "proposeForward":
+      onProposeForward(state, message);
+      return;
+    case "proposeRejected":
+      onProposeRejected(state, message);
+  }
+}
+
+const APPLIED_LAG_BYTES_MAX = 32 * 1024 * 1024;
+
+type ProposeForward = Extract<Message, { kind: "proposeForward" }>;
+type ProposeChange = Extract<RaftEvent, { kind: "proposeChange" }>;
+type ProposeRejected = Extract<Message, { kind: "proposeRejected" }>;
+
+/**
+ * Handles a local proposal. A proposal that is not rejected may still fail to commit. The proposer knows that it committed only when the
+ * entry is applied.
+ */
+export function onPropose(state: RaftState, requestId: number, data: Uint8Array): void {
+  state.proposedAtTick = state.tickCount;
+  if (state.role === "leader") {
+    const reason = spaceRefusal(state, data) ?? checkBackpressure(state, data.length);
+    if (reason === undefined) append(state, "command", data);
+    else state.outbox.reject(requestId, reason);
+  } else if (state.leader === undefined) {
+    state.outbox.reject(requestId, "noLeader");
+  } else {
+    const { id: from, leader: to, term, bootCount: boot } = state;
+    state.forwardCount += 1;
+    const sequence = state.forwardCount;
+    state.outbox.send({ kind: "proposeForward", from, to, term, boot, sequence, requestId, data });
+  }
+}
+
+/** Handles a local membership change. The replica has already run all other checks on the change, in the same synchronous call. */
+export function onProposeChange(state: RaftState, { requestId, change, data }: ProposeChange): void {
+  const reason = checkChangeAllowed(state, change) ?? checkBackpressure(state, data.length);
+  if (reason === undefined) append(state, "change", encodeChange(change, data));
+  else state.outbox.reject(requestId, reason);
+}
+
+/**
+ * Whether a new membership change has to wait. Only one change may be pending at a time. A new leader must also wait until its no-op entry
+ * is applied. Until that entry commits, the leader may be unaware of a competing change from an earlier term (see Ongaro's 2015 note on
+ * single-server changes).
+ */
+export function isChangePending(state: RaftState): boolean {
+  const { log } = state;
+  return log.lastChange > log.applied || (state.role === "leader" && state.noopIndex > log.applied);
+}
+
+function checkChangeAllowed(state: RaftState, change: MembershipChange): RejectReason | undefined {
+  if (state.role !== "leader") return "noLeader";
+  if (state.isTransferringLeadership) return "transferring";
+  if (isChangePending(state)) return "changePending";
+  return nextMembership(state.membership, change) === undefined ? "changeInvalid" : undefined;
+}
+
+/**
+ * Handles a proposal forwarded by a follower. Each member's sequence numbers increase, so a proposal that is not newer than the member's
+ * previous proposal is a duplicate or was reordered. Such a proposal is dropped without a reply, so that a rejection always means "not
+ * appended". A non-leader does not reply either, because it cannot know whether it appended the proposal before a restart.
+ */
+function onProposeForward(state: RaftState, message: ProposeForward): void {
+  if (state.role !== "leader" || !isNew(state, message)) return;
+  const { from: to, boot, sequence, requestId, data } = message;
+  state.forwarded.set(to, { boot, sequence });
+  const reason = spaceRefusal(state, data) ?? checkBackpressure(state, data.length);
+  if (reason === undefined) append(state, "command", data);
+  else state.outbox.send({ kind: "proposeRejected", from: state.id, to, term: state.term, boot, requestId, reason });
+}
+
+function isNew(state: RaftState, { from, boot, sequence }: ProposeForward): boolean {
+  const newest = state.forwarded.get(from);
+  return newest === undefined || boot > newest.boot || (boot === newest.boot && sequence > newest.sequence);
+}
+
+function onProposeRejected(state: RaftState, message: ProposeRejected): void {
+  if (message.boot === state.bootCount) state.outbox.reject(message.requestId, message.reason);
+}
+
+function append(state: RaftState, kind: EntryKind, data: Uint8Array): void {
+  state.log.append({ index: state.log.lastIndex + 1, term: state.term, kind, data });
+  state.allowanceBytes -= data.length;
+}
+
+/**
+ * Backpressure: returns the reason to reject a proposal if the leader is not committing or applying fast enough. If all entries are
+ * committed, a single proposal may exceed the limit on uncommitted bytes.
+ */
+function checkBackpressure(state: RaftState, bytes: number): RejectReason | undefined {
+  if (state.isTransferringLeadership) return "transferring";
+  const { log } = state;
+  const { limits } = state.config;
+  if (log.commit - log.applied > limits.appliedLagEntriesMax) return "tooManyUnapplied";
+  const lagBytesMax = limits.appliedLagBytesMax ?? APPLIED_LAG_BYTES_MAX;
+  if (log.bytesBetween(log.applied, log.commit) > lagBytesMax) return "tooManyUnapplied";
+  const uncommittedBytes = log.bytesBetween(log.commit, log.lastIndex);
+  if (uncommittedBytes > 0 && uncommittedBytes + bytes > limits.uncommittedBytesMax) return "tooManyUncommitted";
+  return undefined;
+}

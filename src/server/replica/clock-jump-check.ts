@@ -1,0 +1,57 @@
+/**
+ * Decides whether the leader may use its wall clock for revision timestamps after the clock has jumped backwards.
+ *
+ * A backward jump has two possible causes: the clock is wrong now, or it was ahead before and has been corrected. Accepting a wrong time is
+ * costly, because the state machine may then mark correct timestamps as unreliable, which cannot be undone. The clock is therefore
+ * "suspect" after a backward jump, and the leader records no time while it is.
+ *
+ * The clock is trusted again in three cases: it catches up with the latest trusted time, the jump only undoes an earlier forward jump, or
+ * five minutes have passed.
+ */
+import { driftSecondsMax } from "../state/timestamp-recorder.js";
+
+/** Maximum time for which the clock is suspect, in ms. After this long, a backward jump is accepted as a correction. */
+const suspectMsMax = 5 * 60_000;
+const jumpMsMin = driftSecondsMax * 1000;
+
+export class ClockJumpCheck {
+  /** The latest trusted time, in Unix seconds. */
+  private latestTrustedSeconds = 0;
+  /** Wall clock minus monotonic clock at the last check. This difference changes only when the wall clock is set. */
+  private offsetMs: number | undefined;
+  private offsetBeforeForwardJumpMs: number | undefined;
+  private suspectSinceMs: number | undefined;
+
+  /**
+   * Sets the latest trusted time when this member starts to record timestamps as the leader. `seconds` is the latest reliable timestamp in
+   * the state.
+   */
+  startFrom(seconds: number): void {
+    this.latestTrustedSeconds =
+      this.suspectSinceMs === undefined ? seconds : Math.max(seconds, this.latestTrustedSeconds);
+  }
+
+  isSuspect({ wallMs, monotonicMs }: { readonly wallMs: number; readonly monotonicMs: number }): boolean {
+    const seconds = Math.floor(wallMs / 1000);
+    const offsetMs = wallMs - monotonicMs;
+    const jumpMs = offsetMs - (this.offsetMs ?? offsetMs);
+    if (this.suspectSinceMs === undefined) {
+      if (jumpMs > jumpMsMin) this.offsetBeforeForwardJumpMs = this.offsetMs;
+      // After a backward jump, treat the time just before the jump as trusted. An idle cluster has no recent timestamp that would reveal
+      // the jump.
+      if (jumpMs < -jumpMsMin)
+        this.latestTrustedSeconds = Math.max(this.latestTrustedSeconds, Math.floor((wallMs - jumpMs) / 1000));
+    }
+    this.offsetMs = offsetMs;
+    if (seconds < this.latestTrustedSeconds - driftSecondsMax) {
+      this.suspectSinceMs ??= monotonicMs;
+      const undoesJump = Math.abs(offsetMs - (this.offsetBeforeForwardJumpMs ?? Infinity)) <= jumpMsMin;
+      if (!undoesJump && monotonicMs - this.suspectSinceMs < suspectMsMax) return true;
+      this.latestTrustedSeconds = seconds;
+      this.offsetBeforeForwardJumpMs = undefined;
+    }
+    this.latestTrustedSeconds = Math.max(this.latestTrustedSeconds, seconds);
+    this.suspectSinceMs = undefined;
+    return false;
+  }
+}

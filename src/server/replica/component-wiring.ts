@@ -1,0 +1,213 @@
+/** Creates and connects the components of a replica, and collects their metrics and the Raft status. */
+import type { RaftCore } from "../raft/core.js";
+import type { MemberId, MembershipChange, RaftEvent } from "../raft/types.js";
+import type { CommandBody } from "../state/types.js";
+import { AutoCompactor, LogCompactor } from "./auto-and-log-compaction.js";
+import { DivergenceChecker, Scrubber } from "./corruption-checks.js";
+import { HeartbeatMonitor, LeadershipTransfer, PeerDown, SlowLeader } from "./leadership.js";
+import { ReplicaLeases } from "./lease-renewal.js";
+import { LinearizableReads } from "./linearizable-reads.js";
+import { LowDisk } from "./low-disk.js";
+import { MembershipChanges, PeerLinks, RemovalNotice } from "./membership-changes.js";
+import type { ReplicaOptions } from "./options.js";
+import { LeaderCalls, PeerRequestHandler } from "./peer-requests.js";
+import { Defragmentation, Maintenance } from "./physical-compaction-and-defrag.js";
+import { AppliedWait, Proposals } from "./proposals.js";
+import { FileLock, RunnerCallbacks } from "./snapshot-files.js";
+import { SnapshotReceiver } from "./snapshot-receiver.js";
+import { SnapshotSender } from "./snapshot-send-scheduler.js";
+import { SnapshotSource } from "./snapshot-source.js";
+import { TimeMarks } from "./time-marks.js";
+
+/** The replica's operations that its components call. */
+interface ReplicaHooks {
+  readonly step: (event: RaftEvent) => void;
+  readonly linearizableRead: () => Promise<void>;
+  /** Rejects with NotLeader if this member is not the leader. */
+  readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
+  /** Returns the request id. */
+  readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
+  readonly pauseApplying: () => Promise<() => void>;
+}
+
+/** Maximum total size of the commands that are buffered while there is no leader or the flow control window is full. */
+const heldBytesMax = 128 * 1024 * 1024;
+/**
+ * The flow control window: maximum bytes of large commands that are proposed but not yet applied. It is half the size of the bulk send
+ * queue in peer/link.ts. It is also small enough that the windows of several members together stay within the leader's limits.
+ */
+const windowBytes = 8 * 1024 * 1024;
+
+export type Components = ReturnType<typeof createComponents>;
+
+export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
+  const requestComponents = createRequestComponents(options, hooks);
+  const state = options.state.reader;
+  const { limits, identity } = options;
+  const lowDisk = new LowDisk({ ...options, ...hooks, ...requestComponents });
+  const files = createFileComponents(options, hooks, lowDisk);
+  // Members compare hashes of the stored data, not the hashes cached at compaction. Those cached hashes are lost on restart, and older
+  // versions have none.
+  const hashKv = (revision: number) => files.maintenance.hashStored(revision);
+  const shared = { ...options, ...hooks, ...requestComponents, state, memberId: identity.memberId, ...limits, hashKv };
+  const leases = new ReplicaLeases({ ...shared, checkpoint: options.leaseCheckpoint });
+  const transfer = new LeadershipTransfer(shared);
+  const members = new MembershipChanges({
+    ...shared,
+    applied: requestComponents.appliedWait,
+    isPaused: () => lowDisk.isPaused,
+    rules: options.reconfiguration,
+    transfer: (to, waitOptions) => transfer.to(to, waitOptions),
+  });
+  return {
+    ...requestComponents,
+    ...files,
+    leases,
+    transfer,
+    members,
+    peerRequests: new PeerRequestHandler({ ...shared, membership: members, leases, clusterId: identity.clusterId }),
+    autoCompactor: new AutoCompactor({ ...shared, rule: options.autoCompaction }),
+    divergence: new DivergenceChecker({
+      ...shared,
+      hashIntervalMs: options.corruptCheckIntervalMs,
+      compactHashIntervalMs: options.compactHashCheckIntervalMs ?? 0,
+    }),
+    scrubber: new Scrubber({ ...options, scrubIntervalMs: options.scrubIntervalMs ?? 0 }),
+    links: new PeerLinks(shared),
+    peerDown: new PeerDown(shared),
+    removal: new RemovalNotice(shared),
+    lowDisk,
+    heartbeatPace: new HeartbeatMonitor(shared),
+    slowLeader: new SlowLeader({ ...shared, transfer: (to) => hooks.step({ kind: "transfer", to }) }),
+  };
+}
+
+/** Creates the components that hold waiting requests. A request can wait for a proposal, a read index, the leader or an applied index. */
+function createRequestComponents(options: ReplicaOptions, { step }: ReplicaHooks) {
+  const { core, peers, clock, identity, limits } = options;
+  const proposals = new Proposals({
+    term: () => core.term,
+    timeoutMs: limits.requestTimeoutMs,
+    heldBytesMax,
+    windowBytes,
+    propose: (requestId, data) => {
+      timeMarks.beforeCommand(data);
+      step({ kind: "propose", requestId, data });
+    },
+  });
+  const timeMarks = new TimeMarks({ ...options, step, nextRequestId: () => proposals.nextSequence() });
+  const reads = new LinearizableReads({
+    timeoutMs: limits.requestTimeoutMs,
+    nextRequestId: () => proposals.nextSequence(),
+    requestReadIndex: (requestId) => step({ kind: "read", requestId }),
+  });
+  const calls = new LeaderCalls({
+    memberId: identity.memberId,
+    core,
+    peers,
+    clock,
+    requestTimeoutMs: limits.requestTimeoutMs,
+    askTimeoutMs: 2 * limits.electionMs,
+  });
+  return { proposals, timeMarks, reads, calls, appliedWait: new AppliedWait(core.appliedIndex) };
+}
+
+/** Creates the components for snapshots, defragmentation and compaction. */
+function createFileComponents(
+  options: ReplicaOptions,
+  { step, pauseApplying, linearizableRead }: ReplicaHooks,
+  lowDisk: LowDisk,
+) {
+  const { identity, limits } = options;
+  const shared = { ...options, ...identity, step, lock: new FileLock(), reports: new RunnerCallbacks() };
+  const source = new SnapshotSource(shared);
+  const sender = new SnapshotSender({ ...shared, source, retryMs: limits.electionMs });
+  const defragmentation = new Defragmentation({ ...shared, pauseApply: pauseApplying });
+  return {
+    source,
+    sender,
+    defragmentation,
+    receiver: new SnapshotReceiver({ ...shared, onSpaceChecked: (shortage) => lowDisk.snapshotChecked(shortage) }),
+    logCompactor: new LogCompactor({ ...shared, pinned: () => lowest(sender.pinned(), defragmentation.pinned()) }),
+    maintenance: new Maintenance({ ...shared, source, defragmentation, linearizableRead }),
+  };
+}
+
+function lowest(a: number | undefined, b: number | undefined): number | undefined {
+  return a === undefined || b === undefined ? (a ?? b) : Math.min(a, b);
+}
+
+/** A replica's current counters and gauges, for metrics. */
+export interface ReplicaCounts {
+  readonly pendingProposals: number;
+  readonly failedProposals: number;
+  readonly slowReads: number;
+  readonly failedReads: number;
+  readonly leaderChanges: number;
+  /** Number of read transactions that are open for snapshots and hashes. */
+  readonly longReads: number;
+  /** Whether a defragmentation is running. */
+  readonly defragmenting: boolean;
+  /** Whether a snapshot from a peer is being installed. */
+  readonly installingSnapshot: boolean;
+}
+
+export function collectCounts(
+  { proposals, reads, source, maintenance, defragmentation, receiver }: Components,
+  leaderChanges: number,
+): ReplicaCounts {
+  return {
+    pendingProposals: proposals.pendingCount,
+    failedProposals: proposals.failedCount,
+    slowReads: reads.slowCount,
+    failedReads: reads.failedCount,
+    leaderChanges,
+    longReads: maintenance.longReads + source.openCount,
+    defragmenting: defragmentation.pinned() !== undefined,
+    installingSnapshot: receiver.isInstalling,
+  };
+}
+
+/** The Raft status in etcd's format, with ids in hex. */
+export type RaftStatus = Readonly<Record<string, string | number | Readonly<Record<string, ProgressStatus>>>>;
+
+interface ProgressStatus {
+  readonly match: number;
+  readonly next: number;
+  readonly state: string;
+}
+
+export function getRaftStatus(core: RaftCore, memberId: MemberId): RaftStatus {
+  const { voters, learners } = core.membership;
+  const progress = [...voters, ...learners].flatMap((id): [string, ProgressStatus][] => {
+    const known = id === memberId ? ownProgress(core) : core.peer(id);
+    return known === undefined
+      ? []
+      : [[hex(id), { match: known.match, next: known.next, state: toEtcdStateName(known.state) }]];
+  });
+  return {
+    id: hex(memberId),
+    term: core.term,
+    vote: hex(core.vote),
+    commit: core.commitIndex,
+    lead: hex(core.leader),
+    raftState: toEtcdStateName(core.role),
+    applied: core.appliedIndex,
+    progress: Object.fromEntries(progress),
+    leadtransferee: hex(core.transferTarget),
+  };
+}
+
+/** Returns this member's own progress, or undefined if it is not the leader. Only the leader tracks progress. */
+function ownProgress({ role, stableIndex, lastIndex }: RaftCore): ProgressStatus | undefined {
+  return role === "leader" ? { match: stableIndex, next: lastIndex + 1, state: "replicate" } : undefined;
+}
+
+function hex(id: MemberId | undefined): string {
+  return (id ?? 0n).toString(16);
+}
+
+/** Converts a state name to etcd's form, for example `preCandidate` to `StatePreCandidate`. */
+function toEtcdStateName(state: string): string {
+  return `State${state.charAt(0).toUpperCase()}${state.slice(1)}`;
+}

@@ -1,0 +1,491 @@
+/**
+ * Corruption detection. Each member verifies (scrubs) its own data in the background, and the leader compares hashes across members. If a
+ * member finds corruption in its own data, only that member stops. A hash mismatch raises the CORRUPT alarm. As in etcd, all writes are
+ * then rejected until an operator intervenes.
+ *
+ * Each member keeps a rolling hash of all changes that it has applied. A "mark" is the value of that hash at a particular log index.
+ */
+
+import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../../proto/gen/etcd/rpc.js";
+import type { Question } from "../../../proto/gen/internal/peer.js";
+import { status } from "../../../proto/status.js";
+import { timerMsMax } from "../../base/timers.js";
+import type { MemberId } from "../raft/types.js";
+import type { Clock } from "../runtime/clock.js";
+import type { Logger } from "../runtime/logger.js";
+import type { CommandBody, Compaction, HashResult, StateMark, StateReader } from "../state/types.js";
+import type { LogRunner, StateRunner, TimedCheck, WorkObserver } from "../workers/runner-interfaces.js";
+import type { Peers } from "./types.js";
+
+const intervalMs = 5000;
+const marksTimeoutMs = 2000;
+const marksRequest: Question = { kind: { $case: "stateMarks", value: {} } };
+
+interface DivergenceOptions extends HashCheckOptions {
+  readonly state: Pick<StateReader, "stateMarks" | "alarms" | "members" | "compactRevision">;
+  /** Proposes only while this member is the leader. */
+  readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
+}
+
+/** Members grouped by their hash at one index. */
+type Groups = ReadonlyMap<number, readonly MemberId[]>;
+
+/**
+ * Checks on the leader that members at the same applied index have the same state. Compares the rolling hashes and, if configured, hashes
+ * of the stored data. Raises the CORRUPT alarm for members that differ.
+ */
+export class DivergenceChecker {
+  private readonly options: DivergenceOptions;
+  private lastCheckMs = 0;
+  private lastIndex = 0;
+  private inFlight = false;
+  private readonly hashes: HashChecks;
+  private closed = false;
+
+  constructor(options: DivergenceOptions) {
+    this.options = options;
+    this.hashes = new HashChecks(options, (comparison) => this.compare(comparison));
+  }
+
+  /** Called on every tick on the leader. */
+  tick(nowMs: number): void {
+    this.tickMarks(nowMs);
+    this.hashes.tick(nowMs);
+  }
+
+  /** Runs before this member serves clients. See {@link HashChecks.checkInitially}. */
+  checkInitially(): Promise<void> {
+    return this.hashes.checkInitially();
+  }
+
+  /** Makes the checker ignore responses that are still in flight, because the state can no longer be read. */
+  close(): void {
+    this.closed = true;
+  }
+
+  /** Compares the rolling hashes every few seconds, if a new mark was recorded. */
+  private tickMarks(nowMs: number): void {
+    if (this.inFlight || nowMs - this.lastCheckMs < intervalMs) return;
+    this.lastCheckMs = nowMs;
+    const newest = this.options.state.stateMarks().at(-1)?.index ?? 0;
+    if (newest === this.lastIndex) return;
+    this.inFlight = true;
+    void this.checkMarks(newest);
+  }
+
+  private async checkMarks(newest: number): Promise<void> {
+    const { state, memberId } = this.options;
+    const responses = await Promise.all(
+      otherMembers(this.options).map(async (id) => ({ id, marks: await this.fetchMarks(id) })),
+    );
+    this.inFlight = false;
+    if (this.closed) return;
+    // If a member did not respond, leave `lastIndex` unchanged, so that the next interval repeats the check.
+    if (responses.every(({ marks }) => marks !== undefined)) this.lastIndex = newest;
+    const known = responses.filter((reply): reply is MemberMarks => reply.marks !== undefined);
+    const members = [{ id: memberId, marks: state.stateMarks() }, ...known];
+    this.compare({ members, problem: "detected a state hash mismatch between members" });
+  }
+
+  private async fetchMarks(id: MemberId): Promise<readonly StateMark[] | undefined> {
+    try {
+      const { kind } = await this.options.peers.ask(id, marksRequest, { timeoutMs: marksTimeoutMs });
+      if (kind?.$case !== "stateMarks") return undefined;
+      return kind.value.marks.map(({ index, hash }) => ({ index: Number(index), hash }));
+    } catch (error) {
+      this.options.logger.debug("failed to fetch state hashes from peer", { "remote-peer-id": id, error });
+      return undefined;
+    }
+  }
+
+  private compare({ members, problem }: Comparison): void {
+    if (this.closed) return;
+    const active = this.options.state.alarms();
+    for (const difference of findDivergent(members)) {
+      const raised = active.some(({ memberId, type }) => memberId === difference.id && type === "CORRUPT");
+      if (!raised) this.raise(difference, problem);
+    }
+  }
+
+  private raise({ id: memberId, index, groups }: Difference, problem: string): void {
+    const { logger, proposeAsLeader } = this.options;
+    const hashes = [...groups].flatMap(([hash, ids]) => ids.map((id) => `${id.toString(16)}: ${hash.toString(16)}`));
+    const unknown = " but cannot identify the corrupted members, so intentionally set the memberID as 0";
+    logger.error(memberId === unknownMember ? problem + unknown : problem, { "member-id": memberId, index, hashes });
+    const value = { action: Action.ACTIVATE, memberID: memberId, alarm: AlarmType.CORRUPT };
+    proposeAsLeader({ $case: "alarm", value }).catch((error: unknown) => {
+      logger.warn("failed to raise an alarm", { error });
+      this.lastIndex = 0;
+    });
+  }
+}
+
+interface MemberMarks {
+  readonly id: MemberId;
+  readonly marks: readonly StateMark[];
+}
+
+/** As in etcd, an alarm is raised for member 0 if the corrupted member cannot be identified. */
+const unknownMember = 0n;
+
+interface Difference {
+  readonly id: MemberId;
+  readonly index: number;
+  readonly groups: Groups;
+}
+
+/**
+ * Returns the members whose hash differs from the majority's hash at some index. If hashes differ but no majority exists at any of the
+ * differing indexes, returns member 0 (unknown).
+ */
+export function findDivergent(members: readonly MemberMarks[]): readonly Difference[] {
+  const divergent = new Map<MemberId, Difference>();
+  let undecided: Difference | undefined;
+  for (const [index, groups] of groupsByIndex(members)) {
+    if (groups.size < 2) continue;
+    const minority = findMinority(groups);
+    if (minority === undefined) undecided = { id: unknownMember, index, groups };
+    else for (const id of minority) divergent.set(id, { id, index, groups });
+  }
+  return divergent.size > 0 || undecided === undefined ? [...divergent.values()] : [undecided];
+}
+
+function groupsByIndex(members: readonly MemberMarks[]): ReadonlyMap<number, Groups> {
+  const byIndex = new Map<number, Map<number, MemberId[]>>();
+  for (const { id, marks } of members) {
+    for (const { index, hash } of marks) {
+      const groups = byIndex.get(index) ?? new Map<number, MemberId[]>();
+      byIndex.set(index, groups);
+      groups.set(hash, [...(groups.get(hash) ?? []), id]);
+    }
+  }
+  return byIndex;
+}
+
+/** Returns the members outside the majority, or undefined if no hash has a majority. */
+function findMinority(groups: Groups): readonly MemberId[] | undefined {
+  const memberIds = [...groups.values()].flat();
+  const majority = [...groups.values()].find((ids) => ids.length * 2 > memberIds.length);
+  return majority === undefined ? undefined : memberIds.filter((id) => !majority.includes(id));
+}
+
+/** Timeout for fetching a peer's hash. It is long because the peer reads its whole store to compute the hash. */
+const hashTimeoutMs = 60_000;
+
+interface HashCheckOptions {
+  readonly memberId: MemberId;
+  readonly state: Pick<StateReader, "members" | "compactRevision">;
+  readonly peers: Pick<Peers, "ask">;
+  readonly logger: Logger;
+  /** Interval between comparisons of the stored data. 0 disables them. */
+  readonly hashIntervalMs: number;
+  /** Interval between checks for a new compaction. Members are compared at each new compaction revision. 0 disables these checks. */
+  readonly compactHashIntervalMs: number;
+  /** Hashes this member's stored data at a revision (0 for the current revision). Rejects with a WireError. */
+  readonly hashKv: (revision: number) => Promise<HashResult>;
+}
+
+/** The members' hashes at some indexes or revisions. `problem` is logged if they differ. */
+interface Comparison {
+  readonly members: readonly MemberMarks[];
+  readonly problem: string;
+}
+
+/** A peer's hash at a revision, or etcd's error text if the peer could not provide it. */
+type PeerHash =
+  | { readonly id: MemberId; readonly hash: number; readonly compactRevision: number }
+  | { readonly id: MemberId; readonly failure: string };
+
+/**
+ * Thrown if this member's data differs from its peers' data, so that it must not serve clients. The process exits with code 1, as etcd
+ * does.
+ */
+class DataInconsistent extends Error {
+  override readonly name = "DataInconsistent";
+  readonly reason = "dataInconsistent";
+}
+
+/**
+ * Compares hashes of the stored data as etcd does: periodically (`--corrupt-check-time`), after compactions (feature gate CompactHashCheck)
+ * and at startup (InitialCorruptCheck). The log messages match etcd's, because operators search for them.
+ */
+class HashChecks {
+  private readonly options: HashCheckOptions;
+  private readonly compare: (comparison: Comparison) => void;
+  private lastHashMs = 0;
+  private lastCompactHashMs = 0;
+  /** The last compaction revision at which all members were compared. */
+  private checkedCompaction = 0;
+  private busy = false;
+
+  constructor(options: HashCheckOptions, compare: (comparison: Comparison) => void) {
+    this.options = options;
+    this.compare = compare;
+  }
+
+  /** Called on every tick on the leader. */
+  tick(nowMs: number): void {
+    const { hashIntervalMs, compactHashIntervalMs } = this.options;
+    if (hashIntervalMs > 0 && !this.busy && nowMs - this.lastHashMs >= hashIntervalMs) {
+      this.lastHashMs = nowMs;
+      this.run(() => this.checkNewest());
+    }
+    if (compactHashIntervalMs > 0 && !this.busy && nowMs - this.lastCompactHashMs >= compactHashIntervalMs) {
+      this.lastCompactHashMs = nowMs;
+      this.run(() => this.checkCompaction());
+    }
+  }
+
+  /** Rejects with DataInconsistent if a peer has different data at the same revision. Ignores peers that do not respond. */
+  async checkInitially(): Promise<void> {
+    const { memberId, logger, hashKv } = this.options;
+    const local = { "local-member-id": memberId };
+    logger.info("starting initial corruption check", { ...local, timeout: `${hashTimeoutMs / 1000}s` });
+    const own = await hashKv(0);
+    const fields = {
+      ...local,
+      "local-member-revision": own.hashRevision,
+      "local-member-compact-revision": own.compactRevision,
+      "local-member-hash": own.hash,
+    };
+    let mismatches = 0;
+    for (const peer of await this.peerHashes(own.hashRevision)) {
+      const peerFields = { ...fields, "remote-peer-id": peer.id };
+      if ("failure" in peer) {
+        logger.warn(initialFailure(peer.failure), { ...peerFields, error: peer.failure });
+        continue;
+      }
+      if (peer.hash === own.hash) continue;
+      const mismatchFields = {
+        ...peerFields,
+        "remote-peer-compact-revision": peer.compactRevision,
+        "remote-peer-hash": peer.hash,
+      };
+      const comparable = peer.compactRevision === own.compactRevision;
+      logger.warn(
+        `found different ${comparable ? "hash" : "compact revision"} values from remote peer`,
+        mismatchFields,
+      );
+      if (comparable) mismatches += 1;
+    }
+    if (mismatches > 0) {
+      throw new DataInconsistent(`${memberId.toString(16)} found data inconsistency with peers; replace this member`);
+    }
+    logger.info("initial corruption checking passed; no corruption", local);
+  }
+
+  private run(check: () => Promise<void>): void {
+    this.busy = true;
+    void check()
+      .catch((error: unknown) => this.options.logger.warn("failed to check hash KV", { error }))
+      .finally(() => {
+        this.busy = false;
+      });
+  }
+
+  /** Compares the members at the current revision. Skips members that are behind or have a different compact revision. */
+  private async checkNewest(): Promise<void> {
+    const own = await this.options.hashKv(0);
+    const checked = await this.checkAt(own, "same compact revision then hashes must match");
+    this.options.logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
+  }
+
+  /**
+   * Compares the members at the latest compaction revision. All members compact at the same revisions, so the remaining data must be
+   * identical.
+   */
+  private async checkCompaction(): Promise<void> {
+    const { state, hashKv, logger, memberId } = this.options;
+    const revision = state.compactRevision();
+    if (revision <= this.checkedCompaction) return;
+    logger.info("starting compact hash check", { "local-member-id": memberId, revision });
+    const own = await hashKv(revision);
+    const checked = await this.checkAt(own, "Detected compaction hash mismatch");
+    // If a member did not respond, repeat the check later.
+    if (checked === otherMembers(this.options).length) this.checkedCompaction = revision;
+    logger.info("finished compaction hash check", { "number-of-hashes-checked": checked });
+  }
+
+  /** Compares `own` with each peer's hash at the same revision. Returns the number of peers that could be compared. */
+  private async checkAt(own: HashResult, problem: string): Promise<number> {
+    const responses = await this.peerHashes(own.hashRevision);
+    const comparable = responses.flatMap((peer) =>
+      "failure" in peer || peer.compactRevision !== own.compactRevision ? [] : [peer],
+    );
+    const marks = [{ id: this.options.memberId, hash: own.hash }, ...comparable].map(({ id, hash }) => {
+      return { id, marks: [{ index: own.hashRevision, hash }] };
+    });
+    this.compare({ members: marks, problem });
+    return comparable.length;
+  }
+
+  private peerHashes(revision: number): Promise<readonly PeerHash[]> {
+    return Promise.all(otherMembers(this.options).map((id) => this.fetchHash(id, revision)));
+  }
+
+  private async fetchHash(id: MemberId, revision: number): Promise<PeerHash> {
+    const request: Question = { kind: { $case: "hashKv", value: { revision: BigInt(revision) } } };
+    try {
+      const { kind } = await this.options.peers.ask(id, request, { timeoutMs: hashTimeoutMs });
+      if (kind?.$case === "failure") return { id, failure: kind.value.message };
+      if (kind?.$case !== "hashKv") return { id, failure: "unexpected response" };
+      return { id, hash: kind.value.hash, compactRevision: Number(kind.value.compactRevision) };
+    } catch (error) {
+      return { id, failure: error instanceof Error ? error.message : String(error) };
+    }
+  }
+}
+
+function otherMembers({ state, memberId }: Pick<HashCheckOptions, "state" | "memberId">): readonly MemberId[] {
+  return state
+    .members()
+    .map(({ id }) => id)
+    .filter((id) => id !== memberId);
+}
+
+/** Returns etcd's log message for a peer whose hash could not be fetched. */
+function initialFailure(failure: string): string {
+  if (failure === status.FutureRev.message) return "cannot fetch hash from slow remote peer";
+  if (failure === status.Compacted.message) return "cannot fetch hash from remote peer; local member is behind";
+  return "failed hash kv request";
+}
+
+/** Number of compaction hashes to retain, the same as in etcd. */
+const cachedHashesMax = 10;
+/**
+ * A state larger than this is not hashed at compactions, because a full scan takes about 4 s of CPU time per GB. The limit equals etcd's
+ * default storage quota.
+ */
+const hashedStateBytesMax = 2 * 1024 ** 3;
+
+type HashCallback = (hash: HashResult | undefined) => void;
+
+/**
+ * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
+ * member stops. After a restart, or for a large state, no hash is cached, and HashKV hashes the remaining data instead. Members therefore
+ * do not use the cached hashes to compare their states.
+ */
+export class CompactionHashes {
+  private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
+  private readonly cached = new Map<number, HashResult>();
+  /** Compactions that have not been hashed yet, oldest first. */
+  private readonly due: Compaction[] = [];
+  private readonly waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
+
+  constructor(state: Pick<StateRunner, "hashCompaction" | "reader">) {
+    this.state = state;
+  }
+
+  /** Queues an applied compaction for hashing. The compacted rows must not be deleted until the hash has been computed. */
+  enqueue(compaction: Compaction): void {
+    this.due.push(compaction);
+  }
+
+  /** The next compaction to hash. */
+  get next(): Compaction | undefined {
+    return this.due[0];
+  }
+
+  /** Computes the hash for {@link next}. */
+  computeHash(next: Compaction, done: () => void): void {
+    const onHashed = (hash: HashResult | undefined): void => {
+      this.due.shift();
+      this.storeHash(next, hash);
+      done();
+    };
+    if (this.state.reader.size().inUseBytes > hashedStateBytesMax) onHashed(undefined);
+    else this.state.hashCompaction(next, onHashed);
+  }
+
+  /** Calls back with the hash for the compaction at `revision` once it is computed, or with undefined if there is none. */
+  get(revision: number, reply: HashCallback): void {
+    if (this.due.some((compaction) => compaction.revision === revision)) this.waiting.push({ revision, reply });
+    else reply(this.cached.get(revision));
+  }
+
+  private storeHash({ revision }: Compaction, hash: HashResult | undefined): void {
+    if (hash !== undefined) this.cached.set(revision, hash);
+    const [oldest] = this.cached.keys();
+    if (oldest !== undefined && this.cached.size > cachedHashesMax) this.cached.delete(oldest);
+    const matching = this.waiting.filter((waiter) => waiter.revision === revision);
+    const others = this.waiting.filter((waiter) => waiter.revision !== revision);
+    this.waiting.splice(0, this.waiting.length, ...others);
+    for (const { reply } of matching) reply(hash);
+  }
+}
+
+/** Rows per scrub step, about 2 ms of work. */
+const stepRowsMax = 200;
+const bytesPerSecondMax = 20_000_000;
+/** The pause after a step is this multiple of the step's duration. */
+const pauseFactor = 9;
+/** Delay before the first scrub pass, because startup has more urgent work. */
+const firstDelayMs = 10_000;
+
+interface ScrubberOptions {
+  readonly state: Pick<StateRunner, "check">;
+  readonly log: Pick<LogRunner, "check">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Time from the end of one pass to the start of the next. 0 disables the scrubber. */
+  readonly scrubIntervalMs: number;
+  readonly observer: WorkObserver | undefined;
+}
+
+/**
+ * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps. The pause
+ * after a step is proportional to the step's duration, so the scrubber slows down when the machine is busy.
+ */
+export class Scrubber {
+  private readonly options: ScrubberOptions;
+  private cancel: () => void = () => undefined;
+  private closed = false;
+  private bytes = 0;
+
+  constructor(options: ScrubberOptions) {
+    this.options = options;
+  }
+
+  start(): void {
+    const { scrubIntervalMs } = this.options;
+    if (scrubIntervalMs > 0) this.after(Math.min(firstDelayMs, scrubIntervalMs), () => this.checkState());
+  }
+
+  stop(): void {
+    this.closed = true;
+    this.cancel();
+  }
+
+  private after(delayMs: number, work: () => void): void {
+    // Split a long delay into several timers, because a timer longer than `timerMsMax` would never fire.
+    const next = delayMs > timerMsMax ? (): void => this.after(delayMs - timerMsMax, work) : work;
+    if (!this.closed)
+      this.cancel = this.options.clock.after(Math.min(delayMs, timerMsMax), () => this.closed || next());
+  }
+
+  private checkState(): void {
+    this.options.state.check(stepRowsMax, (step) => {
+      this.pauseAfterStep(step, () => (step.done ? this.checkLog() : this.checkState()));
+    });
+  }
+
+  private checkLog(): void {
+    this.options.log.check(stepRowsMax, (step) => {
+      this.pauseAfterStep(step, () => (step.done ? this.finish() : this.checkLog()));
+    });
+  }
+
+  private pauseAfterStep({ bytes, durationMs }: TimedCheck, next: () => void): void {
+    this.bytes += bytes;
+    this.options.observer?.scrubbed(bytes);
+    this.after(Math.max((bytes / bytesPerSecondMax) * 1000, durationMs * pauseFactor), next);
+  }
+
+  private finish(): void {
+    const { logger, scrubIntervalMs, observer } = this.options;
+    logger.info("finished scrubbing the stored data; no corruption found", { bytes: this.bytes });
+    observer?.scrubFinished();
+    this.bytes = 0;
+    this.after(scrubIntervalMs, () => this.checkState());
+  }
+}

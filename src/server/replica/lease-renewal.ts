@@ -1,0 +1,295 @@
+/**
+ * Lease renewal, remaining TTLs and lease id generation. The leader confirms its leadership and then serves these requests from the expiry
+ * heap, which holds the lease deadlines (see lease-expiry.ts). Other members forward the requests to the leader.
+ */
+import { status, WireError } from "../../../proto/status.js";
+import type { RaftCore } from "../raft/core.js";
+import type { Clock } from "../runtime/clock.js";
+import type { Logger } from "../runtime/logger.js";
+import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
+import { LeaseExpiry } from "./lease-expiry.js";
+import type { ReplicaObserver } from "./options.js";
+import type { LeaderCalls } from "./peer-requests.js";
+import type { AppliedWait } from "./proposals.js";
+import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
+
+export interface ReplicaLeasesOptions {
+  readonly memberId: bigint;
+  readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly electionMs: number;
+  readonly heartbeatMs: number;
+  readonly state: StateReader;
+  /** Whether the remaining time of long leases is periodically written to the log (checkpointed). */
+  readonly checkpoint: boolean;
+  readonly calls: LeaderCalls;
+  /** Proposes only while this member is the leader, and only in its current term. */
+  readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
+  readonly linearizableRead: () => Promise<void>;
+  readonly appliedWait: Pick<AppliedWait, "reached">;
+  readonly observer?: Pick<ReplicaObserver, "leaseExpired"> | undefined;
+}
+
+const idCounterBits = 8n;
+const idTimeBits = 40n;
+const idMemberShift = idCounterBits + idTimeBits;
+/**
+ * A gap of more than this many heartbeat intervals between ticks is a stall. After a stall, the leader confirms its leadership before it
+ * revokes any lease.
+ */
+const stallHeartbeats = 3;
+/** As in etcd: every 5 minutes, checkpoint the leases with more than 5 minutes left, at most 1000 per entry. */
+const checkpointIntervalMs = 5 * 60_000;
+const checkpointAboveSeconds = 300;
+const checkpointLeasesMax = 1000;
+
+export class ReplicaLeases implements LeaseClock {
+  readonly ttlSecondsMin: number;
+  private readonly options: ReplicaLeasesOptions;
+  private readonly active: ActiveClock;
+  private readonly expiry: LeaseExpiry;
+  private idCounter = 0n;
+  private lastTickMs: number;
+  private lastCheckpointMs = 0;
+  private leadershipCheck: "none" | "stalled" | "asking" = "none";
+
+  constructor(options: ReplicaLeasesOptions) {
+    this.options = options;
+    const electionTicks = Math.floor(options.electionMs / options.heartbeatMs);
+    this.ttlSecondsMin = Math.ceil((Math.floor((3 * electionTicks) / 2) * options.heartbeatMs) / 1000);
+    this.active = new ActiveClock(options.clock, { tickMs: options.heartbeatMs });
+    this.lastTickMs = options.clock.monotonicMs();
+    this.expiry = new LeaseExpiry({
+      revoke: (id) => this.revokeExpired(id),
+      nowMs: () => this.active.nowMs(),
+      extendMs: options.electionMs,
+    });
+  }
+
+  /** Whether this member is the leader and has applied the first entry of its term. */
+  get primary(): boolean {
+    return this.expiry.primary;
+  }
+
+  renew(id: bigint, options: WaitOptions): Promise<number> {
+    return this.options.calls.run(
+      {
+        here: () => this.renewAsLeader(id),
+        request: { kind: { $case: "leaseRenew", value: { id } } },
+        read: (response) => (response.$case === "leaseRenew" ? Number(response.value.ttlSeconds) : undefined),
+      },
+      options,
+    );
+  }
+
+  renewAtOnce(id: bigint): number | undefined {
+    if (!this.isHeapCurrent || this.expiry.activeCheckpoints(id) !== undefined) return undefined;
+    return this.expiry.renewRunning(id);
+  }
+
+  async timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined> {
+    const time = await this.options.calls.run(
+      {
+        here: () => this.timeToLiveAsLeader(id),
+        request: { kind: { $case: "leaseTime", value: { id } } },
+        read: (response) => {
+          if (response.$case !== "leaseTime") return undefined;
+          const { remainingSeconds, grantedSeconds } = response.value;
+          return { remainingSeconds: Number(remainingSeconds), grantedSeconds: Number(grantedSeconds) };
+        },
+      },
+      options,
+    );
+    return time.remainingSeconds < 0 ? undefined : time;
+  }
+
+  /**
+   * Renews a lease on the leader. Resolves to the TTL in seconds, or to 0 if the lease does not exist. Rejects with NotPrimaryLessor on a
+   * non-leader.
+   */
+  async renewAsLeader(id: bigint): Promise<number> {
+    const release = this.expiry.beginRenewal(id);
+    try {
+      if (this.isHeapCurrent) {
+        const renewed = await this.clearCheckpointAndRenew(id);
+        if (renewed !== undefined) return renewed;
+      }
+      // The grant may be committed but not applied yet. Look the lease up again once all acknowledged writes are applied.
+      await this.confirmPrimary();
+      return (await this.clearCheckpointAndRenew(id)) ?? 0;
+    } finally {
+      release();
+    }
+  }
+
+  /**
+   * Returns a lease's remaining time on the leader. `remainingSeconds` is -1 if the lease does not exist. Rejects with NotPrimaryLessor on
+   * a non-leader.
+   */
+  async timeToLiveAsLeader(id: bigint): Promise<LeaseTime> {
+    await this.confirmPrimary();
+    const remainingSeconds = this.expiry.remainingSeconds(id);
+    const lease = this.options.state.lease(id);
+    if (remainingSeconds === undefined || lease === undefined) return { remainingSeconds: -1, grantedSeconds: 0 };
+    return { remainingSeconds, grantedSeconds: lease.ttlSeconds };
+  }
+
+  ordered(): readonly bigint[] {
+    return this.expiry.ordered();
+  }
+
+  /**
+   * Returns a positive 63-bit lease id. As in etcd, the id consists of the low 16 bits of the member id, the low 40 bits of the time in ms,
+   * and an 8-bit counter.
+   */
+  nextId(): bigint {
+    this.idCounter = (this.idCounter + 1n) & ((1n << idCounterBits) - 1n);
+    const member = (this.options.memberId & 0xffffn) << idMemberShift;
+    const time = (BigInt(this.options.clock.wallMs()) & ((1n << idTimeBits) - 1n)) << idCounterBits;
+    const id = (member | time | this.idCounter) & ((1n << 63n) - 1n);
+    return id === 0n || this.options.state.lease(id) !== undefined ? this.nextId() : id;
+  }
+
+  follow(changes: readonly LeaseChange[]): void {
+    this.expiry.follow(changes);
+  }
+
+  promote(): void {
+    this.leadershipCheck = "none";
+    this.lastCheckpointMs = this.active.nowMs();
+    this.expiry.promote(this.options.state.leases());
+  }
+
+  /** Rejects all blocked renewals and stops expiring leases. */
+  demote(): void {
+    this.expiry.demote();
+  }
+
+  /** Called on every Raft tick. */
+  tick(): void {
+    this.active.tick();
+    const nowMs = this.options.clock.monotonicMs();
+    if (nowMs - this.lastTickMs > stallHeartbeats * this.options.heartbeatMs && this.leadershipCheck === "none")
+      this.leadershipCheck = "stalled";
+    this.lastTickMs = nowMs;
+  }
+
+  /**
+   * Revokes expired leases and proposes checkpoints. Called twice a second. After a stall, first confirms leadership, because another
+   * member may have become the leader.
+   */
+  scan(): void {
+    if (!this.expiry.primary) return;
+    switch (this.leadershipCheck) {
+      case "none":
+        this.expiry.scan();
+        this.checkpoint();
+        return;
+      case "stalled":
+        this.leadershipCheck = "asking";
+        this.options.linearizableRead().then(
+          () => {
+            this.leadershipCheck = "none";
+          },
+          () => {
+            this.leadershipCheck = "stalled";
+          },
+        );
+        return;
+      case "asking":
+    }
+  }
+
+  /**
+   * Whether the expiry heap reflects every change that a client can have seen. This requires a single-member cluster, because any other
+   * member, even a learner, can apply a change first. The state must also not be ahead of the Raft core, because reads see a SQLite commit
+   * before its result reaches the heap.
+   */
+  private get isHeapCurrent(): boolean {
+    const { core, state, memberId } = this.options;
+    const { voters, learners } = core.membership;
+    const isAlone = voters.length === 1 && voters[0] === memberId && learners.length === 0;
+    return isAlone && this.expiry.primary && state.appliedIndex() <= core.appliedIndex;
+  }
+
+  /**
+   * Resolves when a quorum has confirmed this member's leadership and the expiry heap reflects every change that a client can have seen.
+   * ReadIndex alone is not enough, because the only voter of a cluster applies entries before the Raft core marks them as committed.
+   */
+  private async confirmPrimary(): Promise<void> {
+    const { core, state, appliedWait } = this.options;
+    const { term } = core;
+    if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
+    await Promise.all([this.options.linearizableRead(), appliedWait.reached(state.appliedIndex())]);
+    if (!this.expiry.primary || core.term !== term) throw new WireError(status.NotPrimaryLessor);
+  }
+
+  /** Clears any checkpoint before renewing. Otherwise the next leader would restore the shorter, checkpointed time. */
+  private async clearCheckpointAndRenew(id: bigint): Promise<number | undefined> {
+    for (let checkpoints = this.expiry.activeCheckpoints(id); checkpoints !== undefined; ) {
+      await this.options.proposeAsLeader(this.checkpointCommand([{ id, remainingSeconds: 0n }]));
+      this.expiry.checkpointsCleared(id, checkpoints);
+      checkpoints = this.expiry.activeCheckpoints(id);
+    }
+    if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
+    return this.expiry.renew(id);
+  }
+
+  private checkpoint(): void {
+    if (!this.options.checkpoint || this.active.nowMs() - this.lastCheckpointMs < checkpointIntervalMs) return;
+    this.lastCheckpointMs = this.active.nowMs();
+    const leases = this.expiry
+      .checkpoint(checkpointAboveSeconds)
+      .map(({ id, remainingSeconds }) => ({ id, remainingSeconds: BigInt(remainingSeconds) }));
+    for (let from = 0; from < leases.length; from += checkpointLeasesMax) {
+      const part = this.checkpointCommand(leases.slice(from, from + checkpointLeasesMax));
+      this.options.proposeAsLeader(part).catch((error: unknown) => {
+        this.options.logger.warn("failed to checkpoint leases", { error });
+      });
+    }
+  }
+
+  private checkpointCommand(leases: { id: bigint; remainingSeconds: bigint }[]): CommandBody {
+    return { $case: "leaseCheckpoint", value: { leases, onlyInTerm: BigInt(this.options.core.term) } };
+  }
+
+  private async revokeExpired(id: bigint): Promise<void> {
+    const onlyInTerm = BigInt(this.options.core.term);
+    try {
+      await this.options.proposeAsLeader({ $case: "leaseRevoke", value: { id, onlyInTerm } });
+      this.options.observer?.leaseExpired();
+    } catch (error) {
+      this.options.logger.warn("failed to revoke an expired lease", { "lease-id": id, error });
+      throw error;
+    }
+  }
+}
+
+/**
+ * A clock that excludes the time for which this process was suspended. It follows the monotonic clock, but advances by at most two tick
+ * intervals between two ticks. A long pause therefore does not expire all leases at once.
+ */
+export class ActiveClock {
+  private readonly clock: Pick<Clock, "monotonicMs">;
+  private readonly stepMsMax: number;
+  private activeMs = 0;
+  private lastTickMs: number;
+
+  constructor(clock: Pick<Clock, "monotonicMs">, options: { readonly tickMs: number }) {
+    this.clock = clock;
+    this.stepMsMax = 2 * options.tickMs;
+    this.lastTickMs = clock.monotonicMs();
+  }
+
+  /** Must be called on every tick. */
+  tick(): void {
+    this.activeMs = this.nowMs();
+    this.lastTickMs = this.clock.monotonicMs();
+  }
+
+  /** Active milliseconds since construction. */
+  nowMs(): number {
+    return this.activeMs + Math.min(this.clock.monotonicMs() - this.lastTickMs, this.stepMsMax);
+  }
+}

@@ -1,0 +1,477 @@
+/**
+ * Membership changes, updating the peer links after a change, and the shutdown of a removed member.
+ *
+ * The leader validates and proposes one change at a time. It does both in one synchronous step, and only while no earlier change is
+ * pending. The Raft core and the state machine therefore agree that the change is valid. Other members forward the request to the leader,
+ * and respond once they have applied the change themselves. A request that may have reached the leader is never retried.
+ */
+import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import { status, WireError } from "../../../proto/status.js";
+import type { RaftCore } from "../raft/core.js";
+import type { MemberId, MembershipChange, RejectReason } from "../raft/types.js";
+import type { Clock } from "../runtime/clock.js";
+import type { Logger } from "../runtime/logger.js";
+import type { Applied, CommandBody, Member, StateReader } from "../state/types.js";
+import { abortError, orAborted, pause } from "./cancellation.js";
+import {
+  type ChangeRequest,
+  type ClusterStatus,
+  checkHealth,
+  type PeerProgress,
+  type PreparedChange,
+  prepareChange,
+} from "./membership-checks.js";
+import type { ReconfigurationRules, ReplicaObserver } from "./options.js";
+import { failureToError } from "./peer-requests.js";
+import type { AppliedWait } from "./proposals.js";
+import type { MembershipControl, PeerAddress, Peers, WaitOptions } from "./types.js";
+
+export interface MembershipOptions {
+  readonly memberId: bigint;
+  readonly core: RaftCore;
+  /** Whether this member is paused for lack of disk space. */
+  readonly isPaused: () => boolean;
+  readonly state: StateReader;
+  readonly peers: Pick<Peers, "ask" | "activeSinceMs">;
+  readonly clock: Clock;
+  readonly heartbeatMs: number;
+  readonly requestTimeoutMs: number;
+  readonly rules: ReconfigurationRules;
+  readonly applied: AppliedWait;
+  /** Proposes a change and returns its request id. */
+  readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
+  readonly transfer: MembershipControl["transfer"];
+  readonly observer?: Pick<ReplicaObserver, "promotionDecided"> | undefined;
+}
+
+/** The result of a membership change. */
+interface DecidedChange {
+  /** Index of the change's log entry. */
+  readonly index: number;
+  /** The member that was added. */
+  readonly added: Member | undefined;
+}
+
+/** The outcome of a proposed change. */
+type ChangeOutcome =
+  | { readonly kind: "applied"; readonly applied: Applied }
+  | { readonly kind: "rejected"; readonly reason: RejectReason }
+  | { readonly kind: "stopped" };
+
+/** Interval at which a removed leader checks whether the other members have persisted its removal. */
+const removalPollMs = 10;
+
+export class MembershipChanges implements MembershipControl {
+  private readonly options: MembershipOptions;
+  /** Callbacks for the changes that this member proposed, by request id. */
+  private readonly proposed = new Map<number, (outcome: ChangeOutcome) => void>();
+  private closed = false;
+
+  constructor(options: MembershipOptions) {
+    this.options = options;
+  }
+
+  async add(
+    member: { readonly peerUrls: readonly string[]; readonly learner: boolean },
+    options: WaitOptions,
+  ): Promise<Member> {
+    const { added } = await this.change({ kind: "add", ...member }, options);
+    // The leader's response always includes the added member.
+    if (added === undefined) throw new WireError(status.Timeout);
+    return added;
+  }
+
+  async remove(id: bigint, options: WaitOptions): Promise<void> {
+    await this.change({ kind: "remove", id }, options);
+  }
+
+  async update(id: bigint, peerUrls: readonly string[], options: WaitOptions): Promise<void> {
+    await this.change({ kind: "update", id, peerUrls }, options);
+  }
+
+  async promote(id: bigint, options: WaitOptions): Promise<void> {
+    await this.change({ kind: "promote", id }, options);
+  }
+
+  transfer(to: bigint, options: WaitOptions): Promise<void> {
+    return this.options.transfer(to, options);
+  }
+
+  /**
+   * Validates and proposes a change, and waits until it is applied locally. A leader that removes itself also waits until the other members
+   * have persisted the removal. Rejects with NotLeader if this member is not the leader; in that case nothing was proposed.
+   */
+  async decide(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange> {
+    if (request.kind !== "promote") return this.decideChange(request, signal);
+    const { observer } = this.options;
+    try {
+      const promoted = await this.decideChange(request, signal);
+      observer?.promotionDecided(undefined);
+      return promoted;
+    } catch (error) {
+      if (error instanceof WireError && !isNotLeader(error)) observer?.promotionDecided(error.message);
+      throw error;
+    }
+  }
+
+  private async decideChange(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange> {
+    for (;;) {
+      await this.earlierChangesApplied(signal);
+      const prepared = prepareChange(request, this.getClusterStatus());
+      const applied = unwrapOutcome(await this.propose(prepared, signal));
+      if (applied !== undefined) {
+        const outcome = toDecidedChange(applied, prepared);
+        if (request.kind === "remove" && request.id === this.options.memberId)
+          await this.waitForRemovalPersisted(signal);
+        return outcome;
+      }
+      // Wait for an earlier change or a leadership transfer to finish.
+      await pause(this.options.clock, this.options.heartbeatMs, signal);
+    }
+  }
+
+  /** Resolves the change whose entry was applied. Returns false if no change with this sequence number is waiting. */
+  settle(sequence: number, applied: Applied): boolean {
+    return this.end(sequence, { kind: "applied", applied });
+  }
+
+  /** Handles a rejection by the core. Returns false if the request is not a membership change. */
+  rejected(requestId: number, reason: RejectReason): boolean {
+    return this.end(requestId, { kind: "rejected", reason });
+  }
+
+  close(): void {
+    this.closed = true;
+    for (const requestId of this.proposed.keys()) this.end(requestId, { kind: "stopped" });
+  }
+
+  private async change(request: ChangeRequest, { signal }: WaitOptions): Promise<DecidedChange> {
+    const { core, memberId, clock, heartbeatMs, applied } = this.options;
+    const startedMs = clock.monotonicMs();
+    for (;;) {
+      this.assertOpen(signal);
+      if (this.options.isPaused()) throw new WireError(status.NoLeader);
+      const { leader } = core;
+      if (leader === undefined) this.waitOrRefuse(request, startedMs);
+      else {
+        const outcome = await (leader === memberId
+          ? this.decideAsLeader(request, signal)
+          : this.forwardToLeader(leader, request, signal));
+        if (outcome !== undefined) {
+          // A removed member may never apply its own removal, so do not wait in that case.
+          const applies = request.kind !== "remove" || request.id !== memberId;
+          if (applies) await orAborted(applied.reached(outcome.index), signal);
+          return outcome;
+        }
+      }
+      await pause(clock, heartbeatMs, signal);
+    }
+  }
+
+  /**
+   * Called while there is no leader. Throws if the change should fail instead of waiting. As in etcd, a promotion waits up to the request
+   * timeout, and other changes wait until the caller cancels.
+   */
+  private waitOrRefuse(request: ChangeRequest, startedMs: number): void {
+    const { clock, requestTimeoutMs } = this.options;
+    checkHealth(request, this.getClusterStatus());
+    const waitedMs = clock.monotonicMs() - startedMs;
+    if (request.kind === "promote" && waitedMs >= requestTimeoutMs) throw new WireError(status.NoLeader);
+  }
+
+  /** Returns undefined if this member is no longer the leader. */
+  private async decideAsLeader(request: ChangeRequest, signal: AbortSignal): Promise<DecidedChange | undefined> {
+    try {
+      return await this.decide(request, signal);
+    } catch (error) {
+      if (isNotLeader(error)) return undefined;
+      throw error;
+    }
+  }
+
+  /** Forwards the change to `leader`. Returns undefined if that member turns out not to be the leader; a retry is then safe. */
+  private async forwardToLeader(
+    leader: bigint,
+    request: ChangeRequest,
+    signal: AbortSignal,
+  ): Promise<DecidedChange | undefined> {
+    const response = await this.callLeader(leader, request, signal);
+    if (response === "applied") return { index: this.options.core.appliedIndex, added: undefined };
+    const { kind } = response;
+    if (kind?.$case === "failure") {
+      const failure = failureToError(kind.value);
+      if (isNotLeader(failure)) return undefined;
+      throw failure;
+    }
+    if (kind?.$case !== "memberChange") throw new WireError(status.Timeout);
+    return fromPeerResponse(kind.value);
+  }
+
+  /**
+   * Sends the request to the leader. A leader that is being removed may close the link before its response arrives. If this member has
+   * applied the removal by then, the result is "applied".
+   */
+  private async callLeader(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<Answer | "applied"> {
+    const { peers, state, requestTimeoutMs } = this.options;
+    const isRemovalApplied = (): boolean => !this.closed && request.kind === "remove" && state.isRemoved(request.id);
+    const wasRemovalApplied = isRemovalApplied();
+    try {
+      return await orAborted(peers.ask(leader, toPeerRequest(request), { timeoutMs: requestTimeoutMs }), signal);
+    } catch (error) {
+      if (signal.aborted || !(error instanceof WireError)) throw error;
+      if (!wasRemovalApplied && isRemovalApplied()) return "applied";
+      // The leader may have received the request, so do not retry it.
+      throw new WireError(status.TimeoutDueToConnectionLost, { cause: error });
+    }
+  }
+
+  /**
+   * Waits until a majority of the remaining voters has persisted this leader's removal, because the client may destroy this machine as soon
+   * as it gets the response. Also returns if this member loses its quorum or the request timeout passes. The change stays applied in any
+   * case.
+   */
+  private async waitForRemovalPersisted(signal: AbortSignal): Promise<void> {
+    const { core, clock, requestTimeoutMs } = this.options;
+    const endMs = clock.monotonicMs() + requestTimeoutMs;
+    while (!this.closed && core.role === "leader" && clock.monotonicMs() < endMs) {
+      await pause(clock, removalPollMs, signal);
+    }
+  }
+
+  /** Waits until every earlier change is applied locally. Rejects with NotLeader if this member is not the leader. */
+  private async earlierChangesApplied(signal: AbortSignal): Promise<void> {
+    const { core, clock, heartbeatMs } = this.options;
+    for (;;) {
+      this.assertOpen(signal);
+      if (core.role !== "leader") throw new WireError(status.NotLeader);
+      if (!core.changePending && !core.transferring) return;
+      await pause(clock, heartbeatMs, signal);
+    }
+  }
+
+  /** Passes the change to the Raft core synchronously. The core rejects the change if another change was appended first. */
+  private async propose({ change, body }: PreparedChange, signal: AbortSignal): Promise<ChangeOutcome> {
+    const requestId = this.options.proposeChange(change, body);
+    const outcome = new Promise<ChangeOutcome>((resolve) => this.proposed.set(requestId, resolve));
+    try {
+      return await orAborted(outcome, signal);
+    } finally {
+      this.proposed.delete(requestId);
+    }
+  }
+
+  private end(requestId: number, outcome: ChangeOutcome): boolean {
+    const resolve = this.proposed.get(requestId);
+    this.proposed.delete(requestId);
+    resolve?.(outcome);
+    return resolve !== undefined;
+  }
+
+  private getClusterStatus(): ClusterStatus {
+    const { core, state, memberId, rules, peers, clock } = this.options;
+    const nowMs = clock.monotonicMs();
+    return {
+      members: state.members(),
+      isRemoved: (id) => state.isRemoved(id),
+      self: memberId,
+      rules,
+      activeForMs: (id) => {
+        const sinceMs = peers.activeSinceMs(id);
+        return sinceMs === undefined ? undefined : nowMs - sinceMs;
+      },
+      progress: core.role === "leader" ? { lastIndex: core.lastIndex, of: (id) => this.getProgress(id) } : undefined,
+      nowSeconds: Math.floor(clock.wallMs() / 1000),
+    };
+  }
+
+  private getProgress(id: bigint): PeerProgress | undefined {
+    const peer = this.options.core.peer(id);
+    // A learner that is low on disk space is not ready for promotion, even if it has caught up.
+    if (peer?.diskLow === true) return undefined;
+    return peer && { match: peer.match, silentMs: peer.lastActiveTicks * this.options.heartbeatMs };
+  }
+
+  private assertOpen(signal: AbortSignal): void {
+    if (this.closed) throw new WireError(status.Stopped);
+    if (signal.aborted) throw abortError(signal);
+  }
+}
+
+/** Returns the applied entry, or undefined if the change should be retried. Throws if it failed permanently. */
+function unwrapOutcome(outcome: ChangeOutcome): Applied | undefined {
+  if (outcome.kind === "applied") return outcome.applied;
+  if (outcome.kind === "stopped") throw new WireError(status.Stopped);
+  switch (outcome.reason) {
+    case "changePending":
+    case "transferring":
+    // The validation used an older configuration than the Raft core has, so validate again.
+    case "changeInvalid":
+      return undefined;
+    case "noLeader":
+    case "leaderChanged":
+      throw new WireError(status.NotLeader);
+    case "tooManyUncommitted":
+    case "tooManyUnapplied":
+      throw new WireError(status.TooManyRequests);
+    case "noSpace":
+      throw new WireError(status.NoSpace);
+  }
+}
+
+function toDecidedChange({ index, result }: Applied, { change }: PreparedChange): DecidedChange {
+  if (result.kind === "failed") throw new WireError(result.status);
+  const members = result.response.kind === "members" ? result.response.members : [];
+  return { index, added: members.find(({ id }) => id === change.member) };
+}
+
+function fromPeerResponse({
+  index,
+  added,
+}: Extract<Answer["kind"], { $case: "memberChange" }>["value"]): DecidedChange {
+  return { index: Number(index), added };
+}
+
+function toPeerRequest(request: ChangeRequest): Question {
+  switch (request.kind) {
+    case "add": {
+      const { peerUrls, learner } = request;
+      return { kind: { $case: "memberAdd", value: { peerUrls: [...peerUrls], learner } } };
+    }
+    case "remove":
+      return { kind: { $case: "memberRemove", value: { id: request.id } } };
+    case "update":
+      return { kind: { $case: "memberUpdate", value: { id: request.id, peerUrls: [...request.peerUrls] } } };
+    case "promote":
+      return { kind: { $case: "memberPromote", value: { id: request.id } } };
+  }
+}
+
+function isNotLeader(error: unknown): boolean {
+  return error instanceof WireError && error.message === status.NotLeader.message;
+}
+
+/** How long links to a removed member stay open. */
+const removedLinksMs = 5000;
+
+interface PeerLinksOptions {
+  readonly memberId: MemberId;
+  readonly state: Pick<StateReader, "members" | "isRemoved">;
+  readonly peers: Pick<Peers, "setMembers" | "connectedSinceMs">;
+  readonly firstPeers: readonly PeerAddress[];
+  readonly clock: Pick<Clock, "monotonicMs">;
+}
+
+interface RemovedPeer extends PeerAddress {
+  readonly untilMs: number;
+}
+
+/**
+ * Configures which peers the transport connects to. Links to a removed member stay open for a while, so that the member learns of its
+ * removal and a removed leader receives the acks that it waits for. The links close early if the removed member is disconnected and another
+ * member has taken its address.
+ */
+export class PeerLinks {
+  private readonly options: PeerLinksOptions;
+  private others: readonly PeerAddress[] = [];
+  private removed: readonly RemovedPeer[] = [];
+
+  constructor(options: PeerLinksOptions) {
+    this.options = options;
+  }
+
+  /** Called at startup and after every applied membership change. */
+  update(): void {
+    const { memberId, state, firstPeers, clock } = this.options;
+    const members = state.members();
+    const before = this.others;
+    // A joining member has no member list until its first snapshot, but has to reply to the leader that sends the snapshot.
+    this.others = members.length === 0 ? firstPeers : members.filter(({ id }) => id !== memberId);
+    const untilMs = clock.monotonicMs() + removedLinksMs;
+    const newlyRemoved = before.filter(({ id }) => state.isRemoved(id)).map((address) => ({ ...address, untilMs }));
+    this.removed = [...this.removed, ...newlyRemoved].filter((peer) => !this.isReplaced(peer));
+    this.updateTransport();
+  }
+
+  /** Called on every tick. Closes links to removed members whose grace period is over or whose address was reused. */
+  tick(nowMs: number): void {
+    const remaining = this.removed.filter((peer) => peer.untilMs > nowMs && !this.isReplaced(peer));
+    if (remaining.length === this.removed.length) return;
+    this.removed = remaining;
+    this.updateTransport();
+  }
+
+  /** Whether member `id` was removed and its links are closed. */
+  isRemovedAndDisconnected(id: MemberId): boolean {
+    return this.options.state.isRemoved(id) && !this.removed.some((member) => member.id === id);
+  }
+
+  private isReplaced({ id, peerUrls }: PeerAddress): boolean {
+    const isAddressTaken = this.others.some((other) => other.peerUrls.some((url) => peerUrls.includes(url)));
+    return isAddressTaken && this.options.peers.connectedSinceMs(id) === undefined;
+  }
+
+  private updateTransport(): void {
+    const addresses = [...this.others, ...this.removed].map(({ id, peerUrls }) => ({ id, peerUrls }));
+    this.options.peers.setMembers(addresses);
+  }
+}
+
+/** Delay between a confirmed removal and the shutdown. It lets in-flight requests finish and the last messages be sent. */
+const graceMs = 1000;
+/**
+ * Delay before the shutdown if only a peer has reported the removal. It gives the Raft core time to confirm that a majority has persisted
+ * the removal.
+ */
+const unconfirmedMs = 2000;
+
+interface RemovalNoticeOptions {
+  readonly memberId: MemberId;
+  readonly core: Pick<RaftCore, "removed">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly onRemoved: () => void;
+}
+
+/**
+ * Detects that this member was removed from the cluster and calls `onRemoved` once. Having applied the removal is not sufficient: until the
+ * other members have persisted the removal, they may need this member's vote and entries.
+ */
+export class RemovalNotice {
+  private readonly options: RemovalNoticeOptions;
+  private stage: "member" | "unconfirmed" | "certain" | "notified" = "member";
+  private cancel: (() => void) | undefined;
+
+  constructor(options: RemovalNoticeOptions) {
+    this.options = options;
+  }
+
+  /** Called on every tick. */
+  tick(): void {
+    if (this.stage === "certain" || this.stage === "notified" || !this.options.core.removed) return;
+    this.stage = "certain";
+    this.notifyAfter(graceMs);
+  }
+
+  /** Called when a peer reports that this member was removed. The removal entry may never reach this member. */
+  reportedByPeer(): void {
+    if (this.stage !== "member") return;
+    this.stage = "unconfirmed";
+    this.notifyAfter(unconfirmedMs);
+  }
+
+  stop(): void {
+    this.cancel?.();
+    this.stage = "notified";
+  }
+
+  private notifyAfter(delayMs: number): void {
+    this.cancel?.();
+    this.cancel = this.options.clock.after(delayMs, () => {
+      this.stage = "notified";
+      this.options.logger.warn("this member was removed from the cluster", {
+        "local-member-id": this.options.memberId,
+      });
+      this.options.onRemoved();
+    });
+  }
+}

@@ -1,0 +1,70 @@
+/**
+ * MVCC compaction in the state file. `compact` makes old revisions unreadable at once, and each `compactStep` physically deletes a few of
+ * them. The size and pace of the steps are set in replica/physical-compaction-and-defrag.ts.
+ */
+import { status, WireError } from "../../../proto/status.js";
+import { decodePair } from "./key-value-codec.js";
+import type { ReadableRevisions } from "./range.js";
+import { revisionId, revisionOf } from "./revision-table.js";
+import type { StateStore } from "./state-file-connection.js";
+
+/**
+ * Makes all revisions before `target` unreadable, and returns the new compact revision. Must be called inside a SQLite write transaction.
+ * Throws WireError FutureRev or Compacted.
+ */
+export function compact(store: StateStore, { revision, compactRevision }: ReadableRevisions, target: bigint): number {
+  if (target > BigInt(revision)) throw new WireError(status.FutureRev);
+  if (target <= BigInt(compactRevision)) throw new WireError(status.Compacted);
+  const { meta, compactCursor } = store.tables;
+  meta.putNumber("compact_revision", Number(target));
+  // Start deleting at the previous compact revision. The previous compaction retained that revision's tombstones, which can now be deleted.
+  const first = revisionId(Math.max(compactRevision, 0), 0);
+  const pending = compactCursor.get();
+  if (pending === undefined || pending > first) compactCursor.put(first);
+  return Number(target);
+}
+
+export interface CompactedStep {
+  /** Number of stored changes that were deleted. */
+  readonly deleted: number;
+  /** False if nothing is left to do. */
+  readonly more: boolean;
+}
+
+const nothingLeft: CompactedStep = { deleted: 0, more: false };
+
+/**
+ * Examines the next `rowsMax` changes up to the compact revision, and deletes the changes that compaction has made obsolete. Steps are not
+ * replicated, so members may be at different steps. No valid read can observe the difference.
+ */
+export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
+  const { compactCursor, revisions, timestamps, spans } = store.tables;
+  return store.read(() => compactCursor.get()) === undefined
+    ? nothingLeft
+    : store.write(() => {
+        const first = compactCursor.get() ?? 0n;
+        const end = revisionId(compactRevision + 1, 0);
+        const last = revisions.stepEnd(first, end, rowsMax);
+        if (last === undefined) {
+          compactCursor.remove();
+          return nothingLeft;
+        }
+        const touched = timestamps.touched(first, last);
+        const previous = revisions.dropPrevious(first, last);
+        const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
+        for (const timestamp of touched) timestamps.removeEmpty(timestamp, compactRevision);
+        spans.removeBefore(revisionOf(last), rowsMax);
+        compactCursor.put(last + 1n);
+        return { deleted: previous + tombstones, more: true };
+      });
+}
+
+/** Deletes the tombstones before `end`. Tombstones at the compact revision are retained for watchers that start there. */
+function dropTombstones({ tables: { revisions, keys } }: StateStore, first: bigint, end: bigint): number {
+  for (const { id, kv } of revisions.tombstones(first, end)) keys.removeDeleted(decodePair(kv).key, id);
+  return revisions.dropTombstones(first, end);
+}
+
+function smaller(a: bigint, b: bigint): bigint {
+  return a < b ? a : b;
+}

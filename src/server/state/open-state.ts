@@ -1,0 +1,275 @@
+/** Opens a member's state file and builds the `State` object, which combines the state machine, the reader and file maintenance. */
+import { join } from "node:path";
+import type { Entry } from "../raft/types.js";
+import type { InitialState, LogStore } from "../raft-log/types.js";
+import { createDirectory, nextStateFile, removeDatabase } from "../sqlite/data-directory-files.js";
+import type { CheckStep } from "../sqlite/database.js";
+import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { Alarms } from "./alarms.js";
+import { Auth } from "./auth-store.js";
+import { compactStep } from "./compaction-step.js";
+import { Counters } from "./counters.js";
+import { StateHash } from "./hash.js";
+import type { StagingLimits } from "./key-index.js";
+import { LocalReader } from "./reader.js";
+import { checkSmallState, SelfCheck } from "./self-check.js";
+import { StateStore } from "./state-file-connection.js";
+import { CommandMachine } from "./state-machine.js";
+import { TimestampRecorder } from "./timestamp-recorder.js";
+import type {
+  Applied,
+  CheckpointPart,
+  CopyPace,
+  HeldReadPoint,
+  Member,
+  State,
+  StateCopy,
+  StateProbe,
+} from "./types.js";
+import { previousReader } from "./watch-history.js";
+
+export interface StateOptions {
+  readonly dir: string;
+  /** File name inside `dir`, from {@link LogStore.initial}. */
+  readonly file: string;
+  readonly clusterId: bigint;
+  /**
+   * The initial state, which is used if the file is missing or empty. Set it only while the log still starts at its first entry, because
+   * the rest of the state must be rebuilt from the log. See {@link stateBootstrapFromLog}.
+   */
+  readonly bootstrap?: StateBootstrap | undefined;
+  /**
+   * Number of applied entries between two stored values of the rolling state hash. Defaults to 1024, and must be the same on all members.
+   */
+  readonly markIntervalEntries?: number | undefined;
+  /** Limits of the staging table for new keys. Only tests set this, since the default is tuned to the cache sizes. */
+  readonly stagingLimits?: StagingLimits | undefined;
+  /** Disables fsync. For tests. */
+  readonly unsafeNoFsync?: boolean | undefined;
+  /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
+  readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
+}
+
+/**
+ * The state before any entry is applied. An initial member starts with applied index 1, term 1 and the list of initial members. A joining
+ * member starts with an empty state.
+ */
+export type StateBootstrap =
+  | { readonly kind: "initial"; readonly members: readonly Member[] }
+  | { readonly kind: "join" };
+
+/** Returns the initial state for rebuilding the state file, or undefined if the log does not reach back to this member's first entry. */
+export function stateBootstrapFromLog({
+  firstIndex,
+  previousTerm,
+  initialMembers = [],
+}: InitialState): StateBootstrap | undefined {
+  if (firstIndex === 1) return { kind: "join" };
+  const startsAtBootstrap = firstIndex === 2 && previousTerm === 1 && initialMembers.length > 0;
+  return startsAtBootstrap ? { kind: "initial", members: initialMembers } : undefined;
+}
+
+/** Rows examined per step of physical compaction: about a millisecond of work. */
+const compactRowsMax = 1000;
+
+/** Throws StorageRefused (`notInitialized`, `wrongCluster`, `unsupportedVersion`) and StorageFailure. */
+export function openState(options: StateOptions): State {
+  const { dir, file, bootstrap, stagingLimits, unsafeNoFsync, onFailure } = options;
+  if (bootstrap !== undefined) createDirectory(dir);
+  const mode = bootstrap === undefined ? "existing" : "create";
+  const store = new StateStore({ dir, file, mode, stagingLimits, unsafeNoFsync, onFailure });
+  try {
+    initialize(store, options);
+    checkSmallState(store);
+    return new SqliteState(store, options.markIntervalEntries);
+  } catch (error) {
+    store.close();
+    throw error;
+  }
+}
+
+export type CopyOptions = Pick<
+  StateOptions,
+  "dir" | "file" | "markIntervalEntries" | "stagingLimits" | "unsafeNoFsync"
+>;
+
+/** Opens a copy that {@link State.exportTo} wrote. Failures of the copy are thrown, but are not reported to `onFailure`. */
+export function openCopy({ markIntervalEntries, ...options }: CopyOptions): StateCopy {
+  const store = new StateStore({ ...options, mode: "existing" });
+  return new FollowingCopy(store, new SqliteState(store, markIntervalEntries));
+}
+
+/** Writes the cluster ID and initial members to a new file, or verifies that an existing file belongs to the cluster. */
+function initialize(store: StateStore, { clusterId, bootstrap }: StateOptions): void {
+  const found = store.read(() => store.tables.meta.clusterId());
+  const path = join(store.dir, store.file);
+  if (found === undefined) {
+    if (bootstrap === undefined) throw new StorageRefused("notInitialized", `${path} is empty; replace this member`);
+    store.writeDurably(() => writeInitialState(store, clusterId, bootstrap));
+    return;
+  }
+  if (found === clusterId) return;
+  const ids = `it belongs to cluster ${found.toString(16)}, but this member belongs to cluster ${clusterId.toString(16)}`;
+  throw new StorageRefused("wrongCluster", `${path}: ${ids}`);
+}
+
+function writeInitialState(
+  { tables: { meta, members } }: StateStore,
+  clusterId: bigint,
+  bootstrap: StateBootstrap,
+): void {
+  meta.putClusterId(clusterId);
+  if (bootstrap.kind === "join") return;
+  meta.putNumber("applied_index", 1);
+  meta.putNumber("applied_term", 1);
+  for (const member of bootstrap.members) members.put(member);
+}
+
+/** The `State` implementation. It owns the store and closes it. */
+class SqliteState implements State {
+  readonly reader: LocalReader;
+  readonly #store: StateStore;
+  readonly #markIntervalEntries: number | undefined;
+  readonly #counters = new Counters();
+  readonly #alarms: Alarms;
+  readonly #auth: Auth;
+  readonly #hash: StateHash;
+  readonly #times = new TimestampRecorder();
+  readonly #machine: CommandMachine;
+  readonly #selfCheck: SelfCheck;
+
+  constructor(store: StateStore, markIntervalEntries: number | undefined) {
+    this.#store = store;
+    this.#selfCheck = new SelfCheck(store);
+    this.#markIntervalEntries = markIntervalEntries;
+    this.#alarms = new Alarms(store);
+    this.#auth = new Auth(store);
+    const previous = previousReader(store, () => this.#counters.compactRevision);
+    this.#hash = new StateHash(markIntervalEntries);
+    const [auth, counters, alarms, hash, times] = [this.#auth, this.#counters, this.#alarms, this.#hash, this.#times];
+    this.#machine = new CommandMachine({ store, counters, alarms, auth, previous, hash, times });
+    // This reader shares the connection that applies entries, so its auth store is always current.
+    const source = { known: () => auth, current: () => auth };
+    this.reader = new LocalReader({ store, counters, alarms, auth: source, previous });
+    this.#load();
+  }
+
+  get file(): string {
+    return this.#store.file;
+  }
+
+  apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[] {
+    return this.#machine.apply(entries, probe);
+  }
+
+  makeDurable(): number {
+    const { appliedIndex } = this.#counters;
+    // Write `durable_index` to force a sync, because SQLite syncs only a commit that changes something. The sync covers all earlier commits
+    // too.
+    this.#store.writeDurably(() => this.#store.tables.meta.putNumber("durable_index", appliedIndex));
+    return appliedIndex;
+  }
+
+  compactStep(rowsMax = compactRowsMax, probe?: StateProbe): boolean {
+    const { deleted, more } = compactStep(this.#store, this.#counters.compactRevision, rowsMax);
+    if (deleted > 0) probe?.deleted(deleted);
+    return more;
+  }
+
+  check(rowsMax: number): CheckStep {
+    return this.#store.read(() => this.#selfCheck.step(rowsMax));
+  }
+
+  checkpoint(part: CheckpointPart): void {
+    this.#store.checkpoint(part);
+  }
+
+  exportTo(path: string): void {
+    this.#store.exportTo(path);
+  }
+
+  holdReadPoint(): HeldReadPoint | undefined {
+    return this.#store.holdReadPoint();
+  }
+
+  openCopy(file: string): StateCopy {
+    const { dir, options } = this.#store;
+    const { stagingLimits, unsafeNoFsync } = options;
+    return openCopy({ dir, file, markIntervalEntries: this.#markIntervalEntries, stagingLimits, unsafeNoFsync });
+  }
+
+  switchFile(file: string, commit: () => void): void {
+    this.#store.switchTo(file, commit);
+    this.#selfCheck.restart();
+    this.#load();
+  }
+
+  close(): void {
+    this.#store.close();
+  }
+
+  #load(): void {
+    this.#store.read(() => {
+      this.#counters.load(this.#store);
+      this.#alarms.load();
+      this.#auth.load();
+      this.#hash.load(this.#store);
+      this.#times.load(this.#store);
+    });
+  }
+}
+
+/**
+ * Copies the state to a new file without free pages, and switches to that file. No entries may be applied during the call. The state's
+ * reader stays valid. The Raft log stores the name of the current state file, so after a crash the log determines which file is used. If
+ * there is no space for the copy, throws ExportFailed and changes nothing.
+ */
+export function defragState(state: State, log: LogStore, dir: string): void {
+  const next = nextStateFile(state.file);
+  // Remove the leftovers of an earlier attempt. This is safe, because the log does not point to that file.
+  removeDatabase(join(dir, next));
+  state.exportTo(join(dir, next));
+  state.switchFile(next, () => log.switchStateFile(next));
+}
+
+/**
+ * A copy of the state that catches up by applying the same entries as the original. It can then replace the original without a long pause.
+ * The copy owns its store.
+ */
+export class FollowingCopy implements StateCopy {
+  readonly #store: StateStore;
+  readonly #machine: Pick<State, "apply" | "makeDurable">;
+
+  constructor(store: StateStore, machine: Pick<State, "apply" | "makeDurable">) {
+    this.#store = store;
+    this.#machine = machine;
+  }
+
+  get file(): string {
+    return this.#store.file;
+  }
+
+  apply(entries: readonly Entry[], pace: CopyPace): void {
+    this.#write(() => {
+      this.#machine.apply(entries);
+      if (pace === "running") this.#store.checkpoint("most");
+    });
+  }
+
+  makeDurable(): void {
+    this.#write(() => this.#machine.makeDurable());
+  }
+
+  #write(work: () => void): void {
+    try {
+      work();
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+      throw new ExportFailed(`no space for ${this.#store.file}`, { cause: error });
+    }
+  }
+
+  close(): void {
+    this.#store.abandon();
+  }
+}

@@ -1,0 +1,207 @@
+/** Executes single put, delete and range operations, either as standalone commands or as the steps of a transaction. */
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import type { DeleteRangeRequest, PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { status, WireError } from "../../../proto/status.js";
+import { invariant } from "../../base/invariant.js";
+import type { KeyRow } from "../sqlite/checksum.js";
+import type { StateHash } from "./hash.js";
+import type { KeyRef } from "./key-index.js";
+import { decodePair, encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value-codec.js";
+import { range, toKeyInterval } from "./range.js";
+import { revisionChangesMax, revisionId } from "./revision-table.js";
+import type { StateSource, StateStore } from "./state-file-connection.js";
+import type { AppliedChanges, Change, ChangeCounts, RangeResult } from "./types.js";
+
+/**
+ * Reads the key-value pair that change `id` replaced. Returns undefined if there was none or it was compacted. See {@link Change.previous}.
+ */
+export type PreviousReader = (id: bigint) => KeyValue | undefined;
+
+/** Dependencies of a `RevisionWriter`. */
+export interface WriterParts {
+  readonly store: StateStore;
+  readonly previous: PreviousReader;
+  readonly hash: StateHash;
+}
+
+export interface NewValue {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  readonly lease: bigint;
+}
+
+/**
+ * Writes the changes of one command, inside the SQLite transaction that applies a batch of entries. The first change creates revision `base
+ * + 1`. A command without changes creates no revision.
+ */
+export class RevisionWriter {
+  readonly #store: StateStore;
+  readonly #previous: PreviousReader;
+  readonly #hash: StateHash;
+  readonly #base: number;
+  readonly #changes: Change[] = [];
+
+  constructor({ store, previous, hash }: WriterParts, base: number) {
+    this.#store = store;
+    this.#previous = previous;
+    this.#hash = hash;
+    this.#base = base;
+  }
+
+  /** The latest revision, including this command's changes. */
+  get revision(): number {
+    return this.#changes.length === 0 ? this.#base : this.#base + 1;
+  }
+
+  get changes(): AppliedChanges | undefined {
+    if (this.#changes.length === 0) return undefined;
+    return { revision: this.#base + 1, counts: countChanges(this.#changes), changes: this.#changes };
+  }
+
+  /** `current` is the key's stored row, read in this transaction. */
+  put({ key, value, lease }: NewValue, current: KeyRow | undefined): void {
+    const modRevision = this.#base + 1;
+    const exists = current !== undefined && !current.dead;
+    const createRevision = exists ? Number(current.createRevision) : modRevision;
+    const version = exists ? Number(current.version) + 1 : 1;
+    const pair: Pair = { key, createRevision, modRevision, version, value, lease };
+    const id = this.#insert(pair, current?.id, "put");
+    const row = { id, createRevision: BigInt(createRevision), version: BigInt(version), lease };
+    if (current === undefined) this.#store.tables.keys.insert(key, row);
+    else this.#store.tables.keys.update(key, row);
+  }
+
+  /** Deletes a live key whose latest change is `id`. */
+  remove({ key, id }: KeyRef): void {
+    const deletion = this.#insert(tombstonePair(key, this.#base + 1), id, "delete");
+    this.#store.tables.keys.markDeleted(key, deletion);
+  }
+
+  #insert(pair: Pair, previous: bigint | undefined, kind: Change["kind"]): bigint {
+    const position = this.#changes.length;
+    invariant(position < revisionChangesMax, "a revision has too many changes", { revision: pair.modRevision });
+    const id = revisionId(pair.modRevision, position);
+    invariant(previous === undefined || previous < id, "a change is not newer than its predecessor", { id });
+    const deleted = kind === "delete";
+    const checksum = this.#store.tables.revisions.insert({ id, previous, deleted, kv: encodePair(pair) });
+    this.#hash.change(id, deleted, checksum);
+    this.#changes.push(new StoredChange(kind, toKeyValue(pair), id, this.#previous));
+    return id;
+  }
+}
+
+export function countChanges(changes: readonly Change[]): ChangeCounts {
+  const counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+  for (const { kind, kv } of changes) {
+    if (kind === "delete") {
+      counts.deletes += 1;
+      counts.deleteBytes += kv.key.length;
+      continue;
+    }
+    counts.puts += 1;
+    counts.putBytes += kv.key.length + kv.value.length;
+    if (kv.version === 1n) counts.creations += 1;
+  }
+  return counts;
+}
+
+/** A change that can look up the key-value pair that it replaced, unless that pair was compacted. */
+export class StoredChange implements Change {
+  readonly kind: Change["kind"];
+  readonly kv: KeyValue;
+  readonly #id: bigint;
+  readonly #read: PreviousReader;
+
+  constructor(kind: Change["kind"], kv: KeyValue, id: bigint, read: PreviousReader) {
+    this.kind = kind;
+    this.kv = kv;
+    this.#id = id;
+    this.#read = read;
+  }
+
+  previous(): KeyValue | undefined {
+    // A put that creates a key has no previous value, even if the same revision deleted the key first.
+    if (this.kind === "put" && this.kv.createRevision === this.kv.modRevision) return undefined;
+    return this.#read(this.#id);
+  }
+}
+
+/** Context for executing one command inside the SQLite transaction that applies a batch of entries. */
+export interface Operations {
+  readonly store: StateStore;
+  readonly writer: RevisionWriter;
+  readonly hash: StateHash;
+  readonly compactRevision: number;
+}
+
+/** Throws WireError LeaseNotFound if the request names a lease that does not exist. */
+export function assertLease(store: StateSource, { lease }: PutRequest): void {
+  if (lease !== 0n && store.tables.leases.get(lease) === undefined) throw new WireError(status.LeaseNotFound);
+}
+
+/** Whether a put reuses the existing value or lease, in which case the key must exist. */
+export function reusesExisting({ ignoreValue, ignoreLease }: PutRequest): boolean {
+  return ignoreValue || ignoreLease;
+}
+
+/** Throws WireError KeyNotFound if the key does not exist. */
+export function assertExists(store: StateSource, key: Uint8Array): void {
+  const current = store.tables.keys.get(key);
+  if (current === undefined || current.dead) throw new WireError(status.KeyNotFound);
+}
+
+/** Executes a validated put. Returns the previous key-value pair if the request sets `prevKv`. */
+export function put({ store, writer }: Operations, request: PutRequest): KeyValue | undefined {
+  const { key, ignoreValue, ignoreLease, prevKv } = request;
+  const current = store.tables.keys.get(key);
+  const exists = current !== undefined && !current.dead;
+  const previousPair =
+    exists && (ignoreValue || prevKv) ? decodePair(store.tables.revisions.get(current.id).kv) : undefined;
+  const value = ignoreValue && previousPair !== undefined ? previousPair.value : request.value;
+  const lease = ignoreLease && exists ? current.lease : request.lease;
+  writer.put({ key, value, lease }, current);
+  return prevKv ? previousPair : undefined;
+}
+
+/** Deletes the keys of an interval in byte order. */
+export function deleteRange(
+  { store, writer }: Operations,
+  request: DeleteRangeRequest,
+): { deleted: number; previous: KeyValue[] } {
+  const { scanner, keys } = store.tables;
+  const interval = toKeyInterval(request);
+  if (request.prevKv) {
+    const found = scanner.latest({ interval, order: "keyAscending", filter: undefined, rowsMax: -1 });
+    const previous = found.map(({ id, kv }) => {
+      const pair = decodePair(kv);
+      writer.remove({ key: pair.key, id });
+      return pair;
+    });
+    return { deleted: previous.length, previous };
+  }
+  if (interval.kind === "one") {
+    const current = keys.get(interval.key);
+    if (current === undefined || current.dead) return { deleted: 0, previous: [] };
+    writer.remove({ key: interval.key, id: current.id });
+    return { deleted: 1, previous: [] };
+  }
+  const found = scanner.latestRefs(interval);
+  for (const ref of found) writer.remove(ref);
+  return { deleted: found.length, previous: [] };
+}
+
+/** Returns an upper bound on the number of changes that a deletion would make to the current state. */
+export function deletionsMax({ tables: { scanner } }: StateSource, request: DeleteRangeRequest): number {
+  const interval = toKeyInterval(request);
+  return interval.kind === "one" ? 1 : scanner.countLatest(interval);
+}
+
+/** Throws WireError RequestTooLarge if the changes do not fit in one revision. The result is the same on every member. */
+export function assertChangesFit(changesMax: number): void {
+  if (changesMax > revisionChangesMax) throw new WireError(status.RequestTooLarge);
+}
+
+/** Executes a range inside a Txn request. The changes that the Txn has made so far are visible as the latest revision. */
+export function rangeWithin({ store, writer, compactRevision }: Operations, request: RangeRequest): RangeResult {
+  return range(store, { revision: writer.revision, compactRevision }, request);
+}

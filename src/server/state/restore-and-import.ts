@@ -1,0 +1,187 @@
+/** Builds the state file of a new cluster, either from a litecd snapshot or by importing another store's history. */
+import { invariant } from "../../base/invariant.js";
+import type { StoredPermission, StoredUser } from "./auth-store.js";
+import { compact } from "./compaction-step.js";
+import { hashAll } from "./hash.js";
+import { openGap } from "./history-gaps.js";
+import { encodePair, type Pair, tombstonePair } from "./key-value-codec.js";
+import { revisionChangesMax, revisionId } from "./revision-table.js";
+import type { StoredLease } from "./small-tables.js";
+import { StateStore } from "./state-file-connection.js";
+import type { Member } from "./types.js";
+
+/** Revisions have 43 bits, because a change's revision and position must fit in the 63 bits of a row id. */
+export const revisionMax = 2 ** 43 - 1;
+
+/** The requested revision bump exceeds the maximum revision. */
+export class RevisionLimit extends Error {
+  override readonly name = "RevisionLimit";
+}
+
+export interface RestoreStateOptions {
+  readonly dir: string;
+  /** File name in `dir`; no other connection has it open. */
+  readonly file: string;
+  readonly clusterId: bigint;
+  readonly members: readonly Member[];
+  /**
+   * Amount to add to the revision. All history up to the new revision is then marked as compacted. A watcher that has seen revisions newer
+   * than the snapshot therefore gets an error instead of silently resuming. With 0, the revision is unchanged and nothing is compacted.
+   */
+  readonly bumpRevision: bigint;
+}
+
+/** Identifies the content of a restored state, independently of the file's layout and the progress of physical compaction. */
+export interface RestoredDigest {
+  readonly revision: number;
+  readonly hash: number;
+}
+
+/**
+ * Durably rewrites a snapshot's state for a new cluster. The result has the same keys, leases and users, but new members. Its applied index
+ * and term are both 1, like those of an initial member. Alarms are dropped, because they refer to the old members. Throws RevisionLimit,
+ * StorageRefused or StorageFailure.
+ */
+export function restoreState(options: RestoreStateOptions): RestoredDigest {
+  const store = new StateStore({ dir: options.dir, file: options.file, mode: "existing" });
+  try {
+    const revision = store.read(() => store.tables.meta.number("revision") ?? 1);
+    if (BigInt(revision) + options.bumpRevision > BigInt(revisionMax)) {
+      throw new RevisionLimit(
+        `cannot raise revision ${revision} by ${options.bumpRevision}: the maximum revision is ${revisionMax}`,
+      );
+    }
+    store.writeDurably(() => rewrite(store, options));
+    return store.read(() => digest(store));
+  } finally {
+    store.close();
+  }
+}
+
+/**
+ * Computes the digest of a restored state. The result for a given snapshot must never change, because the members of one cluster may be
+ * restored by different versions of litectl.
+ */
+function digest(store: StateStore): RestoredDigest {
+  const { meta } = store.tables;
+  const revision = meta.number("revision") ?? 1;
+  return { revision, hash: hashAll(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }) };
+}
+
+function rewrite(store: StateStore, { clusterId, members, bumpRevision }: RestoreStateOptions): void {
+  const { tables } = store;
+  tables.meta.putClusterId(clusterId);
+  tables.meta.putNumber("applied_index", 1);
+  tables.meta.putNumber("applied_term", 1);
+  tables.meta.putNumber("durable_index", 1);
+  // The new members negotiate their own cluster version.
+  tables.meta.removeText("cluster_version");
+  tables.meta.removeText("downgrade_target");
+  // Drop the stored values of the rolling hash, because they refer to indexes in the old log.
+  tables.marks.clear();
+  for (const { id } of tables.members.all()) tables.members.remove(id);
+  tables.removed.clear();
+  for (const alarm of tables.alarms.all()) tables.alarms.remove(alarm);
+  for (const member of members) tables.members.put(member);
+  openGap(tables.meta);
+  if (bumpRevision > 0n) bump(store, Number(bumpRevision));
+}
+
+function bump(store: StateStore, by: number): void {
+  const { meta } = store.tables;
+  const revision = (meta.number("revision") ?? 1) + by;
+  meta.putNumber("revision", revision);
+  compact(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }, BigInt(revision));
+}
+
+/** A change to import. `position` is its index within its revision. */
+export interface LoadedChange {
+  readonly kind: "put" | "delete";
+  readonly position: number;
+  /** For a deletion, only the key and mod revision are used. */
+  readonly pair: Pair;
+}
+
+/** All imported state other than the history. */
+export interface LoadedMetadata {
+  /** The latest revision, which may be greater than that of the last change. */
+  readonly revision: number;
+  /** -1 if the store was never compacted. If compacted changes remain in the file, the member deletes them after it starts. */
+  readonly compactRevision: number;
+  readonly leases: Iterable<StoredLease>;
+  readonly auth: LoadedAuth;
+}
+
+export interface LoadedAuth {
+  readonly enabled: boolean;
+  readonly revision: number;
+  readonly users: readonly StoredUser[];
+  readonly roles: readonly string[];
+  readonly permissions: readonly StoredPermission[];
+}
+
+/** Whether a change can be stored. litecd uses fewer bits than etcd for revisions and positions. */
+export function fitsInRowId(revision: number, position: number): boolean {
+  return revision <= revisionMax && position < revisionChangesMax;
+}
+
+/**
+ * Imports another store's history into a new state file, preserving revisions, versions and leases. The loader owns the file, and the file
+ * is unusable until {@link StateLoader.finish} returns.
+ */
+export class StateLoader {
+  readonly #store: StateStore;
+
+  /** The file must not exist. The constructor and all methods may throw StorageRefused or StorageFailure. */
+  constructor(file: { readonly dir: string; readonly file: string }) {
+    this.#store = new StateStore({ ...file, mode: "create" });
+  }
+
+  /** Appends changes, oldest first, in one transaction. */
+  add(changes: readonly LoadedChange[]): void {
+    this.#store.write(() => {
+      for (const change of changes) this.#insert(change);
+    });
+  }
+
+  /** Writes the remaining state. The whole file is durable on return. */
+  finish({ revision, compactRevision, leases, auth }: LoadedMetadata): void {
+    this.#store.writeDurably(() => {
+      const { tables } = this.#store;
+      tables.meta.putNumber("revision", revision);
+      tables.meta.putNumber("gaps_until", revision);
+      if (compactRevision > 0) compact(this.#store, { revision, compactRevision: -1 }, BigInt(compactRevision));
+      for (const lease of leases) tables.leases.insert(lease);
+      tables.meta.putNumber("auth_enabled", auth.enabled ? 1 : 0);
+      tables.meta.putNumber("auth_revision", auth.revision);
+      tables.meta.putNumber("auth_version", 1);
+      for (const user of auth.users) tables.users.put(user);
+      for (const role of auth.roles) tables.roles.insert(role);
+      for (const permission of auth.permissions) tables.permissions.put(permission);
+    });
+  }
+
+  close(): void {
+    this.#store.close();
+  }
+
+  #insert({ kind, position, pair }: LoadedChange): void {
+    const { keys, revisions } = this.#store.tables;
+    const { key, modRevision, createRevision, version, lease } = pair;
+    invariant(fitsInRowId(modRevision, position), "an imported change has an out-of-range revision or position", {
+      modRevision,
+      position,
+    });
+    const id = revisionId(modRevision, position);
+    const current = keys.get(key);
+    invariant(current === undefined || current.id < id, "imported changes are out of order", { id });
+    const deleted = kind === "delete";
+    const stored = deleted ? tombstonePair(key, modRevision) : pair;
+    revisions.insert({ id, previous: current?.id, deleted, kv: encodePair(stored) });
+    const row = { id, createRevision: BigInt(createRevision), version: BigInt(version), lease };
+    if (current === undefined) keys.insert(key, row);
+    else if (!deleted) keys.update(key, row);
+    // After compaction, a tombstone may be the only remaining change of its key.
+    if (deleted) keys.markDeleted(key, id);
+  }
+}

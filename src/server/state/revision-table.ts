@@ -1,0 +1,295 @@
+/**
+ * The `rev` table, which holds the MVCC history: every change of every key, in order. It is the largest table of a state file. Each row
+ * stores one encoded key-value pair ("pair" below).
+ */
+import { pairChecksum, revisionChecksum } from "../sqlite/checksum.js";
+import type { Database, Statement } from "../sqlite/database.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
+
+/** A change id consists of the revision, followed by this many bits for the change's position within the revision. */
+export const positionBits = 20n;
+
+const idMax = 2n ** 63n - 1n;
+
+/** Maximum number of changes in one revision. */
+export const revisionChangesMax = 2 ** Number(positionBits) - 1;
+
+/** Maximum number of changes fetched per query. */
+const packedRunMax = 1024;
+
+/** A row of `rev` whose checksum has been verified. */
+export interface StoredRevision {
+  readonly id: bigint;
+  readonly deleted: boolean;
+  /** The encoded KeyValue. SQLite does not own this memory, so it stays valid after the query. */
+  readonly kv: Uint8Array;
+}
+
+export type RevisionRow = [id: bigint, prev: bigint | null, del: bigint, crc: bigint, kv: Buffer];
+/** The row that an outer join returns for a missing change. */
+export type MissingRow = [id: null, prev: null, del: null, crc: null, kv: null];
+export const revisionColumns = "r.id, r.prev, r.del, r.crc, r.kv";
+
+/** Returns a change's id, the primary key of `rev`. It is a bigint because a JS number loses precision above 2^53. */
+export function revisionId(revision: number, position: number): bigint {
+  return (BigInt(revision) << positionBits) | BigInt(position);
+}
+
+export function revisionOf(id: bigint): number {
+  return Number(id >> positionBits);
+}
+
+/** Returns a change's position within its revision. */
+export function positionOf(id: bigint): number {
+  return Number(BigInt.asUintN(Number(positionBits), id));
+}
+
+/** A row to insert. `previous` is the id of the key's previous change. */
+export interface NewRevision {
+  readonly id: bigint;
+  readonly previous: bigint | undefined;
+  readonly deleted: boolean;
+  readonly kv: Uint8Array;
+}
+
+/** Placeholder for a large pair. The pair itself is read only when the iteration reaches it. */
+const unread = new Uint8Array(0);
+
+function placeholder(id: bigint): StoredRevision {
+  return { id, deleted: false, kv: unread };
+}
+
+export class RevisionTable {
+  readonly #path: string;
+  readonly #insert: Statement<[bigint, bigint | null, number, number, Uint8Array]>;
+  readonly #get: Statement<[bigint], RevisionRow>;
+  readonly #packed: Statement<[bigint, bigint, number], PackedRow>;
+  readonly #stepEnd: Statement<[bigint, bigint, number], [bigint | null]>;
+  readonly #dropPrevious: Statement<[bigint, bigint]>;
+  readonly #tombstones: Statement<[bigint, bigint], RevisionRow>;
+  readonly #dropTombstones: Statement<[bigint, bigint]>;
+  readonly #run: Statement<[bigint, bigint, number], RevisionRow>;
+  readonly #has: Statement<[bigint], [bigint]>;
+  readonly #atOffset: Statement<[bigint, number], [bigint]>;
+  readonly #last: Statement<[], [bigint | null]>;
+
+  constructor(database: Database) {
+    this.#path = database.path;
+    this.#insert = database.statement("INSERT INTO rev(id, prev, del, crc, kv) VALUES (?, ?, ?, ?, ?)");
+    this.#get = database.rawStatement(revisionSql.get);
+    this.#packed = database.rawStatement(
+      packed(`SELECT ${packedColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id LIMIT +?`),
+    );
+    this.#stepEnd = database.rawStatement(revisionSql.stepEnd);
+    this.#dropPrevious = database.statement(revisionSql.dropPrevious);
+    this.#tombstones = database.rawStatement(revisionSql.tombstones);
+    this.#dropTombstones = database.statement(revisionSql.dropTombstones);
+    this.#run = database.rawStatement(`${revisionSql.since} LIMIT +?`);
+    this.#has = database.rawStatement("SELECT 1 FROM rev WHERE id = ?");
+    this.#atOffset = database.rawStatement("SELECT 1 FROM rev WHERE id >= ? LIMIT 1 OFFSET +?");
+    this.#last = database.rawStatement("SELECT max(id) FROM rev");
+  }
+
+  /** Inserts a change. Returns the checksum of the pair, which excludes the other columns. */
+  insert({ id, previous, deleted, kv }: NewRevision): number {
+    const pair = pairChecksum(kv);
+    const crc = revisionChecksum(id, previous ?? 0n, deleted, pair);
+    this.#insert.run(id, previous ?? null, deleted ? 1 : 0, crc, kv);
+    return pair;
+  }
+
+  /** Throws StorageFailure `corrupt` if there is no such row. */
+  get(id: bigint): StoredRevision {
+    return this.find(id) ?? this.missing(id);
+  }
+
+  find(id: bigint): StoredRevision | undefined {
+    const row = this.#get.get(id);
+    return row === undefined ? undefined : this.checked(row);
+  }
+
+  has(id: bigint): boolean {
+    return this.#has.get(id) !== undefined;
+  }
+
+  /** Whether more than `count` changes are stored at or after `id`. */
+  hasMoreFrom(id: bigint, count: number): boolean {
+    return this.#atOffset.get(id, count) !== undefined;
+  }
+
+  /** Id of the newest stored change. */
+  lastId(): bigint | undefined {
+    return this.#last.get()?.[0] ?? undefined;
+  }
+
+  /** Throws StorageFailure `corrupt` for a change that is referenced but missing. */
+  missing(id?: bigint): never {
+    const change = id === undefined ? "the newest change of a key" : `change ${id}`;
+    throw new StorageFailure("corrupt", `${this.#path}: ${change} is missing; replace this member`);
+  }
+
+  /**
+   * Follows a key's history back from change `id`, and returns the key's latest change before `bound`. Returns undefined if there is no
+   * such change or it was compacted.
+   *
+   * `contiguousFrom` returns the id from which the history has no gaps. If `id` is in that part of the history, the change that directly precedes it
+   * must exist. Throws StorageFailure `corrupt` if that change is missing.
+   */
+  before(id: bigint, bound: bigint, contiguousFrom: () => bigint): StoredRevision | undefined {
+    const direct = this.#previousId(id);
+    let previous = direct;
+    while (previous !== null && previous >= bound) previous = this.#previousId(previous);
+    if (previous === null) return undefined;
+    const row = this.#get.get(previous);
+    if (row !== undefined) return this.checked(row);
+    return previous === direct && id >= contiguousFrom() ? this.missing(previous) : undefined;
+  }
+
+  #previousId(id: bigint): bigint | null {
+    const row = this.#get.get(id) ?? this.missing(id);
+    this.checked(row);
+    return row[1];
+  }
+
+  /** Yields the changes with `from` <= id < `to`, oldest first. */
+  *between(from: bigint, to: bigint): Generator<StoredRevision> {
+    // Start with a small batch, since the caller may stop early and rows may be large.
+    for (let rowsMax = 64, start = from; ; rowsMax = Math.min(rowsMax * 2, packedRunMax)) {
+      const rows = unpackChanges(this, this.#packed.get(start, to, rowsMax), { readLong: placeholder });
+      for (const row of rows) yield row.kv === unread ? this.get(row.id) : row;
+      const last = rows.at(-1);
+      if (last === undefined || rows.length < rowsMax) return;
+      start = last.id + 1n;
+    }
+  }
+
+  /** Returns the changes after `id`, oldest first, each with the id of its key's previous change. */
+  after(id: bigint, rowsMax: number): readonly (StoredRevision & { readonly previous: bigint | null })[] {
+    return this.#run.all(id + 1n, idMax, rowsMax).map((row) => ({ ...this.checked(row), previous: row[1] }));
+  }
+
+  /** Returns the first `rowsMax` changes with `from` <= id < `to`. */
+  run(from: bigint, to: bigint, rowsMax: number): readonly StoredRevision[] {
+    return unpackChanges(this, this.#packed.get(from, to, rowsMax));
+  }
+
+  /** Returns the id at which a compaction step ends: the last of the first `rowsMax` ids in [from, to). Undefined if the range is empty. */
+  stepEnd(from: bigint, to: bigint, rowsMax: number): bigint | undefined {
+    return this.#stepEnd.get(from, to, rowsMax)?.[0] ?? undefined;
+  }
+
+  /** For each change in [first, last], deletes the previous change of the same key. Returns the number of deleted changes. */
+  dropPrevious(first: bigint, last: bigint): number {
+    return this.#dropPrevious.run(first, last).changes;
+  }
+
+  /** Returns the tombstones in [first, before). */
+  tombstones(first: bigint, before: bigint): readonly StoredRevision[] {
+    return this.#tombstones.all(first, before).map((row) => this.checked(row));
+  }
+
+  /** Deletes the tombstones in [first, before) and returns how many were deleted. */
+  dropTombstones(first: bigint, before: bigint): number {
+    return this.#dropTombstones.run(first, before).changes;
+  }
+
+  /** Returns the row if its checksum is valid. Otherwise throws StorageFailure `corrupt`. */
+  checked([id, prev, del, crc, kv]: RevisionRow): StoredRevision {
+    const deleted = del !== 0n;
+    // Corruption can change a value's type.
+    const readable = kv instanceof Uint8Array && (prev === null || typeof prev === "bigint");
+    if (!readable) this.#throwWrongChecksum(id);
+    this.assertChecksum({ id, previous: prev ?? 0n, deleted, kv }, Number(crc));
+    return { id, deleted, kv };
+  }
+
+  /** Throws StorageFailure `corrupt` if `crc` does not match the change. `previous` is 0 if the key has no previous change. */
+  assertChecksum({ id, previous, deleted, kv }: StoredRevision & { readonly previous: bigint }, crc: number): void {
+    if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv))) this.#throwWrongChecksum(id);
+  }
+
+  #throwWrongChecksum(id: bigint): never {
+    throw new StorageFailure("corrupt", `${this.#path}: change ${id} has a wrong checksum; replace this member`);
+  }
+}
+
+/** Tests check the query plans of these statements. */
+export const revisionSql = {
+  get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
+  since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
+  stepEnd: "SELECT max(id) FROM (SELECT id FROM rev WHERE id >= ? AND id < ? ORDER BY id LIMIT +?)",
+  dropPrevious: "DELETE FROM rev WHERE id IN (SELECT prev FROM rev WHERE id BETWEEN ? AND ? AND prev IS NOT NULL)",
+  tombstones: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? AND r.del = 1 ORDER BY r.id`,
+  dropTombstones: "DELETE FROM rev WHERE id >= ? AND id < ? AND del = 1",
+} as const;
+
+/**
+ * Maximum size of a pair that {@link packed} includes. A larger pair is read separately, since allocating its own Buffer is cheap relative
+ * to its size.
+ */
+const packedBytesMax = 16 * 1024;
+/**
+ * The equivalent of {@link revisionColumns} for a SELECT that is passed to {@link packed}. SQLite loads every column of a subquery that has
+ * a LIMIT. To avoid loading a large pair, it is replaced by a zeroblob of the same length, which takes no memory.
+ */
+export const packedColumns: string = `r.id, r.prev, r.del, r.crc,
+  CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;
+/** Maximum number of changes per packed row. The limit keeps the row below SQLite's maximum value size of about a gigabyte. */
+export const packedRowsMax = 32 * 1024;
+
+/**
+ * The single row that {@link packed} returns: the concatenated pairs, and one fixed-size record per change. Both are null if there are no
+ * changes.
+ */
+export type PackedRow = [pairs: Buffer | null, records: Buffer | null];
+
+/**
+ * Wraps a SELECT of `id`, `prev`, `del`, `crc` and `kv` so that it returns all changes in one row, in order. One row is faster, because the
+ * driver allocates a Buffer for every blob, and an allocation costs several times as much as SQLite's lookup.
+ */
+export function packed(select: string): string {
+  return `SELECT CAST(group_concat(CASE WHEN octet_length(kv) <= ${packedBytesMax} THEN kv END, '') AS BLOB),
+    unhex(group_concat(format('%08x%016llx%016llx%016llx%02x', octet_length(kv), id, prev, crc, del IS NOT 0), '')) FROM (${select})`;
+}
+
+/**
+ * Size of one record in a packed row. A record holds the pair's length, the id, the previous id, the checksum and the tombstone flag. The
+ * id is 0 for a missing change.
+ */
+const recordBytes = 29;
+
+export interface UnpackOptions {
+  /** Size limit for the pairs. After the limit is reached, at most one more change is returned. */
+  readonly bytesMax?: number | undefined;
+  /** Loads a change whose pair is too large to be packed. By default it is read from the table. */
+  readonly readLong?: (id: bigint) => StoredRevision;
+}
+
+/** Unpacks the changes of a packed row. Throws StorageFailure `corrupt` if a change is missing or has a wrong checksum. */
+export function unpackChanges(
+  revisions: RevisionTable,
+  [pairs, records]: PackedRow = [null, null],
+  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id) }: UnpackOptions = {},
+): readonly StoredRevision[] {
+  if (records === null) return [];
+  const view = new DataView(records.buffer, records.byteOffset, records.length);
+  const found: StoredRevision[] = [];
+  let start = 0;
+  for (let at = 0, bytes = 0, isLast = false; at < records.length && !isLast; at += recordBytes) {
+    const id = view.getBigInt64(at + 4);
+    if (id === 0n) revisions.missing();
+    const length = view.getUint32(at);
+    isLast = bytes >= bytesMax;
+    bytes += length;
+    if (length > packedBytesMax || pairs === null) {
+      found.push(readLong(id));
+      continue;
+    }
+    const kv = pairs.subarray(start, start + length);
+    start += length;
+    const change = { id, previous: view.getBigInt64(at + 12), deleted: view.getUint8(at + 28) !== 0, kv };
+    revisions.assertChecksum(change, view.getUint32(at + 20) * 2 ** 32 + view.getUint32(at + 24));
+    found.push({ id, deleted: change.deleted, kv });
+  }
+  return found;
+}

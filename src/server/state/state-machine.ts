@@ -1,0 +1,342 @@
+/**
+ * The replicated state machine: applies committed Raft entries to the state file.
+ *
+ * {@link CommandMachine.apply} takes committed entries in log order, and applies each batch in one SQLite transaction. The same transaction
+ * stores the index of the last entry (`applied_index` in the `meta` table). A state file therefore always reflects exactly the entries up
+ * to that index, and applying resumes at the next entry after a crash. The transaction is not synced. If a power failure loses it, its
+ * entries are applied again: the Raft log retains every entry until the entry is durable in the state file.
+ *
+ * Applying is a pure function of the state and the entries, which keeps members from diverging. Times, random numbers, IDs, password hashes
+ * and the caller could differ between members. They are therefore decided before a command is proposed, and carried in the command. This
+ * code reads no clock, generates no random numbers and does no I/O except on the state file. Metrics are collected by a `StateProbe`, which
+ * cannot affect the result.
+ *
+ * Permissions are checked here, against the auth store as of the entry being applied. A rejected command (a `WireError`) is a normal result
+ * and changes nothing. An impossible condition violates an `invariant` and halts the member. A command that this version does not support
+ * also halts the member, because skipping the command would make the members diverge.
+ *
+ * Contents of a state file (the tables are defined in schema.ts):
+ * - `rev`: one row per change of a key, in log order. The row id encodes the revision and the change's position within that revision. The
+ *   row holds the encoded KeyValue and the id of the key's previous change. Rows are never updated, and only compaction deletes them.
+ * - `cur` and `young` (the key index): one row per key, with the id of the key's latest change. A get needs one lookup in the key index and
+ *   one in `rev`, regardless of the number of versions. A historical read follows the chain of previous changes.
+ * - `moment`: the timestamp and author of each revision. The leader records its clock in the log; see timestamp-recorder.ts.
+ * - Small tables: `meta` (revision and indexes), leases, members, alarms, users, roles and permissions.
+ *
+ * The file is named `state-<n>.db`. Defragmentation writes a new file with the next number, and so does installing a snapshot from the
+ * leader. The Raft log's database, `raft.db`, stores the name of the current file. That name is updated in one durable transaction.
+ */
+import type {
+  Auth as AuthCommand,
+  LeaseCheckpoint,
+  LeaseGrant,
+  LeaseRevoke,
+} from "../../../proto/gen/internal/command.js";
+import { status, WireError } from "../../../proto/status.js";
+import { invariant } from "../../base/invariant.js";
+import { decodeChange } from "../raft/membership.js";
+import type { Entry } from "../raft/types.js";
+import type { Alarms } from "./alarms.js";
+import { applyAuth } from "./auth-commands.js";
+import type { Auth } from "./auth-store.js";
+import type { AuthChange } from "./auth-types.js";
+import { type DecodedCommand, decodeCommand } from "./command-codec.js";
+import { compact } from "./compaction-step.js";
+import type { Counters } from "./counters.js";
+import type { StateHash } from "./hash.js";
+import { changeMembers, downgrade, publishMember, setClusterVersion } from "./membership-commands.js";
+import { authorize } from "./permissions.js";
+import {
+  assertChangesFit,
+  assertExists,
+  assertLease,
+  deleteRange,
+  deletionsMax,
+  type Operations,
+  type PreviousReader,
+  put,
+  RevisionWriter,
+  reusesExisting,
+} from "./put-and-delete.js";
+import type { StateStore } from "./state-file-connection.js";
+import { commandAuthor, type TimestampRecorder } from "./timestamp-recorder.js";
+import { txn } from "./txn.js";
+import type {
+  Applied,
+  CommandBody,
+  CommandResponse,
+  CommandResult,
+  Compaction,
+  Lease,
+  LeaseChange,
+  Machine,
+  StateProbe,
+} from "./types.js";
+
+/** The components that the state machine operates on. */
+export interface MachineParts {
+  readonly store: StateStore;
+  readonly counters: Counters;
+  readonly alarms: Alarms;
+  readonly auth: Auth;
+  readonly previous: PreviousReader;
+  readonly hash: StateHash;
+  readonly times: TimestampRecorder;
+}
+
+interface Outcome {
+  readonly response: CommandResponse;
+  readonly leases: readonly LeaseChange[];
+  readonly auth?: AuthChange | undefined;
+  readonly compaction?: Compaction | undefined;
+}
+
+/** The log position of a command. */
+type LogPosition = Pick<Entry, "index" | "term">;
+
+type Performed = Pick<Applied, "result" | "leases"> & Pick<Outcome, "auth" | "compaction">;
+
+const noLeases: readonly LeaseChange[] = [];
+const emptyOutcome: Outcome = { response: { kind: "none" }, leases: noLeases };
+
+export class CommandMachine implements Machine {
+  readonly #parts: MachineParts;
+
+  constructor(parts: MachineParts) {
+    this.#parts = parts;
+  }
+
+  apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[] {
+    const { store, counters, hash, times } = this.#parts;
+    if (entries.length === 0) return [];
+    const before = { revision: counters.revision, appliedTerm: counters.appliedTerm, hash: hash.value };
+    return store.write(() => {
+      const applied = entries.map((entry) => {
+        hash.begin(entry.index);
+        const done = this.#applyEntry(entry, probe);
+        hash.end(store);
+        return done;
+      });
+      counters.save(store, before);
+      hash.save(store, before.hash);
+      times.save(store);
+      return applied;
+    });
+  }
+
+  #applyEntry(entry: Entry, probe?: StateProbe): Applied {
+    const { index, term } = entry;
+    const { counters } = this.#parts;
+    const { appliedIndex, appliedTerm } = counters;
+    invariant(index === appliedIndex + 1, "an entry is applied out of order", { index, appliedIndex });
+    invariant(term >= appliedTerm, "an applied entry has a lower term than the previous one", {
+      index,
+      term,
+      appliedTerm,
+    });
+    counters.appliedIndex = index;
+    counters.appliedTerm = term;
+    switch (entry.kind) {
+      case "noop":
+        return reportApplied(this.#applyNoop(entry), undefined, probe);
+      case "change":
+        return reportApplied(this.#change(entry), undefined, probe);
+      case "command":
+        return this.#command(entry, probe);
+    }
+  }
+
+  #command({ index, term, data }: Entry, probe?: StateProbe): Applied {
+    const { store, counters, times } = this.#parts;
+    const command = decodeCommand(data);
+    const writer = new RevisionWriter(this.#parts, counters.revision);
+    const { result, leases, auth, compaction } = this.#perform(command, { index, term }, writer);
+    const changes = writer.changes;
+    if (changes !== undefined) times.wrote(store, changes.revision, commandAuthor(command.caller, command.body));
+    counters.revision = writer.revision;
+    const applied = { index, term, request: command.request, result, changes, leases };
+    const optionalEffects = {
+      ...(auth === undefined ? {} : { auth }),
+      ...(compaction === undefined ? {} : { compaction }),
+    };
+    return reportApplied({ ...applied, ...optionalEffects }, command.body, probe);
+  }
+
+  /**
+   * Applies a membership change. Alarms and permissions cannot reject the change, because it took effect in the Raft core as soon as the
+   * entry was committed.
+   */
+  #change({ index, term, data }: Entry): Applied {
+    const { store, counters } = this.#parts;
+    const { change, command } = decodeChange(data);
+    const { request, body } = decodeCommand(command);
+    changeMembers(this.#parts, change, body);
+    const response: CommandResponse = { kind: "members", members: store.tables.members.all() };
+    const result: CommandResult = { kind: "ok", revision: counters.revision, response };
+    return { index, term, request, result, changes: undefined, leases: noLeases, membership: change };
+  }
+
+  /** Applies a new leader's no-op entry. */
+  #applyNoop({ index, term }: Entry): Applied {
+    const { store, counters, times } = this.#parts;
+    times.termBegan(store, counters.revision);
+    const result: CommandResult = { kind: "ok", revision: counters.revision, response: emptyOutcome.response };
+    return { index, term, request: undefined, result, changes: undefined, leases: noLeases };
+  }
+
+  /** Executes a command. A rejected command yields a normal result and changes nothing. */
+  #perform(command: DecodedCommand, at: LogPosition, writer: RevisionWriter): Performed {
+    const { body, caller } = command;
+    const { store, counters, alarms, hash } = this.#parts;
+    const refusal = alarms.refusal(body);
+    if (refusal !== undefined) return failedResult(counters.revision, new WireError(refusal));
+    const operations: Operations = { store, writer, hash, compactRevision: counters.compactRevision };
+    const hashBefore = hash.value;
+    try {
+      authorize(this.#parts, caller, body);
+      const { response, ...effects } = this.#execute(command, at, operations);
+      return { result: { kind: "ok", revision: writer.revision, response }, ...effects };
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error;
+      invariant(hash.value === hashBefore, "a failed command modified the state", { failure: error.message });
+      return failedResult(counters.revision, error);
+    }
+  }
+
+  #execute({ body, span = 0 }: DecodedCommand, { index, term }: LogPosition, operations: Operations): Outcome {
+    const { store, alarms, hash } = this.#parts;
+    switch (body.$case) {
+      case "put":
+        assertLease(store, body.value);
+        if (reusesExisting(body.value)) assertExists(store, body.value.key);
+        return { response: { kind: "put", previous: put(operations, body.value) }, leases: noLeases };
+      case "deleteRange":
+        assertChangesFit(deletionsMax(store, body.value));
+        return { response: { kind: "deleteRange", ...deleteRange(operations, body.value) }, leases: noLeases };
+      case "txn":
+        return { response: { kind: "txn", response: txn(operations, body.value) }, leases: noLeases };
+      case "compact":
+        return this.#compact(body.value.revision);
+      case "leaseGrant": {
+        const { id, ttlSeconds } = grantLease(operations, body.value);
+        return { response: { kind: "leaseGrant", id, ttlSeconds }, leases: [{ kind: "granted", id, ttlSeconds }] };
+      }
+      case "leaseRevoke": {
+        const revoked = revokeLease(operations, body.value, term);
+        return { response: { kind: "leaseRevoke" }, leases: revoked ? [{ kind: "revoked", id: body.value.id }] : [] };
+      }
+      case "leaseCheckpoint":
+        return { ...emptyOutcome, leases: checkpointLeases(operations, body.value, term) };
+      case "alarm":
+        return { response: { kind: "alarm", alarms: alarms.handle(body.value, hash) }, leases: noLeases };
+      case "memberPublish":
+      case "clusterVersionSet":
+      case "downgrade":
+        this.#applyClusterMetadata(body);
+        return emptyOutcome;
+      case "timeMark":
+        this.#parts.times.mark(store, this.#parts.counters, Number(body.value.seconds), span);
+        return emptyOutcome;
+      case "auth":
+        return this.#auth(body.value, index);
+      case "memberAdd":
+      case "memberRemove":
+      case "memberUpdate":
+      case "memberPromote":
+        invariant(false, "a membership change was proposed as a normal command", { command: body.$case });
+    }
+  }
+
+  /** Applies commands that update cluster metadata. */
+  #applyClusterMetadata(
+    body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" }>,
+  ): void {
+    const { store, counters, times } = this.#parts;
+    switch (body.$case) {
+      case "memberPublish":
+        return publishMember(this.#parts, body.value);
+      case "clusterVersionSet":
+        setClusterVersion(this.#parts, body.value);
+        return times.versionSet(store, counters.revision, body.value.version);
+      case "downgrade":
+        return downgrade(this.#parts, body.value);
+    }
+  }
+
+  #compact(revision: bigint): Outcome {
+    const { store, counters, hash } = this.#parts;
+    const previous = counters.compactRevision;
+    counters.compactRevision = compact(store, counters, revision);
+    hash.record("compacted", counters.compactRevision);
+    const compaction = { revision: counters.compactRevision, previous };
+    return { response: { kind: "compact" }, leases: noLeases, compaction };
+  }
+
+  #auth(command: AuthCommand, index: number): Outcome {
+    const auth = applyAuth(this.#parts, command);
+    const response: CommandResponse = auth?.kind === "tokenAssigned" ? { kind: "token", index } : emptyOutcome.response;
+    return { response, leases: noLeases, auth };
+  }
+}
+
+/** Notifies the probe that an entry was applied. */
+function reportApplied(applied: Applied, body: CommandBody | undefined, probe: StateProbe | undefined): Applied {
+  probe?.applied(body?.$case === "auth" ? body.value.op?.$case : body?.$case, applied.result);
+  return applied;
+}
+
+function failedResult(revision: number, { code, message }: WireError): Performed {
+  return { result: { kind: "failed", revision, status: { code, message } }, leases: noLeases };
+}
+
+/** Maximum lease TTL, as in etcd: about 285 years. */
+const ttlSecondsMax = 9_000_000_000n;
+
+/** Creates a lease. Throws WireError LeaseTTLTooLarge, LeaseExist, or LeaseNotFound for ID 0, which is reserved for "no lease". */
+export function grantLease({ store, hash }: Operations, { id, ttlSeconds }: LeaseGrant): Lease {
+  if (ttlSeconds > ttlSecondsMax) throw new WireError(status.LeaseTTLTooLarge);
+  if (id === 0n) throw new WireError(status.LeaseNotFound);
+  if (store.tables.leases.get(id) !== undefined) throw new WireError(status.LeaseExist);
+  const lease = { id, ttlSeconds: Number(ttlSeconds), remainingSeconds: 0 };
+  store.tables.leases.insert(lease);
+  hash.record("granted", id, ttlSeconds);
+  return lease;
+}
+
+/**
+ * Deletes a lease and its keys. The keys are deleted in byte order and in one revision. Throws WireError LeaseNotFound.
+ *
+ * An expiry takes effect only in the term in which it was proposed. In any other term, this function does nothing and returns false. This
+ * rule keeps a deposed leader from revoking a lease that the new leader has renewed.
+ */
+export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRevoke, term: number): boolean {
+  const { store, writer, hash } = operations;
+  if (onlyInTerm !== 0n && onlyInTerm !== BigInt(term)) return false;
+  if (store.tables.leases.get(id) === undefined) throw new WireError(status.LeaseNotFound);
+  const attached = store.tables.keys.ofLease(id);
+  assertChangesFit(attached.length);
+  for (const ref of attached) writer.remove(ref);
+  store.tables.leases.remove(id);
+  hash.record("revoked", id);
+  return true;
+}
+
+/**
+ * Stores the remaining TTLs of leases, so that the next leader does not reset the leases to their full TTLs. Like an expiry, a checkpoint
+ * takes effect only in the term in which it was proposed. Leases that do not exist are skipped. Returns the changes that were made.
+ */
+export function checkpointLeases(
+  { store, hash }: Operations,
+  { leases, onlyInTerm }: LeaseCheckpoint,
+  term: number,
+): readonly LeaseChange[] {
+  if (onlyInTerm !== 0n && onlyInTerm !== BigInt(term)) return [];
+  return leases.flatMap(({ id, remainingSeconds: requested }): LeaseChange[] => {
+    const lease = store.tables.leases.get(id);
+    if (lease === undefined) return [];
+    const remainingSeconds = Math.min(Math.max(Number(requested), 0), lease.ttlSeconds);
+    store.tables.leases.checkpoint({ ...lease, remainingSeconds });
+    hash.record("checkpointed", id, remainingSeconds);
+    return [{ kind: "checkpointed", id, remainingSeconds }];
+  });
+}

@@ -1,0 +1,194 @@
+/**
+ * Adds millisecond precision to revision timestamps. The `moment` table stores whole seconds, and the `moment_ms` table stores the
+ * milliseconds. Both come from time marks, the log entries in which the leader records its clock.
+ *
+ * Some litecd releases have the same `memberVersion` as this one but do not support milliseconds. They share logs and state files with this
+ * version. For that reason, `moment_ms` is not covered by the schema version and is not part of any hash. The table is created when its
+ * first row is inserted.
+ *
+ * An older release leaves `moment_ms` untouched. `time_ms_until` in `meta` records the revision up to which the table is complete.
+ * Revisions that the table does not cover have timestamps in whole seconds.
+ */
+import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
+import type { Database, Statement } from "../sqlite/database.js";
+import type { StateSource, StateStore } from "./state-file-connection.js";
+
+/** The period in which the commands after a time mark were proposed: [startMs, startMs + spanMs), according to the leader's clock. */
+export interface TimeSpan {
+  /** Start of the period, in Unix ms. */
+  readonly startMs: number;
+  /** Length of the period, from 1 to 99 ms. */
+  readonly spanMs: number;
+}
+
+/** Packs a span into one number for the log and the state file. 0 means no span. */
+export function packSpan({ startMs, spanMs }: TimeSpan): number {
+  const packed = startMs * 100 + spanMs;
+  return startMs > 0 && Number.isSafeInteger(packed) ? packed : 0;
+}
+
+export function unpackSpan(packed: number): TimeSpan | undefined {
+  return packed === 0 ? undefined : { startMs: Math.floor(packed / 100), spanMs: packed % 100 };
+}
+
+/** A row of `moment_ms`. The packed span applies to the revisions from `first` up to the start of the next row. */
+export interface SpanRow {
+  readonly first: number;
+  readonly span: number;
+}
+
+type Row = [first: bigint, span: bigint, crc: bigint];
+
+interface Statements {
+  readonly of: Statement<[number], Row>;
+  readonly after: Statement<[number, number], Row>;
+  readonly put: Statement<[number, number, number]>;
+  readonly removeBefore: Statement<[number, number]>;
+}
+
+export class SpanTable {
+  readonly #database: Database;
+  readonly #check: RowCheck;
+  #statements: Statements | undefined;
+
+  constructor(database: Database) {
+    this.#database = database;
+    this.#check = new RowCheck(database, "moment_ms");
+  }
+
+  /** Returns the row that covers a revision, or undefined if the revision precedes the first row. */
+  of(revision: number): SpanRow | undefined {
+    const row = this.#existing()?.of.get(revision);
+    return row && this.#checked(row);
+  }
+
+  /** Returns the rows that start after a revision. */
+  after(revision: number, rowsMax: number): readonly SpanRow[] {
+    return (this.#existing()?.after.all(revision, rowsMax) ?? []).map((row) => this.#checked(row));
+  }
+
+  put({ first, span }: SpanRow): void {
+    if (this.#existing() === undefined) this.#database.statement<[], unknown>(spanSql.create).run();
+    this.#existing()?.put.run(first, span, rowChecksum([first, span]));
+  }
+
+  /** Removes up to `rowsMax` of the oldest rows that end before a revision. */
+  removeBefore(revision: number, rowsMax: number): void {
+    this.#existing()?.removeBefore.run(revision, rowsMax);
+  }
+
+  clear(): void {
+    if (this.#existing() !== undefined) this.#database.statement<[], unknown>("DELETE FROM moment_ms").run();
+  }
+
+  /** Returns the prepared statements, or undefined if the table does not exist yet. */
+  #existing(): Statements | undefined {
+    const database = this.#database;
+    if (this.#statements !== undefined || database.statement<[], unknown>(spanSql.exists).get() === undefined) {
+      return this.#statements;
+    }
+    this.#statements = {
+      of: database.rawStatement(spanSql.of),
+      after: database.rawStatement(spanSql.after),
+      put: database.statement(spanSql.put),
+      removeBefore: database.statement(spanSql.removeBefore),
+    };
+    return this.#statements;
+  }
+
+  #checked([first, span, crc]: Row): SpanRow {
+    this.#check.assert(crc, [first, span]);
+    return { first: Number(first), span: Number(span) };
+  }
+}
+
+const spanSql = {
+  exists: "SELECT 1 FROM sqlite_schema WHERE name = 'moment_ms'",
+  create: "CREATE TABLE moment_ms(first INTEGER PRIMARY KEY, span INTEGER NOT NULL, crc INTEGER NOT NULL) STRICT",
+  of: "SELECT first, span, crc FROM moment_ms WHERE first <= ? ORDER BY first DESC LIMIT 1",
+  after: "SELECT first, span, crc FROM moment_ms WHERE first > ? ORDER BY first LIMIT ?",
+  put: "INSERT INTO moment_ms(first, span, crc) VALUES (?, ?, ?)",
+  removeBefore: `DELETE FROM moment_ms WHERE first IN (SELECT first FROM moment_ms
+    WHERE first < (SELECT max(first) FROM moment_ms WHERE first <= ?) ORDER BY first LIMIT ?)`,
+} as const;
+
+/** Records the span of each revision while entries are applied. All spans in this class are packed; see `packSpan`. */
+export class SpanRecorder {
+  /** The span for new revisions. */
+  #span = 0;
+  #newestRowSpan = 0;
+  /** The `moment_ms` table is complete up to this revision. */
+  #until = 0;
+  #saved = { span: 0, until: 0 };
+
+  load({ tables: { meta, spans } }: StateSource): void {
+    this.#saved = { span: meta.number("time_ms") ?? 0, until: meta.number("time_ms_until") ?? 0 };
+    this.#until = this.#saved.until;
+    this.#span = this.#until === (meta.number("revision") ?? 1) ? this.#saved.span : 0;
+    this.#newestRowSpan = spans.of(Number.MAX_SAFE_INTEGER)?.span ?? 0;
+  }
+
+  /** Sets the span of the revisions that follow `revision`. */
+  mark(store: StateStore, revision: number, span: number): void {
+    this.#skipTo(store, revision);
+    this.#span = span;
+  }
+
+  wrote(store: StateStore, revision: number): void {
+    this.#skipTo(store, revision - 1);
+    this.#record(store, revision, this.#span);
+    this.#until = revision;
+  }
+
+  clear({ tables: { spans } }: StateStore): void {
+    spans.clear();
+    this.#span = 0;
+    this.#newestRowSpan = 0;
+  }
+
+  /** Call at the end of each SQLite transaction that applies entries. */
+  save({ tables: { meta } }: StateStore): void {
+    const [span, until] = [this.#span, this.#until];
+    if (span === this.#saved.span && until === this.#saved.until) return;
+    if (span !== this.#saved.span) meta.putNumber("time_ms", span);
+    if (until !== this.#saved.until) meta.putNumber("time_ms_until", until);
+    this.#saved = { span, until };
+  }
+
+  /** Advances to `revision`. Any skipped revisions were applied by an older litecd, and are recorded as having no span. */
+  #skipTo(store: StateStore, revision: number): void {
+    if (this.#until < revision) this.#record(store, this.#until + 1, 0);
+    this.#until = revision;
+  }
+
+  #record({ tables: { spans } }: StateStore, first: number, span: number): void {
+    if (span !== this.#newestRowSpan) spans.put({ first, span });
+    this.#newestRowSpan = span;
+  }
+}
+
+/** Consecutive revisions with the same span. */
+export interface RevisionRun {
+  readonly first: number;
+  readonly last: number;
+  readonly span: TimeSpan | undefined;
+}
+
+/** Maximum number of rows that one lookup reads. One second has far fewer time marks than this. */
+const runsMax = 1000;
+
+/** Splits the revisions from `first` to `last` by their spans. */
+export function revisionRuns(
+  { tables: { meta, spans } }: StateSource,
+  { first, last }: Omit<RevisionRun, "span">,
+): readonly RevisionRun[] {
+  const later = first === last ? [] : spans.after(first, runsMax);
+  const until = Math.min(meta.number("time_ms_until") ?? 0, later[runsMax - 1]?.first ?? last, last);
+  const rows = [{ first, span: spans.of(first)?.span ?? 0 }, ...later].filter((row) => row.first <= until);
+  if (until < last) rows.push({ first: Math.max(first, until + 1), span: 0 });
+  return rows.map((row, at) => ({
+    first: row.first,
+    last: (rows[at + 1]?.first ?? last + 1) - 1,
+    span: unpackSpan(row.span),
+  }));
+}

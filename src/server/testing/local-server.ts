@@ -1,0 +1,319 @@
+/** Runs one or three members in this process, in a temporary directory that is deleted on close. */
+import { webcrypto } from "node:crypto";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { performance } from "node:perf_hooks";
+import type * as X509 from "@peculiar/x509";
+import { type EtcdClient, isEtcdError } from "../../client/index.js";
+import type { InitialMember, ServerConfig } from "../config/config.js";
+import { defaultConfig } from "../config/parse.js";
+import { choosePorts } from "../dev/directories-and-ports.js";
+import { type Logger, silentLogger } from "../runtime/logger.js";
+import { type RunningServer, startServerWith } from "../server.js";
+import type { KeyPairFiles } from "../tls/config-and-pem-parsing.js";
+import { certificateLibrary } from "../tls/self-signed.js";
+import { ProxyFaults, type TcpProxy } from "./proxy.js";
+import type { TestCertificates, TestMember, TestServerOptions } from "./types.js";
+
+export interface LocalServer {
+  readonly members: readonly LocalMember[];
+  readonly certificates: ServerCertificates | undefined;
+  readonly faults: ProxyFaults | undefined;
+  close(): Promise<void>;
+}
+
+/**
+ * Maximum attempts to start. Another test may bind a port between the time it is chosen and the time it is used. Each attempt chooses new
+ * ports.
+ */
+const attemptsMax = 5;
+
+/** Starts the members and resolves when they are ready. */
+export async function startLocalServer(options: TestServerOptions): Promise<LocalServer> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await startOnce(options);
+    } catch (error) {
+      if (attempt === attemptsMax || !isPortInUse(error)) throw error;
+    }
+  }
+}
+
+function isPortInUse(error: unknown): boolean {
+  return error instanceof Error && (/EADDRINUSE/.test(error.message) || isPortInUse(error.cause));
+}
+
+async function startOnce(options: TestServerOptions): Promise<LocalServer> {
+  const directory = await mkdtemp(join(tmpdir(), "litecd-test-"));
+  const faults = options.faults === true ? await ProxyFaults.open(options.members ?? 1) : undefined;
+  const members: LocalMember[] = [];
+  const close = async (): Promise<void> => {
+    await faults?.close();
+    try {
+      await Promise.all(members.map((member) => member.stop()));
+    } finally {
+      await rm(directory, { recursive: true, force: true });
+    }
+  };
+  try {
+    const certificates = secured(options) ? await makeCertificates(directory) : undefined;
+    const configs = await buildConfigs(options, { directory, certificates, faults });
+    const logger = options.logger ?? silentLogger;
+    members.push(...configs.map((config, at) => new LocalMember({ config, logger, proxy: faults?.proxy(at) })));
+    await Promise.all(members.map((member) => member.start()));
+    return { members, certificates, faults, close };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+function secured({ tls = false }: TestServerOptions): boolean {
+  return tls !== false;
+}
+
+interface ServerSetup {
+  readonly directory: string;
+  readonly certificates: ServerCertificates | undefined;
+  readonly faults: ProxyFaults | undefined;
+}
+
+async function buildConfigs(options: TestServerOptions, setup: ServerSetup): Promise<ServerConfig[]> {
+  const { members: count = 1 } = options;
+  const peers = await choosePeers(count);
+  return peers.map((peer, at) => {
+    const scheme = secured(options) ? "https" : "http";
+    const proxied = setup.faults?.proxy(at).endpoint.replace("http:", `${scheme}:`);
+    return {
+      ...defaultConfig(),
+      name: peer.name,
+      dataDir: join(setup.directory, peer.name),
+      unsafeNoFsync: true,
+      listenPeerUrls: count === 1 ? ["http://127.0.0.1:0"] : peer.peerUrls,
+      initialAdvertisePeerUrls: peer.peerUrls,
+      initialCluster: peers,
+      listenClientUrls: [`${scheme}://127.0.0.1:0`],
+      advertiseClientUrls: [proxied ?? `${scheme}://127.0.0.1:0`],
+      // Test passwords are not secret, so use the cheapest hash.
+      bcryptCost: 4,
+      ...tlsSettings(options, setup.certificates),
+      ...options.config,
+    };
+  });
+}
+
+/** Chooses the peer URLs in advance, since every member needs all of them at startup. */
+async function choosePeers(count: number): Promise<InitialMember[]> {
+  if (count === 1) return defaultConfig().initialCluster.map((member) => member);
+  const ports = await choosePorts(count);
+  return ports.map((port, at) => ({ name: `m${at + 1}`, peerUrls: [`http://127.0.0.1:${port}`] }));
+}
+
+function tlsSettings(
+  { tls }: TestServerOptions,
+  certificates: ServerCertificates | undefined,
+): Partial<Pick<ServerConfig, "clientTls" | "clientCertAuth">> {
+  if (certificates === undefined) return {};
+  const mutual = tls === "mutual";
+  const clientTls = {
+    ...defaultConfig().clientTls,
+    identity: { kind: "files", ...certificates.server } as const,
+    requireCertificate: mutual,
+    trustedCaFile: mutual ? certificates.caFile : undefined,
+  };
+  return { clientTls, clientCertAuth: mutual };
+}
+
+interface LocalMemberOptions {
+  readonly config: ServerConfig;
+  readonly logger: Logger;
+  /** The proxy in front of the member, if faults are enabled. */
+  readonly proxy: TcpProxy | undefined;
+}
+
+/** An in-process member. It keeps its data and addresses across restarts. */
+class LocalMember implements TestMember {
+  private readonly options: LocalMemberOptions;
+  private config: ServerConfig;
+  private server: RunningServer | undefined;
+  private url = "";
+
+  constructor(options: LocalMemberOptions) {
+    this.options = options;
+    this.config = options.config;
+  }
+
+  get name(): string {
+    return this.config.name;
+  }
+
+  get dataDir(): string {
+    return this.config.dataDir;
+  }
+
+  get running(): boolean {
+    return this.server !== undefined;
+  }
+
+  get endpoint(): string {
+    return new URL(this.endpointUrl).host;
+  }
+
+  /** The URL for clients, which is the proxy's URL if there is a proxy. */
+  get endpointUrl(): string {
+    const { proxy } = this.options;
+    if (proxy === undefined) return this.url;
+    const { protocol } = new URL(this.url);
+    return proxy.endpoint.replace("http:", protocol);
+  }
+
+  /** Resolves when the member is ready, which requires a quorum. */
+  async start(): Promise<void> {
+    if (this.server !== undefined) return;
+    const { logger, proxy } = this.options;
+    // Run storage on the main thread. Tests skip fsync, so the Raft log does not need its own thread.
+    this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline");
+    [this.url = ""] = this.server.clientUrls;
+    // Reuse the same port after a restart.
+    this.config = { ...this.config, listenClientUrls: [this.url] };
+    if (proxy === undefined) this.config = { ...this.config, advertiseClientUrls: [this.url] };
+    proxy?.forwardTo(this.url);
+  }
+
+  async stop(): Promise<void> {
+    const { server } = this;
+    this.server = undefined;
+    await server?.close();
+  }
+}
+
+function rethrow(error: unknown): never {
+  throw error;
+}
+
+/** The certificates of one test. */
+export interface ServerCertificates {
+  readonly client: TestCertificates;
+  readonly server: KeyPairFiles;
+  readonly caFile: string;
+}
+
+const curve = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
+const hourMs = 3_600_000;
+const loopback = [
+  { type: "ip", value: "127.0.0.1" },
+  { type: "ip", value: "::1" },
+  { type: "dns", value: "localhost" },
+] as const;
+
+interface CertificateAuthority {
+  readonly x509: ReturnType<typeof certificateLibrary>;
+  readonly certificate: X509.X509Certificate;
+  readonly keys: webcrypto.CryptoKeyPair;
+}
+
+const ownerOnly = { mode: 0o600 };
+
+/** Generates a CA, and server and client certificates that are valid for a day. Writes the server's files to the directory. */
+export async function makeCertificates(directory: string): Promise<ServerCertificates> {
+  const issuer = await createCa();
+  const [server, root] = await Promise.all([issue(issuer, "litecd-test"), issue(issuer, "root")]);
+  const ca = issuer.certificate.toString("pem");
+  const files = {
+    caFile: join(directory, "ca.pem"),
+    certFile: join(directory, "server.pem"),
+    keyFile: join(directory, "server-key.pem"),
+  };
+  await Promise.all([
+    writeFile(files.caFile, ca, ownerOnly),
+    writeFile(files.certFile, server.cert, ownerOnly),
+    writeFile(files.keyFile, server.key, ownerOnly),
+  ]);
+  const { caFile, ...pair } = files;
+  return { client: { ca, ...root }, server: pair, caFile };
+}
+
+async function createCa(): Promise<CertificateAuthority> {
+  const x509 = certificateLibrary();
+  const keys = await makeKeys();
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
+    name: "CN=litecd test authority",
+    ...validity(),
+    keys,
+    signingAlgorithm: curve,
+    extensions: [
+      new x509.BasicConstraintsExtension(true, 1, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
+    ],
+  });
+  return { x509, certificate, keys };
+}
+
+async function issue(
+  { x509, certificate, keys }: CertificateAuthority,
+  name: string,
+): Promise<{ cert: string; key: string }> {
+  const own = await makeKeys();
+  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
+  const issued = await x509.X509CertificateGenerator.create({
+    subject: `CN=${name}`,
+    issuer: certificate.subject,
+    ...validity(),
+    signingKey: keys.privateKey,
+    publicKey: own.publicKey,
+    signingAlgorithm: curve,
+    extensions: [
+      new x509.ExtendedKeyUsageExtension([serverAuth, clientAuth]),
+      new x509.SubjectAlternativeNameExtension([...loopback]),
+    ],
+  });
+  const key = await webcrypto.subtle.exportKey("pkcs8", own.privateKey);
+  return { cert: issued.toString("pem"), key: x509.PemConverter.encode(key, "PRIVATE KEY") };
+}
+
+function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
+  return webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
+}
+
+/**
+ * Returns the validity period of a certificate. It starts an hour ago, to allow for clock skew. `Date.now` is not used, because a test may
+ * fake it while OpenSSL checks against the real time.
+ */
+function validity(): { notBefore: Date; notAfter: Date } {
+  const nowMs = performance.timeOrigin + performance.now();
+  return { notBefore: new Date(nowMs - hourMs), notAfter: new Date(nowMs + 24 * hourMs) };
+}
+
+/** Prepares a server for the next test: removes keys, leases, alarms, and all users and roles except root. The revision is not reset. */
+export async function wipe(client: EtcdClient): Promise<void> {
+  await Promise.all([wipeKeys(client), wipeUsers(client)]);
+}
+
+/** Removes all keys and leases. Also disarms alarms, since a NOSPACE alarm would reject the next test's puts. */
+async function wipeKeys(client: EtcdClient): Promise<void> {
+  await client.maintenance.disarm(await client.maintenance.alarms());
+  const leases = await client.leases.list();
+  await Promise.all(leases.map((id) => revokeIfExists(client, id)));
+  await client.delete({ all: true });
+}
+
+/** Revokes a lease, ignoring the error if the lease has expired since it was listed. */
+async function revokeIfExists(client: EtcdClient, id: bigint): Promise<void> {
+  try {
+    await client.leases.revoke(id);
+  } catch (error) {
+    if (!isEtcdError(error, "LeaseNotFound")) throw error;
+  }
+}
+
+async function wipeUsers({ auth }: EtcdClient): Promise<void> {
+  const [users, roles] = await Promise.all([auth.users.list(), auth.roles.list()]);
+  await Promise.all(users.filter((name) => name !== "root").map((name) => auth.users.delete(name)));
+  await Promise.all(roles.filter((name) => name !== "root").map((name) => auth.roles.delete(name)));
+}
+
+/** Deletes the keys under a prefix. Leases are left to expire. */
+export async function wipePrefix(client: EtcdClient, prefix: string): Promise<void> {
+  await client.delete({ prefix });
+}

@@ -1,0 +1,165 @@
+/**
+ * The server's TLS settings, and the reading and parsing of the PEM files that they refer to. A file is either loaded completely or
+ * rejected with a one-line error. Reloading at runtime is in certificate-reload.ts.
+ */
+import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { resolve } from "node:path";
+
+/** A pair of PEM files: a certificate, followed by any intermediates, and its private key. */
+export interface KeyPairFiles {
+  /** Path of the certificate chain. */
+  readonly certFile: string;
+  /** Path of the private key. */
+  readonly keyFile: string;
+}
+
+/** The source of the server certificate: files supplied by the operator, or a generated self-signed certificate. */
+export type TlsIdentity =
+  | ({ readonly kind: "files" } & KeyPairFiles)
+  | {
+      readonly kind: "selfSigned";
+      /** Validity period of the certificate, in years. */
+      readonly validityYears: number;
+    };
+
+/** Restricts which CA-signed certificates are accepted. */
+export type NameRule =
+  | { readonly kind: "any" }
+  | {
+      readonly kind: "commonNames";
+      /** The allowed Common Names. */
+      readonly names: readonly string[];
+    }
+  | {
+      readonly kind: "hostnames";
+      /** The allowed host names. */
+      readonly names: readonly string[];
+    };
+
+/** A TLS version, in Node's notation. */
+export type TlsVersion = "TLSv1.2" | "TLSv1.3";
+
+/** The allowed TLS versions and cipher suites. */
+export interface TlsProtocol {
+  /** The minimum accepted version. Defaults to "TLSv1.2". */
+  readonly minVersion: TlsVersion;
+  /** The maximum accepted version. Defaults to "TLSv1.3". */
+  readonly maxVersion: TlsVersion;
+  /** Cipher suites by their OpenSSL names. An empty list selects secure defaults. */
+  readonly ciphers: readonly string[];
+}
+
+/** TLS settings for either client or peer connections. */
+export interface TlsConfig {
+  /** Determines which flags are mentioned in error messages. */
+  readonly side: "client" | "peer";
+  /** The server certificate. If undefined, TLS is not served. */
+  readonly identity: TlsIdentity | undefined;
+  /** The client certificate for outgoing peer connections. Defaults to `identity`. */
+  readonly callerIdentity: KeyPairFiles | undefined;
+  /** Whether clients must present a certificate signed by a trusted CA. */
+  readonly requireCertificate: boolean;
+  /** Path of the trusted CA certificates, in PEM. Defaults to Node's built-in roots. */
+  readonly trustedCaFile: string | undefined;
+  /** Path of the certificate revocation list, in PEM or DER. */
+  readonly crlFile: string | undefined;
+  /** Restricts which CA-signed certificates are accepted. */
+  readonly nameRule: NameRule;
+  /** Whether to skip checking a peer's address against its certificate. Applies only to peer connections. */
+  readonly skipAddressCheck: boolean;
+  /** The allowed TLS versions and cipher suites. */
+  readonly protocol: TlsProtocol;
+}
+
+/** Thrown when the TLS files are unusable. The message is one line that names the flag and the file. */
+export class TlsRefused extends Error {
+  override readonly name = "TlsRefused";
+  readonly reason = "tls";
+}
+
+const flagNames = {
+  client: { cert: "--cert-file", key: "--key-file", ca: "--trusted-ca-file", crl: "--client-crl-file" },
+  peer: { cert: "--peer-cert-file", key: "--peer-key-file", ca: "--peer-trusted-ca-file", crl: "--peer-crl-file" },
+  caller: { cert: "--peer-client-cert-file", key: "--peer-client-key-file" },
+} as const;
+
+/** A file path and the flag that specified it. */
+export interface NamedFile {
+  readonly flag: string;
+  readonly path: string;
+}
+
+export interface NamedKeyPair {
+  readonly cert: NamedFile;
+  readonly key: NamedFile;
+}
+
+/** Pairs a path with its flag. The path is made absolute, because the file is reloaded at runtime and the working directory may change. */
+function named(flag: string, file: string): NamedFile {
+  return { flag, path: resolve(file) };
+}
+
+export function namedPair(side: "client" | "peer" | "caller", { certFile, keyFile }: KeyPairFiles): NamedKeyPair {
+  const { cert, key } = flagNames[side];
+  return { cert: named(cert, certFile), key: named(key, keyFile) };
+}
+
+export function namedCa({ side, trustedCaFile }: TlsConfig): NamedFile | undefined {
+  return trustedCaFile === undefined ? undefined : named(flagNames[side].ca, trustedCaFile);
+}
+
+export function namedCrl({ side, crlFile }: TlsConfig): NamedFile | undefined {
+  return crlFile === undefined ? undefined : named(flagNames[side].crl, crlFile);
+}
+
+/** Throws {@link TlsRefused} if the file cannot be read. */
+export function readNamed({ flag, path }: NamedFile): Buffer {
+  try {
+    return readFileSync(path);
+  } catch (error) {
+    throw new TlsRefused(`${flag}=${path} cannot be read: ${errorReason(error)}`);
+  }
+}
+
+/** Parses all certificates in a file. Throws {@link TlsRefused} if the file has no certificates or is only partly written. */
+export function parseCertificates({ flag, path }: NamedFile, bytes: Buffer): readonly X509Certificate[] {
+  const text = bytes.toString("latin1");
+  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
+  const beginCount = text.split("-----BEGIN ").length - 1;
+  if (blocks.length === 0) throw new TlsRefused(`${flag}=${path} contains no PEM certificate`);
+  // Reject an unterminated PEM block. Otherwise a partly written bundle would be accepted as complete.
+  if (text.split("-----END ").length - 1 !== beginCount)
+    throw new TlsRefused(`${flag}=${path} is truncated in the middle of a PEM block`);
+  try {
+    return blocks.map((block) => new X509Certificate(block));
+  } catch (error) {
+    throw new TlsRefused(`${flag}=${path} contains an invalid certificate: ${errorReason(error)}`);
+  }
+}
+
+/** Checks that the key matches the certificate, and returns the certificate. Throws {@link TlsRefused}. */
+export function checkPair({ cert, key }: NamedKeyPair, bytes: { readonly cert: Buffer; readonly key: Buffer }) {
+  const [leaf] = parseCertificates(cert, bytes.cert);
+  const privateKey = parsePrivateKey(key, bytes.key);
+  if (leaf?.checkPrivateKey(privateKey) !== true) {
+    throw new TlsRefused(`${key.flag}=${key.path} does not match the certificate in ${cert.flag}=${cert.path}`);
+  }
+  return leaf;
+}
+
+function parsePrivateKey({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
+  try {
+    return createPrivateKey(bytes);
+  } catch {
+    const why = bytes.includes("ENCRYPTED") ? "the key is encrypted" : "the file contains no PEM private key";
+    throw new TlsRefused(`${flag}=${path} cannot be used: ${why}`);
+  }
+}
+
+/** Returns a one-line error message without OpenSSL's source file names. */
+export function errorReason(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  const { reason } = error as { reason?: unknown };
+  return typeof reason === "string" ? reason : (error.message.split("\n")[0] ?? "");
+}

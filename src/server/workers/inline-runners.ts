@@ -1,0 +1,274 @@
+/**
+ * Implements `LogRunner` and `StateRunner` on the calling thread, for tests and for the simulator. Each runner runs its tasks in order and
+ * calls their callbacks in order. The simulator delays both with `defer`. Without `defer`, tasks and callbacks run synchronously.
+ */
+import { statSync } from "node:fs";
+import { join } from "node:path";
+import { WireError } from "../../../proto/status.js";
+import { invariant } from "../../base/invariant.js";
+import type { Entry } from "../raft/types.js";
+import type { LogBatch, LogStore } from "../raft-log/types.js";
+import type { Clock } from "../runtime/clock.js";
+import type { CheckStep } from "../sqlite/database.js";
+import { ExportFailed } from "../sqlite/storage-errors.js";
+import { readStateSummary, receiveStateFile } from "../state/inspect-state-file.js";
+import type { Applied, CheckpointPart, HashResult, State, StateCopy, StateProbe } from "../state/types.js";
+import {
+  type CompactionProgress,
+  type CompactionStep,
+  type CopyStep,
+  type HashOutcome,
+  type LogRunner,
+  type StateRunner,
+  type StateSummary,
+  Stopwatch,
+  type TimedCheck,
+  type WorkObserver,
+} from "./runner-interfaces.js";
+
+export interface InlineOptions {
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly observer: WorkObserver | undefined;
+  readonly onFatal: (error: unknown) => void;
+  /** The task queue. A log and its state share one queue, so that their tasks run in a single order, as they do on the store thread. */
+  readonly order: SerialWork;
+  /** Delays each task and, separately, each callback. If undefined, both run immediately. */
+  readonly defer?: Defer | undefined;
+}
+
+export interface InlineStateOptions extends InlineOptions {
+  /** The data directory. */
+  readonly dataDir: string;
+}
+
+export function inlineLog(store: LogStore, options: InlineOptions): LogRunner {
+  const worker = new SerialWorker(options);
+  const { clock, observer } = options;
+  const nowMs = (): number => clock.monotonicMs();
+  return {
+    append: (batch, done) =>
+      worker.perform(() => {
+        const startedMs = nowMs();
+        store.append(batch);
+        observer?.logAppended(nowMs() - startedMs, batchBytes(batch));
+      }, done),
+    switchStateFile: (file, done) => worker.perform(() => store.switchStateFile(file), done),
+    check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => store.check(rowsMax)), done),
+    close: (done) => worker.close(() => store.close(), done),
+  };
+}
+
+export function inlineState(state: State, options: InlineStateOptions): StateRunner {
+  const worker = new SerialWorker(options);
+  const { dataDir, clock } = options;
+  const nowMs = (): number => clock.monotonicMs();
+  const copyUpdater = new CopyUpdater((file) => state.openCopy(file));
+  const checkpoint = (part: CheckpointPart): void => worker.perform(() => state.checkpoint(part), ignore);
+  return {
+    reader: state.reader,
+    get file(): string {
+      return state.file;
+    },
+    apply: (entries, done) => worker.perform(() => applyTimed(state, options, entries), done),
+    makeDurable: (done) => worker.perform(() => state.makeDurable(), done),
+    check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => state.check(rowsMax)), done),
+    compactStep: (step, done) => worker.perform(() => compactTimed(state, step, options), done),
+    checkpoint: () => checkpoint("most"),
+    truncateWal: () => checkpoint("truncate"),
+    walBytes: () => walFileBytes(join(dataDir, state.file)),
+    exportTo: (path, done) => worker.perform(() => exportTo(state, path), done),
+    holdReadPoint: (done) => done(undefined),
+    hashKv: (revision, done) => worker.perform(() => hashOutcome(() => state.reader.hashKv(revision)), done),
+    hashCompaction: (compaction, done) => worker.perform(() => state.reader.hashCompaction(compaction), done),
+    hashAll: (done) => worker.perform(() => state.reader.hashAll(), done),
+    receive: (path, done) => worker.perform(() => receiveStateFile(path), done),
+    applyToCopy: (step, done) => worker.perform(() => copyUpdater.apply(step), done),
+    syncCopy: (done) => worker.perform(() => copyUpdater.sync(), done),
+    leaveCopy: (done) => worker.perform(() => copyUpdater.closeCopy(), done),
+    open: (file, done) =>
+      worker.perform(() => {
+        // The log already records the new file name, so the commit callback has nothing to do.
+        state.switchFile(file, ignore);
+        copyUpdater.closeCopy();
+      }, done),
+    close: (done) =>
+      worker.close(() => {
+        copyUpdater.closeCopy();
+        state.close();
+      }, done),
+  };
+}
+
+function ignore(): void {}
+
+function applyTimed(state: State, { clock, observer }: InlineOptions, entries: readonly Entry[]): readonly Applied[] {
+  if (observer === undefined) return state.apply(entries);
+  const startedMs = clock.monotonicMs();
+  const stopwatch = new Stopwatch(entries.length, () => clock.monotonicMs());
+  const applied = state.apply(entries, stopwatch);
+  observer.stateApplied({ entries, durationMs: clock.monotonicMs() - startedMs, times: stopwatch.times });
+  return applied;
+}
+
+function compactTimed(state: State, step: CompactionStep, { clock, observer }: InlineOptions): CompactionProgress {
+  const stopwatch = new Stopwatch(0, () => clock.monotonicMs());
+  const more = compactUpToKnownRevision(state, step, stopwatch);
+  const { compacted } = stopwatch;
+  observer?.compactedStep(compacted);
+  return { more, durationMs: compacted.durationMs };
+}
+
+export function compactUpToKnownRevision(state: State, step: CompactionStep, probe: StateProbe): boolean {
+  return state.reader.compactRevision() <= step.compactRevision && state.compactStep(step.rowsMax, probe);
+}
+
+export function timedCheck(nowMs: () => number, check: () => CheckStep): TimedCheck {
+  const startedMs = nowMs();
+  return { ...check(), durationMs: nowMs() - startedMs };
+}
+
+/** Runs one runner's tasks in order, and their callbacks in order. After a failure, no further task or callback runs. */
+class SerialWorker {
+  private readonly work: SerialWork;
+  private readonly reports = new SerialWork();
+  private readonly defer: Defer;
+  private readonly onFatal: (error: unknown) => void;
+  private failed = false;
+
+  constructor({ order, defer = immediately, onFatal }: InlineOptions) {
+    this.work = order;
+    this.defer = defer;
+    this.onFatal = onFatal;
+  }
+
+  perform<T>(work: () => T, done: (result: T) => void): void {
+    this.work.push(() => {
+      if (this.failed || this.work.failed) return;
+      const outcome = this.attempt(work);
+      if (outcome === undefined) this.work.failed = true;
+      else this.report(() => done(outcome.result));
+    }, this.defer);
+  }
+
+  /** After a failure, skips `work` but still calls `done`. */
+  close(work: () => void, done: () => void): void {
+    this.work.push(() => {
+      if (!this.failed) this.attempt(work);
+      this.reports.push(done, this.defer);
+    }, this.defer);
+  }
+
+  private report(done: () => void): void {
+    this.reports.push(() => {
+      if (!this.failed) this.attempt(done);
+    }, this.defer);
+  }
+
+  private attempt<T>(work: () => T): { readonly result: T } | undefined {
+    try {
+      return { result: work() };
+    } catch (error) {
+      this.failed = true;
+      this.onFatal(error);
+      return undefined;
+    }
+  }
+}
+
+function exportTo(state: Pick<State, "exportTo">, path: string): StateSummary | ExportFailed {
+  return catchExportFailure(() => state.exportTo(path)) ?? summarizeCopy(path);
+}
+
+function catchExportFailure(write: () => void): ExportFailed | undefined {
+  try {
+    write();
+  } catch (error) {
+    if (error instanceof ExportFailed) return error;
+    throw error;
+  }
+  return undefined;
+}
+
+/** Runs `hash`, and returns a WireError as a plain value, because an error loses its class when it is sent between threads. */
+export function hashOutcome(hash: () => HashResult): HashOutcome {
+  try {
+    return { kind: "hashed", result: hash() };
+  } catch (error) {
+    if (error instanceof WireError) return { kind: "refused", status: { code: error.code, message: error.message } };
+    throw error;
+  }
+}
+
+/** Returns the summary of a fresh copy of a valid state file. */
+export function summarizeCopy(path: string): StateSummary {
+  const facts = readStateSummary(path);
+  invariant(facts !== undefined, "a copy of the state file contains no state", { path });
+  return facts;
+}
+
+/** Returns the size of a database's WAL file. */
+export function walFileBytes(path: string): number {
+  return statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
+}
+
+/** Returns the total size of the entries' data, which metrics report as bytes written. */
+export function batchBytes(batch: LogBatch): number {
+  return batch.entries.reduce((sum, { data }) => sum + data.byteLength, 0);
+}
+
+/** Applies entries to a copy of the state on the current thread. Only one copy is open at a time. */
+export class CopyUpdater {
+  private readonly open: (file: string) => StateCopy;
+  private copy: StateCopy | undefined;
+
+  constructor(open: (file: string) => StateCopy) {
+    this.open = open;
+  }
+
+  /** Returns the failure if the disk is full, which makes the copy unusable. */
+  apply({ file, entries, pace }: CopyStep): ExportFailed | undefined {
+    if (this.copy?.file !== file) this.closeCopy();
+    const copy = (this.copy ??= this.open(file));
+    return catchExportFailure(() => copy.apply(entries, pace));
+  }
+
+  /** Makes the copy durable. If no entries were applied, there is nothing to do, because the export already synced the copy. */
+  sync(): ExportFailed | undefined {
+    return catchExportFailure(() => this.copy?.makeDurable());
+  }
+
+  closeCopy(): void {
+    this.copy?.close();
+    this.copy = undefined;
+  }
+}
+
+/** Calls `work` exactly once, immediately or later. */
+export type Defer = (work: () => void) => void;
+
+/** Runs tasks one at a time in submission order, no matter how long each task's `defer` function delays it. */
+export class SerialWork {
+  private readonly waiting: { readonly work: () => void; readonly defer: Defer }[] = [];
+  private busy = false;
+  /** True once a task has failed. No later task may run. */
+  failed = false;
+
+  push(work: () => void, defer: Defer): void {
+    this.waiting.push({ work, defer });
+    this.next();
+  }
+
+  private next(): void {
+    if (this.busy) return;
+    const next = this.waiting.shift();
+    if (next === undefined) return;
+    this.busy = true;
+    next.defer(() => {
+      next.work();
+      this.busy = false;
+      this.next();
+    });
+  }
+}
+
+export const immediately: Defer = (work) => work();

@@ -1,0 +1,289 @@
+/**
+ * Packs batches of log entries and apply results, to send them between threads. Each batch becomes one buffer, which is transferred without
+ * copying. Sending an array of objects would cost the sender several times as much.
+ */
+import type { ResponseOp } from "../../../proto/gen/etcd/rpc.js";
+import { invariant } from "../../base/invariant.js";
+import type { Entry, EntryKind } from "../raft/types.js";
+import type { PreviousReader } from "../state/put-and-delete.js";
+import { headerInTxn } from "../state/txn.js";
+import type { Applied, CommandResponse, CommandResult, RequestId } from "../state/types.js";
+import { encodeLongResult, getEncodedList } from "./encoded-responses.js";
+import { packedSize, readChanges, writeChanges } from "./packed-changes.js";
+import { SlotReader, SlotWriter } from "./transfer-buffer.js";
+
+const kinds: readonly EntryKind[] = ["noop", "command", "change"];
+const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
+
+const countBytes = 4;
+/**
+ * Size of an entry's header. It holds the index and the term as 8-byte floats (both are safe integers), the kind in 1 byte, and the length
+ * in 4 bytes.
+ */
+const headerBytes = 21;
+
+/** Copies the entries into one new buffer. */
+export function packEntries(entries: readonly Entry[]): ArrayBuffer {
+  const size = entries.reduce((sum, { data }) => sum + headerBytes + data.length, countBytes);
+  // Avoid Node's buffer pool, which cannot be transferred.
+  const bytes = Buffer.allocUnsafeSlow(size);
+  bytes.writeUInt32LE(entries.length, 0);
+  let at = countBytes;
+  for (const { index, term, kind, data } of entries) {
+    bytes.writeDoubleLE(index, at);
+    bytes.writeDoubleLE(term, at + 8);
+    bytes[at + 16] = kindCodes[kind];
+    bytes.writeUInt32LE(data.length, at + 17);
+    bytes.set(data, at + headerBytes);
+    at += headerBytes + data.length;
+  }
+  return bytes.buffer;
+}
+
+/** Unpacks entries. Each entry's `data` is a view into `packed`. */
+export function unpackEntries(packed: ArrayBuffer): readonly Entry[] {
+  const bytes = Buffer.from(packed);
+  const count = bytes.readUInt32LE(0);
+  const entries: Entry[] = [];
+  let at = countBytes;
+  for (let n = 0; n < count; n += 1) {
+    const dataStart = at + headerBytes;
+    const dataEnd = dataStart + bytes.readUInt32LE(at + 17);
+    entries.push({
+      index: bytes.readDoubleLE(at),
+      term: bytes.readDoubleLE(at + 8),
+      kind: decodeKind(bytes[at + 16]),
+      data: new Uint8Array(packed, dataStart, dataEnd - dataStart),
+    });
+    at = dataEnd;
+  }
+  invariant(at === bytes.length, "a packed batch of entries has trailing bytes", { at, bytes: bytes.length });
+  return entries;
+}
+
+/** Unpacks entries into separate buffers, so that dropping an entry frees its memory. */
+export function unpackOwnEntries(packed: ArrayBuffer): Entry[] {
+  return unpackEntries(packed).map((entry) => ({ ...entry, data: entry.data.slice() }));
+}
+
+function decodeKind(code: number | undefined): EntryKind {
+  const kind = code === undefined ? undefined : kinds[code];
+  invariant(kind !== undefined, "a packed entry has an unknown kind", { code });
+  return kind;
+}
+
+/**
+ * A packed batch of apply results. Changes and simple results are stored in `buffer`; other results are plain objects. Send it with
+ * `postMessage(packed, transferList(packed))`.
+ */
+export interface PackedApplied {
+  /** Holds `slots` numbers of 8 bytes each, followed by the keys and values of all changes. */
+  readonly buffer: ArrayBuffer;
+  readonly slots: number;
+  readonly entries: number;
+  /** The data that does not fit in `buffer`. Sorted by `at`, which is the entry's position in the batch. */
+  readonly extras: readonly PackedExtra[];
+}
+
+interface PackedExtra {
+  readonly at: number;
+  readonly result: CommandResult | undefined;
+  readonly leases: Applied["leases"];
+  readonly membership: Applied["membership"];
+  readonly auth: Applied["auth"];
+  readonly compaction: Applied["compaction"];
+}
+
+/** Identifies the requests that are waiting on the receiving thread, by member ID (`origin`) and the member's start counter (`boot`). */
+export type RequestOrigin = Pick<RequestId, "origin" | "boot">;
+
+/** Codes for simple results. All other results are in `extras`. */
+const resultCodes = {
+  extra: 0,
+  put: 1,
+  none: 2,
+  compact: 3,
+  leaseRevoke: 4,
+  deleteRange: 5,
+  txn: 6,
+  txnOfPuts: 7,
+} as const;
+
+/**
+ * Number of slots per entry: index, term, origin, boot, sequence (-1 if there is no request), result code, result count and revision. The
+ * entry's changes follow these slots.
+ */
+const entrySlots = 8;
+
+/**
+ * Packs apply results. If `own` is given, the results of all other requests omit their key-value pairs, because only the requester needs
+ * those pairs.
+ */
+export function packApplied(applied: readonly Applied[], own?: RequestOrigin): PackedApplied {
+  const sizes = applied.map(({ changes }) => packedSize(changes));
+  const slots = sizes.reduce((sum, size) => sum + entrySlots + size.slots, 0);
+  const bytes = sizes.reduce((sum, size) => sum + size.bytes, 0);
+  const writer = new SlotWriter(slots, bytes);
+  const extras: PackedExtra[] = [];
+  for (const [at, entry] of applied.entries()) {
+    const result =
+      own === undefined || isFromOrigin(entry, own) ? encodeLongResult(entry.result) : withoutPairs(entry.result);
+    const [code, count] = encodeResult(result);
+    writeEntry(writer, entry, code, count);
+    writeChanges(writer, entry.changes);
+    const { leases, membership, auth, compaction } = entry;
+    const inSlots = code !== resultCodes.extra;
+    const isBare = leases.length === 0 && (membership ?? auth ?? compaction) === undefined;
+    if (inSlots && isBare) continue;
+    extras.push({ at, result: inSlots ? undefined : result, leases, membership, auth, compaction });
+  }
+  return { buffer: writer.buffer, slots, entries: applied.length, extras };
+}
+
+/** Returns the buffers to transfer with the message instead of copying. */
+export function transferList({ buffer, extras }: PackedApplied): ArrayBuffer[] {
+  return [buffer, ...extras.flatMap(({ result }) => getEncodedList(result)?.buffer ?? [])];
+}
+
+/** Unpacks apply results. Previous values are read through `source`, which must use this thread's connection. */
+export function unpackApplied(
+  packed: PackedApplied,
+  source: { readonly previous: PreviousReader },
+): readonly Applied[] {
+  const reader = SlotReader.of(packed.buffer, packed.slots);
+  let extraAt = 0;
+  return Array.from({ length: packed.entries }, (_, at): Applied => {
+    const next = packed.extras[extraAt];
+    const extra = next?.at === at ? next : undefined;
+    if (extra !== undefined) extraAt += 1;
+    return readEntry(reader, extra, source.previous);
+  });
+}
+
+function isFromOrigin({ request }: Applied, { origin, boot }: RequestOrigin): boolean {
+  return request !== undefined && request.origin === origin && request.boot === boot;
+}
+
+/** Removes the key-value pairs from the result of a request that is not waiting on this member. */
+function withoutPairs(result: CommandResult): CommandResult {
+  if (result.kind === "failed") return result;
+  const { response } = result;
+  switch (response.kind) {
+    case "put":
+      return { ...result, response: { kind: "put", previous: undefined } };
+    case "deleteRange":
+      return { ...result, response: { ...response, previous: [] } };
+    case "txn": {
+      const { succeeded } = response.response;
+      return { ...result, response: { kind: "txn", response: { header: undefined, succeeded, responses: [] } } };
+    }
+    case "compact":
+    case "leaseGrant":
+    case "leaseRevoke":
+    case "alarm":
+    case "members":
+    case "token":
+    case "none":
+      return result;
+  }
+}
+
+function encodeResult(result: CommandResult): readonly [code: number, count: number] {
+  if (result.kind === "failed" || getEncodedList(result) !== undefined) return [resultCodes.extra, 0];
+  const { response } = result;
+  switch (response.kind) {
+    case "put":
+      return [response.previous === undefined ? resultCodes.put : resultCodes.extra, 0];
+    case "deleteRange":
+      return [response.previous.length === 0 ? resultCodes.deleteRange : resultCodes.extra, response.deleted];
+    case "txn": {
+      const { header, succeeded, responses } = response.response;
+      const count = succeeded ? 1 : 0;
+      if (header !== undefined || !responses.every((one) => isBarePut(one, result.revision))) {
+        return [resultCodes.extra, count];
+      }
+      return responses.length === 0 ? [resultCodes.txn, count] : [resultCodes.txnOfPuts, 2 * responses.length + count];
+    }
+    case "compact":
+    case "leaseRevoke":
+    case "none":
+      return [resultCodes[response.kind], 0];
+    case "leaseGrant":
+    case "alarm":
+    case "members":
+    case "token":
+      return [resultCodes.extra, 0];
+  }
+}
+
+/** Whether the response is a put response that contains only the given revision. */
+function isBarePut({ response }: ResponseOp, revision: number): boolean {
+  if (response?.$case !== "responsePut") return false;
+  const { header, prevKv } = response.value;
+  return prevKv === undefined && header?.revision === BigInt(revision);
+}
+
+function decodeResponse(code: number, count: number, revision: number): CommandResponse {
+  switch (code) {
+    case resultCodes.put:
+      return { kind: "put", previous: undefined };
+    case resultCodes.none:
+      return { kind: "none" };
+    case resultCodes.compact:
+      return { kind: "compact" };
+    case resultCodes.leaseRevoke:
+      return { kind: "leaseRevoke" };
+    case resultCodes.deleteRange:
+      return { kind: "deleteRange", deleted: count, previous: [] };
+    case resultCodes.txn:
+      return { kind: "txn", response: { header: undefined, succeeded: count === 1, responses: [] } };
+    case resultCodes.txnOfPuts: {
+      const value = { header: headerInTxn(revision), prevKv: undefined };
+      const responses = Array.from({ length: count >> 1 }, (): ResponseOp => {
+        return { response: { $case: "responsePut", value } };
+      });
+      return { kind: "txn", response: { header: undefined, succeeded: count % 2 === 1, responses } };
+    }
+  }
+  invariant(false, "a packed result has an unknown code", { code, count });
+}
+
+function writeEntry(writer: SlotWriter, entry: Applied, code: number, count: number): void {
+  const { index, term, request, result } = entry;
+  writer.number(index);
+  writer.number(term);
+  writer.id(request?.origin ?? 0n);
+  writer.number(request?.boot ?? 0);
+  writer.number(request?.sequence ?? noRequest);
+  writer.number(code);
+  writer.number(count);
+  writer.number(result.revision);
+}
+
+const noRequest = -1;
+
+function readEntry(reader: SlotReader, extra: PackedExtra | undefined, previous: PreviousReader): Applied {
+  const index = reader.number();
+  const term = reader.number();
+  const origin = BigInt.asUintN(64, reader.id());
+  const boot = reader.number();
+  const sequence = reader.number();
+  const code = reader.number();
+  const count = reader.number();
+  const revision = reader.number();
+  const result = extra?.result ?? { kind: "ok", revision, response: decodeResponse(code, count, revision) };
+  const membership = extra?.membership;
+  const auth = extra?.auth;
+  const compaction = extra?.compaction;
+  return {
+    index,
+    term,
+    request: sequence === noRequest ? undefined : { origin, boot, sequence },
+    result,
+    changes: readChanges(reader, revision, previous),
+    leases: extra?.leases ?? [],
+    ...(membership === undefined ? {} : { membership }),
+    ...(auth === undefined ? {} : { auth }),
+    ...(compaction === undefined ? {} : { compaction }),
+  };
+}

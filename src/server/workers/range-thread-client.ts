@@ -1,0 +1,86 @@
+/** The main thread's client for the range thread, the worker thread that runs long reads. */
+import { availableParallelism } from "node:os";
+import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { Caller } from "../state/auth-types.js";
+import type { ReadOutcome, WholeRead, WorkerRangeRequest, WorkerRangeResult } from "../state/types.js";
+import type { RangeWork } from "./range-thread.js";
+import type { ThreadLink } from "./thread-link.js";
+
+/** Maximum number of reads queued for the range thread. Above this limit, the main thread runs reads itself. */
+const inFlightMax = 4;
+
+interface RangeThreadClientOptions {
+  readonly thread: ThreadLink<RangeWork>;
+  readonly dir: string;
+  /** The state file. */
+  readonly file: string;
+  /** Called before each response is delivered. The response may come from a SQLite commit that the main thread has not seen yet. */
+  readonly onRead: () => void;
+}
+
+/** Offloads range reads to a worker thread, which doubles their throughput if there are enough CPUs. */
+export class RangeThreadClient {
+  private readonly options: RangeThreadClientOptions;
+  /** The state file, which the thread opens on its first request. */
+  private file: string;
+  private isOpen = false;
+  private inFlight = 0;
+  /** Number of `readWhole` calls in flight. They may take a long time, so `read` does not queue behind them. */
+  private wholeReads = 0;
+  private closed = false;
+
+  constructor(options: RangeThreadClientOptions) {
+    this.options = options;
+    this.file = options.file;
+  }
+
+  /**
+   * Sends one time slice of a range read to the range thread. Returns false if the thread is busy or closed, or if there is only one CPU.
+   */
+  read(request: RangeRequest, chunk: WorkerRangeRequest, done: (result: WorkerRangeResult) => void): boolean {
+    if (this.closed || this.wholeReads > 0 || this.inFlight >= inFlightMax || availableParallelism() === 1)
+      return false;
+    this.inFlight += 1;
+    this.opened().call("read", { request, continuation: chunk }, (result) => {
+      this.inFlight -= 1;
+      this.options.onRead();
+      done(result);
+    });
+    return true;
+  }
+
+  /**
+   * Runs a read to completion on the range thread. There is no limit here, because each gRPC service sends only one such read at a time.
+   */
+  readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
+    if (this.closed) return done(undefined);
+    this.wholeReads += 1;
+    this.opened().call("readWhole", { read, caller }, (outcome) => {
+      this.wholeReads -= 1;
+      this.options.onRead();
+      done(outcome);
+    });
+  }
+
+  /** Switches to another state file. If the thread has the old file open, it switches immediately, so that the deleted file is closed. */
+  switchFile(file: string): void {
+    this.file = file;
+    if (this.isOpen && !this.closed) this.open();
+  }
+
+  close(done: () => void): void {
+    this.closed = true;
+    this.options.thread.close(done);
+  }
+
+  private opened(): ThreadLink<RangeWork> {
+    if (!this.isOpen) this.open();
+    return this.options.thread;
+  }
+
+  private open(): void {
+    const { thread, dir } = this.options;
+    this.isOpen = true;
+    thread.call("open", { dir, file: this.file }, () => undefined);
+  }
+}

@@ -1,0 +1,242 @@
+/**
+ * The callback interfaces through which the replica runs storage work, and the types for timing that work. The replica behaves the same
+ * whether the work runs on the calling thread (inline-runners.ts) or on worker threads (threaded-runners.ts).
+ *
+ * Work runs in submission order. The first failure is reported to the owner's `onFatal`. After a failure, only `close` still calls its
+ * `done` callback.
+ */
+import type { WireStatus } from "../../../proto/status.js";
+import type { Entry } from "../raft/types.js";
+import type { LogBatch } from "../raft-log/types.js";
+import type { CheckStep } from "../sqlite/database.js";
+import type { ExportFailed } from "../sqlite/storage-errors.js";
+import type { StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
+import type {
+  Applied,
+  CommandResult,
+  Compaction,
+  CopyPace,
+  HashResult,
+  StateProbe,
+  StateReader,
+} from "../state/types.js";
+
+export interface LogRunner {
+  /** Calls `done` once the batch is durable. Batches are written in submission order. */
+  append(batch: LogBatch, done: () => void): void;
+  /** Records the name of another state file in the log, and calls `done` once the record is durable. */
+  switchStateFile(file: string, done: () => void): void;
+  /** Rereads some entries and verifies their checksums. */
+  check(rowsMax: number, done: (step: TimedCheck) => void): void;
+  /** The caller must close the state next. Once the state is closed, all earlier work has finished and the log is closed too. */
+  close(done: () => void): void;
+}
+
+/**
+ * Runs work on the state in submission order. Copies, hashes and `receive` are exceptions: they may run out of order, and do not block
+ * other work.
+ */
+export interface StateRunner {
+  /**
+   * Reads synchronously. A read sees at least every `apply` whose `done` has been called. The reader stays valid when `open` switches
+   * files.
+   */
+  readonly reader: StateReader;
+  /** Name of the file that is open. */
+  readonly file: string;
+  /** Calls `done` with one result per entry once all entries are applied. */
+  apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void;
+  /** Makes everything applied so far durable, and calls `done` with the applied index. */
+  makeDurable(done: (appliedIndex: number) => void): void;
+  /** Rereads some rows and checks their consistency with the rest of the state. */
+  check(rowsMax: number, done: (step: TimedCheck) => void): void;
+  /** One step of physical compaction. */
+  compactStep(step: CompactionStep, done: (progress: CompactionProgress) => void): void;
+  /** Checkpoints the WAL if that is due. Call when the member may be idle. */
+  checkpoint(): void;
+  /** Frees the WAL's disk space soon, unless a long read is using the WAL. */
+  truncateWal(): void;
+  /** Returns the size of the WAL file. The file grows while a long read prevents the WAL from being reset. */
+  walBytes(): number;
+  /**
+   * Writes a consistent, durable copy without free pages. Calls `done` with the copy's summary or with the failure. A failed export leaves
+   * nothing behind.
+   */
+  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void;
+  /**
+   * Opens a read point, which pins the latest SQLite commit. The commit can then be read as a snapshot while later entries are applied.
+   *
+   * The result is undefined if the cluster version needs an older schema, or if this runner does not support read points. The snapshot must
+   * then be written with `exportTo`.
+   */
+  holdReadPoint(done: (image: StateImage | undefined) => void): void;
+  /**
+   * Applies entries to a copy that `exportTo` wrote in the data directory. `done` receives a failure if the disk is full. The copy stays
+   * open until `leaveCopy` is called, or until `open` makes the copy the current state file. Does not block other work.
+   */
+  applyToCopy(step: CopyStep, done: (failure: ExportFailed | undefined) => void): void;
+  /** Makes the entries applied to the copy durable, or reports that the disk is full. */
+  syncCopy(done: (failure: ExportFailed | undefined) => void): void;
+  /** Closes the copy, if one is open, so that it can be deleted. */
+  leaveCopy(done: () => void): void;
+  /** Computes etcd's HashKV at a revision (0 means the latest). Takes seconds for a large state. */
+  hashKv(revision: number, done: (outcome: HashOutcome) => void): void;
+  /**
+   * Computes the HashKV at a compaction's revision, as if that compaction had not happened yet. The result is undefined if some of the
+   * required changes have already been deleted.
+   */
+  hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void;
+  /** Hashes the entire state. The result can be compared between litecd members, but not with etcd. */
+  hashAll(done: (hash: number) => void): void;
+  /** Checks a received state file, and upgrades the file's schema if an older litecd wrote it. */
+  receive(path: string, done: (reception: StateFileCheck) => void): void;
+  /** Switches to another state file in the data directory and deletes the old file. No entries may be applied until `done` is called. */
+  open(file: string, done: () => void): void;
+  /** Calls `done` when all earlier work has finished and the files are closed. */
+  close(done: () => void): void;
+}
+
+/** The bytes of a state file as of the entry with this index and term. */
+export interface StateImage {
+  readonly index: number;
+  readonly term: number;
+  readonly sizeBytes: number;
+  /** Fills `target` with the bytes at `position`. */
+  read(target: Uint8Array, position: number): Promise<void>;
+  /** Resolves when the disk space pinned by the image has been freed. */
+  close(): Promise<void>;
+}
+
+export interface CompactionStep {
+  readonly rowsMax: number;
+  /** The latest compact revision that the caller has seen. The step deletes nothing if the state has a later compact revision. */
+  readonly compactRevision: number;
+}
+
+export interface CompactionProgress {
+  /** False when nothing is left to do. */
+  readonly more: boolean;
+  /** Duration of the step. No entries are applied during a step. */
+  readonly durationMs: number;
+}
+
+export interface TimedCheck extends CheckStep {
+  readonly durationMs: number;
+}
+
+export type StateSummary = StateFileSummary;
+
+/** Entries to apply to a copy. */
+export interface CopyStep {
+  readonly file: string;
+  readonly entries: readonly Entry[];
+  /** If the original state is `paused`, the copy skips its checkpoints to keep the pause short. */
+  readonly pace: CopyPace;
+}
+
+/** `refused` means that the revision is compacted or in the future. */
+export type HashOutcome =
+  | { readonly kind: "hashed"; readonly result: HashResult }
+  | { readonly kind: "refused"; readonly status: WireStatus };
+
+/** Receives timings of storage work, in ms, for metrics. */
+export interface WorkObserver {
+  logAppended(durationMs: number, bytes: number): void;
+  stateApplied(batch: AppliedBatch): void;
+  /** Called after each compaction step. */
+  compactedStep(step: CompactedStep): void;
+  /** Called with the number of bytes that the scrubber has read. */
+  scrubbed(bytes: number): void;
+  /** Called when the scrubber completes a pass. */
+  scrubFinished(): void;
+}
+
+export interface CompactedStep {
+  readonly deletedRevisions: number;
+  readonly durationMs: number;
+}
+
+export interface AppliedBatch {
+  readonly entries: readonly Entry[];
+  /** Duration of the whole batch, including the SQLite commit. */
+  readonly durationMs: number;
+  readonly times: ApplyTimes;
+}
+
+/** Timings of one batch, indexed by each entry's position in the batch. They are plain data, so that they can be sent between threads. */
+export interface ApplyTimes {
+  readonly durationsMs: Float64Array;
+  /**
+   * One code per entry: 2 * the command's index in `operations`, plus 1 if the command failed. The code is {@link noCommand} if the entry
+   * held no command.
+   */
+  readonly codes: Uint8Array;
+  /** The kinds of commands in the batch. */
+  readonly operations: readonly string[];
+}
+
+export interface AppliedCommand {
+  readonly at: number;
+  /** The name used in proto/internal/command.proto. */
+  readonly operation: string;
+  readonly succeeded: boolean;
+  readonly durationMs: number;
+}
+
+const noCommand = 255;
+
+/** Times each entry on the thread that applies it, for metrics. */
+export class Stopwatch implements StateProbe {
+  private deletedRevisions = 0;
+  private readonly startedMs: number;
+  private readonly nowMs: () => number;
+  private readonly durationsMs: Float64Array;
+  private readonly codes: Uint8Array;
+  private readonly operations: string[] = [];
+  private lastMs: number;
+  private at = 0;
+
+  constructor(entries: number, nowMs: () => number) {
+    this.nowMs = nowMs;
+    this.durationsMs = new Float64Array(entries);
+    this.codes = new Uint8Array(entries);
+    this.startedMs = nowMs();
+    this.lastMs = this.startedMs;
+  }
+
+  applied(operation: string | undefined, result: CommandResult): void {
+    const nowMs = this.nowMs();
+    this.durationsMs[this.at] = nowMs - this.lastMs;
+    this.codes[this.at] =
+      operation === undefined ? noCommand : this.operationCode(operation) + (result.kind === "ok" ? 0 : 1);
+    this.lastMs = nowMs;
+    this.at += 1;
+  }
+
+  deleted(revisions: number): void {
+    this.deletedRevisions += revisions;
+  }
+
+  get times(): ApplyTimes {
+    return { durationsMs: this.durationsMs, codes: this.codes, operations: this.operations };
+  }
+
+  /** The number of deleted changes and the elapsed time. Meaningful only if this stopwatch timed a compaction step. */
+  get compacted(): CompactedStep {
+    return { deletedRevisions: this.deletedRevisions, durationMs: this.nowMs() - this.startedMs };
+  }
+
+  private operationCode(operation: string): number {
+    const known = this.operations.indexOf(operation);
+    return 2 * (known < 0 ? this.operations.push(operation) - 1 : known);
+  }
+}
+
+/** Yields the commands of a batch in order. */
+export function* commandsIn({ durationsMs, codes, operations }: ApplyTimes): Generator<AppliedCommand> {
+  for (const [at, code] of codes.entries()) {
+    const operation = operations[code >> 1];
+    if (code === noCommand || operation === undefined) continue;
+    yield { at, operation, succeeded: (code & 1) === 0, durationMs: durationsMs[at] ?? 0 };
+  }
+}

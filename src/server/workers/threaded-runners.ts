@@ -1,0 +1,466 @@
+/**
+ * Runs a member's log and state on worker threads. The store thread owns the files, writes the log and applies entries. The helper thread
+ * does slow work on the state file, and the range thread serves long reads. The main thread reads the state through its own connection,
+ * which never waits for a writer.
+ */
+import { type FileHandle, open } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import type { Entry } from "../raft/types.js";
+import type { LogStoreOptions } from "../raft-log/log-store.js";
+import type { InitialState } from "../raft-log/types.js";
+import { removeDatabase } from "../sqlite/data-directory-files.js";
+import { asFailure, ExportFailed, StorageFailure } from "../sqlite/storage-errors.js";
+import type { StateFileCheck } from "../state/inspect-state-file.js";
+import { openStateReader, type StateReaderHandle } from "../state/reader.js";
+import type { Applied, Compaction, HashResult, StateReader } from "../state/types.js";
+import type { ExportOutcome, HelperWork } from "./helper-thread.js";
+import { batchBytes, walFileBytes } from "./inline-runners.js";
+import { packEntries, unpackApplied, unpackOwnEntries } from "./packed-batches.js";
+import type { RangeWork } from "./range-thread.js";
+import { RangeThreadClient } from "./range-thread-client.js";
+import { ReadPoints } from "./read-points.js";
+import type {
+  CompactionProgress,
+  CompactionStep,
+  CopyStep,
+  HashOutcome,
+  LogRunner,
+  StateImage,
+  StateRunner,
+  StateSummary,
+  TimedCheck,
+  WorkObserver,
+} from "./runner-interfaces.js";
+import type { StateThreadOptions, StoreWork } from "./store-thread.js";
+import { FailureLatch, ThreadLink } from "./thread-link.js";
+import { Checkpoints } from "./wal-checkpoints.js";
+
+interface ThreadsOptions {
+  readonly log: LogStoreOptions;
+  /** Returns the options for opening the state. It receives the contents of the opened log, which include the state file's name. */
+  readonly state: (initial: InitialState) => StateThreadOptions;
+  /** Called once, with the first failure of any thread after opening. The process must then exit. */
+  readonly onFatal: (error: unknown) => void;
+  readonly observer: WorkObserver | undefined;
+}
+
+/** A member's open data directory. The owner must close the log first and then the state. */
+export interface Durable {
+  /**
+   * The contents of the log when it was opened. With worker threads, `initial.entries` is emptied at the first append. The Raft core has
+   * taken the entries by then.
+   */
+  readonly initial: InitialState;
+  readonly log: LogRunner;
+  readonly state: StateRunner;
+}
+
+/**
+ * Opens a data directory on the worker threads. The log is opened first, because it stores the state file's name. If opening fails, waits
+ * until the threads have exited and the directory is unlocked, and then rejects with StorageRefused or StorageFailure.
+ */
+export function openThreads(threads: SpawnedThreads, options: ThreadsOptions): Promise<Durable> {
+  return new Promise((resolve, reject) => {
+    threads.latch.onFailure((error) => threads.close(() => reject(error)));
+    const { dir, bootstrap, unsafeNoFsync } = options.log;
+    threads.store.call("openLog", { dir, bootstrap, unsafeNoFsync }, (packed) => {
+      const { entries: packedEntries, ...others } = packed;
+      const entries = unpackOwnEntries(packedEntries);
+      const initial = { ...others, entries };
+      openState(threads, options, initial, (state) => {
+        threads.latch.onFailure(options.onFatal);
+        const log = threadedLog(threads.store, options.observer, () => entries.splice(0));
+        resolve({ initial, log, state });
+      });
+    });
+  });
+}
+
+function openState(
+  { store, helper, ranges, latch }: SpawnedThreads,
+  options: ThreadsOptions,
+  initial: InitialState,
+  done: (state: StateRunner) => void,
+): void {
+  const { observer } = options;
+  const stateOptions = options.state(initial);
+  const { dir, file } = stateOptions;
+  const onFailure = (failure: unknown): void => latch.fail(failure);
+  const caller = { origin: initial.identity.memberId, boot: initial.bootCount };
+  store.call("openState", { options: stateOptions, caller }, () => {
+    const rangeWorker = new RangeThreadClient({
+      thread: ranges,
+      dir,
+      file,
+      onRead: () => reader.invalidate("no auth"),
+    });
+    const reader = openStateReader({
+      dir,
+      file,
+      onFailure,
+      afterIteration: setImmediate,
+      rangeOnWorker: (...range) => rangeWorker.read(...range),
+      readOnWorker: (...range) => rangeWorker.readWhole(...range),
+    });
+    done(new ThreadedState({ store, helper, rangeWorker, reader, opened: stateOptions, observer, onFailure }));
+  });
+}
+
+/**
+ * The worker threads before they have opened any file. The owner must pass this object to {@link openThreads} or close it. The store thread
+ * starts loading its code immediately, while the owner is still deciding what to open.
+ */
+export class SpawnedThreads {
+  readonly latch = new FailureLatch();
+  readonly store: ThreadLink<StoreWork>;
+  readonly helper: ThreadLink<HelperWork>;
+  readonly ranges: ThreadLink<RangeWork>;
+
+  /** `entries` is the directory of the compiled thread files. Defaults to this file's directory. */
+  constructor(entries: URL = new URL("./", import.meta.url)) {
+    const { latch } = this;
+    this.store = new ThreadLink({ name: "store", entry: new URL("./store-thread.js", entries), latch });
+    // The helper and range threads start on their first request, so that they do not slow down the store thread's startup.
+    this.helper = new ThreadLink({ name: "helper", entry: new URL("./helper-thread.js", entries), latch });
+    this.ranges = new ThreadLink({ name: "ranges", entry: new URL("./range-thread.js", entries), latch });
+    this.store.start();
+  }
+
+  /** Stops the threads without opening anything, then calls `done`. */
+  close(done: () => void): void {
+    this.ranges.close(() => this.helper.close(() => this.store.close(done)));
+  }
+}
+
+/** Returns a runner for the log on the store thread. `onFirst` is called at the first append. */
+function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undefined, onFirst: () => void): LogRunner {
+  let first = true;
+  return {
+    append: (batch, done) => {
+      if (first) onFirst();
+      first = false;
+      const { hardState, truncateFrom, compact, install } = batch;
+      const entries = packEntries(batch.entries);
+      const onAppended = ({ durationMs }: { readonly durationMs: number }): void => {
+        observer?.logAppended(durationMs, batchBytes(batch));
+        done();
+      };
+      link.call("append", { hardState, truncateFrom, compact, install, entries }, onAppended, [entries]);
+    },
+    switchStateFile: (file, done) => link.call("switchStateFile", file, () => done()),
+    check: (rowsMax, done) => link.call("checkLog", rowsMax, done),
+    // Nothing to do here. Closing the state runner makes the store thread close the log and then the state.
+    close: (done) => done(),
+  };
+}
+
+interface ThreadedStateOptions {
+  readonly store: ThreadLink<StoreWork>;
+  readonly helper: ThreadLink<HelperWork>;
+  readonly rangeWorker: RangeThreadClient;
+  readonly reader: StateReaderHandle;
+  /** The options with which the state was opened. */
+  readonly opened: StateThreadOptions;
+  readonly observer: WorkObserver | undefined;
+  /** Called with failures on this thread. The process must then exit. */
+  readonly onFailure: (failure: unknown) => void;
+}
+
+/** Estimated pages dirtied per deleted row: its page, that page's siblings if it becomes empty, and their parent. */
+const pagesPerDeletion = 4;
+
+class ThreadedState implements StateRunner {
+  readonly reader: StateReader;
+  file: string;
+  private readonly options: ThreadedStateOptions;
+  /** The data directory. */
+  private readonly dir: string;
+  private helperFile: string | undefined;
+  private checkpoints: Checkpoints;
+  private readonly readPoints: ReadPoints;
+  private closing = false;
+  /** True while the store thread is opening a new state file and deleting the old file. */
+  private switching = false;
+  private readonly postponed: (() => void)[] = [];
+  /**
+   * `writeBacks` sync the copies that the helper thread is writing. `reports` track finished copies whose result has not been reported yet.
+   */
+  private readonly writeBacks = new Set<WriteBack>();
+  private readonly reports = new Set<Promise<void>>();
+
+  constructor(options: ThreadedStateOptions) {
+    this.options = options;
+    this.reader = options.reader.reader;
+    this.dir = options.opened.dir;
+    this.file = options.opened.file;
+    this.checkpoints = this.checkpointsOfFile();
+    this.readPoints = new ReadPoints(options.store, () => this.checkpoints);
+  }
+
+  apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void {
+    const packed = packEntries(entries);
+    const bytes = packed.byteLength;
+    this.options.store.call(
+      "apply",
+      packed,
+      ({ applied, durationMs, times }) => {
+        this.options.observer?.stateApplied({ entries, durationMs, times });
+        const { reader } = this.options;
+        const batch = unpackApplied(applied, reader);
+        reader.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");
+        done(batch);
+        this.checkpoints.changed({ entries: entries.length, bytes });
+      },
+      [packed],
+    );
+  }
+
+  makeDurable(done: (appliedIndex: number) => void): void {
+    this.options.store.call("makeDurable", undefined, done);
+  }
+
+  compactStep(request: CompactionStep, done: (progress: CompactionProgress) => void): void {
+    this.options.store.call("compactStep", request, ({ more, step }) => {
+      this.options.observer?.compactedStep(step);
+      this.checkpoints.changed({ pages: step.deletedRevisions * pagesPerDeletion });
+      done({ more, durationMs: step.durationMs });
+    });
+  }
+
+  check(rowsMax: number, done: (step: TimedCheck) => void): void {
+    this.runOnHelper(() => this.options.helper.call("check", rowsMax, done));
+  }
+
+  checkpoint(): void {
+    this.checkpoints.begin();
+  }
+
+  truncateWal(): void {
+    this.checkpoints.truncateSoon();
+  }
+
+  walBytes(): number {
+    return walFileBytes(join(this.dir, this.file));
+  }
+
+  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void {
+    this.runOnHelper(() => this.export(path, done));
+  }
+
+  holdReadPoint(done: (image: StateImage | undefined) => void): void {
+    this.readPoints.hold(done);
+  }
+
+  private export(path: string, done: (result: StateSummary | ExportFailed) => void): void {
+    const writeBack = new WriteBack(path);
+    this.writeBacks.add(writeBack);
+    this.options.helper.call("exportTo", path, (outcome) => {
+      this.writeBacks.delete(writeBack);
+      const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
+      this.reports.add(report);
+    });
+  }
+
+  applyToCopy({ entries, ...step }: CopyStep, done: (failure: ExportFailed | undefined) => void): void {
+    const packed = packEntries(entries);
+    const request = { ...step, copy: this.options.opened, entries: packed };
+    this.options.helper.call("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
+  }
+
+  syncCopy(done: (failure: ExportFailed | undefined) => void): void {
+    this.options.helper.call("syncCopy", undefined, (failure) => done(exportFailure(failure)));
+  }
+
+  leaveCopy(done: () => void): void {
+    this.options.helper.call("leaveCopy", undefined, done);
+  }
+
+  hashKv(revision: number, done: (outcome: HashOutcome) => void): void {
+    this.runOnHelper(() => this.options.helper.call("hashKv", revision, done));
+  }
+
+  hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void {
+    this.runOnHelper(() => this.options.helper.call("hashCompaction", compaction, done));
+  }
+
+  hashAll(done: (hash: number) => void): void {
+    this.runOnHelper(() => this.options.helper.call("hashAll", undefined, done));
+  }
+
+  receive(path: string, done: (reception: StateFileCheck) => void): void {
+    this.options.helper.call("receive", path, done);
+  }
+
+  /** Switches to another state file. Reads are not interrupted: they use the old file until the new file is open. */
+  open(file: string, done: () => void): void {
+    const { store, reader, rangeWorker } = this.options;
+    this.switching = true;
+    const { checkpoints } = this;
+    checkpoints.stop();
+    store.call("switchFile", file, () => {
+      this.switching = false;
+      this.file = file;
+      this.checkpoints = this.checkpointsOfFile();
+      reader.switchFile(file);
+      rangeWorker.switchFile(file);
+      // Release the old file's descriptors only after the helper thread has switched files. Closing them earlier would drop the helper's
+      // SQLite locks on the old file.
+      if (this.helperFile !== undefined && !this.closing) this.openHelper(() => checkpoints.releaseFiles());
+      else checkpoints.releaseFiles();
+      done();
+      for (const work of this.postponed.splice(0)) if (!this.closing) this.runOnHelper(work);
+    });
+  }
+
+  /**
+   * Closes all connections. The writing connection is closed last, because the entire WAL is checkpointed only if that connection is the
+   * last to close.
+   */
+  close(done: () => void): void {
+    const { helper, rangeWorker } = this.options;
+    this.closing = true;
+    this.checkpoints.stop();
+    const readsEnded = this.readPoints.stop();
+    // Stop the background syncs here. They normally stop when the helper thread responds, but no response arrives after a failure.
+    for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.options.onFailure);
+    rangeWorker.close(() => helper.close(() => void this.closeState(readsEnded, done)));
+  }
+
+  private async closeState(readsEnded: Promise<void>, done: () => void): Promise<void> {
+    await Promise.all([readsEnded, ...this.reports]);
+    const closed = (): void => {
+      this.readPoints.closeFiles();
+      this.checkpoints.releaseFiles();
+      done();
+    };
+    this.options.store.close(closed, () => this.options.reader.close());
+  }
+
+  private checkpointsOfFile(): Checkpoints {
+    const { store, helper, opened, onFailure } = this.options;
+    return new Checkpoints({
+      path: join(this.dir, this.file),
+      syncs: opened.unsafeNoFsync !== true,
+      checkpointMost: (done) => {
+        this.openHelper();
+        helper.call("checkpoint", undefined, done);
+      },
+      checkpointRest: (part, done) => store.call("checkpoint", part, done),
+      onFailure,
+    });
+  }
+
+  /** Reports the result of an export once the copy is synced and closed. */
+  private async report(copy: WrittenCopy, done: (result: StateSummary | ExportFailed) => void): Promise<void> {
+    try {
+      done(await finishExport(copy));
+    } catch (error) {
+      this.options.onFailure(error);
+    }
+  }
+
+  /**
+   * Submits work to the helper thread. During a file switch the work is postponed, because the old file may be deleted before the helper
+   * opens it.
+   */
+  private runOnHelper(work: () => void): void {
+    if (this.switching) {
+      this.postponed.push(work);
+      return;
+    }
+    this.openHelper();
+    work();
+  }
+
+  /** Makes the helper thread open the current state file, unless it already has that file open. */
+  private openHelper(opened: () => void = () => undefined): void {
+    if (this.helperFile === this.file) return opened();
+    this.helperFile = this.file;
+    this.options.helper.call("open", { dir: this.dir, file: this.file }, opened);
+  }
+}
+
+function exportFailure(message: string | undefined): ExportFailed | undefined {
+  return message === undefined ? undefined : new ExportFailed(message);
+}
+
+/** A copy that the helper has finished writing. */
+interface WrittenCopy {
+  readonly path: string;
+  readonly writeBack: WriteBack;
+  readonly outcome: ExportOutcome;
+}
+
+/** Throws StorageFailure if the contents of the disk are unknown. */
+async function finishExport({ path, writeBack, outcome }: WrittenCopy): Promise<StateSummary | ExportFailed> {
+  try {
+    await writeBack.stop();
+  } catch (error) {
+    const failure = asFailure(error, path);
+    if (!(failure instanceof StorageFailure) || failure.reason !== "full") throw failure;
+    removeDatabase(path);
+    return new ExportFailed(`no space for ${path}`, { cause: error });
+  }
+  return outcome.kind === "exported" ? outcome.facts : new ExportFailed(outcome.message);
+}
+
+/** Pause between syncs. It is the shortest delay that a timer supports, so that each sync has little to write. */
+const syncPauseMs = 1;
+
+/**
+ * Syncs a file repeatedly while another thread writes it, from the file's creation until {@link WriteBack.stop}. Syncing a gigabyte at once
+ * would stall every other fsync on the machine for 200 ms, including the Raft log's fsync. Skipping the sync would not help, because the OS
+ * would cause the same stall when it flushes the file half a minute later.
+ */
+export class WriteBack {
+  private readonly running: Promise<void>;
+  private stopping = false;
+
+  constructor(path: string) {
+    this.running = this.run(path);
+    // The failure is reported to the caller of `stop`.
+    this.running.catch(() => undefined);
+  }
+
+  /**
+   * Stops syncing, and resolves when the descriptor is closed. The file must not be opened as a database before then, because closing a
+   * descriptor drops all of the process's locks on the file. Rejects with a system error if a sync failed. The contents of the disk are
+   * then unknown.
+   */
+  stop(): Promise<void> {
+    this.stopping = true;
+    return this.running;
+  }
+
+  private async run(path: string): Promise<void> {
+    const file = await this.opened(path);
+    if (file === undefined) return;
+    try {
+      while (!this.stopping) {
+        await file.datasync();
+        await pauseBetweenSyncs();
+      }
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Waits until the file exists, and opens it. Returns undefined if `stop` is called first. */
+  private async opened(path: string): Promise<FileHandle | undefined> {
+    while (!this.stopping) {
+      try {
+        return await open(path, "r+");
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+      }
+      await pauseBetweenSyncs();
+    }
+    return undefined;
+  }
+}
+
+/** Waits between two syncs. The timer does not keep the process alive. */
+async function pauseBetweenSyncs(): Promise<void> {
+  await delay(syncPauseMs, undefined, { ref: false });
+}

@@ -1,0 +1,358 @@
+/** Tests the hints that litectl prints on a terminal for each kind of error, and that errors leave stdout empty. */
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createServer as webServer } from "node:http";
+import { type AddressInfo, createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { status } from "../../../proto/status.js";
+import { type FailedCommand, findHint } from "../../../src/cli/advice/error-hints.js";
+import type { Group, Root } from "../../../src/cli/command-line/command-nodes.js";
+import { commandTree } from "../../../src/cli/command-tree.js";
+import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { waitedOutMs } from "../../support/timing.js";
+import { type Captured, litectl } from "../captured.js";
+
+let server: TestServer;
+let secure: TestServer;
+let foreignServers: readonly Server[];
+/** Values for the `{name}` placeholders in the command lines and expected output below. */
+const placeholders = new Map<string, string>([["refused", "127.0.0.1:1"]]);
+
+beforeAll(async () => {
+  const directory = await mkdtemp(join(tmpdir(), "litectl-explain-"));
+  [server, secure] = await Promise.all([startTestServer({ auth: true }), startTestServer({ tls: true })]);
+  foreignServers = [
+    webServer((_, response) => response.writeHead(404).end("not here")),
+    createServer((socket) => socket.on("error", () => {})),
+  ];
+  const [web, silent] = await Promise.all(foreignServers.map(listen));
+  for (const [name, value] of Object.entries({ web, silent, directory, tls: secure.endpoint })) {
+    placeholders.set(name, value ?? "");
+  }
+  await writeFile(join(directory, "text"), "no snapshot");
+  for (const line of [
+    "user add bob:pw",
+    "role add reader",
+    "role grant-permission reader read mine",
+    "user grant-role bob reader",
+    "put mine 1",
+    "put mine 2",
+    "put mine 3",
+    "compaction 3",
+  ]) {
+    expect(await asRoot(line.split(" ")), line).toMatchObject({ exitCode: 0 });
+  }
+});
+afterAll(async () => {
+  for (const foreignServer of foreignServers) foreignServer.close();
+  await Promise.all([server.close(), secure.close()]);
+  await rm(placeholders.get("directory") ?? "", { recursive: true, force: true });
+});
+
+function listen(foreignServer: Server): Promise<string> {
+  return new Promise((resolve) => {
+    foreignServer.listen(0, "127.0.0.1", () => resolve(`127.0.0.1:${(foreignServer.address() as AddressInfo).port}`));
+  });
+}
+
+function withPlaceholders(text: string): string {
+  return text.replaceAll(/\{(\w+)\}/g, (whole, name: string) => placeholders.get(name) ?? whole);
+}
+
+function asRoot(argv: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Captured> {
+  return litectl(argv.map(withPlaceholders), { ETCDCTL_ENDPOINTS: server.endpoint, ETCDCTL_USER: "root:root", ...env });
+}
+
+const terminal = { isTTY: process.stderr.isTTY, TERM: process.env["TERM"] };
+function fakeTerminal(): void {
+  process.stderr.isTTY = true;
+  process.env["TERM"] = "xterm";
+}
+function restoreTerminal(): void {
+  process.stderr.isTTY = terminal.isTTY;
+  if (terminal.TERM === undefined) delete process.env["TERM"];
+  else process.env["TERM"] = terminal.TERM;
+}
+
+/** A command line, the end of etcdctl's error message, and the hint that litectl adds on a terminal. */
+type Row = readonly [line: string, words: string, added: string];
+
+const usage: readonly Row[] = [
+  ["get k --prefx", "Error: unknown flag: --prefx", "Did you mean --prefix?"],
+  [
+    "get k --nosuch",
+    "Error: unknown flag: --nosuch",
+    "Run 'litectl help get' for this command's flags, or 'litectl options'",
+  ],
+  ["put k -v", "Error: unknown shorthand flag: 'v' in -v", "To pass -v as a key or value, put -- before it."],
+  ["lease --endpoint x", "Error: unknown flag: --endpoint", "Did you mean --endpoints?"],
+  ["get k --limit", "Error: flag needs an argument: --limit", "Give a value after --limit."],
+  ["get k --limit=x", "invalid syntax", "The value must be an integer, such as 10 or 0x0a."],
+  ["get k --hex=maybe", "invalid syntax", "The value must be true or false."],
+  ["get k --command-timeout=5", 'missing unit in duration "5"', "Add a unit, such as 5s or 5m."],
+  ["get k --command-timeout=x", 'invalid duration "x"', "A duration is a number with a unit: 500ms, 5s, 1m30s."],
+  ["get k -w jsno", "Error: unsupported output format", "Did you mean json? --write-out must be simple, fields, json,"],
+  ["put k v -w table", "Error: table not supported as output format", "-w json works with every command"],
+  ["get k --order=asc", "Error: bad sort order asc", "Did you mean ASCEND? --order must be ASCEND or DESCEND."],
+  ["get k --sort-by=ky", "Error: bad sort target ky", "Did you mean KEY? --sort-by must be CREATE, KEY,"],
+  ["get k --consistency=x", 'Error: unknown consistency flag "x"', "--consistency must be l (linearizable"],
+  ["member list --consistency=x", 'Error: unknown consistency flag "l"', "--consistency must be l (linearizable"],
+  ["check perf --load=small1", "Error: unknown load option small1", "--load must be s, m, l or xl."],
+  [
+    "role grant-permission r raed k",
+    "invalid permission type: raed",
+    "Did you mean read? The permission must be read, write or",
+  ],
+  ["get k --count-only", "--count-only is only for `--write-out=fields`", "Add -w fields"],
+  ["lease revoke xyz", "expecting ID in Hex", "Lease IDs are hexadecimal"],
+  ["member remove xyz", "expecting ID in Hex", "Give a member's hexadecimal ID or its name"],
+  ["get", "as range_end", "For usage, run: litectl help get\n"],
+  ["mem rem", "Error: member ID is not provided", "For usage, run: litectl help member remove\n"],
+  [
+    "get k --user=a",
+    "ETCDCTL_USER",
+    "--user and ETCDCTL_USER are both set. Remove the flag, or run: unset ETCDCTL_USER",
+  ],
+  ["ls", 'Error: unknown command "ls" for "etcdctl"', "Did you mean this?\n\ttree\n"],
+  ["ctx use prod", 'Error: unknown command "ctx" for "etcdctl"', "Did you mean this?\n\tcontext\n"],
+  [
+    "utl defrag",
+    'Error: required flag(s) "data-dir" not set',
+    "Run 'litectl help utl defrag' for a description of the flags.",
+  ],
+];
+
+const serverErrors: readonly Row[] = [
+  ["get mine --rev=1", status.Compacted.message, "  The oldest readable revision is 3.\n"],
+  ["watch mine --rev=1", "Error: watch is canceled by the server", "  The oldest readable revision is 3.\n"],
+  ["get mine --rev=99", status.FutureRev.message, "  The current revision is 4.\n"],
+  ["put other --ignore-lease v", status.KeyNotFound.message, "First put the key without these flags"],
+  ["put mine v --lease=1234", status.LeaseNotFound.message, "To list active leases, run: litectl lease list"],
+  ["lease grant 9999999999", status.LeaseTTLTooLarge.message, "the maximum is 9000000000"],
+  ["user get nosuch", status.UserNotFound.message, "To list the users, run: litectl user list"],
+  ["role get nosuch", status.RoleNotFound.message, "List the roles with 'litectl role list'"],
+  ["member remove 1234", status.MemberNotFound.message, "To list the members and their IDs, run: litectl member list"],
+  ["move-leader 1234", status.BadLeaderTransferee.message, "To check, run: litectl member list"],
+  [
+    "snapshot status {directory}/nosuch",
+    "no such file or directory",
+    "{directory}/nosuch does not exist (the working directory is ",
+  ],
+  ["snapshot status {directory}/text", "Error: invalid database", "To create one, run: litectl snapshot save FILE"],
+  [
+    "utl snapshot restore {directory}/nosuch",
+    "no such file",
+    "{directory}/nosuch does not exist (the working directory is ",
+  ],
+];
+
+/** Like {@link Row}, preceded by the user who runs the command. */
+const authErrors: readonly (readonly [user: string, ...Row])[] = [
+  [
+    "",
+    "get mine",
+    status.UserEmpty.message,
+    "Authentication is enabled. Log in with --user NAME[:PASSWORD] or ETCDCTL_USER.",
+  ],
+  ["bob:wrong", "get mine", status.AuthFailed.message, 'Wrong user name or password (user "bob"). Check --user'],
+  [
+    "bob:pw",
+    "put mine v",
+    status.PermissionDenied.message,
+    'User "bob" has no write permission on mine. As root, run: litectl role grant-permission',
+  ],
+  [
+    "bob:pw",
+    "get other",
+    status.PermissionDenied.message,
+    "As root, run: litectl role grant-permission ROLE read other\n",
+  ],
+  ["bob:pw", "user list", status.PermissionDenied.message, "Cluster-wide operations require the root role"],
+];
+
+const deadlineError = "Error: context deadline exceeded\n";
+const unresponsive: readonly (readonly [endpoint: string, added: string])[] = [
+  ["{refused}", "{refused}: connection refused (nothing is listening at that address)\n"],
+  ["nosuch.invalid:2379", "nosuch.invalid:2379: "],
+  ["unix:///nowhere/socket", "unix:///nowhere/socket: no such socket\n"],
+  ["{web}", "{web}: the server is not an etcd server\n"],
+  ["{silent}", "{silent}: the server accepts connections but does not respond\n"],
+  ["{tls}", "uses TLS"],
+];
+
+describe("on a terminal", () => {
+  beforeEach(fakeTerminal);
+  afterEach(restoreTerminal);
+
+  it.each([...usage, ...serverErrors])("prints etcdctl's error and a hint for '%s'", async (line, errorText, hint) => {
+    const { exitCode, stdout, stderr } = await asRoot(line.split(" "));
+    expect(exitCode).not.toBe(0);
+    expect(stdout).toBe("");
+    expect(stderr.indexOf(errorText)).toBeGreaterThanOrEqual(0);
+    expect(stderr.slice(stderr.indexOf(errorText))).toContain(withPlaceholders(hint));
+  });
+
+  it.each(authErrors)("explains the auth error of user '%s' for '%s'", async (user, line, errorText, hint) => {
+    const { stdout, stderr } = await asRoot(line.split(" "), { ETCDCTL_USER: user });
+    expect([stdout, stderr.includes(`Error: ${errorText}\n`)]).toEqual(["", true]);
+    expect(stderr).toContain(hint);
+  });
+
+  it.each(unresponsive)("explains why %s does not respond, and names the flag to check", async (endpoint, hint) => {
+    const { exitCode, stdout, stderr } = await litectl([
+      "get",
+      "k",
+      `--command-timeout=${waitedOutMs}ms`,
+      "--endpoints",
+      withPlaceholders(endpoint),
+    ]);
+    expect([exitCode, stdout]).toEqual([1, ""]);
+    // A notice about the wait precedes the error.
+    expect(stderr.split(deadlineError)[1]).toContain(withPlaceholders(hint));
+    expect(stderr).toMatch(
+      /\n {2}(?:Check the server addresses in --endpoints \(or ETCDCTL_ENDPOINTS\)|Add https:\/\/ to the endpoint)/,
+    );
+  });
+
+  it("reports conflicting endpoint settings without probing any endpoint", async () => {
+    for (const flags of ["--context=home", "--endpoints=127.0.0.1:2"]) {
+      const { stderr } = await asRoot(["endpoint", "health", flags], { ETCDCTL_ENDPOINTS: "127.0.0.1:3" });
+      expect(stderr).toMatch(/conflicts with|are both set/);
+      expect(stderr).not.toMatch(/127\.0\.0\.1/);
+    }
+  });
+
+  it.each([
+    [["endpoint", "health"], "Error: unhealthy cluster\n"],
+    [["endpoint", "status"], "Failed to get the status of endpoint 127.0.0.1:1 (context deadline exceeded)\n"],
+    [["defrag"], "(context deadline exceeded)\n"],
+  ])("%j reports which of several endpoints is down", async (command, errorText) => {
+    const argv = [...command, `--command-timeout=${waitedOutMs}ms`, "--endpoints", `${server.endpoint},{refused}`];
+    const { stderr } = await asRoot(argv, { ETCDCTL_ENDPOINTS: "" });
+    expect(stderr).toContain(errorText);
+    expect(stderr).toContain(
+      "\n  127.0.0.1:1: connection refused (nothing is listening at that address)\n" +
+        "  Check the server addresses in --endpoints",
+    );
+    expect(stderr).not.toContain(`  ${server.endpoint}: `);
+  });
+
+  it.each([
+    ["member lst", `'litectl member' has no command "lst"; did you mean 'litectl member list'?\n`],
+    [
+      "help memer",
+      `Unknown help topic [\`memer\`]\n'litectl help' has no command "memer"; did you mean 'litectl help member'?\n`,
+    ],
+    ["help lease grnat", `'litectl lease' has no command "grnat"; did you mean 'litectl lease grant'?\n`],
+    [
+      "utl snapshot statsu",
+      `'litectl utl snapshot' has no command "statsu"; did you mean 'litectl utl snapshot status'?\n`,
+    ],
+    ["lease xyzzy", `'litectl lease' has no command "xyzzy"\n`],
+  ])("shows help and the closest command name for '%s'", async (line, remark) => {
+    const { exitCode, stdout, stderr } = await litectl(line.split(" "));
+    expect([exitCode, stderr]).toEqual([0, remark]);
+    expect(stdout).toMatch(/^Usage:$/m);
+  });
+});
+
+describe("hints for errors that need a failing cluster", () => {
+  const circumstances: FailedCommand = { path: ["put"], args: ["k", "v"], flags: [], user: "", format: "simple" };
+
+  it.each([
+    [status.NoLeader.message, "To see which are down, run: litectl endpoint health --cluster"],
+    [status.NoSpace.message, "litectl compaction REVISION && litectl defrag --cluster && litectl alarm disarm"],
+    [status.RequestTooLarge.message, "--max-request-bytes"],
+    [
+      "rpc error: code = ResourceExhausted desc = trying to send message larger than max (3 vs. 2)",
+      "--max-request-bytes",
+    ],
+    [status.DuplicateKey.message, "only once"],
+    [status.AuthNotEnabled.message, "'litectl auth enable'"],
+    [status.PermissionDenied.message, "The user of the certificate or token has no write permission on k."],
+    [status.TimeoutDueToLeaderFail.message, "may still have been applied"],
+    [status.MemberNotEnoughStarted.message, "Start the stopped members"],
+    ['key "k" already exists at the destination and differs', "--existing overwrite"],
+    ["rpc error: code = Unimplemented desc = Received HTTP status code 404", "not an etcd server"],
+    ["no leader endpoint given at [a b]", "Include the leader in --endpoints"],
+    ["snapshot missing hash but --skip-hash-check=false", "Add --skip-hash-check"],
+  ])("%s", (text, hint) => {
+    expect(findHint(text, circumstances)).toContain(hint);
+  });
+
+  it("suggests removing the unstarted member if 'member add' is rejected", () => {
+    const hint = findHint(status.MemberNotEnoughStarted.message, { ...circumstances, path: ["member", "add"] });
+    expect(hint).toContain("'litectl member remove ID'");
+  });
+
+  it("returns no hint for an unknown error", () => {
+    expect(findHint("anything else", circumstances)).toBeUndefined();
+  });
+});
+
+describe("without a terminal", () => {
+  it.each([...usage, ...serverErrors].filter(([line]) => !line.includes("compaction")))(
+    "prints etcdctl's error and no hint for '%s'",
+    async (line, errorText, hint) => {
+      const { stdout, stderr } = await asRoot(line.split(" "));
+      expect(stdout).toBe("");
+      expect(stderr).toContain(errorText);
+      expect(stderr).not.toContain(withPlaceholders(hint).trim());
+    },
+  );
+
+  it("fails on an unknown subcommand of a group that etcdctl does not have", async () => {
+    const { exitCode, stderr } = await litectl(["context", "switch", "prod"]);
+    expect([exitCode, stderr.split("\n")[0]]).toEqual([1, 'Error: unknown command "switch" for "litectl context"']);
+  });
+
+  it("reports an unknown help topic on stderr, but not an unknown subcommand", async () => {
+    await expect(litectl(["help", "memer"])).resolves.toMatchObject({ stderr: "Unknown help topic [`memer`]\n" });
+    await expect(litectl(["member", "lst"])).resolves.toMatchObject({ exitCode: 0, stderr: "" });
+  });
+});
+
+function commands(group: Root | Group = commandTree, path: readonly string[] = []): (readonly string[])[] {
+  return Object.entries(group.children).flatMap(([name, node]) => {
+    if (node.kind === "command") return [[...path, name]];
+    return node.kind === "help" ? [] : commands(node, [...path, name]);
+  });
+}
+
+describe("stdout", () => {
+  it.each(commands().map((path) => [path.join(" "), path] as const))(
+    "is empty after a usage error in %s",
+    async (_, path) => {
+      const { exitCode, stdout, stderr } = await litectl([...path, "--no-such-flag"]);
+      // These commands use exit code 1 as a result (differences, problems, no match), so errors exit with 2.
+      const usesExitCodeAsResult = ["diff", "doctor", "find"].includes(path[0] ?? "");
+      expect([exitCode, stdout]).toEqual([usesExitCodeAsResult ? 2 : 1, ""]);
+      expect(stderr).toMatch(/^Error: unknown flag: --no-such-flag\nUsage:\n/);
+    },
+  );
+
+  it.each([
+    "put k v",
+    "del k",
+    "compaction 1",
+    "alarm list",
+    "alarm disarm",
+    "auth status",
+    "defrag",
+    "endpoint health",
+    "endpoint status",
+    "endpoint hashkv",
+    "lease grant 1",
+    "lease revoke 1",
+    "member list -w table",
+    "member add m --peer-urls=http://127.0.0.1:1",
+    "move-leader 1",
+    "snapshot save {directory}/new",
+  ])("is empty if '%s' gets no response", async (line) => {
+    const argv = `${line} --endpoints={refused} --command-timeout=30ms`.split(" ").map(withPlaceholders);
+    const { exitCode, stdout, stderr } = await litectl(argv);
+    expect([exitCode === 0, stdout]).toEqual([false, ""]);
+    expect(stderr).toContain("context deadline exceeded");
+  });
+});

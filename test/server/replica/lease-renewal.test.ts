@@ -1,0 +1,345 @@
+/**
+ * Tests leases in a cluster: the leader tracks their TTLs, any member serves lease requests, and a leader change never shortens a lease.
+ */
+import { afterEach, describe, expect, it, vi } from "vitest";
+import { status } from "../../../proto/status.js";
+import type { Message, RaftEvent } from "../../../src/server/raft/types.js";
+import { decodeCommand } from "../../../src/server/state/command-codec.js";
+import { InMemoryCluster, type MemberInstance, neverAborted, peerUrl } from "./in-memory-cluster.js";
+
+let cluster = new InMemoryCluster();
+
+afterEach(async () => {
+  const { fatal } = cluster;
+  await cluster.close();
+  expect(fatal).toEqual([]);
+});
+
+async function startThree(options: ConstructorParameters<typeof InMemoryCluster>[0] = {}): Promise<MemberInstance> {
+  cluster = new InMemoryCluster(options);
+  cluster.bootstrap(3);
+  return cluster.leader();
+}
+
+async function grant(member: MemberInstance, id: bigint, ttlSeconds: bigint): Promise<void> {
+  await cluster.settle(member.replica.propose({ $case: "leaseGrant", value: { id, ttlSeconds } }));
+}
+
+function renew(member: MemberInstance, id: bigint): Promise<number> {
+  return cluster.settle(member.replica.leases.renew(id, neverAborted()));
+}
+
+async function remaining(member: MemberInstance, id: bigint): Promise<number | undefined> {
+  return (await cluster.settle(member.replica.leases.timeToLive(id, neverAborted())))?.remainingSeconds;
+}
+
+function holdsEntries(message: Message): boolean {
+  return message.kind === "append" && message.entries.length > 0;
+}
+
+describe("a lease in a cluster", () => {
+  it("can be renewed and queried on any member", async () => {
+    const leader = await startThree();
+    const follower = await cluster.follower();
+    await grant(follower, 7n, 60n);
+    await cluster.run(10_000);
+    expect(await remaining(leader, 7n)).toBe(49);
+    expect(await remaining(follower, 7n)).toBe(49);
+    expect(await renew(follower, 7n)).toBe(60);
+    expect(await remaining(leader, 7n)).toBe(59);
+  });
+
+  it("that does not exist renews to 0 and has no TTL, on any member", async () => {
+    const leader = await startThree();
+    for (const member of [leader, await cluster.follower()]) {
+      expect(await renew(member, 99n)).toBe(0);
+      expect(await cluster.settle(member.replica.leases.timeToLive(99n, neverAborted()))).toBeUndefined();
+    }
+  });
+
+  it("is expired by the leader and removed on all members", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await cluster.run(4900);
+    expect(cluster.running().every(({ replica }) => replica.state.lease(7n) !== undefined)).toBe(true);
+    await cluster.until(
+      () => cluster.running().every(({ replica }) => replica.state.lease(7n) === undefined),
+      "the lease is revoked",
+      2000,
+    );
+  });
+
+  it("gets at least its full TTL again after a leader change", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 20n);
+    await cluster.run(12_000);
+    const left = (await remaining(leader, 7n)) ?? 0;
+    expect(left).toBeLessThan(8);
+    cluster.kill(leader.id);
+    const next = await cluster.leader();
+    expect(await remaining(next, 7n)).toBeGreaterThanOrEqual(20);
+    await cluster.run(19_000);
+    expect(next.replica.state.lease(7n)).toBeDefined();
+    await cluster.until(
+      () => next.replica.state.lease(7n) === undefined,
+      "the lease expires under the new leader",
+      5000,
+    );
+  });
+
+  it("is never expired by a partitioned leader, however long the partition lasts", async () => {
+    const old = await startThree();
+    await grant(old, 7n, 5n);
+    cluster.isolate(old.id);
+    const others = cluster.running().filter(({ id }) => id !== old.id);
+    await cluster.until(() => others.some(({ core }) => core.role === "leader"), "a new leader");
+    const client = others[0] as MemberInstance;
+    for (let n = 0; n < 10; n += 1) {
+      await cluster.run(2000);
+      expect(await renew(client, 7n)).toBe(5);
+    }
+    cluster.heal();
+    await cluster.run(2000);
+    expect(await renew(old, 7n)).toBe(5);
+    expect(client.replica.state.lease(7n)).toBeDefined();
+  });
+
+  it("is renewed only by a leader that has confirmed its quorum", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 60n);
+    cluster.isolate(leader.id);
+    const renewal = leader.replica.leases.renew(7n, neverAborted());
+    let hasResponse = false;
+    renewal.then(
+      () => (hasResponse = true),
+      () => undefined,
+    );
+    await cluster.run(900);
+    expect(leader.core.role).toBe("leader");
+    expect(hasResponse).toBe(false);
+    cluster.heal();
+    expect(await cluster.settle(renewal)).toBe(60);
+  });
+
+  it("does not expire while a timely renewal waits for the leader to confirm its quorum", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await cluster.run(4700);
+    cluster.isolate(leader.id);
+    const renewal = leader.replica.leases.renew(7n, neverAborted());
+    await cluster.run(900);
+    expect(leader.core.role).toBe("leader");
+    cluster.heal();
+    expect(await cluster.settle(renewal)).toBe(5);
+    await cluster.run(4000);
+    expect(leader.replica.state.lease(7n)).toBeDefined();
+    await cluster.until(() => leader.replica.state.lease(7n) === undefined, "the lease expires", 3000);
+  });
+
+  it("that has expired is renewed by the next leader if its revocation never committed", async () => {
+    const leader = await startThree();
+    const follower = await cluster.follower();
+    await grant(leader, 7n, 5n);
+    // Nothing commits from here on, so the revocation hangs and the renewal waits for it.
+    cluster.drops = (message) => message.from === leader.id && holdsEntries(message);
+    await cluster.run(6500);
+    const renewal = follower.replica.leases.renew(7n, neverAborted());
+    await cluster.run(100);
+    cluster.isolate(leader.id);
+    cluster.drops = () => false;
+    expect(await cluster.settle(renewal)).toBe(5);
+  });
+
+  it("is not revoked after a process stall until the leader has confirmed its quorum", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await cluster.run(4850);
+    const { lastIndex } = leader.core;
+    cluster.isolate(leader.id);
+    cluster.jump(400);
+    await cluster.run(550);
+    expect(leader.core.role).toBe("leader");
+    expect(leader.core.lastIndex).toBe(lastIndex);
+    cluster.heal();
+    await cluster.until(() => leader.replica.state.lease(7n) === undefined, "the lease expires", 3000);
+  });
+
+  it("is expired with a revocation that is valid only in the leader's term", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await cluster.until(() => leader.replica.state.lease(7n) === undefined, "the lease is revoked");
+    const entries = leader.core.entries({ from: leader.core.firstIndex, to: leader.core.lastIndex });
+    const revocations = entries.flatMap(({ kind, data }) => {
+      const body = kind === "command" ? decodeCommand(data).body : undefined;
+      return body?.$case === "leaseRevoke" ? [body.value] : [];
+    });
+    expect(revocations).toEqual([{ id: 7n, onlyInTerm: BigInt(leader.core.term) }]);
+  });
+
+  it("does not expire because the process was paused", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    cluster.jump(60_000);
+    await cluster.run(1000);
+    const client = await cluster.leader();
+    expect(await renew(client, 7n)).toBe(5);
+  });
+
+  it("is no longer renewed once the caller aborts", async () => {
+    await startThree();
+    const follower = await cluster.follower();
+    for (const { id } of cluster.running()) if (id !== follower.id) cluster.kill(id);
+    await cluster.run(3000);
+    const controller = new AbortController();
+    const renewal = follower.replica.leases.renew(7n, controller);
+    await cluster.run(1000);
+    controller.abort();
+    await expect(cluster.settle(renewal, 200)).rejects.toMatchObject(status.Canceled);
+  });
+
+  it("fails to renew with NoLeader after the request timeout on a member without a leader", async () => {
+    const leader = await startThree();
+    const follower = await cluster.follower();
+    for (const { id } of cluster.running()) if (id !== follower.id) cluster.kill(id);
+    await cluster.run(3000);
+    await expect(renew(follower, 7n)).rejects.toMatchObject(status.NoLeader);
+    expect(leader.alive).toBe(false);
+  });
+});
+
+async function voterWithLease(): Promise<MemberInstance> {
+  cluster = new InMemoryCluster();
+  cluster.bootstrap(1);
+  const leader = await cluster.leader();
+  await grant(leader, 7n, 60n);
+  expect(leader.replica.leases.renewAtOnce(7n)).toBe(60);
+  return leader;
+}
+
+describe("a lease in a cluster with one voter", () => {
+  const revoke = { $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } } as const;
+
+  it.each([
+    ["grant", 8n, [{ $case: "leaseGrant", value: { id: 8n, ttlSeconds: 30n } }], 30],
+    ["revocation", 7n, [revoke], undefined],
+    ["second grant", 7n, [revoke, { $case: "leaseGrant", value: { id: 7n, ttlSeconds: 30n } }], 30],
+  ] as const)(
+    "reflects a %s that is visible to reads before the core commits it",
+    async (_name, id, bodies, ttlSeconds) => {
+      const { replica, core } = await voterWithLease();
+      const step = core.step.bind(core);
+      const held: RaftEvent[] = [];
+      const holding = vi.spyOn(core, "step").mockImplementation((event) => {
+        if (event.kind === "durable") held.push(event);
+        else step(event);
+      });
+      const proposed = Promise.all(bodies.map((body) => replica.propose(body)));
+      await cluster.until(() => replica.state.lease(id)?.ttlSeconds === ttlSeconds, "the change is visible to reads");
+      expect(replica.leases.renewAtOnce(id)).toBeUndefined();
+      const calls = Promise.all([
+        replica.leases.renew(id, neverAborted()),
+        replica.leases.timeToLive(id, neverAborted()),
+      ]);
+      await cluster.run(50);
+      holding.mockRestore();
+      for (const event of held) step(event);
+      await cluster.settle(proposed);
+      const [renewed, time] = await cluster.settle(calls);
+      expect(renewed).toBe(ttlSeconds ?? 0);
+      expect(time?.grantedSeconds).toBe(ttlSeconds);
+      expect(time?.remainingSeconds ?? 0).toBeLessThanOrEqual(ttlSeconds ?? 0);
+    },
+  );
+
+  it("is not renewed between the commit of its revocation and the arrival of the result", async () => {
+    const { replica, stores } = await voterWithLease();
+    const apply = stores.state.apply.bind(stores.state);
+    const renewals: unknown[] = [];
+    vi.spyOn(stores.state, "apply").mockImplementationOnce((entries) => {
+      const batch = apply(entries);
+      renewals.push(replica.leases.renewAtOnce(7n), replica.leases.renew(7n, neverAborted()));
+      return batch;
+    });
+    await cluster.settle(replica.propose(revoke));
+    expect(await cluster.settle(Promise.all(renewals))).toEqual([undefined, 0]);
+  });
+
+  it("is not renewed once a learner has applied the revocation", async () => {
+    const { replica } = await voterWithLease();
+    const { id } = await cluster.settle(
+      replica.members.add({ peerUrls: [peerUrl(9n)], learner: true }, neverAborted()),
+    );
+    const learner = cluster.join(id).replica;
+    await cluster.until(() => learner.state.lease(7n) !== undefined, "the learner has the lease");
+    cluster.hangingState = 1n;
+    const revoked = replica.propose(revoke);
+    await cluster.until(() => learner.state.lease(7n) === undefined, "the learner has revoked the lease");
+    expect(replica.state.lease(7n)).toBeDefined();
+    expect(replica.leases.renewAtOnce(7n)).toBeUndefined();
+    const renewal = replica.leases.renew(7n, neverAborted());
+    await cluster.run(100);
+    cluster.hangingState = undefined;
+    await cluster.settle(revoked);
+    expect(await cluster.settle(renewal)).toBe(0);
+  });
+});
+
+describe("lease checkpoints", () => {
+  const fiveMinutes = 300_000;
+
+  it("preserve a long lease's remaining TTL across a leader change", async () => {
+    const leader = await startThree({ leaseCheckpoint: true });
+    await grant(leader, 7n, 1000n);
+    await cluster.run(fiveMinutes + 1000);
+    cluster.kill(leader.id);
+    const next = await cluster.leader();
+    const left = (await remaining(next, 7n)) ?? 0;
+    expect(left).toBeGreaterThan(680);
+    expect(left).toBeLessThan(710);
+  });
+
+  it("are cleared by a renewal, so that a leader change cannot shorten the renewed TTL", async () => {
+    const leader = await startThree({ leaseCheckpoint: true });
+    await grant(leader, 7n, 1000n);
+    await cluster.run(fiveMinutes + 1000);
+    expect(leader.replica.state.lease(7n)?.remainingSeconds).toBeGreaterThan(0);
+    expect(await renew(await cluster.follower(), 7n)).toBe(1000);
+    expect(leader.replica.state.lease(7n)?.remainingSeconds).toBe(0);
+    cluster.kill(leader.id);
+    expect(await remaining(await cluster.leader(), 7n)).toBeGreaterThanOrEqual(1000);
+  });
+
+  it("are written in entries of at most a thousand leases", async () => {
+    const leader = await startThree({ leaseCheckpoint: true });
+    const grants = Array.from({ length: 1500 }, (_, n) => {
+      const value = { id: BigInt(n + 1), ttlSeconds: 1000n };
+      return leader.replica.propose({ $case: "leaseGrant", value });
+    });
+    await cluster.settle(Promise.all(grants));
+    const { lastIndex } = leader.core;
+    await cluster.run(fiveMinutes + 1000);
+    const entries = leader.core.entries({ from: lastIndex + 1, to: leader.core.lastIndex });
+    const sizes = entries.map(({ data }) => {
+      const { body } = decodeCommand(data);
+      return body.$case === "leaseCheckpoint" ? body.value.leases.length : body.$case;
+    });
+    expect(sizes).toEqual([1000, 500]);
+  });
+
+  it("are not written for a lease that expires before the next checkpoint", async () => {
+    const leader = await startThree({ leaseCheckpoint: true });
+    await grant(leader, 7n, 400n);
+    const { appliedIndex } = leader.replica.status();
+    await cluster.run(fiveMinutes + 1000);
+    expect(leader.replica.state.lease(7n)).toMatchObject({ remainingSeconds: 0 });
+    expect(leader.replica.status().appliedIndex).toBe(appliedIndex);
+  });
+
+  it("are not written unless the option is enabled", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 1000n);
+    const { appliedIndex } = leader.replica.status();
+    await cluster.run(fiveMinutes + 1000);
+    expect(leader.replica.status().appliedIndex).toBe(appliedIndex);
+  });
+});

@@ -1,0 +1,175 @@
+/** Tests of packing applied entries for another thread: nothing is lost, except the responses to requests of other members. */
+import { join } from "node:path";
+import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
+import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { DeleteRangeResponse, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
+import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
+import type { Applied } from "../../../src/server/state/types.js";
+import { getEncodedList } from "../../../src/server/workers/encoded-responses.js";
+import {
+  type PackedApplied,
+  packApplied,
+  transferList,
+  unpackApplied,
+} from "../../../src/server/workers/packed-batches.js";
+import { fc } from "../../support/fast-check.js";
+import { seedOr } from "../../support/settings.js";
+import { command } from "../state/command-arbitraries.js";
+import { del, memberId, op, put, StateFixture } from "../state/state-fixture.js";
+
+let fixture: StateFixture;
+let handle: StateReaderHandle;
+beforeEach(() => {
+  fixture = new StateFixture();
+  handle = openStateReader({ dir: fixture.dir, file: "state-1.db" });
+});
+afterEach(() => {
+  handle.close();
+  fixture.close();
+});
+
+/** Passes the entries through a message channel, which clones them and transfers the buffer. */
+function send(packed: PackedApplied): PackedApplied {
+  const { port1, port2 } = new MessageChannel();
+  port1.postMessage(packed, transferList(packed));
+  const received = receiveMessageOnPort(port2);
+  port1.close();
+  expect(packed.buffer.byteLength).toBe(0);
+  return received?.message as PackedApplied;
+}
+
+/** Converts applied entries to a comparable form, with bytes as text and with each change's previous pair. */
+function plain(applied: readonly Applied[]): unknown {
+  const seen = applied.map((entry) => {
+    const changes = Array.from(entry.changes?.changes ?? [], (change) => [change.kind, change.kv, change.previous()]);
+    return { ...entry, changes: entry.changes && { ...entry.changes, changes } };
+  });
+  return JSON.parse(
+    JSON.stringify(seen, (_key, value: unknown) => {
+      if (typeof value === "bigint") return `${value}n`;
+      return isBytes(value) ? Buffer.from(value).toString("latin1") : value;
+    }),
+  );
+}
+
+/** A JSON replacer receives a Buffer as the result of its `toJSON`. */
+function isBytes(value: unknown): value is Uint8Array | number[] {
+  if (value instanceof Uint8Array) return true;
+  const json = value as { type?: unknown; data?: unknown } | null;
+  return typeof value === "object" && json?.type === "Buffer";
+}
+
+function roundTrip(applied: readonly Applied[], own?: Parameters<typeof packApplied>[1]): readonly Applied[] {
+  return unpackApplied(send(packApplied(applied, own)), handle);
+}
+
+describe("applied entries", () => {
+  it("survive the transfer to another thread unchanged, for random commands", () => {
+    const bodies = fc.sample(command, { seed: seedOr(99), numRuns: 400 });
+    let changes = 0;
+    for (let at = 0; at < bodies.length; at += 10) {
+      const applied = fixture.applyBatch(bodies.slice(at, at + 10));
+      expect(plain(roundTrip(applied))).toEqual(plain(applied));
+      changes += applied.reduce((sum, entry) => sum + [...(entry.changes?.changes ?? [])].length, 0);
+    }
+    expect(changes).toBeGreaterThan(100);
+  });
+
+  it("preserve a leader's no-op entry, alarms, leases, failures and membership changes", () => {
+    const noop = fixture.state.apply([{ index: 2, term: 1, kind: "noop", data: new Uint8Array(0) }]);
+    const others = fixture.applyBatch([
+      { $case: "leaseGrant", value: { id: -7n, ttlSeconds: 60n } },
+      {
+        $case: "leaseCheckpoint",
+        value: { leases: [{ id: -7n, remainingSeconds: 5n }], onlyInTerm: 0n },
+      },
+      { $case: "alarm", value: { action: 1, memberID: 2n ** 64n - 1n, alarm: 1 } },
+      { $case: "leaseRevoke", value: { id: -7n, onlyInTerm: 0n } },
+      { $case: "leaseRevoke", value: { id: 9n, onlyInTerm: 0n } },
+    ]);
+    const added = fixture.change("addLearner", 5n, {
+      $case: "memberAdd",
+      value: { id: 5n, peerUrls: ["http://five:2380"], learner: true },
+    });
+    for (const applied of [noop, others, [added]]) expect(plain(roundTrip(applied))).toEqual(plain(applied));
+    expect(roundTrip([])).toEqual([]);
+  });
+
+  it("omit the pairs in responses to other members' requests", () => {
+    fixture.put("a", "former");
+    const applied = fixture.applyBatch([
+      { $case: "put", value: put("a", "1", { prevKv: true }) },
+      { $case: "txn", value: { compare: [], success: [op.range("a"), op.put("a", "2")], failure: [] } },
+      { $case: "deleteRange", value: del("a", "b", true) },
+    ]);
+    const responses = (boot: number): unknown =>
+      roundTrip(applied, { origin: memberId, boot }).map(({ result }) => result.kind === "ok" && result.response);
+    expect(responses(2)).toEqual([
+      { kind: "put", previous: undefined },
+      { kind: "txn", response: { header: undefined, succeeded: true, responses: [] } },
+      { kind: "deleteRange", deleted: 1, previous: [] },
+    ]);
+    expect(responses(1)).toMatchObject([
+      { previous: { version: 1n } },
+      { response: { responses: [{}, {}] } },
+      { previous: [{ version: 3n }] },
+    ]);
+    // The changes for watchers are still included.
+    const foreign = roundTrip(applied, { origin: memberId, boot: 2 });
+    expect(plain(foreign.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied))).toEqual(
+      plain(applied.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied)),
+    );
+  });
+
+  it("transfer the pairs of a long result encoded, instead of cloning them", () => {
+    for (const key of ["a", "b"]) fixture.put(key, "x".repeat(100_000));
+    const applied = fixture.applyBatch([
+      { $case: "txn", value: { compare: [], success: [op.put("c", "1"), op.range("a", "c")], failure: [] } },
+      { $case: "deleteRange", value: del("a", "c", true) },
+    ]);
+    const packed = packApplied(applied, { origin: memberId, boot: 1 });
+    const results = unpackApplied(send(packed), handle).map(({ result }) => result);
+    expect(packed.extras.map(({ result }) => getEncodedList(result)?.length)).toEqual([0, 0]);
+    expect(results).toMatchObject([
+      { response: { response: { succeeded: true, responses: [] } } },
+      { response: { deleted: 2, previous: [] } },
+    ]);
+    const [responses = new Uint8Array(), previous = new Uint8Array()] = results.map(getEncodedList);
+    const pairs = [{ value: { length: 100_000 } }, { value: { length: 100_000 } }];
+    expect(TxnResponse.decode(responses).responses).toMatchObject([{}, { response: { value: { kvs: pairs } } }]);
+    expect(DeleteRangeResponse.decode(previous).prevKvs).toMatchObject(pairs);
+  });
+
+  it("transfer the responses of many nested operations encoded", () => {
+    const inner = { compare: [], success: Array.from({ length: 60 }, () => op.range("missing")), failure: [] };
+    const success = Array.from({ length: 20 }, () => ({ request: { $case: "requestTxn", value: inner } }) as const);
+    const applied = fixture.applyBatch([{ $case: "txn", value: { compare: [], success, failure: [] } }]);
+    const [entry] = unpackApplied(send(packApplied(applied, { origin: memberId, boot: 1 })), handle);
+    expect(TxnResponse.decode(getEncodedList(entry?.result) ?? new Uint8Array()).responses).toHaveLength(20);
+  });
+
+  it("do not keep a large batch alive for one small pair", () => {
+    const large = fixture.applyBatch([
+      { $case: "put", value: put("large", "x".repeat(100_000)) },
+      { $case: "put", value: put("small", "1") },
+    ]);
+    const [small] = Array.from(roundTrip(large)[1]?.changes?.changes ?? [], ({ kv }) => kv);
+    expect(small?.value.buffer.byteLength).toBe(1);
+  });
+
+  it("return previous pairs after later writes and a file switch, until those pairs are compacted", () => {
+    fixture.put("a", "1");
+    const [applied] = roundTrip(fixture.applyBatch([{ $case: "put", value: put("a", "2") }]));
+    const previous = (): string | undefined => {
+      const pair = [...(applied?.changes?.changes ?? [])][0]?.previous();
+      return pair && Buffer.from(pair.value).toString();
+    };
+    fixture.put("a", "3");
+    fixture.state.exportTo(join(fixture.dir, "state-2.db"));
+    handle.switchFile("state-2.db");
+    expect(previous()).toBe("1");
+    handle.switchFile("state-1.db");
+    fixture.compact(4);
+    expect(previous()).toBeUndefined();
+  });
+});
