@@ -33,6 +33,7 @@ export async function bundleQuickStart(outdir, entryPoints, more) {
     bundle: true,
     splitting: true, // esbuild supports splitting only for ES modules
     format: "esm",
+    minifyIdentifiers: true, // names that chunks import from each other cannot be shortened later
     platform: "node",
     target: "node20",
     logLevel: "warning",
