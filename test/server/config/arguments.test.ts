@@ -183,7 +183,9 @@ describe("help and version", () => {
   it("describes every flag in lines that fit a terminal", () => {
     const parsed = parse("--help");
     const help = parsed.kind === "help" ? parsed.text : "";
-    expect(help).toContain("  --max-txn-ops <number>\n    Most operations in a transaction. Default: 128\n");
+    expect(help).toContain(
+      "  --max-txn-ops <number>\n    Maximum number of operations in a transaction. Default: 128\n",
+    );
     expect(help.match(/^ {2}--/gm)?.length).toBeGreaterThan(110);
     expect(help.split("\n").filter((line) => line.length > 100)).toEqual([]);
   });
