@@ -4,15 +4,15 @@ import type { HttpTarget } from "./members/http-pages.js";
 
 export interface ConnectedCluster {
   readonly client: EtcdClient;
-  /** The endpoints as the user wrote them. Output shows them in the same form. */
+  /** The endpoints as the user wrote them. Commands print endpoints in this form. */
   readonly endpoints: readonly string[];
   /** The name of the litectl context (saved connection settings) in use, if any. */
   readonly name: string | undefined;
-  /** The logged-in user, or empty without a login. */
+  /** The name of the logged-in user, or an empty string if no user is logged in. */
   readonly user: string;
   /** Returns the call options for a short request, with a deadline that starts now. */
   deadline(): CallOptions & { readonly timeoutMs: number };
-  /** Returns the call options for each request of a long operation. Their deadline is long enough to outlast a leader election. */
+  /** Returns the call options for one request of a long operation. The deadline is long enough to outlast a leader election. */
   longDeadline(): CallOptions;
   /** Returns call options that send a request to `endpoint` only. Pass the endpoint as the user wrote it. */
   at(endpoint: string, options: CallOptions): CallOptions;

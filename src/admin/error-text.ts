@@ -55,7 +55,7 @@ const codeNames: Readonly<Record<number, string>> = {
   [Code.UNAUTHENTICATED]: "Unauthenticated",
 };
 
-/** Messages that start with "etcdserver: " but are missing from etcd's error table, so Go's client does not recognize them. */
+/** Messages that start with "etcdserver: " but that etcd's Go client does not recognize, because they are missing from its error table. */
 const unrecognizedMessages: readonly string[] = [status.LeaderTransferTimeout.message, status.UnknownMethod.message];
 /** Messages that etcdctl prints alone, without the gRPC code. */
 const recognizedMessages = new Set<string>(
@@ -72,7 +72,7 @@ function toGoMessage(text: string): string {
   );
 }
 
-/** Returns the transport's message without the endpoint prefix that the client adds. */
+/** Returns the message of the underlying transport error. Unlike the client's own message, it does not start with the endpoint. */
 function transportText(error: Error): string {
   return error.cause instanceof Error ? error.cause.message : error.message;
 }

@@ -22,7 +22,7 @@ export const ExitCode = {
   BrokenPipe: 141,
 } as const;
 
-/** A failure with its exit code. `message` is what follows "Error: ". */
+/** An error that ends a command with `exitCode`. `message` is printed after "Error: ". */
 export class Failure extends Error {
   override readonly name = "Failure";
   readonly exitCode: number;

@@ -11,12 +11,15 @@ import type { ConnectionFlags } from "./endpoints.js";
 
 type FileFlags = Pick<ConnectionFlags, "cacert" | "cert" | "key">;
 
-/** The cause of a Failure about a certificate file. Its message names the file and explains the fix. */
+/** The `cause` of a Failure about a certificate file. The message is the hint for the user, and says which file or flag is wrong. */
 export class CertificateFileProblem extends Error {
   override readonly name = "CertificateFileProblem";
 }
 
-/** Throws Failure (exit code 128) if a file is invalid. This only validates: the client reads the files itself for every connection. */
+/**
+ * Throws Failure (exit code 128) if a certificate or key file is invalid. The contents are discarded, because the client rereads the files
+ * for every connection.
+ */
 export function checkCertificateFiles(files: FileFlags, given: ReadonlyMap<string, unknown>): void {
   for (const name of ["cert", "key", "cacert"] as const) {
     if (given.has(name) && files[name] === "") throw badArguments(`empty string is passed to --${name} option`);
@@ -70,8 +73,8 @@ function parsePemBlocks(text: string): readonly Block[] {
 }
 
 /**
- * Checks that the certificate and the private key are valid and match. The checks run in the same order as in Go, so that the error text is
- * the same. Errors show only PEM labels and file names, never key material.
+ * Checks that the certificate and the private key are both valid, and that they belong together. The checks run in the same order as in Go,
+ * so that the error text is the same. Errors show only PEM labels and file names, never key material.
  */
 function checkPair({ cert, key }: FileFlags, certBlocks: readonly Block[], keyBlocks: readonly Block[]): void {
   const certificate = certBlocks.find(({ label }) => label === "CERTIFICATE");

@@ -12,7 +12,7 @@ import { tlsOptions } from "./tls-options.js";
 
 /** Everything needed to create clients. */
 export interface Connection {
-  /** The endpoints as the user wrote them. Output shows them in the same form. */
+  /** The endpoints as the user wrote them. Commands print endpoints in this form. */
   readonly endpoints: readonly string[];
   readonly options: Omit<ClientOptions, "endpoints">;
   /** Returns an endpoint with the scheme that the client must use. */
@@ -33,7 +33,7 @@ export interface UserInteraction {
   readonly passwordCommand?: readonly string[] | undefined;
   readonly askPassword: () => Promise<string>;
   readonly notify: (line: string) => Promise<void>;
-  /** Starts showing the user what the client is waiting for. Dispose of the result to stop. */
+  /** Starts showing the user what the client is waiting for. Dispose of the result to stop the display. */
   readonly noteWaiting: (client: EtcdClient) => Disposable;
 }
 
@@ -119,8 +119,7 @@ async function login(
   } catch (error) {
     throw new Failure(ExitCode.BadConnection, errorText(error), { cause: error });
   }
-  // The client calls this function before its first request. It calls it again if the token becomes invalid or authentication is enabled
-  // later.
+  // The client calls `token` before its first request, and again if the token becomes invalid or authentication is enabled later.
   const token = async (): Promise<string> => {
     const next = firstToken ?? (await authenticate());
     firstToken = undefined;

@@ -12,7 +12,7 @@ export interface Context {
   readonly cert?: string;
   readonly key?: string;
   readonly user?: string;
-  /** The program and arguments of a command that prints the password on its first line. The command is run without a shell. */
+  /** A command that prints the password on the first line of its output, given as a program and its arguments. No shell is used. */
   readonly passwordCommand?: readonly string[];
   /** Whether the user must type the context's name before anything is deleted or overwritten. */
   readonly protected?: boolean;
@@ -124,9 +124,9 @@ function validateContext(context: unknown): string | undefined {
 }
 
 /**
- * Merges a context with explicit flags, which take precedence. A flag for the certificate or the key overrides both, since one is useless
- * without the other. A flag for the user also disables the context's password command, so that the password is never sent for a different
- * user.
+ * Merges a context with explicit flags, which take precedence. If `--cert` or `--key` is given, the context's certificate and key are both
+ * ignored, since they only work as a pair. If `--user`, `--password` or `--auth-jwt-token` is given, the context's password command is
+ * dropped. This prevents sending the context's password for a different user.
  */
 export function mergeContext<Value>(
   context: NamedContext,

@@ -29,7 +29,7 @@ export interface ConnectionFlags {
   readonly "max-recv-bytes": bigint;
 }
 
-/** Returns each endpoint of `--endpoints` as written, and as a URL with the scheme that the client uses. */
+/** Returns each endpoint of `--endpoints` in two forms: as the user wrote it, and as the URL that the client connects to. */
 export function endpointUrls(flags: ConnectionFlags): readonly { readonly endpoint: string; readonly url: string }[] {
   const named = namedEndpoints(flags);
   const secure = usesTls(named[0] ?? "", flags);
@@ -65,8 +65,8 @@ export function lacksPassword(flags: ConnectionFlags): boolean {
 }
 
 /**
- * Whether to use TLS for all endpoints. The scheme of the first endpoint decides if it is https, unixs or http. Otherwise the TLS flags
- * decide. `--insecure-skip-tls-verify` does not enable TLS; it only affects verification.
+ * Whether to use TLS for all endpoints. If the first endpoint starts with https, unixs or http, that scheme determines the result.
+ * Otherwise the TLS flags do. `--insecure-skip-tls-verify` does not enable TLS; it only affects verification.
  */
 export function usesTls(firstEndpoint: string, flags: ConnectionFlags): boolean {
   if (/^(?:https|unixs):/i.test(firstEndpoint)) return true;
@@ -75,7 +75,7 @@ export function usesTls(firstEndpoint: string, flags: ConnectionFlags): boolean 
   return files || serverName(flags) !== undefined || !flags["insecure-transport"];
 }
 
-/** Returns the host name that server certificates must match if secure DNS discovery is used, which is the discovery domain. */
+/** With secure DNS discovery, returns the discovery domain, which server certificates must match. Otherwise returns undefined. */
 export function serverName(flags: ConnectionFlags): string | undefined {
   const domain = flags["discovery-srv"];
   return domain === "" || flags["insecure-discovery"] ? undefined : domain;

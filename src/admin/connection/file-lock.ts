@@ -22,8 +22,10 @@ interface LockTimeouts {
 const defaultTimeouts: LockTimeouts = { staleMs: 5_000, totalMs: 15_000 };
 
 /**
- * Runs `work` while holding the lock. `work` should call `assertLockHeld` just before it applies its change. That call throws if another
- * process has removed the lock as stale. Throws Failure (exit code 2) on timeout, and propagates system errors.
+ * Runs `work` while holding the lock. `work` should call `assertLockHeld` just before it applies its change. `assertLockHeld` throws if
+ * another process considered the lock stale and removed it.
+ *
+ * Throws Failure (exit code 2) if waiting for the lock times out. System errors are propagated.
  */
 export async function withFileLock<T>(
   path: string,
@@ -66,8 +68,8 @@ export async function withFileLock<T>(
 }
 
 /**
- * Removes a stale lock while holding a second lock. Without the second lock, two processes could both decide to remove it, and the slower
- * process would delete the lock of the next holder.
+ * Removes a stale lock while holding a second lock. Without the second lock, two processes could both decide to remove the stale lock. The
+ * slower process would then delete a lock that had just been acquired.
  */
 function removeStaleLock(lock: string, holder: string, timeouts: LockTimeouts): Promise<void> {
   return withFileLock(

@@ -6,7 +6,7 @@ import { onFatalSignal } from "../../base/signals.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
 import { ExitCode, Failure } from "../failure.js";
 
-/** Long enough for the user to unlock a password manager. */
+/** Timeout for the password command. It is long enough for the user to unlock a password manager. */
 const timeLimitMs = 60_000;
 /** Maximum output size. Longer output cannot be a password. */
 const sizeBytesMax = 4096;

@@ -1,6 +1,6 @@
 /**
- * Reads and writes litectl's per-user files, such as the contexts file and the shell history. No other user may be able to write them,
- * because a context can name a program to run. The files are replaced atomically and are readable only by their owner.
+ * Reads and writes litectl's per-user files, such as the contexts file and the shell history. The files must not be writable by other
+ * users, because a context can name a program to run. The files are replaced atomically and are readable only by their owner.
  */
 import { closeSync, existsSync, fstatSync, mkdirSync, openSync, readFileSync, type Stats, statSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
@@ -84,7 +84,7 @@ async function replace(path: string, work: (write: Write) => Promise<void>): Pro
       return writeAtomically(path, `.${process.pid}.part`, async ({ write, sync }) => {
         await write(text);
         if (check === undefined) return;
-        await sync(); // fsync can be slow, so check only afterwards
+        await sync(); // fsync can be slow, so do it first to keep `check` close to the rename
         check();
       });
     });
@@ -93,7 +93,7 @@ async function replace(path: string, work: (write: Write) => Promise<void>): Pro
   }
 }
 
-/** The group and other write bits of a file mode. */
+/** The file mode bits that give write permission to the group and to other users. */
 const writableByOthers = 0o022;
 
 function assertPrivate(path: string, { uid, mode }: Stats, what: "file" | "folder"): void {

@@ -1,6 +1,6 @@
 /**
- * Records the clusters of protected contexts. A protected context requires confirmation before keys are deleted or overwritten. The record
- * lets litectl recognize such a cluster when the user gives its endpoints instead of the context name.
+ * Records which cluster each protected context points to. A protected context requires confirmation before keys are deleted or overwritten.
+ * With the record, litectl also asks for confirmation when the user gives the cluster's endpoints instead of the context name.
  *
  * The records are not stored in the contexts file, because older litectl versions reject unknown fields there.
  */
@@ -20,7 +20,7 @@ interface Identity {
 
 /** The record of a protected context's cluster. The `Identity` fields are missing until litectl has connected to the cluster. */
 interface ProtectedCluster extends Identity {
-  /** The context's endpoints. The record is ignored if they no longer match the context. */
+  /** The context's endpoints when the record was written. The record is ignored if the context's endpoints have changed since then. */
   readonly endpoints: readonly string[];
 }
 
@@ -78,7 +78,7 @@ export function isIdentityMissing(name: string, context: Context): boolean {
   return known !== undefined && known.clusterId === undefined && isSame(known.endpoints, context.endpoints);
 }
 
-/** Fetches the identity from any member. Does not need a quorum. */
+/** Fetches the cluster ID and the advertised client URLs from any member. Does not need a quorum. */
 export async function fetchIdentity(client: EtcdClient, options: CallOptions): Promise<Identity> {
   const { header, members } = await client.raw.cluster.memberList({ linearizable: false }, options);
   const id = header?.clusterId ?? 0n; // a proxy may omit the cluster ID
@@ -86,10 +86,11 @@ export async function fetchIdentity(client: EtcdClient, options: CallOptions): P
 }
 
 /**
- * Returns the names of the protected contexts whose cluster is at `endpoints`.
+ * Returns the names of the protected contexts that point to the cluster at `endpoints`.
  *
- * If any context lists one of the endpoints, only the endpoints are compared. Otherwise `getIdentity` is called, and both the cluster ID
- * and an advertised address must match. The ID alone is not enough, because identically configured clusters have the same ID.
+ * If some context, protected or not, lists one of `endpoints`, the result is based on endpoints alone. Otherwise this calls `getIdentity`
+ * and looks for records with the same cluster ID and at least one address in common. The ID alone is not enough, because identically
+ * configured clusters have the same ID.
  */
 export async function findProtectedContexts(
   endpoints: readonly string[],

@@ -21,7 +21,10 @@ export function tlsOptions(flags: ConnectionFlags): TlsOptions {
   };
 }
 
-/** Returns a reference to the file. The client accepts only UTF-8 paths, so for any other path this returns the file's contents instead. */
+/**
+ * Returns `{ file }`, so that the client reads the file itself. If the path is not valid UTF-8, the client cannot accept it, so this
+ * returns the file's contents instead.
+ */
 function pemSource(file: string): Pem {
   const name = fileName(file);
   return typeof name === "string" ? { file: name } : readFileSync(name);

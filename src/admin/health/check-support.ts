@@ -18,8 +18,8 @@ export interface Check {
   /** The check's ID. Scripts rely on it, so it must not change. */
   readonly name: string;
   /**
-   * "api" if the check needs only the gRPC API, or "more" if it also needs other data, such as /metrics. The cluster can be declared
-   * healthy even if a "more" check is skipped.
+   * The data that the check needs: "api" for the gRPC API only, or "more" for other data as well, such as /metrics. The cluster can be
+   * declared healthy even if a "more" check is skipped.
    */
   readonly needs: "api" | "more";
   readonly run: (facts: Facts) => Outcome;
@@ -32,8 +32,8 @@ export function found(...findings: readonly (Finding | undefined)[]): Outcome {
 }
 
 /**
- * Runs `evaluate` on the value that `getFact` selects, for each responding member. Members that do not respond are reported by another
- * check.
+ * Calls `evaluate` for each responding member, passing the value that `getFact` returns for that member. Members that do not respond are
+ * reported by another check.
  */
 export function checkEachMember<T>(
   { members }: Facts,
@@ -95,12 +95,12 @@ export function freeSpaceAdvice(facts: Facts): string {
   );
 }
 
-/** The advice to show instead of a fix that needs a quorum, while the cluster has none. */
+/** The advice to show when a fix needs a quorum but the cluster has lost its quorum. */
 export const restoreQuorumAdvice = "Fixing this requires a quorum, so restart the missing members first.";
 
 const quotaShareMax = 0.8;
 
-/** Returns the fraction of its quota that a member uses, or undefined if it is below the warning threshold. */
+/** Returns the fraction of its quota that a member uses. The value is undefined if usage is below the warning threshold. */
 export function highQuotaUsage({ status, metrics }: MemberFacts): Fetched<number | undefined> {
   const quota = getQuota({ status, metrics });
   if (status.kind === "unknown") return status;
@@ -122,7 +122,7 @@ export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metr
 export function describeLargestPrefixes({ largest }: Facts): string {
   if (largest?.kind !== "known" || largest.value.length === 0) return "";
   const parts = largest.value.map(({ prefix, bytes }) => `${shellQuote(prefix)} (about ${humanSize(BigInt(bytes))})`);
-  return ` The most space, including history, is used by ${listed(parts)}; see 'litectl tree --sort history'.`;
+  return ` The largest prefixes, including their history, are ${listed(parts)}; see 'litectl tree --sort history'.`;
 }
 
 /** Quotes text for a shell. Names and URLs come from the member list and are untrusted. */

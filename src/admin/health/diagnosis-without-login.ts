@@ -1,4 +1,4 @@
-/** Diagnoses a cluster that accepts no login or does not list its members, using only the metrics of the configured endpoints. */
+/** Diagnoses a cluster when the login or the member list request fails. Uses only the metrics of the configured endpoints. */
 import { describeShortage } from "../../base/disk-shortage.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
@@ -10,7 +10,7 @@ type NamedFinding = Finding & { readonly name: string };
 
 /**
  * Returns findings for endpoints that have no leader or are paused for lack of disk space. Returns undefined if there are no such
- * endpoints. The login or member list request then failed for another reason, such as a wrong password.
+ * endpoints. In that case, the login or member list request failed for another reason, such as a wrong password.
  */
 export async function findWithoutLogin(
   cluster: ConnectedCluster,
@@ -35,7 +35,7 @@ async function probeEndpoint(cluster: ConnectedCluster, endpoint: string): Promi
   return problem === undefined ? report : { endpoint, metrics: unknown(problem) };
 }
 
-/** Returns the number of members that an endpoint reports in its metrics, or 0 if the metric is missing, as in etcd 3.4. */
+/** Returns the number of members that an endpoint reports in its metrics. Returns 0 if the metric is missing, as it is in etcd 3.4. */
 function memberCountAt({ metrics }: EndpointMetrics): number {
   return (metrics.kind === "known" ? metrics.value.sum("etcd_network_known_peers") : undefined) ?? 0;
 }
@@ -57,9 +57,9 @@ function partitionedFinding({ endpoint }: EndpointMetrics): NamedFinding {
   return {
     name: "no-leader",
     level: "critical",
-    what: `${endpoint} has no leader, although other endpoints have one`,
+    what: `${endpoint} reports no leader, although other endpoints report a leader`,
     meaning: "The member is partitioned from the others. Its clients cannot write or log in.",
-    help: "Check the network between the members and this member's log.",
+    help: "Check this member's log and the network between the members.",
   };
 }
 

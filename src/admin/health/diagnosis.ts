@@ -6,8 +6,7 @@ import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
 import { gather } from "./gather-facts.js";
 import { clusterChecks, hasQuorum } from "./quorum-membership-consistency-checks.js";
 
-// Re-exported so that callers need only one dynamic import. Each additional dynamically imported module enlarges the code that every
-// command loads.
+// Re-exported so that callers need only one dynamic import. Each dynamic import adds to the code that every command loads at startup.
 export { separateStoresProblem } from "./separate-stores.js";
 
 /** All checks. */

@@ -74,7 +74,7 @@ function diskFull({ members }: Facts): Outcome {
       const help = "Free up space on the disk or enlarge it. The member then resumes automatically.";
       const replace =
         " If the member is waiting for a snapshot, shrink the snapshot: delete keys, compact, and defragment the other" +
-        " members. If its own data fills the disk, replace the member.";
+        " members. If the member's own data fills the disk, replace the member.";
       return {
         level: member.isLearner ? "warning" : "critical",
         member: memberName(member),
@@ -103,7 +103,7 @@ function fragmented(facts: Facts): Outcome {
         what: `The database of ${memberName(member)} is fragmented: ${humanSize(dbSizeInUse)} of ${humanSize(dbSize)} in use`,
         meaning: "The unused space counts towards the quota and is not available to other programs.",
         help:
-          `Run 'litectl defrag --endpoints ${shellQuote(member.endpoint ?? "")}' to reclaim it. ` +
+          `Run 'litectl defrag --endpoints ${shellQuote(member.endpoint ?? "")}' to reclaim the unused space. ` +
           "The member does not respond while it defragments.",
       };
     }),
@@ -113,8 +113,8 @@ function fragmented(facts: Facts): Outcome {
 /** A cluster that has never been compacted is reported once it has this many revisions. */
 const neverCompactedRevisionsMin = 10_000;
 /**
- * A cluster is reported once it has this many revisions since its last compaction. This is more than one hour of history at 5,000 writes
- * per second.
+ * A cluster is reported once it has this many revisions since its last compaction. Even at 5,000 writes per second, reaching this limit
+ * takes more than an hour.
  */
 const retainedRevisionsMax = 20_000_000;
 
@@ -178,7 +178,7 @@ function recentWrites({ writes }: Facts, { metrics, earlierMetrics }: MemberFact
   if (metrics.kind === "unknown") return metrics;
   if (earlierMetrics.kind === "unknown") return earlierMetrics;
   const recent = metrics.value.since(earlierMetrics.value, "etcd_disk_wal_fsync_duration_seconds", fsyncSecondsMax);
-  // A count of zero is valid if the test writes succeeded: with --unsafe-no-fsync, writes cause no fsyncs.
+  // Observing no fsyncs is a valid result if the test writes succeeded, because the member may run with --unsafe-no-fsync.
   return recent.count === 0 && writes.kind === "unknown"
     ? unknown(`the test writes failed: ${writes.why}`)
     : known(recent);
@@ -207,7 +207,7 @@ function networkSlow(facts: Facts): Outcome {
   if (facts.members.filter(({ isLearner }) => !isLearner).length < 2) return noFindings;
   return checkEachMember(
     facts,
-    // Ignore a member that cannot serve a linearizable read, because other checks report that.
+    // Ignore a member that cannot serve a linearizable read, because other checks report that failure.
     ({ agreementMs }) => (agreementMs.kind === "known" ? agreementMs : known(0)),
     (ms, member) => {
       if (ms < agreementMsMax) return undefined;
@@ -219,7 +219,7 @@ function networkSlow(facts: Facts): Outcome {
           "Network latency delays every write, and followers that miss the leader's heartbeats start an election.",
         help:
           "If the members are far apart, set --heartbeat-interval to about the round-trip time and --election-timeout " +
-          "to ten times that.",
+          "to ten times the heartbeat interval.",
       };
     },
   );
@@ -247,7 +247,7 @@ function manyElections(facts: Facts): Outcome {
         meaning:
           "Writes stall while there is no leader. Likely causes are slow disks, a slow network or restarting members.",
         help:
-          "Check for disk-slow and network-slow findings and read the members' logs. " +
+          'Check whether this report has "disk-slow" or "network-slow" findings, and read the members\' logs. ' +
           "Consider raising --heartbeat-interval and --election-timeout.",
       };
     },
@@ -333,7 +333,7 @@ const certificateDaysCritical = 3;
 
 function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome {
   const unseen: SkippedCheck[] = [];
-  /** The distinct certificates and their URLs. One certificate often serves several URLs, and one CA appears in several chains. */
+  /** Each distinct certificate, with the URLs that present it. Several URLs often share a certificate or a CA. */
   const usages = new Map<string, { readonly certificate: Certificate; readonly urls: string[] }>();
   for (const member of members) {
     for (const { url, chain } of member.certificates) {
@@ -356,8 +356,8 @@ function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome 
 }
 
 /**
- * Returns a finding if a certificate expires soon. Short-lived certificates are renewed close to expiry, so they are reported only in the
- * last fifth of their lifetime.
+ * Returns a finding if a certificate expires soon. A certificate is reported only in the last fifth of its lifetime, so that short-lived
+ * certificates do not cause a permanent warning.
  */
 function expiryFinding({ subject, fromMs, untilMs }: Certificate, where: string, nowMs: number): Finding | undefined {
   const leftDays = (untilMs - nowMs) / dayMs;

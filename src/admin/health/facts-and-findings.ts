@@ -32,7 +32,7 @@ export interface Facts {
   readonly clusters: readonly { readonly endpoint: string; readonly clusterId: bigint }[];
   /** The configured endpoints that do not respond and that no member advertises. */
   readonly unreachableEndpoints: readonly { readonly endpoint: string; readonly why: string }[];
-  /** Pairs of configured endpoints that are separate stores with the same cluster ID. */
+  /** Pairs of configured endpoints that report the same cluster ID but do not replicate to each other. */
   readonly separateStores?: readonly SeparateStores[];
   readonly leases: Fetched<number>;
   /** Whether the test writes succeeded. `doctor` sends no-op writes between two metrics scrapes to measure fsync latency. */
@@ -61,7 +61,7 @@ export interface MemberFacts {
   /** The endpoint used to query the member, or undefined if it does not respond. */
   readonly endpoint: string | undefined;
   readonly status: Fetched<StatusResponse>;
-  /** The member's status fetched again later. Set only if the member was lagging at first. */
+  /** A later status of the member. Fetched only if the first status showed that the member was lagging. */
   readonly later: StatusResponse | undefined;
   /** Latency of a linearizable read, in ms. */
   readonly read: Fetched<number>;

@@ -44,7 +44,8 @@ export async function gather(cluster: ConnectedCluster): Promise<Facts> {
   const first = separateStores[0]?.endpoints[0];
   await using client = first === undefined ? undefined : cluster.loginAt?.(first);
   if (first === undefined || client === undefined) return await gatherFrom(probe, survey, separateStores);
-  // The endpoints are separate stores, and an auth token is valid only in the store that issued it. Examine only the first store.
+  // Some endpoints do not replicate to each other. An auth token is valid only in the store that issued it, so examine only the first
+  // store.
   const singleStoreProbe = { ...probe, cluster: withSingleEndpoint(cluster, first, client) };
   return await gatherFrom(singleStoreProbe, await surveyMembers(singleStoreProbe), separateStores);
 }
@@ -141,8 +142,8 @@ const writesMsMax = 3_000;
 const writePauseMs = 100;
 
 /**
- * Makes the members write to disk for a few seconds, so that even an idle cluster has fsync metrics. Each write revokes lease 0, which
- * cannot exist. The request goes through the Raft log but changes no data.
+ * Makes the members write to disk for a few seconds, so that even an idle cluster has fsync metrics. Each write is a request to revoke
+ * lease 0. No lease has that ID, so the request goes through the Raft log but changes no data.
  */
 async function sendProbeWrites({ cluster, timeoutMs }: Probe, endpoint: string): Promise<true> {
   const startedMs = performance.now();
@@ -199,7 +200,7 @@ async function scrapeMetrics(
   };
 }
 
-/** Returns how far the member's clock is ahead, in ms. The Date header is rounded down to whole seconds, so half a second is added. */
+/** Returns how far the member's clock is ahead, in ms. Adds half a second, because the Date header is rounded down to whole seconds. */
 function aheadMs({ dateMs }: Page, nowMs: number): Fetched<number> {
   return dateMs === undefined ? unknown("/metrics has no Date header") : known(dateMs + 500 - nowMs);
 }
@@ -219,7 +220,7 @@ async function withHashes(probe: Probe, members: readonly MemberFacts[]): Promis
   }
   const first = await hashesAt(probe, members);
   const compactions = new Set(first.map(({ hash }) => (hash.kind === "known" ? hash.value.compactRevision : hash.why)));
-  // Hashes are comparable only if the compact revisions are equal. All members finish a compaction quickly, so retry once.
+  // Hashes are comparable only if the compact revisions are equal. If a compaction is in progress, it finishes quickly, so retry once.
   const isCompacting = compactions.size > 1 || compactions.has(errors.Compacted.message);
   return isCompacting ? hashesAt(probe, members) : first;
 }
@@ -232,7 +233,7 @@ async function hashesAt(probe: Probe, members: readonly MemberFacts[]): Promise<
   const hashed: MemberFacts[] = [];
   for (const member of members) {
     const { endpoint, status } = member;
-    // A member without a status may not have reached `revision`, which is the lowest revision among the known statuses.
+    // Skip members whose status is unknown. `revision` was chosen from the known statuses, so those members may not have reached it.
     const canHash = endpoint !== undefined && status.kind === "known";
     hashed.push(
       canHash ? { ...member, hash: await hashAt(probe, endpoint, revision) } : { ...member, hash: unknownHash(status) },

@@ -70,7 +70,7 @@ function noLeader(facts: Facts): Outcome {
         member: memberName(member),
         what: `${memberName(member)} responds, but a linearizable read failed: ${member.read.why}`,
         meaning: "The member is partitioned from the others, or there is no leader. Its clients cannot write.",
-        help: "Check the network between the members and this member's log. 'litectl endpoint status --cluster' shows the leader.",
+        help: "Check this member's log and the network between the members. 'litectl endpoint status --cluster' shows the leader.",
       },
     ];
   });
@@ -88,8 +88,8 @@ function clustersDiffer({ clusters }: Facts): Outcome {
       "Clients that use all of these endpoints see different keys depending on the endpoint. " +
       `This report covers the cluster of ${first.endpoint}.`,
     help:
-      "Use the endpoints of only one cluster. If these members should form one cluster, they were bootstrapped " +
-      "separately: check --initial-cluster.",
+      "Use the endpoints of only one cluster. If these members were meant to form one cluster, check --initial-cluster: " +
+      "they were bootstrapped separately.",
   });
 }
 
@@ -107,7 +107,7 @@ function separateStores({ separateStores: pairs = [] }: Facts): Outcome {
       "alone, and a member with existing data ignores --initial-cluster. Using --force-new-cluster can also split a cluster.",
     help:
       "Back up each store with 'litectl snapshot save'. Then keep one store and add the other members to it with " +
-      "'litectl member add' and empty data directories, or restore all members from one snapshot.",
+      "'litectl member add', using empty data directories. Alternatively, restore all members from one snapshot.",
   });
 }
 
@@ -148,7 +148,10 @@ function impactOfLosing(facts: Facts, { isLearner }: MemberFacts): Pick<Finding,
   if (isLearner) return { level: "warning", meaning: "The member is a learner, so the cluster works without it." };
   if (!isReadable) return { level: "critical", meaning: "The cluster needs this member for a quorum." };
   if (responding < quorum)
-    return { level: "warning", meaning: "The cluster has a quorum, so the other members can still reach this member." };
+    return {
+      level: "warning",
+      meaning: "The cluster still has a quorum, which shows that the other members can reach this member.",
+    };
   return responding === quorum
     ? { level: "critical", meaning: "The cluster is available, but loses its quorum if one more member fails." }
     : {
@@ -173,7 +176,7 @@ function memberUnstarted({ members }: Facts): Outcome {
         what: `Member ${id} has not joined the cluster yet`,
         meaning: member.isLearner
           ? "The member is a learner, so it does not affect the quorum."
-          : "Until it joins, it counts as a failed voter.",
+          : "Until the member joins, it counts as a failed voter.",
         help: `${joinHelp} To remove the member, run 'litectl member remove ${id}'.`,
         helpWithoutQuorum: joinHelp,
       };
@@ -241,8 +244,8 @@ function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
   if (share?.kind === "known" && share.value === undefined) {
     return {
       meaning:
-        `${refusal} The member's database is well below its quota: either it has since shrunk, or an older litecd raised ` +
-        `the alarm because the disk was nearly full.${describeLargestPrefixes(facts)}`,
+        `${refusal} The member's database is well below its quota: either the database has shrunk since the alarm, or an older ` +
+        `litecd version raised the alarm because the disk was nearly full.${describeLargestPrefixes(facts)}`,
       help: "Check the free space on the disk of the member's data directory. Then run 'litectl alarm disarm'.",
     };
   }
@@ -265,8 +268,8 @@ const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | un
 };
 
 /**
- * Reports active alarms. They are parsed from the `errors` field of Status responses, which is available even without a quorum. Every
- * member lists all alarms there, in protobuf text format.
+ * Reports active alarms. Alarms are parsed from the `errors` field of Status responses, which is available even without a quorum. Every
+ * member lists all alarms in that field, in protobuf text format.
  */
 function alarm(facts: Facts): Outcome {
   const texts = statuses(facts).flatMap(([, { errors }]) => errors);
@@ -333,8 +336,9 @@ function memberLags({ members }: Facts): Outcome {
         what:
           `${memberName(member)} lags the other members by more than a second: ` +
           `${grouped(newest - later.raftAppliedIndex)} log entries`,
-        meaning: "Its watches and serializable reads return stale data, and it cannot help if another member fails.",
-        help: "Check the member's disk, CPU and network. If it never catches up, one of them is a bottleneck.",
+        meaning:
+          "The member's watches and serializable reads return stale data, and it cannot readily take over from a failed member.",
+        help: "Check the member's disk, CPU and network. If the member never catches up, one of these resources is a bottleneck.",
       };
     }),
   );
@@ -347,7 +351,7 @@ function versionsDiffer(facts: Facts): Outcome {
     level: "warning",
     what: `The members run different versions: ${known.map(([member, { version }]) => `${memberName(member)} ${version}`).join(", ")}`,
     meaning:
-      "This is expected only during an upgrade. The cluster uses only the features that its oldest member supports.",
+      "This is expected only during an upgrade. The cluster uses only the features that the oldest version supports.",
     help: "Upgrade the remaining members one at a time. 'litectl endpoint status --cluster' shows their versions.",
   });
 }

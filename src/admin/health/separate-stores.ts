@@ -6,7 +6,7 @@ import { tryFetch } from "../members/member-reachability.js";
 import type { SeparateStores } from "./facts-and-findings.js";
 
 /**
- * Timeout per call. It is short because an endpoint may be down, or a linearizable call may block without a quorum. Other checks report
+ * Timeout per call. It is short so that this check does not wait long for an endpoint that is down or has no quorum. Other checks report
  * both problems.
  */
 const callMsMax = 1_000;

@@ -13,10 +13,7 @@ export interface KeyChange {
   readonly lease?: bigint | undefined;
 }
 
-/**
- * Returns the lease option for the put. An existing key keeps its current lease. A deleted key is restored with the lease that it had
- * before.
- */
+/** Returns the lease option for the put. An existing key keeps its current lease. A deleted key is restored with its old lease. */
 export function leaseOption({ before, lease }: KeyChange): Pick<PutOptions, "lease"> {
   return { lease: before === undefined ? lease : "keep" };
 }
@@ -25,10 +22,7 @@ export function isSameValue(before: Uint8Array | undefined, after: Uint8Array | 
   return before === undefined || after === undefined ? before === after : Buffer.compare(before, after) === 0;
 }
 
-/**
- * Puts or deletes the key if it has not been modified since it was read, and resolves with the new revision. Rejects with ConflictError
- * otherwise.
- */
+/** Puts or deletes the key and resolves with the new revision. Rejects with ConflictError if the key was modified after it was read. */
 export async function apply(store: Kv<Uint8Array>, change: KeyChange, bounds: CallOptions): Promise<bigint> {
   const { key, before, after } = change;
   const options = { ...bounds, ifRevision: before?.modRevision ?? 0n };

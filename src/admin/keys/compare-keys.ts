@@ -15,15 +15,21 @@ export interface Side {
 }
 
 interface ComparisonRules {
-  /** Maps a key of `here` to its name in `there`. Default: the same name. */
+  /** Maps a source key to the corresponding destination key. By default, keys are not renamed. */
   readonly rename?: (key: Uint8Array) => Uint8Array;
   /** Whether a different lease counts as a change. */
   readonly withLeases?: boolean;
-  /** Skips keys of `here` that were last modified before this revision. If undefined, all keys are compared. */
+  /** Skips source keys that were last modified before this revision. If undefined, all keys are compared. */
   readonly since?: bigint | undefined;
 }
 
-/** "missing": the key exists only in `here`. "surplus": the key exists only in `there`. "changed": it exists in both but differs. */
+/**
+ * How a key differs:
+ *
+ * - "missing": the key exists only in the source.
+ * - "surplus": the key exists only in the destination.
+ * - "changed": the key exists on both sides but differs.
+ */
 export type Difference = "missing" | "surplus" | "changed";
 
 export interface ComparisonState {
@@ -140,9 +146,7 @@ class Cursor {
   }
 }
 
-/**
- * Returns a negative number if the key of `here` sorts first, a positive number if the key of `there` sorts first, and 0 if they are equal.
- */
+/** Returns a negative number if `here.key` sorts first, a positive number if `there.key` sorts first, and 0 if the keys are equal. */
 function compareCursors(here: Cursor, there: Cursor): number {
   if (there.pair === undefined) return -1;
   return here.pair === undefined ? 1 : Buffer.compare(here.key, there.key);

@@ -34,7 +34,7 @@ export function compileGlob(pattern: string, separator: string): Glob {
   return { start, isKey, matches: (key) => expression.test(key) };
 }
 
-/** Placeholder for the path separator in a regex fragment. This character never occurs otherwise in the generated regex source. */
+/** Placeholder for the path separator in a regex fragment. NUL does not appear anywhere else in the generated regex source. */
 const separatorMark = "\0";
 const nonSeparator = `(?:(?!${separatorMark}).)`;
 
@@ -50,7 +50,8 @@ function wildcard(characters: readonly string[], at: number, separator: string):
   let end = at;
   while (characters[end] === "*") end++;
   if (end - at === 1) return { source: `${nonSeparator}*`, end };
-  // Between two separators, `**` also matches zero segments. The separator after it is then dropped too.
+  // If `**` is a whole segment, it can also match zero segments, together with the next separator. For example, `a/**` followed by `/b`
+  // matches `a/b`.
   const isLevel = at === 0 || characters.slice(0, at).join("").endsWith(separator);
   const afterSeparator = end + Array.from(separator).length;
   if (!isLevel || characters.slice(end, afterSeparator).join("") !== separator) return { source: ".*", end };

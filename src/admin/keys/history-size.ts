@@ -9,8 +9,8 @@ import { borrowed, type KeyReader } from "./ranges.js";
 import { topLevelPrefix } from "./write-counter.js";
 
 /**
- * Estimates the size of a key with all its retained versions. Assumes that every old value had the size of the current value. Excludes
- * versions that must have been compacted.
+ * Estimates the size of a key with all its retained versions. Assumes that every old value had the size of the current value. Counts at
+ * most one version per revision since `compactRevision`, because earlier versions have been compacted.
  */
 export function estimateHistoryBytes(
   {
@@ -36,7 +36,7 @@ export async function fetchCompactRevision(reader: KeyReader, range: KeyRange, o
   }
 }
 
-/** A prefix, or a key without a parent prefix, with its size. */
+/** A key prefix and the estimated size of its keys. For a key without a slash, `prefix` is the whole key. */
 export interface PrefixSize {
   readonly prefix: string;
   readonly bytes: number;

@@ -4,8 +4,8 @@ import { type Interval, keyBytes, rangeToInterval } from "../../base/keys.js";
 import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
 
 /**
- * The methods needed to read keys. Implemented by the client, and by `ReadablePart`, which reads only the keys that the user has permission
- * for.
+ * The methods needed to read keys. The client implements this interface. So does `ReadablePart`, which skips the keys that the user has no
+ * permission to read.
  */
 export interface KeyReader {
   count: EtcdClient["count"];

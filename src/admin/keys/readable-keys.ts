@@ -44,8 +44,8 @@ export function rangeText(interval: Interval): string {
 }
 
 /**
- * A `KeyReader` that reads only the keys in the given intervals, which must be sorted and disjoint. A range that overlaps no interval is
- * sent unchanged, so that the server returns its permission error.
+ * A `KeyReader` that reads only the keys in the given intervals, which must be sorted and disjoint. If a requested range overlaps none of
+ * the intervals, it is sent to the server unchanged, so that the caller gets the server's permission error.
  */
 export class ReadablePart implements KeyReader {
   private readonly client: EtcdClient;
@@ -112,7 +112,8 @@ export class ReadablePart implements KeyReader {
 export async function readableBy(cluster: ConnectedCluster): Promise<readonly Interval[]> {
   const options = cluster.deadline();
   try {
-    // Use a serializable read, which checks permissions without a quorum. The console can then still load and report a lost quorum.
+    // Use a serializable read, which checks permissions without a quorum. This lets the web console load and report the problem when the
+    // quorum is lost.
     const reading = { ...options, limit: 1, keysOnly: true, consistency: "serializable" } as const;
     await cluster.client.list({ all: true }, reading);
     return everything;

@@ -6,17 +6,17 @@ import type { KeyChange } from "./compare-and-swap.js";
 /**
  * The reason to skip a key:
  *
- * - "expired": the key was deleted and its lease has ended. Nothing would ever remove the restored key.
+ * - "expired": the key was deleted and its lease has ended. If restored without the lease, the key would never expire.
  * - "lock": the deleted key was a queue entry of a lock or an election. Its owner has left the queue and would never remove the restored
  *   key.
- * - "held": the key is a current queue entry of a lock or an election. Deleting it would let a second client in while the owner is still
- *   running.
- * - "taken": the key is attached to a different lease than before, as when a lock with a fixed key changes owner. The old value would name
- *   the previous owner.
+ * - "held": the key is a current queue entry of a lock or an election. Deleting it would let a second client acquire the lock while the
+ *   owner is still running.
+ * - "taken": the key is attached to a different lease than before. This happens when a lock with a fixed key changes owner. Restoring the
+ *   old value would wrongly name the previous owner.
  */
 export type Skipped = "expired" | "lock" | "held" | "taken";
 
-/** Returns the reason to skip each change, or undefined for changes to apply. Propagates RPC errors. */
+/** For each change, returns the reason to skip it, or undefined if it can be applied. Propagates RPC errors. */
 export async function skipReasons(
   client: EtcdClient,
   changes: readonly KeyChange[],

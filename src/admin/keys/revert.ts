@@ -1,6 +1,6 @@
 /**
- * Reverts keys to their state at a past revision. Uses one transaction if the server accepts its size, and several batches otherwise. Keys
- * that are modified concurrently are never overwritten.
+ * Reverts keys to their state at a past revision. Uses a single transaction if possible, and several batches if that transaction is too
+ * large. Keys that are modified concurrently are never overwritten.
  */
 import { Code } from "../../../proto/status.js";
 import { formatCount } from "../../base/format-numbers.js";
@@ -46,16 +46,16 @@ export interface Reverted extends KeyChange {
 }
 
 /**
- * Size limits for attempting the revert as a single transaction: the request size, and the size of the values buffered for it. The client
- * cannot know the server's limits, so below these sizes it simply tries.
+ * A revert is attempted as a single transaction only within these limits. `requestBytes` limits the request, and `heldBytes` limits the
+ * values buffered in memory. The server's own limits are unknown to the client, so the server may still reject the transaction.
  */
 const atomicMax = { requestBytes: 16 * 2 ** 20, heldBytes: 256 * 2 ** 20 } as const;
 /** Limits of one batch. They fit the default limits of a server. */
 const batchMax = { keys: 128, bytes: 2 ** 20 } as const;
 
 /**
- * Yields the outcome of each key. A written key is yielded after its transaction commits. Throws Failure (1) if the revert is atomic and a
- * key was modified concurrently.
+ * Yields the outcome of each key. A written key is yielded after its transaction commits. Throws Failure (exit code 1) if the revert runs
+ * as a single transaction without `until` and a key was modified concurrently.
  */
 export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
   const writer = new RevertWriter(client, plan);
@@ -79,7 +79,7 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
   yield* isAtomic ? writer.atomically(changes) : writer.inBatches(changes);
 }
 
-/** Returns the approximate size of a change in a transaction, which contains the key three times. */
+/** Returns the approximate size of a change in a transaction. The key appears three times: in the compare and in both branches. */
 function txnBytes({ key, after }: KeyChange): number {
   return 3 * key.length + (after?.length ?? 0) + 32;
 }
@@ -134,8 +134,8 @@ class RevertWriter {
   }
 
   /**
-   * Writes the changes in one transaction. If some keys block the transaction, retries without those keys. Returns the changes that the
-   * server rejected as too large.
+   * Writes the changes in one transaction. If some keys fail because of a conflict or a lease, retries without those keys. If `onConflict`
+   * is "fail", a conflict throws instead. Returns the changes that the server rejected as too large.
    */
   private async *write(
     initialChanges: readonly KeyChange[],
@@ -161,8 +161,8 @@ class RevertWriter {
   }
 
   /**
-   * Sends one transaction. Returns its revision on success, or "too large". Otherwise returns, for each change, the reason why it blocked
-   * the transaction, or undefined if it did not. At least one change has a reason.
+   * Sends one transaction. Returns its revision on success, or "too large" if the server rejects its size. Otherwise returns one entry per
+   * change: the reason why that change made the transaction fail, or undefined. At least one change has a reason.
    */
   private async attempt(
     changes: readonly KeyChange[],
@@ -172,7 +172,8 @@ class RevertWriter {
       if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
       // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
       then: changes.map(toOperation),
-      // The reads identify the conflicting keys. A single key needs no read, which leaves more space in the request for its value.
+      // These reads identify the conflicting keys. With a single key the read is unnecessary, and omitting it leaves more space for the
+      // value.
       else: changes.length === 1 ? [] : changes.map(({ key }) => op.get(key, { keysOnly: true })),
     };
     try {
@@ -185,7 +186,7 @@ class RevertWriter {
     } catch (error) {
       if (isRequestTooLarge(error) && changes.length > 1) return "too large";
       if (!isEtcdError(error, "LeaseNotFound")) throw error;
-      // A lease has ended since it was checked.
+      // A lease ended after the earlier check, so check the leases again.
       const reasons = await skipReasons(client, changes, plan.options);
       if (reasons.every((reason) => reason === undefined)) throw error;
       return reasons;

@@ -115,16 +115,17 @@ export class Search {
 
 /** Maximum time that matching may block the event loop. While it is blocked, signal handlers and progress updates cannot run. */
 const timeSliceMs = 500;
-/** Exit code of a command that is interrupted inside `litectl shell`. Outside that shell, the signal kills the process instead. */
+/** Exit code of a command that is interrupted inside `litectl shell`. A command run on its own is killed by the signal instead. */
 const interruptedCode = 130;
 
 const sandbox: { work?: () => void } = {};
 let script: Script | undefined;
 
 /**
- * Runs `work` synchronously with a timeout, which can interrupt even a running regular expression. With `breakOnSigint`, Ctrl-C also
- * interrupts `work`, and SIGINT is then sent again so that the process's signal handlers run. Use `breakOnSigint` only for slow work,
- * because Node loses a signal that arrives just as the work finishes.
+ * Runs `work` synchronously with a timeout, which can interrupt even a running regular expression.
+ *
+ * With `breakOnSigint`, Ctrl-C also interrupts `work`. This function then resends SIGINT so that the process's signal handlers run. Node
+ * loses a signal that arrives just as `work` finishes, so use `breakOnSigint` only when `work` is known to be slow.
  */
 function runWithTimeout(
   work: () => void,

@@ -1,13 +1,13 @@
 /**
- * Summarizes the keys under a prefix as a tree, grouped by name segment, at one revision and in bounded memory. A branch is a single key or
- * all keys with a common prefix. A level is the list of branches with the same parent.
+ * Summarizes the keys under a prefix as a tree, grouped by name segment. Reads at one revision and uses bounded memory. A branch is either
+ * a single key or all keys with a common prefix. A level is the list of branches with the same parent.
  *
  * If sizes are requested, every key and value must be read. Otherwise no values are read, and most keys of a large branch can be skipped.
- * Once a page shows that a branch is large, a count request gets the number of its remaining keys. This costs the server only an index
- * scan. The scan then restarts after the branch, if that is cheaper than reading on.
+ * Once a page shows that a branch is large, a count request gets the number of its remaining keys. Counting costs the server only an index
+ * scan. The paginated read then restarts after the branch, if restarting is cheaper than reading the remaining keys.
  *
- * Small branches are read in full. Counting would take one request per branch, and each restart of the scan makes the server count all keys
- * up to the end of the range.
+ * Small branches are read in full, because skipping them would cost more. It would take one count request per branch, and each restart
+ * makes the server count all keys up to the end of the range.
  */
 import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
 import { type Interval, intersectIntervals, type KeyText, keyAfter, keyText, prefixInterval } from "../../base/keys.js";
@@ -23,7 +23,7 @@ export interface TreePlan {
   readonly separator: KeyText;
   /** Number of levels to report, at least 1. */
   readonly depth: number;
-  /** Ascending for "name", descending for the others. */
+  /** The sort order of each level. "name" sorts in ascending order, and the other orders are descending. */
   readonly order: Order;
   readonly withSizes: boolean;
   /** The store's compact revision. If set, history sizes are estimated. */
@@ -61,7 +61,7 @@ export interface OmittedBranches extends Pick<Branch, "keys" | "bytes" | "histor
 const bufferedNodesMax = 10_000;
 /** Maximum branches of a level that are sorted and reported individually. */
 const orderedMax = 10_000;
-/** Number of keys to read from a branch before its remainder is counted. */
+/** After this many keys of a branch have been read, its remaining keys are counted so that they can be skipped. */
 const readBeforeCounting = 1_000;
 /** Reading one key costs about as much as counting this many keys. */
 const countsPerRead = 16;
@@ -148,7 +148,10 @@ class LevelAggregator {
 }
 
 export class Tree {
-  /** `read` is the number of keys read, and `done` is the number of keys read or counted. A key that is read twice is included twice. */
+  /**
+   * Progress of the scan. `read` is the number of keys read. `done` also includes the keys that were skipped. A key that is read twice
+   * counts twice.
+   */
   readonly state = { read: 0, done: 0, total: 0, revision: 0n };
   private readonly client: KeyReader;
   private readonly plan: TreePlan;
@@ -248,8 +251,8 @@ export class Tree {
   }
 
   /**
-   * Counts the remaining keys of the innermost branch that contains the last key read, so that the scan can skip them. Returns the number
-   * of keys to skip, or 0 if reading them is cheaper.
+   * Decides whether to skip the rest of the current innermost branch, by counting its remaining keys. Returns the number of keys to skip,
+   * or 0 if reading them is cheaper.
    */
   private async skip({ path, last }: LevelAggregator, left: number): Promise<number> {
     const branch = path.at(-1);

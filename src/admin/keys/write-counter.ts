@@ -1,4 +1,4 @@
-/** Finds the most written key prefixes by counting the events of a watch on all keys. */
+/** Finds the most frequently written key prefixes by watching all keys and counting the events. */
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { isHistoryGone, type RawWatch } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
@@ -8,7 +8,7 @@ import { errorText } from "../error-text.js";
 const prefixesMax = 10_000;
 
 export interface PrefixWrites {
-  /** A prefix, or a key without a parent prefix. Undefined for the shared counter of all prefixes over the limit. */
+  /** A key prefix, or the whole key if it has no slash. Undefined for the counter that is shared by all prefixes beyond `prefixesMax`. */
   readonly prefix: Uint8Array | undefined;
   readonly writes: number;
 }

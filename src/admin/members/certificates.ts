@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { connect, type DetailedPeerCertificate } from "node:tls";
 import { type HttpTarget, secureOptions } from "./http-pages.js";
 
-/** A certificate's subject and validity period, in ms since the Unix epoch. */
+/** A certificate's subject and validity period. Times are in ms since the Unix epoch. */
 export interface Certificate {
   readonly subject: string;
   readonly fromMs: number;

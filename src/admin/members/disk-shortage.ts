@@ -1,6 +1,6 @@
 /**
- * Detects a nearly full disk from a member's status and metrics. A litecd member pauses when its disk is nearly full, which means that it
- * stops following the Raft log. etcd members and older litecd members do not report disk space.
+ * Detects a nearly full disk from a member's status and metrics. When its disk is nearly full, a litecd member pauses: it stops following
+ * the Raft log. etcd members and older litecd members do not report disk space.
  */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type DiskShortage, describeShortage, findShortage } from "../../base/disk-shortage.js";
@@ -14,8 +14,8 @@ export interface MemberReports {
 }
 
 /**
- * Returns the member's disk shortage, if any. Uses the metrics if the status is unavailable. A paused member can refuse the Status request,
- * because it cannot verify an auth token that is newer than its own state.
+ * Returns the member's disk shortage, if any. Uses the metrics if the status is unavailable. That can happen on a paused member, which
+ * cannot verify auth tokens issued after it paused.
  */
 export function getDiskShortage({ status, metrics }: MemberReports): DiskShortage | undefined {
   if (status.kind === "known") return findShortage(status.value.errors);

@@ -5,7 +5,7 @@ import type { Connection } from "../connection/connection.js";
 import { ExitCode, Failure } from "../failure.js";
 
 /**
- * Returns a copy of `connection` whose only endpoint is that of `member`, which is a name or a hex ID. Throws Failure (exit code 2) if
+ * Returns a copy of `connection` that connects only to the given member. `member` is a name or a hex ID. Throws Failure (exit code 2) if
  * there is no such member or it does not respond.
  */
 export async function connectionTo(member: string, connection: Connection, timeoutMs: number): Promise<Connection> {

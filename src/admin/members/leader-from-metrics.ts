@@ -1,6 +1,4 @@
-/**
- * Checks whether members have a leader, using their metrics. This works without a quorum, when logins fail, because metrics need no login.
- */
+/** Checks whether members have a leader, using their metrics. Logins fail without a quorum, but metrics can be read without a login. */
 import type { Fetched } from "../health/facts-and-findings.js";
 import { type HttpTarget, readPage } from "./http-pages.js";
 import { tryFetch } from "./member-reachability.js";

@@ -1,4 +1,4 @@
-/** Samples a cluster repeatedly and reports each member's load since the previous sample, from its metrics and the API. */
+/** Samples the members' metrics and status repeatedly, and reports each member's load since the previous sample. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import type { PrefixWrites, WriteCounter } from "../keys/write-counter.js";
@@ -18,7 +18,10 @@ export interface MemberLoad {
   /** The client URLs that the member advertises in the member list. */
   readonly clientUrls: readonly string[];
   readonly peerUrls: readonly string[];
-  /** "silent": the member does not respond. "unknown": it responds but refuses this user's status request. */
+  /**
+   * The member's role. "silent" means that the member does not respond. "unknown" means that it responds but refuses this user's status
+   * request.
+   */
   readonly role: "leader" | "follower" | "learner" | "silent" | "unknown";
   /** The reason why the role is "silent" or "unknown". */
   readonly problem: string | undefined;
@@ -62,7 +65,9 @@ interface Sample {
   readonly parts: readonly PrefixWrites[];
 }
 
-/** A member that takes longer than this counts as unresponsive, so that it does not delay the results of the other members. */
+/**
+ * A member that takes longer than this to respond counts as unresponsive. The limit keeps one slow member from delaying the whole sample.
+ */
 const responseTimeoutMs = 2_000;
 
 export class LoadSampler {

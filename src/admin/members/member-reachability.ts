@@ -38,7 +38,7 @@ export async function tryFetch<T>(call: Promise<T>): Promise<Fetched<T>> {
   }
 }
 
-/** Returns the cause of a timeout as the client reports it, or else the server's error text. */
+/** For a timeout, returns the underlying cause, such as a refused connection. Otherwise returns the error text. */
 function describeError(error: unknown): string {
   const cause = deadlineCause(error)?.replace(/^\S+: (?=\S)/, "");
   return cause ?? errorText(error);
@@ -51,15 +51,15 @@ export interface Probe {
 }
 
 /**
- * If a call takes longer than this, a second connection is opened to diagnose the endpoint. It is not opened right away, because TLS
- * servers log a warning about it.
+ * If a call takes longer than this, a second connection is opened to diagnose the endpoint. Faster calls skip this diagnosis, because the
+ * extra connection makes TLS servers log a warning.
  */
 const fastResponseMs = 250;
 
 /**
- * Retries a call as the client does, but not after a "no leader" error. A member that is paused for lack of disk space returns that error
- * immediately, for a linearizable read or for an auth token that is newer than its state. Retrying until the deadline would make the member
- * look unreachable.
+ * Retries a call on transient errors, except "no leader". A member that is paused for lack of disk space returns "no leader" immediately,
+ * both for linearizable reads and for auth tokens issued after it paused. Retrying until the deadline would make that member look
+ * unreachable.
  */
 async function retryUnlessNoLeader<T>(
   options: CallOptions & { readonly timeoutMs: number },
@@ -120,7 +120,8 @@ export async function surveyMembers(probe: Probe): Promise<Survey> {
   const { endpoint: first, members } = await firstList(lists);
   // A gRPC proxy returns a list of proxies, which have no member IDs. Treating them as members would wrongly report a lost quorum.
   if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
-    const help = 'Use a member as the endpoint, or start litecd grpc-proxy with --advertise-client-url "".';
+    const help =
+      "Set --endpoints to the address of a member, or start 'litecd grpc-proxy' with --advertise-client-url \"\".";
     throw new Failure(ExitCode.Error, `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
   }
   const allLists = Promise.all(lists);
@@ -196,7 +197,10 @@ function failureReason(result: Fetched<unknown>): string | undefined {
   return result.kind === "unknown" ? result.why : undefined;
 }
 
-/** Fetches the status and verifies the member ID. If all members advertise `localhost`, a different member may respond. */
+/**
+ * Fetches the status and checks that it comes from the expected member. A different member may respond, for example if all members
+ * advertise `localhost`.
+ */
 async function statusAt(probe: Probe, endpoint: string, memberId: bigint): Promise<Fetched<StatusResponse>> {
   const result = await callEndpoint(probe, endpoint, (options) =>
     probe.cluster.client.raw.maintenance.status({}, options),

@@ -62,6 +62,6 @@ export class Metrics {
 export interface Observations {
   readonly count: number;
   readonly above: number;
-  /** The bucket bound that `above` refers to, in the histogram's unit. */
+  /** The threshold used for `above`: the upper bound of a bucket, in the histogram's unit. */
   readonly bound: number;
 }

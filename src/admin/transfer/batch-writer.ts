@@ -17,7 +17,7 @@ export interface Entry {
 /** How to handle a key that already exists with a different value or lease. */
 export type Existing = "refuse" | "skip" | "overwrite";
 
-/** The result for one key. "conflict" means that the key exists and differs, and `Existing` is "refuse". */
+/** The result for one key. "conflict" means that the key exists with a different value or lease, and the `Existing` policy is "refuse". */
 export type WriteOutcome = "written" | "unchanged" | "replaced" | "kept" | "conflict";
 
 /** The outcome for a key, role or user that exists at the destination and differs. */
@@ -27,12 +27,12 @@ export const outcomeIfDifferent: Readonly<Record<Existing, WriteOutcome>> = {
   overwrite: "replaced",
 };
 
-/** Maximum attempts at a batch whose keys another client keeps changing. */
+/** Maximum attempts to write a batch while another client keeps changing its keys. */
 const attemptsMax = 100;
 
 /**
- * Writes a batch of keys in a transaction that compares each key with its observed state. A concurrent write is therefore never overwritten
- * unnoticed, and resending a batch is idempotent.
+ * Writes a batch of keys in a transaction that compares each key with its observed state. The compares detect concurrent writes and make it
+ * safe to resend a batch.
  */
 export class BatchWriter {
   private readonly cluster: ClusterCalls;
@@ -51,7 +51,8 @@ export class BatchWriter {
 
   /**
    * Writes the entries that differ from the destination. Uses one transaction, and splits the batch if the server rejects it as too large.
-   * If an entry conflicts, its transaction writes nothing, and the outcome of each unwritten entry is undefined. Propagates RPC errors.
+   * If an entry conflicts, nothing in that transaction is written. The outcome is then undefined for the entries that still need to be
+   * written. Propagates RPC errors.
    */
   async write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     try {
@@ -66,8 +67,8 @@ export class BatchWriter {
   }
 
   /**
-   * Writes the entries in one transaction. Most keys are new, so the first attempt assumes that no key exists. If a compare fails, the
-   * transaction returns the current keys for the next attempt.
+   * Writes the entries in one transaction. Most keys are new, so the first attempt assumes that none of the keys exist. If a compare fails,
+   * the failure branch reads the current key-value pairs for the next attempt.
    */
   private async writeWithRetries(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
     let seen: readonly (KeyValue | undefined)[] = entries.map(() => undefined);
@@ -96,8 +97,8 @@ export class BatchWriter {
   }
 
   /**
-   * Writes a value that is so large that a compare does not fit in the same request. Reads the key and then puts it, so a concurrent change
-   * between the two requests is overwritten.
+   * Writes a value that is too large to fit in one request together with a compare. Reads the key and then puts it in a second request. A
+   * concurrent change between the two requests is overwritten.
    */
   private async putWithoutCompare(entry: Entry): Promise<WriteOutcome> {
     const [seen] = await this.read([entry]);

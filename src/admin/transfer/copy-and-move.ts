@@ -13,7 +13,7 @@ import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 
 export interface Relocation {
   readonly kind: "copy" | "move";
-  /** "key" selects only the key that equals `move.prefix`. "prefix" selects all keys that start with it. */
+  /** "key" selects only the key that equals `move.prefix`. "prefix" selects all keys that start with `move.prefix`. */
   readonly range: "key" | "prefix";
   readonly move: PrefixMapping;
   /** How to handle keys that exist at the destination and differ. */
@@ -23,7 +23,7 @@ export interface Relocation {
   readonly mode: "dry-run" | "write";
 }
 
-/** An entry to write at the destination, together with the source key that it comes from and that key's mod revision. */
+/** An entry to write at the destination. `from` is its source key, and `modRevision` is the mod revision of that source key. */
 interface SourceEntry extends Entry {
   readonly from: Uint8Array;
   readonly modRevision: bigint;
@@ -39,7 +39,7 @@ const keysInBatch = { copy: 128, move: 64 } as const;
 /** Maximum batch size. It is 0.5 MiB below a server's default request size limit, as a safety margin. */
 const batchBytesMax = 1024 * 1024;
 const entryBytes = 64;
-/** Maximum attempts at a batch whose keys another client keeps changing. */
+/** Maximum attempts to move a batch while another client keeps changing its keys. */
 const attemptsMax = 100;
 
 /** The source cluster and the destination cluster. They differ only for a copy to another cluster. */
@@ -103,7 +103,7 @@ export class RelocationRun implements Disposable {
   }
 
   /**
-   * Replaces source lease IDs with destination lease IDs. A key whose lease has ended since the key was read is dropped and counted as
+   * Replaces source lease IDs with destination lease IDs. If a key's lease ended after the key was read, the key is dropped and counted as
    * "gone".
    */
   private async withLeases(batch: readonly SourceEntry[], leases: LeaseImporter): Promise<readonly SourceEntry[]> {
@@ -174,8 +174,8 @@ export class RelocationRun implements Disposable {
   }
 
   /**
-   * Moves a value that is so large that the compares and the delete do not fit in the same request. Puts the new key first, and deletes the
-   * old key in a second request.
+   * Moves a value that is too large to fit in one request together with the compares and the delete. Puts the new key first, and deletes
+   * the old key in a second request.
    */
   private async moveInSteps(entry: SourceEntry): Promise<Outcome | undefined> {
     const { from, key, modRevision } = entry;
@@ -195,7 +195,10 @@ export class RelocationRun implements Disposable {
 
 type Pair = KeyValue<Uint8Array>;
 
-/** The source entry to move, or undefined if its key was deleted, and the current key-value pair at the destination. */
+/**
+ * The state of one key during a move. `entry` is undefined if the source key was deleted. `there` is the current key-value pair at the
+ * destination.
+ */
 interface MoveState {
   readonly entry: SourceEntry | undefined;
   readonly there: Pair | undefined;
@@ -241,7 +244,8 @@ async function keyNotFoundFailure(cluster: ClusterCalls, key: Uint8Array): Promi
 }
 
 /**
- * Returns the destination key. Throws Failure (exit code 1) if that key is empty, or if it is under the source prefix in the same cluster.
+ * Returns the destination key. Throws Failure (exit code 1) if the destination key is empty. Within one cluster, also throws if the
+ * destination key starts with the source prefix.
  */
 function checkedDestination({ range, move }: Relocation, key: Uint8Array, isCrossCluster: boolean): Uint8Array {
   const destKey = destinationKey(move, key) ?? key;

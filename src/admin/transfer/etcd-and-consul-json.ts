@@ -7,8 +7,8 @@ import { type ExportRecord, fieldName, isBase64, type JsonFields, type KeyRecord
 export type Container = "line" | "array" | "kvs";
 
 /**
- * Whether the object is a key in etcd's JSON format, with key and value in base64. A line of a litectl export has the same field names but
- * holds text, and is recognized by its field order. Throws InputError if the format is ambiguous.
+ * Whether the object is a key in etcd's JSON format, where the key and value are base64. A line of a litectl export has the same field
+ * names but holds plain text. The order of the fields distinguishes the two formats. Throws InputError if the format is ambiguous.
  */
 export function isEtcdKey(members: JsonFields, container: Container): boolean {
   if (container === "kvs") return true;
@@ -18,8 +18,8 @@ export function isEtcdKey(members: JsonFields, container: Container): boolean {
   if (/^key,value,(?:lease,)?create_revision,/.test(Object.keys(members).join())) return false;
   if (container === "array") return true;
   throw new InputError(
-    "could be plain text or etcd's base64 format: import the complete output of get -w json, " +
-      "or remove mod_revision if the line is plain text",
+    "could be plain text or etcd's base64 format: import the complete output of 'get -w json', " +
+      'or remove the "mod_revision" field if the line is plain text',
   );
 }
 
@@ -29,8 +29,9 @@ export function isEtcdKey(members: JsonFields, container: Container): boolean {
  */
 export function etcdKey(members: JsonFields, text: string): KeyRecord {
   const { key, value = "" } = members;
-  if (!isBase64(key) || key === "") throw new InputError("has no base64 key, which etcd's JSON format requires");
-  if (!isBase64(value)) throw new InputError("has a value that is not base64, which etcd's JSON format requires");
+  if (!isBase64(key) || key === "")
+    throw new InputError('has no base64 "key" field, which etcd\'s JSON format requires');
+  if (!isBase64(value)) throw new InputError("has a value that is not base64, but etcd's JSON format requires base64");
   const [, lease] = /"lease"\s*:\s*"?(-?\d+)"?\s*[,}]/.exec(text) ?? [];
   if (lease === undefined && "lease" in members) throw new InputError("has a lease that is not a decimal ID");
   return {
@@ -52,8 +53,8 @@ function readNumber(members: JsonFields, name: string): number {
 }
 
 /**
- * Whether the object is an entry of `consul kv export`, which writes an array. Throws InputError for an object on its own line whose value
- * could be either base64 or text.
+ * Whether the object is an entry from `consul kv export`, whose output is an array. Throws InputError if the object is on its own line and
+ * its value could be either base64 or text.
  */
 export function isConsulKey(members: JsonFields, container: Container): boolean {
   if (container === "kvs" || !("key" in members && "flags" in members) || "value_base64" in members) return false;
@@ -61,8 +62,8 @@ export function isConsulKey(members: JsonFields, container: Container): boolean 
   const { value } = members;
   if (value === "" || !isBase64(value)) return false;
   throw new InputError(
-    "could be text or a consul kv export entry with a base64 value: import Consul's complete array, " +
-      "or remove flags if it is text",
+    "could be plain text or a base64 entry from 'consul kv export': import Consul's complete array, " +
+      'or remove the "flags" field if the line is plain text',
   );
 }
 
@@ -71,12 +72,15 @@ const isZero = (flags: unknown): boolean => flags === 0 || flags === "0";
 /** Converts an entry of `consul kv export` (text key, base64 value) to the fields of an export line. */
 export function fromConsul({ flags, value, namespace, partition, ...others }: JsonFields): JsonFields {
   if (!isZero(flags))
-    throw new InputError("has Consul flags other than 0, which etcd cannot store: set them to 0 to import it");
+    throw new InputError('has non-zero Consul flags, which etcd cannot store: set "flags" to 0 to import the key');
   if (![namespace, partition].every((name) => name === undefined || name === "" || name === "default")) {
-    throw new InputError("is in a Consul namespace or partition, which etcd does not have: move the name into the key");
+    throw new InputError(
+      "is in a Consul namespace or partition, which etcd does not support: make that name part of the key instead",
+    );
   }
   if (value === undefined) throw new InputError('has no value: write an empty value as "value": ""');
-  if (!isBase64(value)) throw new InputError("has flags, as in consul kv export, but its value is not base64");
+  if (!isBase64(value))
+    throw new InputError("has a \"flags\" field like an entry from 'consul kv export', but its value is not base64");
   return { ...others, value_base64: value };
 }
 
@@ -107,7 +111,7 @@ const meaningfulWord = new RegExp(
   `^(?:is|key|value)?(?:${meaningfulWords})(?:id|at|in|ms|secs?|seconds|time|\\d+)?$`,
   "i",
 );
-/** Names that are unsafe to ignore only if they are the entire field name. */
+/** Field names that are unsafe to ignore. Unlike `meaningfulWords`, these words must match the entire field name. */
 const meaningfulName = /^(?:type|op|action|dir|nodes|flags|hex|gzip|keys?|values?)$/i;
 /** Word boundaries in snake_case, kebab-case, camelCase and names like TTLSeconds. */
 const wordBreak = /[^A-Za-z\d]+|(?<=[a-z\d])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})/;
@@ -122,7 +126,10 @@ function isMeaningful(name: string, value: unknown): boolean {
   return meaningfulName.test(name) || name.split(wordBreak).some((word) => meaningfulWord.test(word));
 }
 
-/** Whether the text looks like a value from etcd's or Consul's JSON: base64 that has padding or decodes to printable text. */
+/**
+ * Whether the text looks like a base64 value from etcd's or Consul's JSON. It must be valid base64, and must either end in padding or
+ * decode to printable text.
+ */
 export function looksEncoded(text: unknown): boolean {
   if (!isBase64(text)) return false;
   if (text.endsWith("=")) return true;
@@ -136,6 +143,6 @@ export function ignoredFields(members: JsonFields, kind: ExportRecord["kind"]): 
   const refused = unknown.find((name) => isMeaningful(name, members[name]));
   if (refused === undefined) return unknown;
   throw new InputError(
-    `has the field ${fieldName(refused)}, whose meaning would be lost on import: convert or remove it`,
+    `has the field ${fieldName(refused)}, which cannot be imported or safely ignored: convert or remove the field`,
   );
 }

@@ -1,7 +1,7 @@
 /**
- * The export file format. Each line is a JSON object, and each kind of line has a field that no other kind has. Bytes that are valid text
- * are written as text. Other bytes are written as base64, in a field whose name ends in `_base64`. The first and last lines describe the
- * export, so that a reader can detect truncation and edits.
+ * The export file format. Each line is a JSON object, and each kind of line is identified by a field that is unique to it. Bytes that are
+ * valid text are written as text. Other bytes are written as base64, in a field whose name ends in `_base64`. The first and last lines
+ * describe the export, so that a reader can detect truncation and edits.
  */
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import { leaseId } from "../../base/format-numbers.js";
@@ -9,9 +9,11 @@ import { goQuote, InputError, parseInteger } from "../../base/go-formats.js";
 import { bytesMember } from "../values/report-json.js";
 
 /**
- * The format name and version in the header. The hash in the last line covers the exact output of `formatRecord`, so any change to that
- * output needs a new version. Version 2 adds each key's modification time and user. An export that omits these two fields uses version 1,
- * which older litectl versions can read.
+ * The format name and version in the header. Any change to the output of `formatRecord` needs a new version, because the hash in the last
+ * line covers that exact output.
+ *
+ * Version 2 adds each key's modification time and user. An export that omits these two fields uses version 1, which older litectl versions
+ * can read.
  */
 const formatName = "litectl-export";
 const formatVersions = { plain: 1, withTimes: 2 } as const;
@@ -77,12 +79,12 @@ export interface UserRecord {
   readonly name: string;
   readonly roles: readonly string[];
 }
-/** The last line. An export without it is truncated. */
+/** The last line. If this line is missing, the export was truncated. */
 export interface EndRecord {
   readonly kind: "end";
   readonly keys: number;
   readonly leases: number;
-  /** SHA-256 of all preceding lines in hex, computed over the output of `formatRecord`. */
+  /** The SHA-256 hash, in hex, of all preceding lines as formatted by `formatRecord`. */
   readonly sha256: string;
 }
 /** The records between the first and last lines. */
@@ -154,12 +156,14 @@ export function recordFromFields(members: JsonFields): ExportRecord {
     const [keys, leases] = [readCount(members, "keys"), readCount(members, "leases")];
     return { kind: "end", keys, leases, sha256: readText(members, "sha256") };
   }
-  throw new InputError("is not an export record: it has none of the fields key, lease_id, role, user, format and end");
+  throw new InputError(
+    'is not an export record: expected a "key", "lease_id", "role", "user", "format" or "end" field',
+  );
 }
 
 export function parseFields(
   line: string,
-  notJson = "is not valid JSON: each line must be one object, as written by jq -c",
+  notJson = "is not valid JSON: each line must be one object, as written by 'jq -c'",
 ): JsonFields {
   let value: unknown;
   try {
@@ -219,7 +223,7 @@ function keyRecord(members: JsonFields): KeyRecord {
 function parsePermission(value: unknown): PermissionRecord {
   const members: JsonFields = { ...(typeof value === "object" ? value : undefined) };
   const permission = permissionKinds.find((kind) => kind === members["permission"]);
-  if (permission === undefined) throw new InputError("has a permission that is not read, write or readwrite");
+  if (permission === undefined) throw new InputError('has a permission type other than "read", "write" or "readwrite"');
   const unknown = Object.keys(members).find((name) => !/^(?:permission|(?:key|range_end)(?:_base64)?)$/.test(name));
   if (unknown !== undefined) throw new InputError(`has a permission with the unknown field ${fieldName(unknown)}`);
   const [key, rangeEnd] = [readBytes(members, "key"), readBytes(members, "range_end")];

@@ -18,7 +18,7 @@ interface ExportPlan {
   readonly withTimes: boolean;
 }
 
-/** The progress of an export, and finally its totals. */
+/** The progress of an export. When the export finishes, these are its totals. */
 export interface ExportState {
   keys: number;
   leases: number;
@@ -64,8 +64,8 @@ export class Export {
   }
 
   /**
-   * Fixes the export's revision and writes the header. Returns the IDs of all leases if all keys are exported at the current revision, and
-   * an empty list otherwise.
+   * Chooses the export's revision and writes the header. If all keys are exported at the current revision, returns the IDs of all leases.
+   * Otherwise returns an empty list.
    */
   private async begin(): Promise<readonly bigint[]> {
     const { prefix, revision, withTimes } = this.plan;
@@ -103,7 +103,7 @@ export class Export {
   private async fetchTimestamps(kvs: readonly KeyValue<Uint8Array>[]): Promise<ReadonlyMap<bigint, Moment>> {
     const { client } = this.cluster;
     const revisions = kvs.map(({ modRevision }) => modRevision);
-    // The request needs a key range that the user can read. The range from this page's first key to its last key qualifies.
+    // The request needs a key range that the user can read, so use the range from this page's first key to its last key.
     const [first, last] = [kvs[0]?.keyBytes ?? "", kvs.at(-1)?.keyBytes ?? new Uint8Array()];
     const range = { from: first, to: Buffer.concat([last, Uint8Array.of(0)]) };
     return await client.moments(range, revisions, this.cluster.longDeadline()).catch((error: unknown) => {

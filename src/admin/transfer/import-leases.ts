@@ -5,8 +5,11 @@ import type { ClusterCalls } from "../connected-cluster.js";
 import type { LeaseRecord } from "./export-format.js";
 
 /**
- * The TTL that a lease gets at the destination. "granted": its original TTL, for a holder that keeps renewing it. "remaining": the time
- * that was left at export. "none": keys are imported without leases.
+ * The TTL that a lease gets at the destination:
+ *
+ * - "granted": its original TTL. This suits a lease whose holder keeps renewing it.
+ * - "remaining": the time that was left when the lease was exported.
+ * - "none": no lease is granted, and keys are imported without leases.
  */
 export type LeaseTime = "granted" | "remaining" | "none";
 
@@ -31,8 +34,8 @@ interface LeaseImportOptions {
 }
 
 /**
- * Maps source leases to destination leases. A lease keeps its ID if that ID is free at the destination. It also keeps its ID if the
- * destination has a lease with the same ID and TTL, which is assumed to come from an earlier import.
+ * Maps source leases to destination leases. A lease keeps its ID if that ID is free at the destination. If the destination has a lease with
+ * the same ID and TTL, that lease is assumed to come from an earlier import and is reused. Otherwise the lease gets a new ID.
  */
 export class LeaseImporter implements Disposable {
   private readonly cluster: ClusterCalls;

@@ -32,7 +32,10 @@ const lineFeed = 0x0a;
 const ignoredMax = 5;
 
 export interface ReadOptions {
-  /** "skip" accepts an export that was filtered or edited. The export's end record (its last line) is still required. */
+  /**
+   * Whether to verify the export's hash and counts. "skip" accepts a filtered or edited export, but still requires its end record (last
+   * line).
+   */
   readonly hash: "check" | "skip";
   readonly lineBytesMax?: number;
   /** Called after the whole input has been read without errors. */
@@ -40,7 +43,10 @@ export interface ReadOptions {
 }
 
 export interface Findings {
-  /** Describes how the export differs from what its end record declares. Undefined if it does not differ or has no end record. */
+  /**
+   * Describes a mismatch between the export and the counts or hash in its end record. For an etcd response, describes a mismatch with its
+   * `count`. Undefined if there is no mismatch.
+   */
   readonly edit: string | undefined;
   /** Whether the keys are in strictly ascending byte order, which rules out duplicates. */
   readonly isInOrder: boolean;
@@ -55,8 +61,8 @@ export interface Numbered<T> {
 }
 
 /**
- * Yields the content records of the input, which can be an export, hand-written JSON lines, or etcd's JSON output, in any common text
- * encoding. Throws Failure (exit code 3) for an invalid line, and at the end if the export is truncated.
+ * Yields the content records of the input. The input can be an export, hand-written JSON lines, or etcd's JSON output, in any common text
+ * encoding. Throws Failure (exit code 3) if a line is invalid or the export is truncated.
  */
 export async function* readExport(
   chunks: AsyncIterable<Uint8Array>,
@@ -96,8 +102,8 @@ async function detectFormat(
 }
 
 /**
- * Yields the records of a JSON document: the output of `etcdctl get -w json` or of the JSON gateway, or an export that was converted to an
- * array.
+ * Yields the records of a JSON document. The document can be the output of `etcdctl get -w json`, a response from the JSON gateway, or an
+ * export that was converted to an array.
  */
 async function* documentRecords(
   chunks: AsyncIterable<Uint8Array>,
@@ -147,15 +153,22 @@ class ExportReader {
   /** Set if the number of keys in an etcd response differs from its `count`. */
   documentEdit: string | undefined;
   private readonly ignored = new Set<string>();
-  /** Counts the keys in etcd's base64 format, and the text keys that have a `mod_revision`. An input must not contain both. */
+  /**
+   * The number of keys seen in each format. `etcd` counts base64 keys, and `text` counts plain-text keys that have a `mod_revision`. An
+   * input must not mix the two formats.
+   */
   private readonly forms = { etcd: 0, text: 0 };
   /** Whether all text values so far look like base64. Undefined before the first value. */
   private isAllEncoded: boolean | undefined;
-  /** State of the current JSON document: its index, the line of its first key in etcd's format, and whether any such key has a value. */
+  /**
+   * State of the current JSON document. `document` is its index in the input. `line` is the line of its first key in etcd's format.
+   * `hasValue` is set once any key in etcd's format has a value.
+   */
   private response: { readonly document: number; line?: number; hasValue?: true } = { document: 0 };
   private readonly hashMode: ReadOptions["hash"];
   /**
-   * Hashes the lines as formatted by `formatRecord` rather than the raw input, because an editor may have changed whitespace and line endings.
+   * The hash of the lines as formatted by `formatRecord`. The raw input is not hashed, because an editor may have changed whitespace and
+   * line endings.
    */
   private readonly hash = createHash("sha256");
   private readonly found = { keys: 0, leases: 0 };
@@ -209,7 +222,9 @@ class ExportReader {
     if (isEtcd) this.response.line ??= this.line;
     if (isEtcd && "value" in members) this.response.hasValue = true;
     if (this.forms.etcd > 0 && this.forms.text > 0) {
-      throw new InputError("mixes base64 keys with text keys: remove mod_revision from all of them if they are text");
+      throw new InputError(
+        'mixes base64 keys with plain-text keys: if all keys are plain text, remove their "mod_revision" fields',
+      );
     }
     return record;
   }
@@ -253,20 +268,20 @@ class ExportReader {
     const warnings = [
       this.ignored.size > 0 && `unknown fields are not imported: ${[...this.ignored].map(fieldName).join(", ")}`,
       this.isAllEncoded === true &&
-        "every value looks like base64 but is imported as text: to decode the fields, rename them to value_base64 and key_base64",
+        'every value looks like base64 but is imported as text: to decode the data, rename "value" to "value_base64" and "key" to "key_base64"',
     ];
     return warnings.filter(Boolean).join("; ") || undefined;
   }
 
   /**
-   * Throws if the current etcd response looks like the output of a keys-only read. etcd omits empty values, so this applies only if no key
-   * in the response has a value.
+   * Throws if the current etcd response looks like the output of a keys-only read. etcd also omits empty values, so this throws only if
+   * every value in the response is missing.
    */
   private checkValues(): void {
     const { line, hasValue } = this.response;
     if (line === undefined || hasValue) return;
     throw invalidExport(
-      `the response at line ${line} has no values, like the output of get --keys-only. If its values are really empty, convert the input with: jq -c '.kvs[] | {key_base64: .key, value_base64: (.value // "")}'`,
+      `the response at line ${line} has no values, like the output of 'get --keys-only'. If its values are really empty, convert the input with: jq -c '.kvs[] | {key_base64: .key, value_base64: (.value // "")}'`,
     );
   }
 

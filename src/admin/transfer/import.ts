@@ -25,7 +25,7 @@ export interface ImportPlan {
 export interface ImportCounts extends Record<WriteOutcome, number> {
   /** Keys skipped because their leases had ended. */
   expired: number;
-  /** Number of users and roles that match the export after the import. */
+  /** Number of users and roles that were written or were already up to date. */
   auth: number;
 }
 
@@ -182,7 +182,7 @@ export class Import implements Disposable {
       return;
     }
     const name = Buffer.from(key).toString("latin1");
-    if (this.pendingKeys.has(name)) await this.drain(); // a repeated key must be written after its earlier line
+    if (this.pendingKeys.has(name)) await this.drain(); // write duplicate keys in input order
     this.pendingKeys.add(name);
     const { value } = record;
     const sizeBytes = key.length * keyOccurrences + value.length + entryBytes;

@@ -1,6 +1,7 @@
 /**
- * A streaming parser for JSON documents that contain keys. It accepts the output of `etcdctl get -w json` or of the JSON gateway, compact
- * or indented, and a top-level array of keys. A document can be as large as the store, so it is read key by key.
+ * A streaming parser for JSON documents that contain keys. It accepts the output of `etcdctl get -w json`, a response from the JSON
+ * gateway, or a top-level array of keys. The JSON may be compact or indented. A document can be as large as the store, so it is read key by
+ * key.
  */
 
 import { formatCount } from "../../base/format-numbers.js";
@@ -36,7 +37,8 @@ const envelopeBytesMax = 64 * 1024;
 
 /**
  * Extracts the objects from each document's key list, which is either the top-level array or the "kvs" field. Also validates the JSON
- * around the list. The methods throw InputError. Unlike those of `parseRecord`, the messages need no line number prepended.
+ * around the list. The methods throw InputError. The messages are complete, so callers must not prepend a line number as they do for
+ * `parseRecord`.
  */
 export class ItemReader {
   /** Set if the number of keys in a response differs from its `count`. */
@@ -56,7 +58,10 @@ export class ItemReader {
   /** The bytes of the current document without the content of its key list. `items` counts the objects in that list. */
   private envelope: number[] = [];
   private items = 0;
-  /** Number of keys that the previous response omitted because of a limit. The next response must then be the page that continues it. */
+  /**
+   * Number of keys that the previous response omitted because of a limit. If set, the next response must be the next page of the same
+   * range.
+   */
   private missing: number | undefined;
   private readonly bytesMax: number;
 
@@ -65,8 +70,8 @@ export class ItemReader {
   }
 
   /**
-   * Yields the objects that end in this chunk. Each object is yielded before parsing continues, so that the first error in the input is
-   * reported regardless of chunk boundaries.
+   * Yields the objects that end in this chunk. Each object is yielded before parsing continues. This ensures that the earliest error in the
+   * input is the one reported, regardless of chunk boundaries.
    */
   *take(chunk: Uint8Array): Generator<Item> {
     let start = this.held.length > 0 ? 0 : -1;
@@ -107,7 +112,7 @@ export class ItemReader {
     // Concatenated files may have a byte order mark between them.
     if (this.depth === 0 && [0xef, 0xbb, 0xbf].includes(byte)) return false;
     if (this.depth === 0 && byte !== openBrace && byte !== openBracket) throw this.lineError("has text after the JSON");
-    if (this.envelope.push(byte) > envelopeBytesMax) throw this.lineError("has too much data outside of kvs");
+    if (this.envelope.push(byte) > envelopeBytesMax) throw this.lineError('has too much data outside the "kvs" field');
     return false;
   }
 
@@ -141,12 +146,12 @@ export class ItemReader {
     this.document++;
     const [unknown] = Object.keys(others);
     if (unknown !== undefined)
-      throw this.lineError(`has the field ${fieldName(unknown)}, which the output of get -w json does not have`);
-    if (!Array.isArray(kvs ?? [])) throw this.lineError("has a kvs field that is not an array");
+      throw this.lineError(`has the field ${fieldName(unknown)}, which does not appear in the output of 'get -w json'`);
+    if (!Array.isArray(kvs ?? [])) throw this.lineError('has a "kvs" field that is not an array');
     const count = Number(given ?? items);
     if (this.missing !== undefined && count !== this.missing) throw incompleteResponseError();
     if (items === 0 && count > 0)
-      throw new InputError("it has a count but no keys, like the output of get --count-only");
+      throw new InputError("it has a count but no keys, like the output of 'get --count-only'");
     this.missing = more === true ? count - items : undefined;
     if (more !== true && count !== items) this.edit ??= `it has ${formatCount(items, "key")} instead of ${count}`;
   }
@@ -167,6 +172,6 @@ export class ItemReader {
 
 function incompleteResponseError(): InputError {
   return new InputError(
-    'it contains only some of the keys ("more" is true): run get without --limit, or extract these keys with jq .kvs',
+    "it contains only some of the keys (\"more\" is true): run 'get' without --limit, or extract these keys with 'jq .kvs'",
   );
 }

@@ -12,7 +12,7 @@ import {
   type UserRecord,
 } from "./export-format.js";
 
-/** The root role has all permissions, and servers refuse to change them. */
+/** The root role has all permissions, and servers refuse to change its permissions. */
 const rootRole = "root";
 
 const passwordBytes = 32;
@@ -31,8 +31,8 @@ export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecor
 }
 
 /**
- * Keeps the destination's roles and users in sync with the source. Each run copies them all, and deletes those that an earlier run copied
- * but the source no longer has.
+ * Keeps the destination's roles and users in sync with the source. Each run copies all roles and users. If an earlier run copied a role or
+ * user that the source no longer has, it is deleted from the destination.
  */
 export class AuthMirror {
   private readonly source: ClusterCalls;
@@ -50,7 +50,7 @@ export class AuthMirror {
     return { roles: this.copied.role.size, users: this.copied.user.size };
   }
 
-  /** Users that did not exist at the destination, and so got a random password. */
+  /** The users that this mirror created at the destination. They have random passwords, because passwords cannot be copied. */
   get newUsers(): readonly string[] {
     return [...this.created].filter((name) => this.copied.user.has(name));
   }

@@ -55,7 +55,8 @@ function decodeUtf8(value: Uint8Array): string {
   return Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
 }
 
-// Control characters that indicate binary data: all except 0x07 to 0x0d and ESC, which occur in text and in terminal escape sequences.
+// Matches control characters that indicate binary data. 0x07 to 0x0d and ESC are excluded, because they occur in text and in terminal
+// escape sequences.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
 const binary = /[\u0000-\u0006\u000e-\u001a\u001c-\u001f]/;
 
@@ -81,7 +82,7 @@ function isGzip(value: Uint8Array): boolean {
   return value[0] === 0x1f && value[1] === 0x8b && value[2] === 0x08;
 }
 
-/** Maximum decompressed size. A value of 1.5 MiB, etcd's limit, could expand a thousandfold. */
+/** Maximum decompressed size. Without a limit, a 1.5 MiB value (etcd's default maximum) could expand to over 1 GiB. */
 const decompressedBytesMax = 64 * 1024 * 1024;
 
 function decompress({ key, value }: Pair): Uint8Array {

@@ -60,7 +60,7 @@ export interface KubernetesObject {
   /** Empty for objects without a namespace. */
   readonly namespace: string;
   readonly name: string;
-  /** The encoded object: usually protobuf, otherwise JSON. */
+  /** The encoded object. It is usually protobuf, but can be JSON. */
   readonly raw: Uint8Array;
 }
 
@@ -87,7 +87,7 @@ function textIn(fields: readonly Field[] | undefined, number: number): string {
   return Buffer.from(bytesIn(fields, number)).toString();
 }
 
-/** Converts the object for `reportText`. Omits `managedFields`, as kubectl does. */
+/** Converts the object to the data that `reportText` prints. Omits `managedFields`, as kubectl does. */
 export function objectData({ apiVersion, kind, raw }: KubernetesObject): ReportData {
   const fields = parseProtobufFields(raw) ?? [];
   const metadata = parseProtobufFields(bytesIn(fields, 1)) ?? [];
@@ -164,7 +164,8 @@ function messageData(fields: readonly Field[], depth: number): ReportData {
 
 /**
  * Guesses whether bytes are a string or a message, since the wire format does not distinguish them. Falls back to base64. Text that starts
- * with a control character is tried as a message first, because the tag of a string in field 1 is 0x0a, a line feed.
+ * with a control character is parsed as a message first. Many messages start with 0x0a, which is both a line feed and the tag of a string
+ * in field 1.
  */
 function decodeField(value: Field["value"], depth: number): Datum {
   if (typeof value === "bigint") return BigInt.asIntN(64, value);
