@@ -43,7 +43,10 @@ export interface EtcdClient extends Kv, AsyncDisposable {
   readonly auth: AuthAdmin;
   /** Lists, adds, promotes and removes cluster members. */
   readonly cluster: Cluster;
-  /** Status, hashes, snapshots and defragmentation of a member, and cluster-wide alarms, leadership transfer and downgrades. */
+  /**
+   * Provides per-member operations (status, hashes, snapshots, defragmentation) and cluster-wide ones (alarms, leadership transfer,
+   * downgrades).
+   */
   readonly maintenance: Maintenance;
   /** The raw etcd RPCs, with this client's routing, authentication and deadlines. */
   readonly raw: RawClient;
@@ -64,8 +67,8 @@ export interface EtcdClient extends Kv, AsyncDisposable {
   /** Connects and resolves with information about the cluster once a member has responded. */
   ready(options?: CallOptions): Promise<ClusterInfo>;
   /**
-   * Yields the client's status events from this point on, until the client closes or the signal aborts. Up to 256 events are buffered for a
-   * slow consumer, after which the oldest are dropped. Calling this method does not open a connection.
+   * Yields the client's status events from the time of the call until the client closes or the signal aborts. Up to 256 events are buffered
+   * for a slow consumer. If the buffer is full, the oldest events are dropped. Calling this method does not open a connection.
    */
   status(options?: {
     /** Ends the iteration when aborted. */
@@ -96,8 +99,8 @@ export interface Kv<V = string> {
   /** Reads a range of keys in a single response. Use `scan` if the range may be large. */
   list(range: KeyRange, options?: ListOptions): Promise<RangeResult<V>>;
   /**
-   * Iterates over a range of any size in key order, at a single revision, holding one page in memory at a time. Rejects with a
-   * CompactedError if that revision is compacted during the scan.
+   * Iterates over a range of any size in key order. All keys are read at the same revision, and only one page is held in memory at a time.
+   * Rejects with a CompactedError if that revision is compacted during the scan.
    */
   scan(range: KeyRange, options?: ScanOptions): Scan<V>;
   /** Reads the first key in the range. Resolves with undefined if the range is empty. */
@@ -142,14 +145,14 @@ export interface Kv<V = string> {
   /** Watches a range for changes, starting from the current revision or a past one. The watch starts immediately and must be closed. */
   watch(range: KeyRange, options?: WatchOptions): Watch<V>;
   /**
-   * Returns the revision that the store had at the given time. Writes made very close to `time` may have happened just after it. They are
-   * included, and the client logs a warning. The client also logs a warning if changes before `time` may be missing. Rejects with the same
+   * Returns the revision that the store had at the given time. Timestamps have limited precision, so the revision may include writes made
+   * just after `time`. The client logs a warning in that case, and also if changes before `time` may be missing. Rejects with the same
    * errors as a read with the `at` option.
    */
   revisionAt(time: Date, options?: CallOptions): Promise<bigint>;
   /**
    * Returns the timestamp and author of each given revision. The result omits revisions that changed no key in the range or have been
-   * compacted. Rejects with an UnsupportedError if the server does not record revision timestamps, as with etcd.
+   * compacted. Rejects with an UnsupportedError if the server does not record revision timestamps. etcd does not record them.
    */
   moments(
     range: KeyRange,
@@ -157,13 +160,14 @@ export interface Kv<V = string> {
     options?: CallOptions,
   ): Promise<ReadonlyMap<bigint, Moment>>;
   /**
-   * Yields the changes to a key, from the oldest that has not been compacted up to the current revision. The key does not have to exist.
-   * Each change includes its timestamp and author if the server recorded them.
+   * Yields the changes to a key, starting with the oldest uncompacted change and ending at the current revision. The key does not have to
+   * exist. Each change includes its timestamp and author if the server recorded them.
    */
   history(key: Key, options?: HistoryOptions): AsyncIterable<Change<V>>;
   /**
    * Yields a snapshot of the range and then a delta for each later change. No change between the snapshot and the first delta is missed.
-   * Each loop over the result is independent, and runs until an error occurs, the client closes or the loop is exited.
+   * The result can be iterated more than once, and each loop is independent. A loop runs until an error occurs, the client closes or the
+   * caller exits the loop.
    */
   follow(range: KeyRange, options?: FollowOptions): AsyncIterable<Snapshot<V> | Delta<V>>;
   /**

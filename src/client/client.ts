@@ -1,4 +1,4 @@
-/** `createClient`, which assembles a client from its components, and the client's shutdown. */
+/** Contains `createClient`, which assembles a client from its components, and the code that closes a client. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { logCallback } from "../base/option-names.js";
 import type { AuthAdmin, Cluster, Maintenance } from "./admin-types.js";

@@ -177,7 +177,12 @@ export class MemberSync {
     this.running = this.running.then(() =>
       this.sync().catch((cause: unknown) => {
         if (!isEtcdError(cause)) throw cause;
-        if (!closing.aborted) settings.log({ level: "warn", message: `sync: ${cause.message}`, cause });
+        if (!closing.aborted)
+          settings.log({
+            level: "warn",
+            message: `failed to sync the endpoints with the member list: ${cause.message}`,
+            cause,
+          });
       }),
     );
   }

@@ -12,7 +12,7 @@ export interface Codec<T> {
   encode(value: T): Bytes;
   /** Decodes a stored value. The codec may retain `bytes` unless `borrows` is set. */
   decode(bytes: Bytes): T;
-  /** Set to true if `decode` keeps no reference to its input, so that the client can skip a copy. Defaults to false. */
+  /** Set to true if `decode` keeps no reference to its input. The client then does not need to copy the input. Defaults to false. */
   readonly borrows?: boolean;
 }
 
@@ -94,7 +94,7 @@ export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T> {
   };
 }
 
-/** Parses JSON. The error of `JSON.parse` is not passed on, because it quotes the input and could leak a secret. */
+/** Parses JSON. Replaces any error from `JSON.parse`, because its message quotes the input and could leak a secret. */
 function parse(value: Bytes): unknown {
   try {
     return JSON.parse(strictDecoder.decode(value));

@@ -76,8 +76,8 @@ interface Update<V> {
  * Implements `Kv.update`. Waits for the client's earlier updates of the key, reads the key, and writes the result of `change` if the key is
  * still unchanged. On conflict, backs off and starts again.
  *
- * If the write's response is lost, the update fails with the outcome "unknown". Reading the key could not settle the outcome, because
- * another client may have written the same value.
+ * If the write's response is lost, the update fails with the outcome "unknown". Reading the key would not show whether the write was
+ * applied, because another client may have written the same value.
  */
 export async function update<V>(
   { calls, codec }: View<V>,
@@ -96,7 +96,8 @@ export async function update<V>(
   const stop = linkSignals(closing, given.signal);
   try {
     for (let attempts = 1; ; attempts++) {
-      // The failed transaction returned the current value, but on a busy key that value is stale after the backoff. So read the key again.
+      // Read the key on every attempt. A failed transaction does return the current value, but on a busy key that value is stale after the
+      // backoff.
       const [current] = (await readRange(calls, rangeRequest(key, {}), bounds(), "update")).kvs;
       const old = current === undefined ? undefined : toKeyValue(current, codec);
       const next = await slot.run(() => change(old?.value));
@@ -159,7 +160,7 @@ function currentEntry(opResponse: rpc.ResponseOp["response"]): StoredKey | undef
 function conflict(current: StoredKey | undefined, attempts = 1): ConflictError {
   const kv = current === undefined ? undefined : toKeyValue(current, bytes);
   if (attempts === 1) return new ConflictError("the key does not satisfy the ifRevision or ifAbsent condition", kv);
-  return new ConflictError(`the key was modified concurrently in each of ${attempts} attempts`, kv, {
+  return new ConflictError(`another write changed the key during each of the ${attempts} update attempts`, kv, {
     attempts,
     retryable: true,
   });

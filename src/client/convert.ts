@@ -39,7 +39,7 @@ export function rangeRequest(
   };
 }
 
-/** `value` comes from a codec or from the caller. Throws a TypeError if it cannot be stored. */
+/** Builds a put request. `value` comes from a codec or from the caller. Throws a TypeError if `value` cannot be stored. */
 export function putRequest(key: Key, value: Key, options: OpPutOptions): rpc.PutRequest {
   if (options.ttl !== undefined) checkTtl(options);
   const keep = options.lease === "keep";
@@ -63,7 +63,7 @@ export function deleteRequest(range: KeyRange, options: OpDeleteOptions): rpc.De
   return { ...wireRange(range), prevKv: options.previous ?? false };
 }
 
-/** Validates `ttl` up front. Its lease is granted only after the whole request has been validated. */
+/** Validates `ttl` while the request is built. The lease for `ttl` is granted later, once the whole request has been validated. */
 function checkTtl({ ttl, lease }: OpPutOptions): void {
   if (lease !== undefined) throw new TypeError("ttl and lease are mutually exclusive: a key can have only one lease");
   if (typeof ttl === "number" && Number.isSafeInteger(ttl) && ttl > 0) return;
@@ -75,7 +75,10 @@ function optionalLeaseId(lease: PutOptions["lease"]): bigint {
   return lease === undefined || lease === "keep" ? 0n : toLeaseId(lease);
 }
 
-/** Returns the lease ID. Throws a TypeError for anything but a lease or an ID, because the key would otherwise never expire. */
+/**
+ * Returns the lease ID. Throws a TypeError for anything but a lease or an ID. Without this check, the key would be written without a lease
+ * and never expire.
+ */
 function toLeaseId(lease: Lease | bigint): bigint {
   const id: unknown = typeof lease === "object" && lease !== null ? lease.id : lease;
   if (typeof id === "bigint") return id;
@@ -107,7 +110,10 @@ export function toRevision(input: RevisionInput): bigint {
   return BigInt(input);
 }
 
-/** For results inside a transaction, pass the outer response's header, because nested headers contain only a revision. */
+/**
+ * Converts a response header. For results inside a transaction, pass the outer response's header, because nested headers contain only a
+ * revision.
+ */
 export function toHeader(header: rpc.ResponseHeader | undefined): Header {
   return withJson({
     clusterId: header?.clusterId ?? 0n,
@@ -153,8 +159,9 @@ export function toKeyValue<V>(kv: wire.KeyValue, codec: Codec<V>): KeyValue<V> {
 }
 
 /**
- * The constructor of the entries that `toKeyValue` returns. Its prototype is `Object.prototype`, so entries are plain objects. Unlike an
- * object literal, a constructor makes V8 reserve space for the properties that `withJson` adds. This makes a long `list` a third faster.
+ * The constructor of the entries that `toKeyValue` returns. Entries have `Object.prototype` as their prototype, so they are plain objects.
+ * With a constructor, V8 reserves space for the properties that `withJson` adds. With an object literal, it does not. This makes a large
+ * `list` about a third faster.
  */
 function Entry<V>(this: Writable<KeyValue<V>>, kv: wire.KeyValue, bytesOfKey: Bytes, value: V): void {
   this.key = utf8.decode(bytesOfKey);
@@ -180,11 +187,12 @@ function undecodable<V>(kv: KeyValue<unknown>, cause: unknown): KeyValue<V> {
 /** Converts a count or size to a number. Throws a RangeError above 2^53, where precision would be lost. */
 export function toSafeNumber(value: bigint): number {
   const size = Number(value);
-  if (!Number.isSafeInteger(size)) throw new RangeError(`${value} is too large for a number`);
+  if (!Number.isSafeInteger(size))
+    throw new RangeError(`${value} is too large to represent exactly as a JavaScript number`);
   return size;
 }
 
-/** Formats an ID in unpadded hexadecimal, like etcdctl. For lease IDs, etcdctl also pads with zeros to 16 digits. */
+/** Formats an ID in hexadecimal without padding. This matches etcdctl, except that etcdctl pads lease IDs with zeros to 16 digits. */
 export function formatId(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }

@@ -1,5 +1,5 @@
 /**
- * Publishes client events on `node:diagnostics_channel` channels. Without subscribers, the cost per call is a flag check and no allocation.
+ * Publishes client events on `node:diagnostics_channel` channels. Without subscribers, each call only checks a flag and allocates nothing.
  * Messages never contain stored values, passwords or tokens.
  */
 import { channel, subscribe, unsubscribe } from "node:diagnostics_channel";
@@ -17,8 +17,8 @@ export interface CallFacts {
   /** "read" and "write" calls access the store. A "local" call affects only the member that receives it. */
   readonly kind: MethodFacts["kind"];
   /**
-   * The gRPC metadata sent with every attempt. A "litecd:call:start" subscriber can add entries, such as a trace context, but only
-   * synchronously in its callback.
+   * The gRPC metadata sent with every attempt. A subscriber to "litecd:call:start" can add entries, such as a trace context. It must add
+   * them before its callback returns.
    */
   readonly metadata: Record<string, string>;
 }
@@ -127,8 +127,9 @@ export interface DiagnosticsMessages {
 export type DiagnosticsChannel = keyof DiagnosticsMessages;
 
 /**
- * Subscribes to a channel, for all clients in the process, until the result is disposed. An error thrown by the listener becomes an
- * uncaught exception and does not interrupt the client. You can also subscribe directly with `node:diagnostics_channel`.
+ * Subscribes to a channel until the returned object is disposed. The listener receives events from all clients in the process. An error
+ * thrown by the listener becomes an uncaught exception and does not interrupt the client. You can also subscribe directly with
+ * `node:diagnostics_channel`.
  */
 export function observe<Name extends DiagnosticsChannel>(
   name: Name,
@@ -242,7 +243,7 @@ function toError(failure: unknown): Error {
   return failure instanceof Error ? failure : new Error(String(failure));
 }
 
-/** Measures how long a watch was disconnected, and publishes that when the watch resumes. */
+/** Measures how long a watch was disconnected, and publishes the duration when the watch resumes. */
 export class Outage {
   private sinceMs: number | undefined;
 

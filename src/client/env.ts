@@ -6,17 +6,17 @@ import type { TlsOptions } from "./transport/transport.js";
 /** Environment variables, in the shape of `process.env`. */
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Minimum keepalive ping interval. Servers close connections that ping much more often. */
+/** Minimum keepalive ping interval. A server closes the connection if a client pings much more often than this. */
 const keepAliveMsMin = 10_000;
 const keepAliveTimeoutMsDefault = 6_000;
 
 /**
  * Builds client options from the `ETCDCTL_*` environment variables:
  *
- * - Endpoints: ENDPOINTS, or DISCOVERY_SRV (which takes precedence) with DISCOVERY_SRV_NAME.
+ * - Endpoints: ENDPOINTS, or DISCOVERY_SRV with DISCOVERY_SRV_NAME. DISCOVERY_SRV takes precedence.
  * - TLS: CACERT, CERT, KEY, INSECURE_SKIP_TLS_VERIFY, INSECURE_TRANSPORT and INSECURE_DISCOVERY.
- * - Authentication: USER (`name` or `name:password`), PASSWORD (if set, all of USER is the name), and AUTH_JWT_TOKEN (which takes
- *   precedence over both).
+ * - Authentication: USER (`name` or `name:password`), PASSWORD and AUTH_JWT_TOKEN. If PASSWORD is set, USER is not split at a colon.
+ *   AUTH_JWT_TOKEN takes precedence over USER and PASSWORD.
  * - Limits: DIAL_TIMEOUT, COMMAND_TIMEOUT, KEEPALIVE_TIME, KEEPALIVE_TIMEOUT, MAX_REQUEST_BYTES and MAX_RECV_BYTES.
  *
  * As in etcdctl, an empty variable counts as unset, and so does an invalid number, duration or boolean. Unset variables use the SDK's

@@ -1,6 +1,6 @@
 /**
- * The client's errors: `EtcdError`, distinguished by `code`, and a few subclasses with extra fields. Every error reports whether the
- * request was applied (`outcome`), its endpoint and the number of attempts.
+ * The client's errors: `EtcdError`, and a few subclasses with extra fields. The `code` field identifies the kind of error. Every error also
+ * reports the endpoint, the number of attempts, and whether the request was applied (`outcome`).
  */
 import { Code, type StatusName, status } from "../../proto/status.js";
 import { errorBrand, raiseStackTraceLimit } from "../base/stack-traces.js";
@@ -110,7 +110,10 @@ export class CompactedError extends EtcdError {
   override readonly name = "CompactedError";
   /** The oldest revision that can still be read, or 0n if the server did not report it. */
   readonly compactRevision: bigint;
-  /** The revision that a read requested, or the next revision that a watch would have delivered. 0n for a compaction or a transaction. */
+  /**
+   * The revision that a read requested, or the next revision that a watch would have delivered. 0n if the failed request was a compaction
+   * or a transaction.
+   */
   readonly resumeRevision: bigint;
 
   constructor(
@@ -214,14 +217,14 @@ export class ConflictError extends EtcdError {
   }
 }
 
-/** A watch with `overflow: "error"` was consumed too slowly. A new watch from `resumeRevision` misses no events. */
+/** The application read events too slowly from a watch with `overflow: "error"`. A new watch from `resumeRevision` misses no events. */
 export class SlowConsumerError extends EtcdError {
   override readonly name = "SlowConsumerError";
   /** The revision at which to start a new watch. */
   readonly resumeRevision: bigint;
 
   constructor(resumeRevision: bigint) {
-    super(`the watch was consumed too slowly; resume from revision ${resumeRevision}`, {
+    super(`the application read the watch's events too slowly; start a new watch from revision ${resumeRevision}`, {
       code: "SlowConsumer",
       grpcStatus: Code.OK,
       outcome: "not-applied",
@@ -281,7 +284,10 @@ export class UnsupportedError extends EtcdError {
   }
 }
 
-/** The server cannot map a time to a revision, because that history has been compacted or predates the first recorded timestamp. */
+/**
+ * The server cannot map a time to a revision. Either the history at that time has been compacted, or the time is before the first recorded
+ * timestamp.
+ */
 export class TimeUnknownError extends EtcdError {
   override readonly name = "TimeUnknownError";
   /** The earliest available timestamp, if any. */
@@ -326,7 +332,7 @@ export interface EtcdErrorClasses {
   readonly HistoryReplaced: HistoryReplacedError;
   /** A lease was lost. */
   readonly LeaseLost: LeaseLostError;
-  /** A watch was consumed too slowly. */
+  /** The application read a watch's events too slowly. */
   readonly SlowConsumer: SlowConsumerError;
   /** A snapshot was incomplete or corrupt. */
   readonly SnapshotCorrupt: SnapshotError;
@@ -337,14 +343,17 @@ export interface EtcdErrorClasses {
 }
 
 /**
- * Whether `error` is an EtcdError with the given code, from any loaded copy of this package. Narrows the type to that code's class, which
- * exposes fields such as `compactRevision`.
+ * Whether `error` is an EtcdError with the given code. Works for errors from any loaded copy of this package. Narrows the type to that
+ * code's class, which exposes fields such as `compactRevision`.
  */
 export function isEtcdError<Code extends keyof EtcdErrorClasses>(
   error: unknown,
   code: Code,
 ): error is EtcdErrorClasses[Code];
-/** Whether `error` is an EtcdError from any loaded copy of this package and, if `code` is given, has that code. */
+/**
+ * Whether `error` is an EtcdError. If `code` is given, the error must also have that code. Works for errors from any loaded copy of this
+ * package.
+ */
 export function isEtcdError(error: unknown, code?: EtcdErrorCode): error is EtcdError;
 export function isEtcdError(error: unknown, code?: EtcdErrorCode): boolean {
   if (typeof error !== "object" || error === null || !(errorBrand in error)) return false;
@@ -366,7 +375,10 @@ export function parseOversizeError(message: string): { readonly bytes: number; r
   return bytes === undefined ? undefined : { bytes: Number(bytes), bytesMax: Number(bytesMax) };
 }
 
-/** Looks up a server message in the status table. This function and `parseOversizeError` are the only ones that match on error text. */
+/**
+ * Returns the name of the etcd error that has this message, if any. This function and `parseOversizeError` are the only ones that match on
+ * error text.
+ */
 export function statusName(serverMessage: string): StatusName | undefined {
   return byMessage.get(serverMessage);
 }

@@ -21,12 +21,12 @@ export function withJson<T extends object>(result: T): T {
 
 /**
  * A `JSON.stringify` replacer that writes bigints as decimal strings and bytes as base64, like protobuf JSON. The client's results can be
- * serialized without this replacer. Use it to include fields that they normally omit, such as `keyBytes`.
+ * serialized without this replacer. Use the replacer to include fields that their JSON normally omits, such as `keyBytes`.
  */
 export const jsonReplacer: (this: unknown, key: string, value: unknown) => unknown = replace;
 
 function replace(this: unknown, key: string, value: unknown): unknown {
-  // `value` has already been through `toJSON`, so get the original from the parent object.
+  // `JSON.stringify` has already called `toJSON` to produce `value`, so get the original from the parent object.
   const original = typeof this === "object" && this !== null ? withoutToJson(Reflect.get(this, key)) : undefined;
   if (original !== undefined) return original;
   if (typeof value === "bigint") return value.toString();
@@ -71,7 +71,7 @@ function hasExactText(object: object): boolean {
   if (!("keyBytes" in object && "key" in object)) return false;
   const { key, keyBytes } = object;
   if (typeof key !== "string" || !(keyBytes instanceof Uint8Array)) return false;
-  // U+FFFD replaces invalid UTF-8, but can also be part of the key itself.
+  // U+FFFD usually marks invalid UTF-8, but a key can also really contain that character. Compare the bytes in that case.
   return !key.includes("\uFFFD") || Buffer.from(key).equals(keyBytes);
 }
 

@@ -25,8 +25,8 @@ export interface KeyValue<V> {
   /** The raw bytes of the key. */
   readonly keyBytes: Bytes;
   /**
-   * The decoded value. If the codec could not decode the value, accessing this property throws a DecodeError. One bad value therefore does
-   * not fail a whole list or hide the success of a write.
+   * The decoded value. If the codec could not decode the value, accessing this property throws a DecodeError. The error is deferred so that
+   * one bad value does not fail a whole list, or make a successful write appear to fail.
    */
   readonly value: V;
   /** The revision that created the key. If the key was deleted and created again, this is the revision of the latest creation. */

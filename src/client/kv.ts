@@ -77,7 +77,7 @@ export interface SharedByViews {
 export class KvView<V> implements Kv<V> {
   protected readonly calls: Calls;
   private readonly codec: Codec<V>;
-  /** A function, so that printing a view does not print the shared state. */
+  /** The shared state is wrapped in a function, so that printing a view does not print the state. */
   private readonly shared: () => SharedByViews;
 
   constructor(calls: Calls, codec: Codec<V>, shared: SharedByViews) {
@@ -90,7 +90,7 @@ export class KvView<V> implements Kv<V> {
     return { leases: this.shared().leases, prefix: fullKey(this.calls, new Uint8Array()) };
   }
 
-  /** The logger for unknown-option warnings from functions that take a client as an argument. */
+  /** Lets helpers such as `withLock(client, …)` warn about unknown options. */
   get [logCallback](): (entry: LogEntry) => void {
     return this.calls.context.settings.log;
   }
@@ -200,8 +200,8 @@ export class KvView<V> implements Kv<V> {
     const { response, ambiguousError } = await writeWithLeases(leasesInTxn(spec), options, (bound) =>
       this.calls.timed(kvMethods.txn, request, bound),
     );
-    // After a lost response, a nested compare may have failed only because the earlier attempt was applied. `Calls` can determine that only
-    // for a top-level compare, so report the outcome as unknown.
+    // After a lost response, a nested compare may have failed only because the earlier attempt was applied. The client detects this case
+    // for top-level compares only (see lost-response.ts). For a nested compare, report the outcome as unknown.
     if (ambiguousError !== undefined && response.succeeded && anyCompareFailed(response)) throw ambiguousError;
     rememberTxn(this.calls, request, response);
     return toTxnResult<T, E, V>(response, this.codec);
@@ -298,7 +298,7 @@ function edgeListOptions({ by = "key", ...options }: EdgeOptions, order: NonNull
 
 /** Returns the mod revision that the key must have: 0n if it must not exist, or undefined for an unconditional put. */
 function expectedRevision({ ifRevision, ifAbsent }: PutOptions): bigint | undefined {
-  // Any falsy value means no condition, as in `{ ifAbsent: isNew && true }`.
+  // Any falsy value means no condition, so that callers can write `{ ifAbsent: isNew && true }`.
   if (Boolean(ifAbsent) && ifAbsent !== true) throw new TypeError("ifAbsent must be true or false");
   if (ifRevision !== undefined && ifAbsent === true)
     throw new TypeError("ifRevision and ifAbsent are mutually exclusive");

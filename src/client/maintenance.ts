@@ -102,7 +102,7 @@ export class MaintenanceCalls implements Maintenance {
   }
 }
 
-/** These calls can go to any member, since all members agree on the cluster version. */
+/** Implements `maintenance.downgrade`. These calls can go to any member, since all members agree on the cluster version. */
 function downgrades(calls: Calls): Downgrade {
   const send = async (request: rpc.DowngradeRequest, options?: CallOptions): Promise<string> =>
     (await calls.unary(maintenanceMethods.downgrade, request, options)).version;
@@ -217,9 +217,13 @@ function interruptedError(error: unknown, receivedBytes: number): unknown {
 }
 
 function corruptSnapshotError(receivedBytes: number): SnapshotError {
-  return new SnapshotError(`the snapshot (${receivedBytes} bytes) does not match its SHA-256`, receivedBytes, {
-    code: "SnapshotCorrupt",
-    grpcStatus: Code.DATA_LOSS,
-    retryable: true,
-  });
+  return new SnapshotError(
+    `the downloaded snapshot (${receivedBytes} bytes) does not match its SHA-256 checksum`,
+    receivedBytes,
+    {
+      code: "SnapshotCorrupt",
+      grpcStatus: Code.DATA_LOSS,
+      retryable: true,
+    },
+  );
 }

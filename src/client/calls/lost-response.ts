@@ -1,9 +1,10 @@
 /**
  * Determines the result of a conditional transaction whose response was lost.
  *
- * If a transaction modifies the key whose revision it compares, a retry cannot apply it twice. When the retry's compare fails, either the
- * first attempt was applied or another client wrote first. The key's history shows which of the two happened. A put is recognized by its
- * value and lease. The history does not record who deleted a key, so for a delete it can only prove that the first attempt was not applied.
+ * If a transaction compares a key's revision and also writes that key, a retry cannot apply the transaction twice. When the retry's compare
+ * fails, either the first attempt was applied or another client wrote first. The key's history shows which of the two happened. A put is
+ * recognized by its value and lease. The history does not record who deleted a key, so it can never prove that the first attempt of a
+ * delete was applied.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
@@ -39,8 +40,11 @@ interface Change {
 }
 
 /**
- * Returns the retry's response if the first attempt was not applied, or a response reconstructed from history if it was. Throws the first
- * attempt's error if history is inconclusive. Throws an error with the outcome "applied" if the results cannot be reconstructed.
+ * Examines the key's history. The result depends on what happened to the first attempt:
+ *
+ * - Not applied: returns the retry's response.
+ * - Applied: returns a response reconstructed from the history. If that is not possible, throws an error with the outcome "applied".
+ * - Cannot be determined: throws the first attempt's error.
  */
 export async function resolveLostResponse(lost: LostResponse): Promise<rpc.TxnResponse> {
   const compared = findComparedWrite(lost.request);
@@ -106,7 +110,7 @@ async function firstChange(
   }
 }
 
-/** Returns the change that created the key. A transaction that required an absent key can only have made this change. */
+/** Returns the change that created the key. If the transaction required the key to be absent, its put would have been this change. */
 async function findCreation(key: Uint8Array, now: KeyValue, read: LostResponse["read"]): Promise<Change | undefined> {
   const first = now.version === 1n ? now : (await read({ key, revision: now.createRevision })).kvs[0];
   return first === undefined ? undefined : { revision: first.modRevision, before: undefined, after: first };

@@ -28,9 +28,9 @@ export interface CallOptions {
    * - "idempotent": also retries writes whose outcome is unknown. The caller guarantees that a duplicate is harmless.
    * - "none": makes a single attempt on a working connection.
    *
-   * Even with "idempotent", a transaction that compares the mod revision of a key that it writes is not applied twice. If the compare fails
-   * after a lost response, the client checks the key's history to see whether the first attempt was applied. An identical put by another
-   * client is indistinguishable from the first attempt and counts as success. If the key was deleted, the outcome is "unknown".
+   * Even with "idempotent", a transaction is never applied twice if it compares a key's mod revision and also writes that key. If the
+   * compare fails after a lost response, the client checks the key's history to see whether the first attempt was applied. An identical put
+   * by another client is indistinguishable from the first attempt and counts as success. If the key was deleted, the outcome is "unknown".
    */
   readonly retry?: "safe" | "idempotent" | "none" | undefined;
   /** Whether a member without a leader should reject the call immediately. Defaults to the client's `requireLeader`. */

@@ -47,10 +47,10 @@ const ambiguous: ReadonlySet<StatusName> = new Set<StatusName>([
   "NoSpace",
 ]);
 
-/** The errors in `ambiguous` that would recur on another member or on an immediate retry. */
+/** The subset of `ambiguous` that is not retried, because another member or an immediate retry would return the same error. */
 const lasting: ReadonlySet<StatusName> = new Set<StatusName>(["Corrupt", "NoSpace"]);
 
-/** Errors that can end a wait for a lock or an election after the caller's key was put. See `RetryContext.queues`. */
+/** Errors that Lock and Campaign can return after the server has already written the caller's key. See `RetryContext.queues`. */
 const waitEndingErrors: ReadonlySet<StatusName> = new Set<StatusName>([
   "Compacted",
   "MutexSessionExpired",
@@ -61,7 +61,7 @@ const waitEndingErrors: ReadonlySet<StatusName> = new Set<StatusName>([
   "UserEmpty",
 ]);
 
-/** gRPC codes with which servers reject a request before acting on it. */
+/** gRPC codes which mean that the server rejected the request without acting on it. */
 const refusals: ReadonlySet<number> = new Set([
   Code.INVALID_ARGUMENT,
   Code.NOT_FOUND,

@@ -51,7 +51,7 @@ function method<Req, Res>(
   };
 }
 
-/** Maps RPC names to SDK method names, for error messages. See `named` for RPCs that several methods use. */
+/** Maps RPC names to SDK method names, for error messages. If several SDK methods share an RPC, `named` overrides the name. */
 const clientMethods: Readonly<Record<string, string>> = {
   Range: "get",
   RangeStream: "scan",
@@ -211,7 +211,7 @@ export const streamMethods = {
   healthWatch: method(methodsOf(health.HealthDefinition).watch, "read", "irrelevant"),
 };
 
-/** RPCs that wait for other clients or for the disk, and so have no default deadline. */
+/** RPCs that have no default deadline, because they wait for other clients or for the disk. */
 const unboundedPaths = new Set([
   lockMethods.lock.path,
   electionMethods.campaign.path,

@@ -22,7 +22,10 @@ import { resolveLostResponse } from "./lost-response.js";
 import type { CallOptions } from "./options.js";
 import { classifyCall, kvMethods, serializableRange, waitsWithoutLimit } from "./rpc-table.js";
 
-/** A response, the send time of the successful attempt, and the error of any earlier attempt that may have been applied. */
+/**
+ * The result of a call, with details of its attempts. `sentAtMs` is the send time of the successful attempt. `ambiguousError` is set if an
+ * earlier attempt failed but may have been applied.
+ */
 export interface TimedResponse<Res> {
   readonly response: Res;
   readonly sentAtMs: number;
@@ -37,7 +40,7 @@ interface Request<Req, Res> {
   readonly options: AttemptOptions;
 }
 
-/** The endpoint, connection and token for a call, as far as they are available without waiting. */
+/** The endpoint, connection and token for a call. Contains only those that are available without waiting. */
 interface Route {
   readonly endpoint: Endpoint;
   /** Undefined if the call must first connect, request Status or log in. */
@@ -131,8 +134,8 @@ export class Calls {
   }
 
   /**
-   * Makes one attempt to open a bidirectional stream. The caller retries through `attempts`. If the endpoint is removed from the client,
-   * the stream is terminated after a delay.
+   * Makes one attempt to open a bidirectional stream. The caller is responsible for retrying, using `attempts`. If the endpoint is removed
+   * from the client, the stream is terminated after a delay.
    */
   async duplex<Req, Res>(
     method: Method<Req, Res>,
@@ -147,7 +150,7 @@ export class Calls {
       const duplex = new MovableDuplex(connection.duplex(method, { ...wire, ...limits }), (stream) =>
         endpoint.attach(stream),
       );
-      // A transport may miss a signal that aborted before it added its listener.
+      // If the signal aborted before the transport added its listener, the transport may have missed the abort.
       if (attempts.signal.aborted) duplex.cancel();
       return duplex;
     } finally {
@@ -217,8 +220,8 @@ export class Calls {
   }
 
   /**
-   * Delays a read response until any check for separate stores (see `store-check.ts`) has finished. Throws an EtcdError if the endpoints
-   * are separate stores.
+   * Holds back a read response while the client checks that its endpoints share one store (see `store-check.ts`). Throws an EtcdError if
+   * the endpoints are separate stores.
    */
   private async confirmStore<Req, Res>({ facts, options }: Request<Req, Res>, sentAtMs: number): Promise<void> {
     const scope = this.scope(options, "default", sentAtMs);

@@ -11,7 +11,10 @@ import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import type { MethodFacts } from "../transport/transport.js";
 import { type SamplerParts, StoreSampler } from "./store-sampler.js";
 
-/** Endpoints that were proven separate are compared again after this time, so that the client recovers once the cluster is repaired. */
+/**
+ * How long a proof that two endpoints are separate stores stays valid. The endpoints are then compared again, so that the client recovers
+ * once the cluster is repaired.
+ */
 const proofMsMax = 1_000;
 
 type Pair = readonly [Endpoint, Endpoint];
@@ -49,12 +52,12 @@ export class StoreCheck {
     return comparing.size === 0 ? undefined : Promise.all(comparing.values()).then(() => undefined);
   }
 
-  /** Whether calls can proceed: no comparison is running and no separation has been proven. */
+  /** Whether calls can proceed: no comparison is running, and no endpoints are known to be separate stores. */
   get isClear(): boolean {
     return this.proof === undefined && this.comparing.size === 0;
   }
 
-  /** Returns the error that calls get while two endpoints are proven to be separate stores. */
+  /** Returns the error for rejecting calls if two endpoints are known to be separate stores, or undefined otherwise. */
   refusal(): EtcdError | undefined {
     const listed = this.parts.endpoints.all();
     if (this.proof?.pair.some((endpoint) => !listed.includes(endpoint)) === true) this.proof = undefined;
@@ -108,9 +111,9 @@ export class StoreCheck {
   }
 
   /**
-   * Requests the member list once, and compares the endpoints if there are more endpoints than members. This covers the cases in which
-   * {@link observeStatus} gets no Status responses to check: the first read is sent without a Status request, or only one store accepts the
-   * client's token.
+   * Requests the member list once, and compares the endpoints if there are more endpoints than members. This check is needed because
+   * {@link observeStatus} does not always get Status responses to compare. The first read is sent without a Status request, and the
+   * client's token may be valid on only one of the stores.
    */
   countMembersOnce(endpoint: Endpoint): void {
     const listed = this.parts.endpoints.all();
@@ -118,7 +121,7 @@ export class StoreCheck {
     this.hasCountedMembers = true;
     this.track(endpoint.name, async () => {
       const list = await this.sampler.callsFor(endpoint, this.sampler.begin()).memberList(false);
-      // If the connection broke, the read is retried on another endpoint, so count again there.
+      // If the connection broke, the caller's read is retried on another endpoint. Allow that retry to request the member list again.
       if (list === undefined && !endpoint.connection("calls").isReady()) this.hasCountedMembers = false;
       const members = list?.members.filter(({ ID }) => ID !== 0n).length ?? 0;
       if (members === 0 || members >= listed.length) return;

@@ -11,16 +11,16 @@ import type { Endpoint } from "../transport/endpoint-balancer.js";
 import { type Method, TransportError } from "../transport/transport.js";
 import { authMethods, clusterMethods, kvMethods, maintenanceMethods } from "./rpc-table.js";
 
-/** Timeout of a comparison of two endpoints, unless it needs a login. The client's calls wait for the comparison to finish. */
+/** Timeout for comparing two endpoints. A login extends it (see `loginMsMax`). The client's calls wait for the comparison to finish. */
 const compareMsMax = 1_000;
-/** After starting a login, a comparison has this much time left. A comparison logs in at most three times. */
+/** Each login resets the comparison's timeout to this value. A comparison logs in at most three times. */
 const loginMsMax = 2_000;
 /** Connect timeout. It is short because the endpoint may be down. */
 const connectMsMax = 250;
 
 /**
- * gRPC codes that can mean an invalid, missing or outdated token. DEADLINE_EXCEEDED is included because etcd blocks on a token whose Raft
- * index is beyond its own log.
+ * gRPC codes that can mean an invalid, missing or outdated token. DEADLINE_EXCEEDED is included because a token can contain a Raft index,
+ * and etcd blocks the request until its own log reaches that index.
  */
 const tokenFailures: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,

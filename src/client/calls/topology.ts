@@ -12,10 +12,11 @@ import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import { TransportError } from "../transport/transport.js";
 import { maintenanceMethods } from "./rpc-table.js";
 
-/** Timeout of a Status request, and of connecting for it. */
+/** Timeout of a Status request. Connecting to the endpoint has a separate timeout of the same length. */
 const statusTimeoutMs = 1_000;
 /**
- * Maximum wait for the remaining endpoints after the first Status response. The client's cluster is then chosen from the responses so far.
+ * Maximum wait for the remaining endpoints after the first Status response. After this time, the client chooses its cluster from the
+ * responses that have arrived.
  */
 const slowEndpointWaitMs = 500;
 /** Weight of the latest sample in the moving average of the round-trip time. */
@@ -80,7 +81,7 @@ export class StatusProbe {
     this.learnLeader();
   }
 
-  /** Whether any endpoint is a learner. Learners are avoided, but can be promoted at any time. */
+  /** Whether any endpoint is a learner. Routing avoids learners, but a learner can be promoted at any time. */
   get hasLearners(): boolean {
     return this.learners.size > 0;
   }
@@ -93,15 +94,15 @@ export class StatusProbe {
   }
 
   /**
-   * Whether the endpoint needs no probe before a write. True if its connection has been verified, or if it is the only endpoint and the
-   * client has no cluster ID yet.
+   * Whether a write can be sent to the endpoint without first checking its cluster ID. True if the endpoint's connection has already been
+   * checked. Also true if it is the only endpoint and the client has no cluster ID yet.
    */
   isVerified(endpoint: Endpoint): boolean {
     const { endpoints } = this.parts;
     return endpoint.verified || (endpoints.clusterId === undefined && endpoints.size < 2);
   }
 
-  /** Probes the endpoint for its cluster ID, or returns undefined if it is already verified. */
+  /** Requests Status from the endpoint to check its cluster ID. Returns undefined if no check is needed. */
   verified(endpoint: Endpoint): Promise<StatusResult> | undefined {
     return this.isVerified(endpoint) ? undefined : this.probe(endpoint);
   }
@@ -147,7 +148,10 @@ export class StatusProbe {
     });
   }
 
-  /** Whether the leader of the highest term has responded, so that writes can be sent to it. */
+  /**
+   * Whether the leader named in the response with the highest term has itself responded, so that writes can be sent to it. Also true if no
+   * leader is reported.
+   */
   private hasLeaderResponded(): boolean {
     let newest: rpc.StatusResponse | undefined;
     for (const reply of this.responses.values())
@@ -240,7 +244,8 @@ type LeaderListener = (change: { readonly memberId: bigint | undefined; readonly
 export class LeaderTracker {
   private known: LeaderHint | undefined;
   /**
-   * The previous leader, if the connection to it broke. Other members may keep reporting it as the leader for one more election timeout.
+   * The previous leader, if the client's connection to it broke. Other members may keep reporting it as the leader for one more election
+   * timeout.
    */
   private lost: LeaderHint | undefined;
   private termMax = 0n;
@@ -275,8 +280,9 @@ export class LeaderTracker {
   }
 
   /**
-   * Records the leader that member `reportedBy` reports (0n means no leader). Other members may still report a leader to which the
-   * connection broke. Within the same term, such a report is ignored unless it comes from that leader itself.
+   * Records the leader according to member `reportedBy`. A `hint.memberId` of 0n means no leader. After the client loses its connection to
+   * a leader, other members may still report that leader. Within the same term, such reports are ignored unless they come from the leader
+   * itself.
    */
   learn(hint: LeaderHint, reportedBy: bigint): void {
     this.seeTerm(hint.term);
@@ -301,7 +307,7 @@ export class LeaderTracker {
     this.set(undefined);
   }
 
-  /** Runs one leader lookup for all waiting calls. `probe` must report through `learn` and must not reject. */
+  /** Runs one leader lookup that all waiting calls share. `probe` must pass its result to `learn` and must not reject. */
   refresh(probe: () => Promise<void>): Promise<void> {
     this.refreshing ??= probe().finally(() => {
       this.refreshing = undefined;

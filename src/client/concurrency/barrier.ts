@@ -1,9 +1,9 @@
 /**
- * Double barrier: parties wait until enough parties have arrived, do their work, and then wait until all have finished.
+ * Double barrier: participants ("parties") wait until enough of them have arrived, do their work, and then wait until all have finished.
  *
  * Each party has a key under `name/waiters/`. The key `name/ready` holds a revision. A party is admitted if its key was created at or
- * before that revision, which separates one round of parties from the next. The revision only increases, so a party can simply read it
- * again after an outage, a crash or a compaction.
+ * before that revision. Parties that arrived later wait for the next round. The stored revision only increases, so a party can simply read
+ * `name/ready` again after an outage, a crash or a compaction.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
@@ -60,8 +60,8 @@ interface BarrierSettings {
 }
 
 /**
- * Waits until the revision stored in `name/ready` reaches the create revision of the claim's key, and returns the stored revision. Any
- * party that sees a full group tries to advance `name/ready`.
+ * Waits until this party is admitted, and returns the revision stored in `name/ready`. A party is admitted once the stored revision reaches
+ * the create revision of the party's key. Any party that sees a full group tries to advance `name/ready`.
  */
 async function waitForAdmission(settings: BarrierSettings, claim: Claim, scope: WaitScope): Promise<bigint> {
   for (;;) {
@@ -91,8 +91,8 @@ async function readBarrierState({ client, name }: BarrierSettings, claim: Claim,
 }
 
 /**
- * Advances `name/ready`, provided that the key is unchanged and the group's last party is still present. Otherwise does nothing, and the
- * caller reads the state again.
+ * Admits a group by advancing `name/ready`. Does nothing if `name/ready` has changed since it was read, or if the group's last party has
+ * left. The caller then reads the state again.
  */
 async function admit(
   { client, name }: BarrierSettings,

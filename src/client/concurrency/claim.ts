@@ -40,13 +40,18 @@ export interface ClaimSpec<C extends Claim> {
   readonly what: string;
   readonly value: string;
   /**
-   * How keys are assigned. "lease": one key per lease, as in Go's locks, so holders that share a lease must run one at a time. "claim": one
-   * key per claim.
+   * How keys are assigned.
+   *
+   * - "lease": one key per lease, as in the locks of etcd's Go client. Holders that share a lease must therefore run one at a time.
+   * - "claim": one key per claim.
    */
   readonly keyed: "lease" | "claim";
   /**
-   * Behaviour in an outage. "requeue": a waiter that loses its own lease rejoins the queue with a new lease. "wait": like "requeue", and
-   * the first lease grant is also retried until the cluster responds. "reject": fail in both cases.
+   * Behaviour when the cluster is unreachable.
+   *
+   * - "requeue": if the lease that was granted for this claim is lost, rejoin the queue with a new lease.
+   * - "wait": like "requeue", but also retry the first lease grant until the cluster responds.
+   * - "reject": fail without rejoining or retrying.
    */
   readonly onOutage: "wait" | "requeue" | "reject";
   keyFor(lease: Lease): Key;
@@ -136,7 +141,7 @@ async function withdraw(claim: Claim, originalError: unknown): Promise<void> {
     await claim.withdraw();
   } catch (error) {
     const { message, code, grpcStatus } = isEtcdError(originalError) ? originalError : fallbackErrorFields;
-    const text = `${message}; failed to delete its key, which remains until the lease expires: ${String(error)}`;
+    const text = `${message}; failed to delete the key from the wait queue, so it remains until its lease expires: ${String(error)}`;
     const combined = new EtcdError(text, { code, grpcStatus, outcome: "unknown", cause: originalError });
     // Copy the properties that are specific to the error code, such as a lease id.
     const extraProperties = isEtcdError(originalError)
@@ -186,8 +191,8 @@ export class Claim implements Held {
   }
 
   /**
-   * Aborts when the claim is lost. Reading the lease's signal first detects an expired lease even if no timer has fired yet, for example
-   * after the process was suspended.
+   * Aborts when the claim is lost. This getter reads the lease's signal first, which checks whether the lease has expired. An expiry is
+   * thus detected even if no timer has fired yet, for example after the process was suspended.
    */
   get signal(): AbortSignal {
     const { signal } = this.lease;
@@ -200,8 +205,8 @@ export class Claim implements Held {
   }
 
   /**
-   * Creates the key if the conditions hold. If the key already exists under this lease, reuses the key. That can happen after a lost
-   * response or a failed release. Returns the key's value, or undefined if a condition failed.
+   * Creates the key if the conditions hold. The key may already exist under this lease, after a lost response or a failed release. In that
+   * case the key is reused. Returns the key's value, or undefined if a condition failed.
    */
   async enter(value: string, scope: WaitScope, conditions: readonly Compare[] = []): Promise<string | undefined> {
     const { client, key } = this.parts;
@@ -245,7 +250,7 @@ export class Claim implements Held {
     return { key, fencingToken: String(fencingToken), lease: String(lease.id), held: !this.signal.aborted };
   }
 
-  /** Abandons a claim that is not yet held. Cleans up even if the request that creates the key had an unknown outcome. */
+  /** Abandons a claim that is not yet held. Removes the key even if it is unknown whether the request to create the key succeeded. */
   async withdraw(): Promise<void> {
     this.lose("released");
     const { client, key, session } = this.parts;
@@ -270,7 +275,8 @@ export class Claim implements Held {
     }
     this.lose("released");
     await this.end(options);
-    // A failed delete matters only for a shared session. If the claim owns its session, `end` has revoked the lease, which deleted the key.
+    // A failed delete matters only if the caller supplied the lease. If the claim owns the lease, `end` has revoked it, which deleted the
+    // key.
     if (failure !== undefined && this.parts.session.ownership === "shared") throw failure.error;
   }
 
@@ -295,8 +301,8 @@ export class Claim implements Held {
   }
 
   /**
-   * Stops the watch. If the claim owns its session, also revokes the lease, so that a write still in flight with that lease cannot take
-   * effect.
+   * Stops the watch. If the claim owns its lease, also revokes the lease. Revoking prevents any in-flight write that uses the lease from
+   * taking effect.
    */
   private async end(options: CallOptions): Promise<void> {
     const { session, unlockLocal } = this.parts;
@@ -367,7 +373,7 @@ async function endLease(lease: Lease, options: CallOptions): Promise<void> {
  */
 export type LockLostReason = "lease" | "deleted" | "released" | "unwatched";
 
-/** A lock, a semaphore permit, leadership or a position in the wait queue was lost. */
+/** The error for losing a lock, a semaphore permit, leadership or a position in the wait queue. */
 export class LockLostError extends EtcdError {
   override readonly name = "LockLostError";
   /** The holder's key, as UTF-8 text. */

@@ -21,8 +21,8 @@ import { waitInQueue } from "./wait-queue.js";
 import { allUnder, keyIdentity, keyToString, keyUnder, textView } from "./wait-scope.js";
 
 /**
- * Waits until this candidate is the leader. Waits through outages of any length, unless `lease` is given and that lease is lost. Observers
- * see `value` as soon as the candidate is elected.
+ * Waits until this candidate is the leader. The wait continues through outages of any length. It fails if the caller passed the `lease`
+ * option and that lease is lost. Observers see `value` as soon as the candidate is elected.
  */
 export function campaign(
   client: Kv<unknown>,
@@ -62,7 +62,7 @@ class LeadershipClaim extends Claim implements Leadership {
   private lastUpdate: Promise<void> = Promise.resolve();
 
   /**
-   * Changes the leader's value. Updates run one at a time, and each is conditional on the previous update, so that a delayed request cannot
+   * Changes the leader's value. Updates run one at a time. Each update compares the key's mod revision, so that a delayed request cannot
    * restore an old value.
    */
   proclaim(value: string, options: CallOptions = {}): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * A session is the lease under which locks, semaphore permits and leadership are held. This file opens sessions, and provides the
- * in-process mutex that serializes lock holders that share a lease.
+ * A session is the lease under which locks, semaphore permits and leadership are held. This file opens sessions. It also provides an
+ * in-process mutex, which makes lock holders with the same lease run one at a time.
  */
 import { onAbort } from "../../base/abort.js";
 import { globalSingleton } from "../../base/global-singleton.js";
@@ -12,7 +12,7 @@ import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases, type
 import type { LockOptions } from "./types.js";
 import { keyIdentity, type WaitScope } from "./wait-scope.js";
 
-/** Default session TTL in seconds, the same as for `etcdctl lock`. Other waiters are blocked this long if a holder dies. */
+/** Default session TTL in seconds, the same as for `etcdctl lock`. If a holder dies, waiters stay blocked for up to this long. */
 const ttlDefault = 10;
 
 /** Options of `session`. */
@@ -32,7 +32,7 @@ const optionsChecker = optionNames<SessionOptions>()("session()", ["ttl", "lease
   condition: "sessions do not support conditions",
 });
 
-/** Creates a lease under which several locks, permits or leaderships can be held. Disposing the lease releases all of them. */
+/** Creates a lease that several locks, semaphore permits or election campaigns can share. Disposing the lease releases all of them. */
 export async function session(client: Kv<unknown>, options: SessionOptions = {}): Promise<Lease> {
   optionsChecker.checkArguments(options);
   optionsChecker.check(options);
@@ -59,7 +59,7 @@ export async function openSession(client: Kv, options: LockOptions, scope: WaitS
   return { lease: await scope.call((call) => leases.grant(ttl, call)), ownership: "own" };
 }
 
-/** Like `openSession`, but retries until an outage ends. */
+/** Like `openSession`, but keeps retrying while the cluster is unavailable. */
 export async function awaitSession(client: Kv, options: LockOptions, scope: WaitScope): Promise<Session> {
   const log = Reflect.get(client, logCallback) as ((entry: LogEntry) => void) | undefined;
   for (let attempts = 1; ; attempts++) {
@@ -84,8 +84,8 @@ export function isLostToOutage({ lease, ownership }: Session): boolean {
 }
 
 /**
- * Revokes the lease of a lost session. A new leader restarts the TTL of all leases, so the session's key could otherwise block the queue
- * for another `ttl` seconds.
+ * Revokes the lease of a lost session. A newly elected Raft leader restarts the TTL of all leases. Without the revoke, the session's key
+ * could block the queue for another `ttl` seconds.
  */
 export async function revokeLostSession(client: Kv, { lease }: Session, scope: WaitScope): Promise<void> {
   const { leases } = getViewInternals<Leases>(client);
@@ -141,8 +141,8 @@ export async function lockLocal(client: Kv, lease: Lease, key: Key, scope: WaitS
 }
 
 /**
- * Returns the map key for a lock's key. The result includes the namespace prefix, because one lease can hold locks of the same name in
- * several namespaces.
+ * Returns the ID of the in-process mutex for a lock key. The ID includes the namespace prefix, because one lease can hold locks of the same
+ * name in several namespaces.
  */
 function mutexId(client: Kv, key: Key): string {
   return keyIdentity(Buffer.concat([getViewInternals(client).prefix, keyBytes(key)]));

@@ -38,7 +38,7 @@ export async function tryLock(client: Kv<unknown>, name: Name, options: LockOpti
   checkLockOptions(options, client);
   const scope = new WaitScope(spec.what, options);
   try {
-    // Check for a holder first, because a read is cheaper than granting a lease that is then not used. Skip the check if the caller
+    // Check for a holder first, to avoid granting a lease for nothing. A read is cheaper than a grant. Skip the check if the caller
     // supplied a lease, because the existing key may belong to that lease.
     if (options.lease === undefined && (await isTaken(kv, name, scope))) return undefined;
     const session = await openSession(kv, options, scope);
@@ -147,7 +147,7 @@ async function settled<T>(work: () => Promise<T>): Promise<{ readonly value: T }
   }
 }
 
-/** Returns the error if the lock was lost, or undefined if it is still held or was released by the work itself. */
+/** Returns the error if the lock was lost. Returns undefined if the lock is still held, or if `work` released it. */
 function lockLostError({ signal }: Held): LockLostError | undefined {
   const reason: unknown = signal.reason;
   return reason instanceof LockLostError && reason.reason !== "released" ? reason : undefined;
@@ -166,9 +166,9 @@ export function writeLock(client: Kv<unknown>, name: Name, options: LockOptions 
 }
 
 /**
- * Acquires one of `permits` permits. The number of permits is not stored on the server: each caller waits until fewer than its own
- * `permits` callers are ahead of it in the queue. A one-permit semaphore and a lock with the same name exclude each other, although `lock`
- * is implemented separately.
+ * Acquires a permit from a semaphore that has `permits` permits. That number is not stored on the server. Each caller uses its own
+ * `permits` argument, and waits until fewer than that many callers are ahead in the queue. A one-permit semaphore and a lock with the same
+ * name exclude each other, although `lock` is implemented separately.
  */
 export function semaphore(client: Kv<unknown>, name: Name, permits: number, options: LockOptions = {}): Promise<Held> {
   if (!Number.isSafeInteger(permits) || permits < 1) {
@@ -179,8 +179,8 @@ export function semaphore(client: Kv<unknown>, name: Name, permits: number, opti
 }
 
 /**
- * Joins the queue with a key that is unique even among holders of the same lease: `name/<part><lease id in hex>-<uuid>`. For readers and
- * writers, `part` matches Go's RWMutex recipe.
+ * Joins the queue with a key that is unique even among holders of the same lease: `name/<part><lease id in hex>-<uuid>`. For read and write
+ * locks, `part` is "read/" or "write/", as in the RWMutex recipe of etcd's Go client.
  */
 function acquireWithOwnKey(
   view: Kv<unknown>,

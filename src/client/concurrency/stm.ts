@@ -49,7 +49,7 @@ const deleteOptionsChecker = optionNames<object>()("the transaction's delete()",
 
 /**
  * Calls `run` repeatedly until its transaction commits, and resolves with the result of the last call. If `run` throws, `stm` rejects and
- * nothing is written. A commit with an unknown outcome is not retried: check the error's `outcome`.
+ * nothing is written. If the outcome of a commit is unknown, `stm` rejects without retrying, and the error's `outcome` is "unknown".
  */
 export async function stm<T>(
   store: Pick<Kv<unknown>, "as">,
@@ -66,8 +66,8 @@ export async function stm<T>(
       const attempt = new Attempt(kv, { isolation, scope, number });
       const done = await runOnce(attempt, run);
       if (done.committed) return done.value;
-      // The next attempt reads all keys again after the backoff. For a frequently written key, a value read before the backoff would cause
-      // another conflict.
+      // The next attempt reads all keys again after the backoff. Values read before the backoff are not reused, because a frequently
+      // written key would have changed by then.
       await scope.sleep(conflictBackoffMs(number));
       throwIfAborted(scope.signal);
     }
@@ -78,7 +78,7 @@ export async function stm<T>(
 }
 
 /**
- * The isolation level of a transaction, as in Go's STM.
+ * The isolation level of a transaction, as in the STM of etcd's Go client.
  *
  * - "serializable-snapshot": like "serializable". In addition, keys that are written but not read must be unchanged since the first read.
  * - "serializable": all reads are at one revision. The keys and ranges that were read must be unchanged at commit.
@@ -159,7 +159,7 @@ async function runOnce<T>(
 }
 
 function conflictError(attempts: number): ConflictError {
-  const text = `the transaction had a conflict in each of ${attempts} attempts`;
+  const text = `the transaction conflicted with concurrent writes in all ${attempts} attempts`;
   return new ConflictError(text, undefined, { attempts, retryable: true });
 }
 
@@ -272,7 +272,7 @@ class Attempt {
     const known = this.keys.get(id);
     if (known !== undefined) return known.found;
     const [found] = await this.read(key);
-    // If a concurrent read of the same key finished first, use its result for both.
+    // If a concurrent read of the same key finished first, use that read's result, so that both reads return the same value.
     const seen = this.keys.get(id) ?? { key, found };
     this.keys.set(id, seen);
     return seen.found;
@@ -342,7 +342,10 @@ class Attempt {
     }
   }
 
-  /** Returns compares that detect new keys in the ranges read. Per-key compares cover changes and deletes of the existing keys. */
+  /**
+   * Returns compares that detect keys added to any range that the transaction read. The per-key compares already detect changed and deleted
+   * keys.
+   */
   private newKeyCompares(next: bigint): Compare[] {
     return [...this.ranges.values()].map((range) => cmp.modRevision(range).less(next));
   }
@@ -395,7 +398,7 @@ function rangeInterval(range: KeyRange): Interval {
   return rangeObjectInterval(range, keyBytes);
 }
 
-/** Returns a string that is equal for ranges that select the same keys. */
+/** Returns a string that identifies a range. Ranges that select the same keys have the same string. */
 function rangeIdentity(range: KeyRange): string {
   const { start, end } = rangeInterval(range);
   return JSON.stringify([start, end]);

@@ -16,11 +16,14 @@ export interface LockOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** Options of `withLock`. `timeoutMs` applies only to acquiring the lock, and `signal` also applies to the work. */
+/**
+ * Options of `withLock`. `timeoutMs` applies only to acquiring the lock. `signal` applies both to acquiring the lock and to the `work`
+ * callback.
+ */
 export interface WithLockOptions extends LockOptions {
   /**
-   * Timeout for the work, in ms. On timeout, the signal passed to the work aborts. If the work is still running `ttl` seconds later, the
-   * lock is released anyway and the call rejects with code "TimedOut". Default: no timeout.
+   * Timeout for the `work` callback, in ms. On timeout, the signal passed to the callback aborts. If the callback is still running `ttl`
+   * seconds later, the lock is released anyway and the call rejects with code "TimedOut". Default: no timeout.
    */
   readonly workTimeoutMs?: number | undefined;
 }

@@ -1,6 +1,7 @@
 /**
- * A wait queue of keys, ordered by create revision. A waiter becomes a holder once there are fewer older keys than permits. A lock has one
- * permit, and a semaphore can have more. Older keys may be deleted in any order, so a semaphore's waiter tracks all older keys.
+ * A wait queue of keys, ordered by create revision. A waiter becomes a holder once the number of keys ahead of it is less than the number
+ * of permits. A lock has one permit, and a semaphore can have more. The keys ahead may be deleted in any order, so a semaphore's waiter
+ * tracks all of them.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
@@ -9,7 +10,7 @@ import type { Claim } from "./claim.js";
 import { keyIdentity, type WaitScope } from "./wait-scope.js";
 
 export interface WaitQueue {
-  /** The range in which older keys block the waiter. */
+  /** The key range to check. Keys in this range that are older than the waiter's key are ahead of the waiter. */
   readonly ahead: KeyRange;
   /** Maximum number of concurrent holders. */
   readonly permits: number;

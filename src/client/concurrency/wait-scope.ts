@@ -31,13 +31,13 @@ const lockOptionsChecker = optionNames<LockOptions>()("the call", [...waitOption
 });
 const waitOptionsChecker = optionNames<Patience>()("the call", waitOptionNames);
 
-/** Validates the options of a function that holds a lease, such as `lock`. Throws a TypeError for a misspelled option. */
+/** Validates the options of a function that uses a lease, such as `lock`. Throws a TypeError for a misspelled option. */
 export function checkLockOptions(options: LockOptions, client: Kv<unknown>): void {
   lockOptionsChecker.checkArguments(options);
   lockOptionsChecker.check(options, client);
 }
 
-/** Throws a TypeError if `options` is a bare value, such as a number of seconds. */
+/** Throws a TypeError if the caller passed a plain value, such as a number of seconds, instead of an options object. */
 export function checkLockArguments(options: unknown): void {
   lockOptionsChecker.checkArguments(options);
 }
@@ -146,8 +146,8 @@ export function allUnder(name: Name): KeyRange {
 }
 
 /**
- * Returns a view that reads and writes UTF-8 values, because locks, elections and barriers store text regardless of the caller's codec. A
- * full client already uses UTF-8 and is returned unchanged, which preserves any wrapper that the application has put around it.
+ * Returns a view that reads and writes UTF-8 values. Locks, elections and barriers store text regardless of the caller's codec. An
+ * `EtcdClient` already uses UTF-8 and is returned unchanged, so that any wrapper added by the application stays in effect.
  */
 export function textView(client: Kv<unknown>): Kv {
   return "leases" in client ? (client as Kv<unknown> as Kv) : client.as(utf8);

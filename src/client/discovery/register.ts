@@ -4,7 +4,7 @@ import { type Kv, keepRegistered, type Lease, type Registration, type WatchEvent
 
 /** Options of `register`. */
 export interface RegisterOptions {
-  /** The lease TTL in seconds, after which a crashed service is removed. Defaults to 10. */
+  /** The lease TTL in seconds. If the service crashes, its registration is removed after this time. Defaults to 10. */
   readonly ttl?: number | undefined;
   /** Any JSON-serializable value, passed to clients that look up the service. */
   readonly metadata?: unknown;

@@ -64,7 +64,7 @@ class Resolution {
     this.listener = listener;
   }
 
-  /** gRPC calls this repeatedly. Only the first call starts the watch. */
+  /** Starts watching the service's endpoints. gRPC calls this method repeatedly, and it does nothing while the watch is running. */
   begin(): void {
     if (this.following !== undefined) return;
     this.following = new AbortController();
@@ -86,7 +86,7 @@ class Resolution {
         const addresses = found.map(({ addr }) => ({ addresses: [subchannel(addr)] }));
         const accepted = this.listener(experimental.statusOrFromValue(addresses), {}, null, "");
         // Report an empty list as an error. Otherwise some load-balancing policies would make calls wait forever.
-        if (!accepted && addresses.length === 0) this.fail(`${this.service} has no endpoints`);
+        if (!accepted && addresses.length === 0) this.fail(`no endpoints are registered for service ${this.service}`);
       }
     } catch (error) {
       failure = error;

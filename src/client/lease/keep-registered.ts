@@ -15,7 +15,7 @@ import type { Lease, Leases } from "./types.js";
 
 /** Options of `keepRegistered`. */
 export interface RegistrationOptions {
-  /** The lease TTL in seconds, after which the key of a crashed process is deleted. Defaults to 10. */
+  /** The lease TTL in seconds. If the process crashes, the key is deleted after this time. Defaults to 10. */
   readonly ttl?: number | undefined;
   /** Aborting this signal ends the registration, as disposing the registration does. */
   readonly signal?: AbortSignal | undefined;
@@ -86,7 +86,7 @@ class KeyRegistration implements Registration {
   private value: Bytes;
   /** Incremented for each new value. */
   private version = 1;
-  /** The last version written, and its lease. */
+  /** The last `version` that was written, and the lease that the write used. */
   private lastWritten: { readonly version: number; readonly lease: Lease | undefined } = {
     version: 0,
     lease: undefined,

@@ -1,6 +1,6 @@
 /**
- * Writes that attach keys to leases held by this process. Such a write is not sent once its lease is lost. If the server returns
- * LeaseNotFound, the lease is marked as lost immediately instead of at its next renewal.
+ * Helpers for writes that attach keys to leases held by this process. A write is not sent if its lease is already lost. If the server
+ * returns LeaseNotFound, the lease is marked as lost immediately instead of at its next renewal.
  */
 import { globalSingleton } from "../../base/global-singleton.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
@@ -14,8 +14,9 @@ import type { Lease } from "./types.js";
 /**
  * Runs a write that uses `leases`. Rejects with a LeaseLostError if any of the leases is already lost.
  *
- * A write with a single lease is also cancelled if the lease is lost before the write is sent, and LeaseNotFound marks that lease as lost.
- * With several leases, LeaseNotFound does not identify the missing lease, so no lease is marked.
+ * If there is exactly one lease, two more rules apply. The write is cancelled if the lease is lost before the write is sent. A
+ * LeaseNotFound error marks the lease as lost. With several leases, LeaseNotFound does not identify the missing lease, so no lease is
+ * marked.
  */
 export async function writeWithLeases<T, O extends CallOptions>(
   leases: readonly Lease[],

@@ -91,8 +91,8 @@ export class ClientLeases implements Leases {
       const { response, sentAtMs } = await this.calls.timed(leaseMethods.leaseGrant, request, { ...options, retry });
       return { id: response.ID, ttl: toSafeNumber(response.TTL), sentAtMs };
     } catch (error) {
-      // LeaseExist can mean that an earlier attempt of this call created the lease. That is certain only if the ID was random and the grant
-      // was retried.
+      // LeaseExist can mean that an earlier attempt of this call created the lease. Assume so only if the ID was random and the grant was
+      // retried.
       if (!isRandomId || !isEtcdError(error, "LeaseExist") || error.attempts < 2) throw error;
       const { response, sentAtMs } = await keepAliveOnce(this.calls, this.renewals, id, options);
       if (response.TTL <= 0n) throw error;
@@ -123,7 +123,7 @@ interface Granted {
   readonly id: bigint;
   /** In seconds. */
   readonly ttl: number;
-  /** The send time, on the client's clock, of the request that returned this TTL. */
+  /** When the client sent the request that returned this TTL, measured on the client's clock. */
   readonly sentAtMs: number;
 }
 
@@ -163,7 +163,7 @@ class HeldLease implements Lease {
     if (keepAlive) this.renew(granted);
   }
 
-  /** Checks the clock, because the deadline may have passed before the timer fires. */
+  /** Checks the clock on every access, because the deadline may have passed without the timer having fired yet. */
   get signal(): AbortSignal {
     if (!this.isLost && this.leftMs() < 1) this.expire();
     return this.controller.signal;

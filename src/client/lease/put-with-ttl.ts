@@ -1,7 +1,7 @@
 /**
- * Puts with a `ttl`. Each such put uses a lease that is not kept alive: either a spare lease from an earlier put (see spare-leases.ts) or a
- * new lease. If the put does not use a new lease, that lease is revoked, so that failed conditional puts do not leak leases. A lease that
- * has ever had a key is never revoked.
+ * Implements the `ttl` option of puts. The key is attached to a lease that is not kept alive. That lease is either a spare from an earlier
+ * put (see spare-leases.ts) or newly granted. If a newly granted lease ends up unused, for example because a condition failed, it is
+ * revoked so that it does not leak. A lease that has ever had a key is never revoked.
  */
 import { type Bytes, keyBytes } from "../bytes.js";
 import type { AttemptOptions } from "../calls/failover.js";
@@ -42,9 +42,9 @@ interface TtlWrite {
 }
 
 /**
- * Runs a write with one lease per TTL. `write` returns its result as `done`, and the TTLs of the puts that it executed as `used`.
- * `timeoutMs` covers all calls together. If the write's outcome is unknown, its leases are neither revoked nor reused, since the write may
- * still be applied.
+ * Runs a write with one lease per TTL. The `write` callback returns `done` (its result) and `used` (the TTLs of the puts that were
+ * executed). `timeoutMs` covers the write and all lease calls together. If the write's outcome is unknown, its leases are neither revoked
+ * nor reused, since the write may still be applied.
  */
 export async function writeWithTtls<T>(
   calls: Calls,
@@ -97,7 +97,7 @@ async function grant(calls: Calls, called: Called, ttl: number, options: CallOpt
     // An earlier attempt created the lease.
     if (isEtcdError(error, "LeaseExist") && error.attempts > 1) return ID;
     if (!isEtcdError(error) || error.outcome === "not-applied") throw error;
-    // The grant's outcome is unknown, but the key was definitely not written.
+    // The grant's outcome is unknown, but the put was never sent. Report "not-applied" to the caller.
     const { message, code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
     const details = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
     throw new EtcdError(message, { ...details, outcome: "not-applied" });

@@ -1,10 +1,10 @@
 /**
  * Renews all of a client's leases on one keep-alive stream. Each lease is renewed after a third of its TTL and has at most one renewal in
- * flight. If the stream stops responding, a new stream is opened on another endpoint. Deciding that a lease is lost is left to the lease's
- * listener.
+ * flight. If the stream stops responding, a new stream is opened on another endpoint. This file does not decide when a lease is lost. Each
+ * lease's `RenewalListener` does.
  *
- * The stream connects to the leader if the leader is known, because followers forward renewals one at a time. Renewal never waits for an
- * election.
+ * The stream connects to the leader if the leader is known, because followers forward renewals one at a time. If the leader is unknown, the
+ * stream uses any member instead of waiting for an election.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -23,15 +23,18 @@ import type { MonotonicClock } from "../options.js";
 import type { Endpoint } from "../transport/endpoint-balancer.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
 
-/** Bounds of the renewal timeout, which is shorter for short TTLs and backs off when every endpoint times out. */
+/** Initial bounds of the renewal timeout. Within them, the timeout is a third of the TTL. See `renewalTimeoutMs` for the backoff. */
 const responseTimeoutMs = { max: 3_000, min: 500 };
 /** Delay after an error that an immediate retry would not fix, such as a revoked permission. */
 const pauseAfterRefusalMs = 1_000;
 
 export interface RenewalListener {
-  /** `sentAtMs` is the request's send time. The server cannot have restarted the TTL before that time. */
+  /**
+   * Called for each renewal response. `sentAtMs` is the time at which the request was sent, so the server restarted the TTL no earlier than
+   * that.
+   */
   onResponse(response: LeaseKeepAliveResponse, sentAtMs: number): void;
-  /** Called with an EtcdError, including the endpoint, when the stream fails. Renewal continues on a new stream. */
+  /** Called when the stream fails. `error` is an EtcdError that names the endpoint. Renewal continues on a new stream. */
   onFailure(error: unknown): void;
   /** Called if a renewal is more than a third of the TTL overdue, which means that the process was suspended. */
   onLate?(): void;
@@ -173,7 +176,7 @@ export class Renewals {
     return new Attempts(this.calls.context, streamMethods.leaseKeepAlive, { retry: "idempotent" }, scope);
   }
 
-  /** Runs one stream until it ends or should move to the leader. */
+  /** Handles one stream's responses. Returns when the stream ends, or when renewals should move to the leader's endpoint. */
   private async serve(
     duplex: KeepAliveDuplex,
     endpoint: Endpoint,
@@ -240,8 +243,9 @@ export class Renewals {
   }
 
   /**
-   * Returns the renewal timeout. The timeout doubles each time that all endpoints have timed out in a row. In that case the client's own
-   * connection is probably congested, with responses queued behind other data such as watch events.
+   * Returns the renewal timeout. The timeout doubles each time that every endpoint has timed out once in a row, up to the lease's TTL. When
+   * all endpoints time out, the client's own connection is probably congested, and responses are queued behind other data such as watch
+   * events.
    */
   private renewalTimeoutMs({ ttlMs }: Renewal): number {
     const rounds = Math.floor(this.timedOutStreams / Math.max(1, this.calls.context.endpoints.size));
@@ -302,7 +306,10 @@ export interface Renewed {
   readonly sentAtMs: number;
 }
 
-/** Maximum responses buffered for a slow consumer. They arrive a third of a TTL apart, and only the latest matters. */
+/**
+ * Maximum number of responses buffered for a slow consumer. Dropping older responses is harmless: they arrive a third of a TTL apart, and
+ * only the latest matters.
+ */
 const bufferedResponsesMax = 1_024;
 
 /** Renews any lease once, whether or not this client holds it. A response with TTL 0 means that the lease does not exist. */

@@ -1,8 +1,8 @@
 /**
  * Reuses the leases of puts with a `ttl`, so that refreshing a key does not leave an empty lease behind each time.
  *
- * A key alternates between two leases. Each put checks that the spare lease has no keys, renews it, and moves the key to it. The two
- * simpler approaches are unsafe:
+ * A key alternates between two leases. The lease that the key is not attached to is the spare. Each put checks that the spare has no keys,
+ * renews it, and moves the key to it. Two simpler approaches would be unsafe:
  *
  * - Revoking the key's previous lease could delete a key that another client has attached to it. etcd has no "revoke if empty".
  * - Renewing the key's current lease would extend the life of the old value if the put then failed.
@@ -21,7 +21,7 @@ import { keepAliveOnce, type Renewals } from "./renewals.js";
 
 /** Maximum number of leases tracked per client. Leases of the least recently written keys are evicted first. */
 const leasesMax = 20_000;
-/** Timeout for checking and renewing a lease, after which the put grants a new one. */
+/** Timeout for checking and renewing a spare lease. On timeout, the put grants a new lease. */
 const reuseMsMax = 1_000;
 
 /**
@@ -40,7 +40,10 @@ export class SpareLeases {
   /** Sends calls without a namespace, because the check for an empty lease must see keys in all namespaces. */
   private readonly calls: Calls;
   private readonly renewals: Renewals;
-  /** Lease IDs by group. The least recently written group comes first. Within a group, the keys are attached to the last lease. */
+  /**
+   * Lease IDs by group (see `leaseGroup`). The least recently written group comes first. The last ID in each list is the lease that the
+   * group's keys are attached to.
+   */
   private readonly groups = new Map<string, bigint[]>();
   private count = 0;
 
@@ -64,10 +67,11 @@ export class SpareLeases {
       return response.TTL > 0n ? ID : undefined;
     } catch (cause) {
       if (!isEtcdError(cause)) throw cause;
-      // Do not throw. After an outage, an abort or a close, the caller's grant fails too and reports the error.
+      // Do not throw. If the cause is an outage, an abort or a closed client, the caller's next step (granting a lease) also fails and
+      // reports it.
       this.calls.context.settings.log({
         level: "debug",
-        message: "could not reuse a lease; granting a new one",
+        message: "failed to reuse a lease for a put with a ttl; granting a new lease",
         cause,
       });
       return undefined;

@@ -33,13 +33,13 @@ export interface Lease extends AsyncDisposable {
   /** The TTL granted by the server, in seconds. */
   readonly ttl: number;
   /**
-   * Aborts with a LeaseLostError no later than the earliest time at which the server could expire the lease. If the process was suspended
-   * past that time, reading this property aborts the signal immediately. Otherwise the signal aborts as soon as timers run again.
+   * Aborts with a LeaseLostError when the lease is lost. It aborts before the server could expire the lease, unless the process is
+   * suspended at that time. After a suspension, the signal aborts as soon as timers run again or this property is read.
    */
   readonly signal: AbortSignal;
   /**
    * The remaining time for which the lease is guaranteed to stay alive, in milliseconds. The TTL is counted from when the last acknowledged
-   * renewal was sent. 0 unless `state` is "held".
+   * renewal was sent. The value is 0 unless `state` is "held".
    */
   readonly remainingMs: number;
   /** Resolves when the lease is lost. Never rejects. */

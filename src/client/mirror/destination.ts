@@ -1,7 +1,7 @@
 /**
  * The destination side of a mirror. Compares the destination's keys with the source, applies writes in order, and stores the checkpoint.
- * The checkpoint is an optional key at the destination that records how far the mirror has got. With a checkpoint, each write is applied
- * exactly once.
+ * The checkpoint is an optional key at the destination that records the mirror's progress. With a checkpoint, each write is applied exactly
+ * once.
  */
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -23,12 +23,15 @@ import type { MirrorOptions } from "./types.js";
 
 /** Delay between attempts while the destination is failing. */
 const retryMs = 500;
-/** Errors that are not retried. If the failed write was applied after all, the next run finds that out from the checkpoint. */
+/**
+ * Errors that are not retried. The failed write may still have been applied. If so, the next run of the mirror detects that from the
+ * checkpoint.
+ */
 const finalErrors: ReadonlySet<string> = new Set(["ClientClosed", "Corrupt", "NoSpace"]);
 
 interface DestinationParts {
   readonly kv: Kv<Bytes>;
-  /** Identifies the mirror's source cluster and prefixes in its checkpoint. */
+  /** Identifies the mirror by its source cluster and prefixes. Stored in the checkpoint. */
   readonly of: string;
   readonly options: MirrorOptions;
 }
@@ -68,7 +71,10 @@ export class Destination {
     else if (operations.length > 0) await this.kv.txn({ then: operations }, this.call());
   }
 
-  /** Periodically writes the checkpoint while idle, so that it does not fall behind the source's compaction revision. */
+  /**
+   * Writes the checkpoint if `checkpointIntervalMs` has passed since the last write. Otherwise, an idle mirror's checkpoint could fall
+   * behind the source's compaction revision.
+   */
   async checkpointIfDue(position: Position): Promise<void> {
     const { checkpoint, checkpointIntervalMs = 60_000 } = this.options;
     if (checkpoint === undefined || performance.now() - this.writtenAtMs < checkpointIntervalMs) return;
@@ -118,14 +124,14 @@ export class Destination {
   }
 }
 
-/** Returns early if the signal aborts. The next attempt then rejects with the client's abort error. */
+/** Waits before a retry. Returns early if the signal aborts, and the next attempt then rejects with the client's abort error. */
 async function pause(signal: AbortSignal | undefined): Promise<void> {
   await delay(retryMs, undefined, signal === undefined ? {} : { signal }).catch(() => {});
 }
 
 /**
- * Returns the revision of this mirror's write. After a failed compare, finding `expected` in the store means that an earlier attempt was
- * applied. Any other checkpoint causes a ConflictError.
+ * Returns the revision of this mirror's write. If the compare failed but the stored checkpoint is `expected`, an earlier attempt of the
+ * write was applied. Throws a ConflictError for any other checkpoint.
  */
 function ownRevision(result: TxnResult<Op[], readonly [Op<"range">], Bytes>, expected: Checkpoint): bigint {
   if (result.succeeded) return result.header.revision;
