@@ -1,8 +1,8 @@
 /**
  * The JSON API between the console's page and its host process (`litectl console`).
  *
- * Keys are byte text, as defined in src/base/go-formats.ts: each byte that is not valid UTF-8 is encoded as a lone surrogate. IDs are hex
- * strings, as litectl prints them. Revisions are numbers.
+ * Keys are sent as "byte text" (see src/base/go-formats.ts): a string in which each byte that is not valid UTF-8 is encoded as a lone
+ * surrogate. IDs are hex strings, as litectl prints them. Revisions are numbers.
  */
 import type { KeyPart } from "../base/key-parts.js";
 
@@ -14,7 +14,7 @@ export interface Api {
   news: { request: { readonly since: number | undefined; readonly below: string }; response: Updates };
   /**
    * Lists the keys and prefixes directly under a prefix (one level of the key tree), in pages of up to a few thousand entries. The first
-   * page has a shorter time limit, so that it appears sooner. So does any page requested with `isAwaited`.
+   * page, and any page requested with `isAwaited`, has a shorter time limit so that it appears sooner.
    */
   level: { request: Span & AtRevision & { readonly isAwaited?: boolean }; response: Level };
   /** Returns the size of each key and the start of its value. */
@@ -33,7 +33,7 @@ export interface Api {
    * add up its sizes.
    */
   sizes: { request: Span & AtRevision; response: Sizes };
-  /** Searches key names for a text or a pattern, or values for a text. */
+  /** Searches key names or values for a string. Key names can also be matched against a glob pattern. */
   search: { request: SearchRequest; response: SearchPage };
   /** Finds keys that contain all of the given words, in any order, ignoring case. */
   find: { request: FindRequest; response: SearchPage };
@@ -67,11 +67,11 @@ export interface Api {
   delete: { request: Delete; response: DeleteKeysResponse };
   /** Restores all keys under a prefix to their values at a revision. */
   revert: { request: Revert; response: RevertResponse };
-  /** Undoes writes or deletes. Skips keys that have changed again since. */
+  /** Undoes writes or deletes. Skips keys that changed again afterwards. */
   undo: { request: { readonly steps: readonly Step[] }; response: RevertResponse };
   /** Copies or renames a key, or all keys under a prefix. */
   relocate: { request: Relocate; response: TransferResult };
-  /** Imports the keys with a given prefix from a file in a format that `litectl import` accepts. */
+  /** Imports keys from a file, in any format that `litectl import` accepts. Only keys with the given prefix are imported. */
   import: { request: Import; response: TransferResult & { readonly leftOut: number; readonly remark: string } };
 }
 export type ApiMethod = keyof Api;
@@ -90,7 +90,7 @@ interface AtRevision {
   readonly revision?: number | undefined;
 }
 
-/** Keys and prefixes that do not overlap. */
+/** A list of keys and prefixes. No two entries overlap. */
 export interface PartList {
   readonly parts: readonly KeyPart[];
 }
@@ -172,7 +172,7 @@ export interface Updates {
 export interface Health {
   /** Short descriptions of the current problems. Empty if the cluster is healthy. */
   readonly problems: readonly string[];
-  /** The same problems as alerts with impact and remedy, most severe first. */
+  /** The problems in `problems`, as alerts that include the impact and a remedy. The most severe alert comes first. */
   readonly troubles: readonly Alert[];
   readonly members: number;
   /** Name of the leader. Empty if there is none. */
@@ -189,7 +189,7 @@ export interface Alert {
   /** The problem and its impact. */
   readonly what: string;
   readonly remedy: string;
-  /** Shell commands that help, in the order to run them. */
+  /** Shell commands for diagnosing or fixing the problem, in the order to run them. */
   readonly commands: readonly string[];
 }
 
@@ -218,7 +218,8 @@ export interface Sizes {
 
 interface SearchRequest extends AtRevision {
   /**
-   * The text to search for. When searching names, a text that contains *, ? or [ is a glob pattern for the whole key, as in `litectl find`.
+   * The text to search for. In a search of key names, text that contains *, ? or [ is a glob pattern. The pattern must match the whole key,
+   * as in `litectl find`.
    */
   readonly text: string;
   readonly isInValues: boolean;
@@ -227,8 +228,8 @@ interface SearchRequest extends AtRevision {
 interface FindRequest extends AtRevision {
   readonly words: readonly string[];
   /**
-   * "names" finds keys whose name contains all the words. "values" finds the other matching keys, for which at least one word occurs only
-   * in the value.
+   * "names" finds keys whose name contains all the words. "values" finds the remaining matches: keys where at least one of the words occurs
+   * only in the value.
    */
   readonly among: "names" | "values";
   readonly from?: string | undefined;
@@ -417,7 +418,7 @@ interface Relocate {
   readonly kind: "copy" | "move";
   readonly from: KeyPart;
   readonly to: string;
-  /** If false, nothing is written when a destination key exists and differs from its source. */
+  /** Whether to overwrite a destination key that exists and differs from its source. If false, any such key prevents all writes. */
   readonly overwrites: boolean;
 }
 
@@ -425,7 +426,10 @@ interface Import {
   readonly prefix: string;
   /** The file content, in base64. */
   readonly content: string;
-  /** How to handle existing keys that differ. "look" is a dry run, which writes nothing and counts those keys as conflicts. */
+  /**
+   * How to handle keys that already exist and differ from the file. "look" is a dry run: it writes nothing and counts those keys as
+   * conflicts.
+   */
   readonly existing: "look" | "skip" | "overwrite";
   readonly withLeases: boolean;
 }

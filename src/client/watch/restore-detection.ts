@@ -1,14 +1,14 @@
 /**
- * Detects that a store's history was replaced. A cluster that was restored from an older backup, or lost its files, returns at the same
- * addresses and often with the same ids. Its revision is lower at first, and later the same revision numbers refer to different changes. A
- * watch that resumed on such a cluster would silently miss changes.
+ * Detects that a store's history was replaced. After a restore from an older backup, or a loss of its files, a cluster has the same
+ * addresses and often the same ids. Its revision is lower at first. Later, it reuses old revision numbers for different changes. A watch
+ * that resumed on that cluster would silently miss changes.
  *
- * The client records "marks": samples of the history that it has seen, each a put, a delete or a key count at a known revision. To check a
- * store, the client reads the same keys at the same revisions and compares the results with the marks.
+ * The client records samples of the history that it has seen, called "marks". A mark is a put, a delete or a key count at a known revision.
+ * To check a store, the client reads the same keys at the same revisions and compares the results with the marks.
  *
- * The check uses linearizable reads, so it cannot give a false positive on a healthy cluster. Such a read never has a lower revision than
- * an earlier response, and data at a past revision never changes. A member's local state would prove nothing: a lagging member has a lower
- * revision, and a member that just started may have a lower term.
+ * The check uses linearizable reads, so it cannot give a false positive on a healthy cluster. A linearizable read never has a lower
+ * revision than an earlier response, and data at a past revision never changes. A member's local state would prove nothing: a lagging
+ * member has a lower revision, and a member that just started may have a lower term.
  */
 import { createHash } from "node:crypto";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -45,8 +45,8 @@ interface DeleteMark {
 }
 
 /**
- * Records the number of keys in a range at this revision. Comparing counts also detects keys that were deleted before the range was read
- * and have reappeared.
+ * Records the number of keys in a range at this revision. A different count reveals keys that the client never saw, such as deleted keys
+ * that a restore brought back.
  */
 interface CountMark extends WireRange {
   readonly kind: "count";
@@ -62,8 +62,8 @@ type Mark = PutMark | DeleteMark | CountMark;
  */
 const marksMax = 4;
 /**
- * Size limits for recorded values. A value longer than `valueBytesMax` is stored as a digest, unless its whole message fits in
- * `messageBytesMax`.
+ * Size limits for recorded values. A value longer than `valueBytesMax` is stored as a digest, unless the response that carried the value
+ * fits in `messageBytesMax`.
  */
 interface Retention {
   readonly valueBytesMax: number;
@@ -91,7 +91,7 @@ export class ObservedHistory {
     if (revision > this.revision) this.revision = revision;
   }
 
-  /** Records the last put and the last delete of a message. Must be called before the namespace prefix is stripped. */
+  /** Records the last put and the last delete of a watch response. Must be called before the namespace prefix is stripped from the keys. */
   recordEvents({ header, events }: WatchResponse): void {
     this.observeRevision(header?.revision ?? 0n);
     const put = events.findLast(({ type }) => type === Event_EventType.PUT)?.kv;
@@ -189,8 +189,8 @@ function ignoreNonRetryable(error: unknown): false {
 const responsesMax = 32;
 
 /**
- * Marks from each client's recent responses, by revision. A watch usually starts at the revision right after a response, and can then use
- * that response's marks.
+ * Marks from each client's recent responses, keyed by the response's revision. Applications usually read at revision R and then watch from
+ * R + 1. That watch can use the marks recorded for R.
  */
 const historiesByClient = new WeakMap<ClientContext, Map<bigint, ObservedHistory>>();
 
@@ -216,8 +216,8 @@ export function rememberPut(calls: Calls, { key, value, ignoreValue }: PutReques
 }
 
 /**
- * Remembers and returns the most recently modified key of a response at `revision`. For a paginated read, pass the previous page's return
- * value as `before`.
+ * Records a mark for the most recently modified key in `kvs`, and returns that key. `revision` is the response's revision. For a paginated
+ * read, pass the previous page's return value as `before`.
  */
 export function rememberKeys(
   calls: Calls,
@@ -230,7 +230,10 @@ export function rememberKeys(
   return newest;
 }
 
-/** Remembers the last key that a transaction put. If the transaction had no put, remembers the most recently modified key that it read. */
+/**
+ * Records a mark for the last key that a transaction put. If the transaction had no put, uses the most recently modified key that the
+ * transaction read.
+ */
 export function rememberTxn(calls: Calls, request: Pick<TxnRequest, "success" | "failure">, result: TxnResponse): void {
   const revision = result.header?.revision ?? 0n;
   const puts = (result.succeeded ? request.success : request.failure).flatMap(({ request: each }) =>

@@ -1,7 +1,7 @@
 /**
- * `WatchSession` holds the state of one watch across reconnects and moves between streams. For a watch without a start revision, the
- * session first reads the store's current revision. After a reconnect, the session resumes after the last delivered event. See
- * typed-watch.ts for an overview.
+ * `WatchSession` holds the state of one watch, which survives reconnecting and moving to another stream. For a watch without a start
+ * revision, the session first reads the store's current revision. After a reconnect, the session resumes after the last delivered event.
+ * See typed-watch.ts for an overview.
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -50,7 +50,7 @@ const highWaterMarkDefault = 4_096;
 const inboxBytesMax = 4 * 1024 * 1024;
 
 export class WatchSession implements Watcher {
-  /** The server's messages, each containing complete revisions. */
+  /** Buffers the server's messages until the application reads them. A revision is never split across messages. */
   readonly inbox: WatchInbox;
   /** Resolves with the watch's first revision once a server has confirmed the watch. */
   readonly started: Promise<bigint>;
@@ -70,7 +70,7 @@ export class WatchSession implements Watcher {
   private readonly running: Promise<void>;
   private readonly unlisten: (() => void)[] = [];
   private position: ResumePosition | undefined;
-  /** The first revision dropped because the reader was too slow. */
+  /** If events were dropped because the reader was too slow, the revision of the first dropped event. */
   private droppedRevision: bigint | undefined;
   private stream: WatchStream | undefined;
   private kind: "shared" | "own";
@@ -106,7 +106,7 @@ export class WatchSession implements Watcher {
     return this.position?.first ?? this.create.startRevision;
   }
 
-  /** The revision at which a new watch must start to deliver everything that the reader has not read. */
+  /** The first revision that the reader has not read. A new watch that starts at this revision misses no events. */
   get unreadRevision(): bigint {
     return this.inbox.oldestRevision ?? this.droppedRevision ?? this.position?.resume ?? this.create.startRevision;
   }
@@ -167,8 +167,8 @@ export class WatchSession implements Watcher {
       this.settleStarted.resolve(position.first);
       if (this.options.deliver === "everything") this.inbox.push(response);
     }
-    // The server sends no progress on a stream that has a watcher starting at a future revision. Move such a watcher to a dedicated stream,
-    // so that other watchers still get progress.
+    // While any watcher on a stream waits for a future start revision, the server sends no progress on that stream. Move this watcher to a
+    // dedicated stream, so that the other watchers still get progress.
     if (this.startsInFuture(revision)) this.moveToDedicatedStream();
     else if (this.progressWaiters.isWaitedFor) this.stream?.requestProgress();
   }
@@ -260,8 +260,7 @@ export class WatchSession implements Watcher {
     for (;;) {
       try {
         const header = await this.pool.now(this.create, this.streamOptions, this.closer.signal);
-        // The user may not read the range, and therefore cannot watch it. Send the watch anyway, so that the server rejects it with the
-        // proper error.
+        // The user has no permission to read the range, so the watch will fail too. Send the watch anyway, to get the server's own error.
         if (header === undefined) return new ResumePosition(0n);
         this.observed = historyBefore(this.calls, header.revision + 1n);
         this.observed.observeRevision(header.revision);
@@ -314,8 +313,8 @@ export class WatchSession implements Watcher {
   }
 
   /**
-   * Generates a progress message from a read, because a server ignores progress requests until its store reaches the watch's start
-   * revision. A failed read is ignored, since the watch's own stream reports errors.
+   * Reads the store's revision and reports it as a progress message. This is needed because a server ignores progress requests until its
+   * store reaches the watch's start revision. A failed read is ignored, since the watch's own stream reports errors.
    */
   private async progressFromRead(): Promise<void> {
     const header = await this.pool.now(this.create, this.streamOptions, this.closer.signal).catch(() => undefined);
@@ -399,7 +398,7 @@ class DisconnectTimer {
 
 function disconnectTimeoutError(limitMs: number, failure: Failure | undefined): EtcdError {
   const where = failure?.endpoint === undefined ? "" : ` (${failure.endpoint}: ${errorMessage(failure.cause)})`;
-  return new EtcdError(`no server could serve the watch for ${limitMs} ms${where}`, {
+  return new EtcdError(`watch timed out after ${limitMs} ms without a working connection to a server${where}`, {
     code: "TimedOut",
     grpcStatus: Code.DEADLINE_EXCEEDED,
     outcome: "not-applied",

@@ -16,8 +16,9 @@ export class ResumePosition {
   /** Events below this revision are duplicates on the current stream. */
   private floor: bigint;
   /**
-   * Revision of the last response to a progress request. The position advances to this revision only when the next such response arrives.
-   * The delay protects against servers that send progress ahead of events and are not detected by progress-verification.ts.
+   * The revision in the latest response to a progress request. The position advances to this revision only when the next progress request
+   * gets its response. Some servers send progress before the events that it covers. The delay prevents lost events if
+   * progress-verification.ts fails to detect such a server.
    */
   private unverified: bigint | undefined;
   private streamStart = 0n;
@@ -31,9 +32,9 @@ export class ResumePosition {
   /**
    * `start` is the first revision to deliver. If `start` is 0n, the first `created` response determines the revision.
    *
-   * In "early" mode, the stream starts one revision before `start`, and that revision must exist. Use this mode for a watch that needs
-   * progress, because servers send no progress to a watcher that is ahead of their store. The cost is that the server treats the watcher as
-   * unsynced, which may delay the first event.
+   * In "early" mode, the stream starts at `start - 1`, which must exist. Use this mode for a watch that needs progress: a server sends no
+   * progress to a watcher whose start revision is still in the future. The cost is that the server treats the watcher as unsynced, which
+   * may delay the first event.
    */
   constructor(start: bigint, startMode: "exactly" | "early" = "exactly") {
     this.first = start;
@@ -66,7 +67,10 @@ export class ResumePosition {
     return isHarmless;
   }
 
-  /** True while the server may not have reached the stream's start revision, in which case it ignores progress requests. */
+  /**
+   * True if the server's store may still be below the stream's start revision. The server ignores progress requests until it reaches that
+   * revision.
+   */
   get serverMayBeSilent(): boolean {
     return this.seen < this.streamStart;
   }
@@ -118,7 +122,7 @@ export class ResumePosition {
     return progress;
   }
 
-  /** True if, after this message, the watch has every event that the server had when it sent the message. */
+  /** True if this message brings the watch up to date with the server's revision in the message header. */
   caughtUpWith(response: WatchResponse): boolean {
     return response.events.length === 0 || this.next > (response.header?.revision ?? 0n);
   }
@@ -146,7 +150,7 @@ function eventRevision(event: WatchResponse["events"][number] | undefined): bigi
 /** The watch id of a response to a progress request, which applies to all watchers on the stream. */
 export const broadcastId = -1n;
 
-/** Creates a synthetic progress message, because the server sends none while its revision is below the watch's start. */
+/** Creates a progress message on the client. A server sends no progress while its revision is below the watch's start revision. */
 export function progressMessage(header: ResponseHeader): WatchResponse {
   return {
     header,
@@ -161,9 +165,9 @@ export function progressMessage(header: ResponseHeader): WatchResponse {
 }
 
 /**
- * Reassembles complete revisions from one watcher's fragments. Complete revisions are delivered immediately, because the whole message may
- * not fit in memory. Only the last revision of a fragment waits for the next fragment. If the stream ends while a revision is incomplete,
- * the server sends that revision again on the next stream.
+ * Reassembles complete revisions from one watcher's fragments. Each revision is delivered as soon as it is complete, because the whole
+ * fragmented response may not fit in memory. Only the last revision of a fragment waits for the next fragment. If the stream ends while a
+ * revision is incomplete, the server sends that revision again on the next stream.
  */
 export class FragmentAssembler {
   /** Events of the last revision, which may continue in the next fragment. */

@@ -135,7 +135,7 @@ class RevisionReader {
   }
 }
 
-/** Returns a string that is equal for options with the same routing and metadata. */
+/** Returns the map key for `options`. Options with the same routing and metadata get the same key. */
 function optionsKey({ target, requireLeader, metadata }: StreamOptions): string {
   const parts = [target, requireLeader, metadata];
   return JSON.stringify(parts, (_, value: unknown) => (typeof value === "bigint" ? `${value}` : value));

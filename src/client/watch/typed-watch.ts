@@ -93,7 +93,8 @@ class TypedWatch<V> implements Watch<V> {
   }
 
   /**
-   * Iterates over single events. Each loop takes one whole batch at a time from the inbox, so a later loop continues with the next batch.
+   * Iterates over single events. An iterator takes a whole batch from the inbox at once. If a loop exits in the middle of a batch, a later
+   * loop skips the rest of that batch.
    */
   events(): AsyncIterable<WatchEvent<V>> {
     const iterator = (): AsyncIterator<WatchEvent<V>> => {

@@ -16,16 +16,18 @@ export interface WatchOptions extends CallOptions {
   /** Maximum number of events buffered for a slow reader before `overflow` applies. The buffer is also limited to 4 MiB. Default: 4096. */
   readonly highWaterMark?: number | undefined;
   /**
-   * The policy for a full buffer. "pause" (default): apply backpressure to the server. No events are lost unless they are compacted before
-   * the reader catches up. "error": end the watch with a SlowConsumerError, which has the revision to resume from.
+   * The policy for a full buffer.
+   *
+   * - "pause" (default): apply backpressure to the server. No events are lost unless they are compacted before the reader catches up.
+   * - "error": end the watch with a SlowConsumerError. The error contains the revision to resume from.
    */
   readonly overflow?: "pause" | "error" | undefined;
   /** Fail the watch if no server is reachable for this long, in ms. Default: no limit. */
   readonly maxDisconnectedMs?: number | undefined;
 }
 /**
- * The state of a watch. "stale": the server stopped responding to progress requests, and the watch is failing over. "disconnected": no
- * server is currently serving the watch. The watch recovers from both states automatically.
+ * The state of a watch. In the "stale" state, the server has stopped responding to progress requests, and the watch is failing over. In the
+ * "disconnected" state, no server is serving the watch. The watch recovers from both states automatically.
  */
 export type WatchState = "starting" | "live" | "catching-up" | "stale" | "disconnected" | "closed";
 /** The events of one or more complete revisions, in order. */
@@ -59,7 +61,7 @@ export type WatchEvent<V> =
       /** The deleted key-value pair. Present only if the `previous` option is set and the value was not compacted. */
       readonly previous?: KeyValue<V>;
     };
-/** When a revision was created and what caused it, if the server recorded this information. */
+/** The time and cause of a revision, if the server recorded them. */
 export interface Moment {
   /**
    * The time of the change, according to the leader's clock. The time has millisecond precision, and may be up to 20 ms early under load.
@@ -122,7 +124,10 @@ export interface Watch<V> extends AsyncIterable<WatchBatch<V>>, AsyncDisposable 
 
 /** Options of `follow`. `timeoutMs` limits each wait for a server. */
 export interface FollowOptions extends Omit<WatchOptions, "from"> {
-  /** The behaviour when the required history was compacted or replaced. "resync" (default) yields a new snapshot, and "throw" rejects. */
+  /**
+   * The action to take if the required history was compacted, or was replaced by a restore. "resync" (default) yields a new snapshot.
+   * "throw" throws the error.
+   */
   readonly onCompacted?: "resync" | "throw" | undefined;
   /** Maximum number of keys per request when loading a snapshot. Default: 512. */
   readonly pageSize?: number | undefined;

@@ -30,14 +30,17 @@ export interface Watcher {
   historyReplaced(revision: bigint): void;
   /** Samples of the history that the watcher saw before it joined the stream. */
   readonly observed: ObservedHistory;
-  /** True from the end of the watcher's gRPC stream until the next stream confirms the watcher. */
+  /** True after the watcher's gRPC stream has ended, until the server confirms the watcher on a new stream. */
   readonly isResuming: boolean;
   readonly range: ReadRange;
   /** True while a caller is waiting for progress. */
   readonly wantsProgress: boolean;
   /** True while the watcher may still be catching up on history. */
   readonly isCatchingUp: boolean;
-  /** True while the server may not have reached the watcher's start revision, in which case it ignores progress requests. */
+  /**
+   * True if the server's store may still be below the watcher's start revision. The server ignores progress requests until it reaches that
+   * revision.
+   */
   readonly serverMayBeSilent: boolean;
 }
 

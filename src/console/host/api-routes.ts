@@ -47,7 +47,7 @@ export interface HandlerOptions {
   /** The reason why writes are disabled. Empty if they are enabled. */
   readonly whyReadOnly: string;
   readonly downloads: Downloads;
-  /** Returns the information that all clusters of a console share. */
+  /** Returns the part of `ConsoleInfo` that is the same for every cluster. */
   readonly sharedInfo: () => Pick<ConsoleInfo, "clusters" | "linkBase">;
 }
 
@@ -113,7 +113,7 @@ const readHandlers: HandlerTable = {
   favourites: handleFavourites,
 };
 
-/** Requests that consist of range reads, which one member can serve without a quorum. */
+/** API methods that use only range reads. A single member can serve them without a quorum. */
 const serializableReads = new Set<ApiMethod>([
   "level",
   "sizes",
@@ -133,14 +133,14 @@ async function loadWriteHandlers(): Promise<HandlerTable> {
   return { put, count, delete: remove, revert, undo, relocate, import: importFile };
 }
 
-/** Cache TTL for write permissions. They are cached because, on some servers, each request for them appends to the Raft log. */
+/** Cache TTL for the user's write permissions. On some servers, every request for permissions appends an entry to the Raft log. */
 const permissionsAgeMsMax = 30_000;
 const permissionsWaitMsMax = 2_000;
 
 /**
- * Returns a function that provides the key ranges that the user may write, from a cache. Reading permissions needs a quorum, so the cached
- * ranges stay in effect during an outage. If no ranges are known, the page offers all writes, and the server refuses those that are not
- * allowed.
+ * Returns a cached getter for the key ranges that the user may write. Reading permissions needs a quorum, so the cached ranges stay in
+ * effect during an outage. If the permissions could never be read, the page enables all writes and relies on the server to reject forbidden
+ * ones.
  */
 function cachedWritableRanges(cluster: ConnectedCluster, quorum: Quorum): Scope["writable"] {
   let cached: { readonly untilMs: number; readonly intervals: Promise<readonly Interval[]> } | undefined;
@@ -166,8 +166,8 @@ async function getConsoleInfo(
   return {
     place: clusterLabel(cluster),
     context: cluster.name,
-    // Show a certificate's common name as the user only if access is restricted. Certificates often have one even if authentication is
-    // disabled.
+    // Show a certificate's common name as the user only if access is restricted. A client certificate often has a common name even when
+    // authentication is disabled.
     user: isAll ? cluster.user : effectiveUser(cluster),
     canWrite,
     whyReadOnly: config.whyReadOnly || (canWrite ? "" : "Your roles grant no write permission."),

@@ -15,7 +15,7 @@ export interface ClustersOptions {
   readonly cluster: ConnectedCluster;
   /** Separator between the levels of a key. */
   readonly separator: string;
-  /** Whether writes are enabled. A protected context is writable only if it is the context of `cluster`. */
+  /** Whether writes are enabled. A protected context stays read-only unless the console was started for that context. */
   readonly canWrite: boolean;
   /**
    * Connects to another context. Must not prompt, because nobody is watching the terminal. If undefined, the page can show only `cluster`.
@@ -75,7 +75,7 @@ export class Clusters implements AsyncDisposable {
       };
     const context = this.otherContexts().find((other) => other.name === name);
     if (context === undefined || connect === undefined) throw new InputError(`unknown context ${name}`);
-    const protectedReason = `${name} is protected. To edit its keys, run: litectl --context ${name} console --write`;
+    const protectedReason = `Context ${name} is protected. To edit its keys, run: litectl --context ${name} console --write`;
     const connection = await connect(context);
     try {
       const whyReadOnly = context.protected === true ? protectedReason : readOnlyReason;
@@ -86,7 +86,7 @@ export class Clusters implements AsyncDisposable {
     }
   }
 
-  /** Returns the other contexts. Reads the file on every call, so that a new context appears after a page reload. */
+  /** Returns the other contexts. Reads the contexts file on every call, so that a new context appears after a page reload. */
   private otherContexts(): readonly NamedContext[] {
     if (this.options.connect === undefined || privateFilePath("config", "") === undefined) return [];
     return Object.entries(readContexts().contexts)

@@ -77,7 +77,8 @@ function pageFiles(): ReadonlyMap<string, File> {
 
 const secretHeader = "x-litectl-secret";
 const contextHeader = "x-litectl-context";
-const behindProxy = "Behind a proxy, start litectl console with --url and the address that the browser shows.";
+const behindProxy =
+  "If you use a proxy, start litectl console with --url set to the address in the browser's address bar.";
 
 /** Returns the reason for rejecting a request, or undefined if it is allowed. Static files need no secret. */
 function rejectionReason(request: IncomingMessage, { secret, url }: Site): string | undefined {
@@ -92,7 +93,7 @@ function rejectionReason(request: IncomingMessage, { secret, url }: Site): strin
   const isNavigation = destination === "document" && request.method === "GET";
   if ((site === "cross-site" || site === "same-site") && !isNavigation) return "cross-site requests are not allowed";
   if (request.method === "GET" || isSame(String(given), secret)) return undefined;
-  return "the secret is missing or wrong: open the URL that litectl console printed";
+  return "the console's secret token is missing or wrong: open the full URL that 'litectl console' printed";
 }
 
 function isSame(given: string, secret: string): boolean {
@@ -129,7 +130,7 @@ interface Site {
   readonly url: URL | undefined;
 }
 
-/** Returns the request path without the query, and without the proxy's path prefix if the proxy did not strip it. */
+/** Returns the request path without the query string. Also removes the reverse proxy's path prefix, if present. */
 function requestPath(request: IncomingMessage, { url }: Site): string {
   const [path = ""] = (request.url ?? "").split("?");
   return url !== undefined && path.startsWith(url.pathname) ? path.slice(url.pathname.length - 1) : path;
@@ -192,7 +193,7 @@ async function readJsonBody(request: IncomingMessage): Promise<unknown> {
     bytes += part.length;
     if (bytes <= bodyBytesMax) parts.push(part);
   }
-  if (bytes > bodyBytesMax) throw new RangeError("the request exceeds the maximum size of a value");
+  if (bytes > bodyBytesMax) throw new RangeError("the request body is too large");
   return JSON.parse(Buffer.concat(parts).toString());
 }
 

@@ -13,7 +13,7 @@ import { isOutage, type RequestContext } from "./request-context.js";
 
 /** A request that takes longer than this triggers a probe. */
 const slowMs = 500;
-/** Timeout of a probe. It is longer than an election with default timeouts. */
+/** Timeout of a probe. Long enough for a leader election to finish with the default election timeout. */
 const probeMsMax = 2_000;
 
 export class Quorum {
@@ -63,8 +63,8 @@ export class Quorum {
   }
 
   /**
-   * Runs a read that needs a quorum. Without a quorum, throws an error that says so. If the quorum is already known to be lost, throws
-   * without sending the read.
+   * Runs a read that needs a quorum. If the read fails for lack of a quorum, throws an error that names this cause. If the quorum is
+   * already known to be lost, throws without sending the read.
    */
   async readOrExplain<T>(read: () => Promise<T>): Promise<T> {
     if (this.isLost) {

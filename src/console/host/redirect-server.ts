@@ -1,9 +1,9 @@
 /**
- * The redirect server for shareable links. Each console has its own port, so a shared link points to a well-known port on localhost. This
- * server listens there and redirects to the console of the user who opens the link.
+ * The redirect server for shareable links. Each console listens on a different port, so a shared link points to a well-known port on
+ * localhost instead. This server listens on the well-known port. It redirects whoever opens the link to their own console.
  *
- * The page itself is not served on the well-known port. All pages on one port share browser storage, and another local user may have served
- * a page there before.
+ * For security, the page itself is not served on the well-known port. All pages on one port share browser storage, and another local user
+ * may have served a page on that port before.
  */
 import { createServer } from "node:http";
 
@@ -13,7 +13,7 @@ const retryMs = 3_000;
 /** Redirects requests on `port` to `page` until disposed. If the port is in use, keeps retrying until it is free. */
 export function startRedirectServer(port: number, page: string): Disposable {
   const server = createServer((request, response) => {
-    // Only the query is forwarded. The key is in the URL fragment, which browsers preserve across a redirect.
+    // Forward only the `context` query parameter. The key name is in the URL fragment, which browsers preserve across a redirect.
     const [, query = ""] = /^[^?]*(\?context=[\w.-]+)$/.exec(request.url ?? "") ?? [];
     response.writeHead(307, { location: page + query, "cache-control": "no-store", connection: "close" }).end();
   });

@@ -40,8 +40,8 @@ export function readableBelow({ readable }: Scope, prefix: KeyText, from: KeyTex
 }
 
 /**
- * Returns the key range of a key or prefix. The range of the empty prefix starts at "\0", the lowest key, because that is where a
- * permission on all keys starts.
+ * Returns the key range of a key or prefix. The range of the empty prefix starts at "\0", the lowest key, so that it matches the range of a
+ * permission on all keys.
  */
 export function intervalOfPart({ kind, name }: KeyPart): Interval {
   const start = asKeyText(name);
@@ -58,7 +58,7 @@ export function describeError(error: unknown): string {
   return text === deadlineText ? "the request to the cluster timed out" : text;
 }
 
-const loginOutageText = "cannot log in: a login needs a quorum, and the cluster has none or is unreachable";
+const loginOutageText = "cannot log in: the cluster is unreachable or has no quorum";
 
 /** Whether the cluster was unavailable, so that the same request may succeed later. False if the cluster rejected the request. */
 export function isOutage(error: unknown): boolean {

@@ -1,6 +1,6 @@
 /**
  * Keeps the console's login valid while no page is open. A simple auth token expires on a member after five minutes without use, and a new
- * login needs a quorum. Without this refresh, a console that had been idle could read nothing during an outage.
+ * login needs a quorum. Without this refresh, an idle console would lose its token and then be unable to read keys during an outage.
  */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
@@ -8,7 +8,10 @@ import { timeRead, tryFetch } from "../../admin/members/member-reachability.js";
 
 const intervalMs = 60_000;
 
-/** Sends a serializable read to each endpoint every minute, until the result is disposed of. Does nothing without a login. */
+/**
+ * Sends a serializable read to each endpoint every minute, until the returned object is disposed. Does nothing if the console is not logged
+ * in.
+ */
 export function keepTokenAlive(cluster: ConnectedCluster): Disposable {
   const probeOptions = { cluster, timeoutMs: cluster.deadline().timeoutMs };
   const refresh = (): void => {

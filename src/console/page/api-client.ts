@@ -1,6 +1,6 @@
 /**
- * The page's client for the API of the host, which is the `litectl console` process. Requests are authenticated with a secret that arrives
- * in the URL fragment. The page stores the secret, so that links opened in a new tab also work.
+ * The page's API client. It sends requests to the host, which is the `litectl console` process. Requests are authenticated with a secret
+ * that arrives in the URL fragment. The page stores the secret, so that links opened in a new tab also work.
  */
 import type { ApiMethod, ApiRequest, ApiResponse, Updates } from "../messages.js";
 
@@ -21,8 +21,8 @@ function takeSecret(): string {
 }
 
 const secret = takeSecret();
-// Reload when the URL has a new secret. The URL of a restarted console differs only in its fragment, so the browser does not reload by
-// itself.
+// Reload when the URL has a new secret. After a console restart, the new URL may differ only in its fragment, and a fragment change does
+// not make the browser reload.
 addEventListener("hashchange", () => {
   if (takeSecret() !== secret) location.reload();
 });
@@ -34,7 +34,7 @@ export class Refusal extends Error {
   isTransient = false;
 }
 
-const hostUnreachableText = "The console has stopped or is not responding. Run litectl console again.";
+const hostUnreachableText = "The console has stopped or is not responding. Run 'litectl console' again.";
 
 /** Sends an API request. Rejects with a `Refusal`, or with the error from `fetch` if the host is unreachable. */
 export async function callApi<Q extends ApiMethod>(
@@ -84,7 +84,7 @@ const retryMs = 1_000;
 const batchMs = 100;
 
 /**
- * Polls for updates until the signal aborts. Passes each result to `onUpdates`, or undefined if a poll fails. Pauses while the page is
+ * Polls for updates until the signal aborts. Calls `onUpdates` after each poll, with undefined if the poll failed. Pauses while the page is
  * hidden.
  */
 export async function pollUpdates(

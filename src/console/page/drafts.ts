@@ -9,7 +9,7 @@ import { Channel } from "./hooks.js";
 export interface Draft {
   /** The version of the key that the user is editing. Undefined for a new key. */
   readonly base: KeyView | undefined;
-  /** The initial text, and the conversion back to the stored form. */
+  /** The editor's initial text, and the function that converts edited text back to the stored form. */
   readonly form: EditedForm;
   readonly text: string;
   /** Merge conflict markers that must be removed before saving. */
@@ -47,8 +47,8 @@ export const drafts = {
   },
 };
 
-// Ask for confirmation, since leaving the page loses the drafts. They are not saved in browser storage, because it is on disk and values
-// may be secrets.
+// Ask for confirmation, since leaving the page loses the drafts. Drafts are not saved in browser storage, because values may be secrets and
+// browser storage is written to disk.
 addEventListener("beforeunload", (event) => {
   if (drafts.modifiedKeys().length > 0) event.preventDefault();
 });

@@ -69,12 +69,15 @@ const sideBySidePxMin = 560;
 const mergeViewOptions = { collapseUnchanged: { margin: 3, minSize: 4 }, diffConfig: { override: wordChanges } };
 
 const diffLimits = { scanLimit: 5_000, timeout: 500 };
-/** Maximum number of distinct words in a word-level diff. Each word needs its own character code, and higher codes are surrogates. */
+/**
+ * Maximum number of distinct words in a word-level diff. Each word is mapped to one character code, and the codes from 0xd800 are UTF-16
+ * surrogates.
+ */
 const wordCodesMax = 0xd800;
 
 /**
- * Computes a word-level diff by mapping each word to one character. For a change from 50 to 20, the default diff would highlight only the
- * first digit.
+ * Computes a word-level diff by mapping each word to one character. CodeMirror's default diff compares characters, so a change from 50 to
+ * 20 would highlight only the first digit.
  */
 function wordChanges(before: string, after: string): readonly Change[] {
   const wordCodes = new Map<string, string>();
@@ -93,7 +96,7 @@ function wordChanges(before: string, after: string): readonly Change[] {
 
 /** Opens a diff view, and returns a function that closes it. */
 export function openDifference(parent: HTMLElement, { before, after, syntax }: DifferenceOptions): () => void {
-  // Use CRLF mode only if both values use CRLF, so that the diff shows a change of line endings.
+  // Use CRLF mode only if both values use CRLF. In LF mode a CR is an ordinary character, so the diff shows changed line endings.
   const lineEnd =
     detectLineEnding(`${before.text}\r\n${after.text}`) === "\r\n" && `${before.text}${after.text}`.includes("\n")
       ? "\r\n"

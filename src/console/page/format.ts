@@ -14,7 +14,7 @@ export function printable(text: string): string {
   });
 }
 
-/** Formats a key name, showing leading and trailing spaces of each level as "␣". */
+/** Formats a key name. In each segment between separators, leading and trailing spaces are shown as "␣". */
 export function nameText(name: string, separator: string): string {
   const levels = name
     .split(separator)

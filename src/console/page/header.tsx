@@ -88,7 +88,7 @@ const staleDataText = "The data shown may be out of date.";
 const noQuorum: Alert = {
   level: "warning",
   what: "Keys and values may be stale, because the console cannot reach a quorum",
-  remedy: "The page reloads them when the quorum returns.",
+  remedy: "The page reloads the data when the quorum is restored.",
   commands: [],
 };
 

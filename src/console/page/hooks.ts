@@ -24,7 +24,7 @@ export interface Past {
   readonly revision: number;
   /** Undefined if the user selected a revision instead of a time. */
   readonly timeMs?: number | undefined;
-  /** Whether the user may write to the current revision. The past view itself is always read-only. */
+  /** Whether the user has write access, which is needed to revert keys to this revision. The past view itself is always read-only. */
   readonly canRevert: boolean;
 }
 
@@ -80,11 +80,11 @@ export const recovery = new Channel<void>();
 const retryMs = 2_000;
 
 /**
- * Runs `work` immediately, and again whenever the returned function is called. Failed work is retried after a delay if the error is
- * transient, and when the cluster becomes healthy again.
+ * Runs `work` immediately, and again whenever the returned function is called. A transient failure is retried after a delay. Any failure is
+ * retried when the cluster becomes healthy again.
  *
- * Runs never overlap, and a new run never cancels the current run. Otherwise work that is triggered faster than it completes would never
- * finish.
+ * A run that is requested during another run starts after that run ends. If it cancelled the current run instead, frequent requests could
+ * prevent every run from finishing.
  */
 export function runWithRetry(
   work: () => Promise<void>,
@@ -133,7 +133,7 @@ export function useRequest<Q extends ApiMethod>(
   const wanted = JSON.stringify(request);
   const [state, setState] = useState<RequestState<Q> & { readonly wanted: string }>();
   const active = useRef<{ readonly again: () => void; version: unknown }>(undefined);
-  // Use a layout effect so that the request is sent before the first paint, which has nothing to show yet.
+  // Use a layout effect so that the request is sent before the first paint. There is nothing to paint until the response arrives.
   useLayoutEffect(() => {
     active.current = undefined;
     if (request === undefined) return undefined;

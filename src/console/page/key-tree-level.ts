@@ -1,6 +1,6 @@
 /**
- * One level of the key tree: the direct children (branches) of a prefix, each of which is a key or a longer prefix. Holds the loaded
- * branches in key order, and updates them from change events. Does no I/O.
+ * One level of the key tree: the direct children of a prefix. Each child, called a branch, is a key or a longer prefix. A `Level` holds the
+ * loaded branches in key order, and updates them from change events. It does no I/O.
  */
 import type { KeyPart } from "../../base/key-parts.js";
 import type { Level as Answered, Branch, KeyEvent } from "../messages.js";
@@ -19,7 +19,7 @@ export function isSameEntry(one: Pick<Entry, "kind" | "name">, other: Pick<Entry
   return one.name === other.name && one.kind === other.kind;
 }
 
-/** A contiguous run of branches. */
+/** A run: a sequence of consecutive branches that have been loaded. */
 interface BranchRun {
   readonly from: string;
   branches: Branch[];
@@ -80,7 +80,8 @@ export class Level {
   }
 
   /**
-   * Adds a provisional branch, which is known to exist and is shown until its page is loaded. A provisional prefix has a key count of 0.
+   * Adds a provisional branch: a branch that is known to exist, but whose page has not been loaded yet. A provisional prefix has a key
+   * count of 0.
    */
   addProvisionalBranch({ kind, name }: KeyPart): void {
     if (this.covers(name)) return;
@@ -92,7 +93,9 @@ export class Level {
     };
   }
 
-  /** Applies an event to a branch's key count. A branch is added with its first key and removed with its last. */
+  /**
+   * Applies an event to a branch's key count. The branch is added when its first key is created, and removed when its last key is deleted.
+   */
   count({ kind, name }: KeyPart, event: KeyEvent): void {
     const run = [this.head, this.selectionRun].find((one) => one !== undefined && covers(one, name));
     if (run === undefined || event.kind === "changed" || event.revision <= (run.revision ?? 0)) return;

@@ -22,7 +22,7 @@ export interface Row {
   readonly isOpen: boolean;
 }
 
-/** One segment of the path to a key, and the level that contains it, if that level is loaded. */
+/** One segment of the path to a key. `level` is the level that contains the segment, or undefined if that level is not loaded. */
 interface Step {
   readonly level: Level | undefined;
   readonly part: KeyPart;
@@ -30,7 +30,7 @@ interface Step {
 
 /** Maximum number of branches that are loaded automatically for one level. */
 export const branchesMax = 200_000;
-/** The sizes of a level with more keys than this are measured only on request, because measuring reads all values. */
+/** If a level has more keys than this, its sizes are measured only on request. Measuring reads all values. */
 const measuredKeysMax = 100_000;
 const recentMax = 5_000;
 /** Delay before reloading levels that failed to load or are stale. */
@@ -44,7 +44,10 @@ export class KeyTree {
   private readonly rerender: () => void;
   private readonly levels = new Map<string, Level>();
   private readonly open = new Set<string>();
-  /** The level shown in the table next to the tree. `needsSizes` means that its sizes must be measured however many keys it has. */
+  /**
+   * The level shown in the table next to the tree. If `needsSizes` is true, the level's sizes are measured even if it exceeds
+   * `measuredKeysMax`.
+   */
   private listed = { prefix: "", needsSizes: false };
   /** The path to the selected key or prefix: maps each level's prefix to the branch name in that level. */
   private wanted = new Map<string, string>();
@@ -112,7 +115,7 @@ export class KeyTree {
     else if (level.isRead) this.measure(prefix, level).catch((error: unknown) => this.failAndReread(error));
   }
 
-  /** Expands the ancestors of a key or prefix. Its neighbours are loaded first, ahead of the earlier branches of each level. */
+  /** Expands the ancestors of a key or prefix. In each level, the branches next to the selection are loaded before the rest. */
   reveal(part: KeyPart): void {
     const path = pathTo(part, this.separator);
     this.wanted = new Map(path.map(({ name }, at) => [path[at - 1]?.name ?? "", name]));
@@ -157,8 +160,8 @@ export class KeyTree {
   }
 
   /**
-   * Shows the error of a request that is not retried. For a transient error, also schedules a reload, because only a successful read clears
-   * the error.
+   * Shows the error of a request that is not retried. For a transient error, also schedules a reload of the tree. Without that reload, the
+   * error would stay on screen, because only a successful read clears it.
    */
   private failAndReread(error: unknown): void {
     this.fail(error);
@@ -175,8 +178,8 @@ export class KeyTree {
   }
 
   /**
-   * Shows the path to a key before the levels on that path are loaded. Looking up one key is enough, because if the key exists, so do its
-   * ancestor prefixes. The lookup is much faster than loading a level, for which the server counts all keys in the range on every page.
+   * Shows the path to a key before the levels on that path are loaded. One lookup is enough: if the key exists, its ancestor prefixes exist
+   * too. Loading a level is much slower, because the server counts all keys in the range for every page.
    */
   private async showProvisionalPath(key: string, path: readonly KeyPart[]): Promise<void> {
     try {
@@ -185,7 +188,7 @@ export class KeyTree {
       for (const [at, part] of path.entries()) this.levels.get(path[at - 1]?.name ?? "")?.addProvisionalBranch(part);
       this.changed("rows");
     } catch {
-      // The key's panel reports the error, and the tree works without this shortcut.
+      // Ignore the error. The key's panel reports it, and the tree still shows the path once the levels have loaded.
     }
   }
 

@@ -1,4 +1,6 @@
-/** Routing. A route is a view and the key, prefix or lease selected in it, and is stored in the URL fragment. */
+/**
+ * Routing. A route identifies a view and the key, prefix or lease selected in that view. The current route is stored in the URL fragment.
+ */
 import type { KeyPart } from "../../base/key-parts.js";
 
 const views = ["keys", "changes", "cluster", "leases", "access"] as const;

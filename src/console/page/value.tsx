@@ -1,4 +1,4 @@
-/** Components that show or edit a value, or the diff of two values. They mount at full height, to avoid layout shifts. */
+/** Components that show a value, edit a value, or show the diff of two values. They mount at full height, to avoid layout shifts. */
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { DisplayValue } from "../messages.js";
@@ -46,7 +46,10 @@ export interface Side {
   readonly value: Pick<DisplayValue, "text" | "raw" | "syntax"> | undefined;
 }
 
-/** Shows a diff of the formatted values. If those are equal, shows a diff of the stored values, which may differ in whitespace. */
+/**
+ * Shows a diff of the formatted values. If the formatted values are equal, shows a diff of the stored values, which may differ in
+ * whitespace.
+ */
 export function Difference({ before, after }: Record<"before" | "after", Side>): JSX.Element {
   const container = useRef<HTMLDivElement>(null);
   const form = before.value?.text === after.value?.text ? "raw" : "text";

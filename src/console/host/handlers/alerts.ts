@@ -37,16 +37,16 @@ export function unreachableAlert(target: ClusterTarget): Alert {
 }
 
 /**
- * Returns the alert for a cluster whose members respond but have no leader, so that the console cannot read their status. `what` describes
- * the lost quorum.
+ * Returns the alert for a cluster whose members respond but have no leader. Without a leader, the console may be unable to log in and read
+ * the members' status. `what` describes the lost quorum.
  */
 export function lockedOutAlert(what: string, target: ClusterTarget): Alert {
   return {
     level: "critical",
     what,
     remedy:
-      "Start the missing members or check the network. If the console's login has expired, no keys can be read until the " +
-      "quorum is restored, because a login needs a quorum. Reconnecting automatically.",
+      "Start the missing members or check the network. Logging in needs a quorum, so if the console's login has expired, " +
+      "keys are unreadable until the quorum is restored. Reconnecting automatically.",
     commands: commandsFor(target, "doctor"),
   };
 }
@@ -71,8 +71,8 @@ export function buildAlerts(
 }
 
 function quorumAlert(members: readonly MemberLoad[], target: ClusterTarget): Alert | undefined {
-  // A successful linearizable read proves a quorum. The other members may just be unreachable from the console, for example if it connects
-  // through a tunnel.
+  // A successful linearizable read proves that there is a quorum. Members that do not respond may be unreachable only from the console, for
+  // example if the console connects through a tunnel.
   if (members.some(({ readMs }) => readMs !== undefined)) return undefined;
   const voters = members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(({ role }) => role === "silent");
@@ -86,7 +86,7 @@ function quorumAlert(members: readonly MemberLoad[], target: ClusterTarget): Ale
   }
   return {
     level: "critical",
-    what: `${reachable} of ${voters.length} members ${reachable === 1 ? "is" : "are"} reachable, a quorum needs ${needed}: writes are unavailable`,
+    what: `Only ${reachable} of ${voters.length} members ${reachable === 1 ? "is" : "are"} reachable, but a quorum needs ${needed}: writes are unavailable`,
     remedy:
       `Restart ${listed(missing.map(memberName))}. If a majority is permanently lost, restart one surviving member with ` +
       "--force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.",
@@ -127,7 +127,7 @@ function unreachableMemberAlerts(members: readonly MemberLoad[], target: Cluster
   const who = `${listed(silent.map(memberName))} ${silent.length === 1 ? "is" : "are"} unreachable`;
   if (spare < 0) {
     const remedy =
-      "Their advertised URLs cannot be reached from here, for example because the console connects through a tunnel.";
+      "The console cannot reach these members' advertised URLs. This can happen when it connects through a tunnel.";
     return [
       {
         level: "warning",
@@ -141,7 +141,7 @@ function unreachableMemberAlerts(members: readonly MemberLoad[], target: Cluster
     {
       level: "warning",
       what: `${who}: ${spare === 0 ? "if one more member fails, writes become unavailable" : "the other members still have a quorum"}`,
-      remedy: "Restart the member and check its log. Remove it and add it again only if its data is lost.",
+      remedy: "Restart the member and check its log. If its data is lost, remove the member and add it again.",
       commands: commandsFor(target, "doctor", `member remove ${hexId(first.id)}`),
     },
   ];

@@ -25,7 +25,8 @@ const firstMsMax = 50;
 export async function listLevel({ scope, client, options }: RequestContext, span: ApiRequest<"level">): Promise<Level> {
   const [prefix, separator] = [asKeyText(span.prefix), asKeyText(scope.separator)];
   const limitMs = span.from === undefined || span.isAwaited === true ? firstMsMax : limits.ms;
-  // The time limit starts when the first branch arrives, since further branches from the same server response cost no extra request.
+  // Start the time limit when the first branch arrives. The other branches in that server response are then returned too, since they need
+  // no extra request.
   let endMs: number | undefined;
   const branches: Branch[] = [];
   let { revision } = span;
@@ -38,8 +39,8 @@ export async function listLevel({ scope, client, options }: RequestContext, span
       endMs ??= performance.now() + limitMs;
       if (branch.kind === "rest") continue; // occurs only with other sort orders
       add(branches, { kind: branch.kind, name: asByteText(branch.name), keys: branch.keys });
-      // Return at least two branches, even if this process was paused past the time limit. A key that is opened by a link then has a
-      // neighbour in the list.
+      // Return at least two branches, even if the time limit has passed (the process may have been paused). When the user follows a link to
+      // a key, the list then shows at least one neighbouring key.
       if (branches.length === 1 || (branches.length < limits.branches && performance.now() < endMs)) continue;
       const next = branch.kind === "key" ? keyAfter(branch.name) : prefixInterval(branch.name).end;
       const following = intervals[at + 1]?.start;
@@ -80,7 +81,7 @@ export async function measureSizes(context: RequestContext, span: ApiRequest<"si
   return { parts: [...sums.values()], next };
 }
 
-/** Returns the size and the start of the value of each key. Keys that do not exist are omitted. */
+/** Returns each key's size and the first bytes of its value. Keys that do not exist are omitted. */
 export async function getPreviews(
   context: RequestContext,
   { keys, revision = 0 }: ApiRequest<"previews">,
@@ -150,8 +151,8 @@ export async function search(
 const leadIn = 16;
 
 /**
- * Finds keys whose name and value together contain all the words. The excerpt of a value shows the first word that is not in the key's
- * name.
+ * Finds keys for which every word occurs in the name or in the value. Each result has an excerpt of the value, around the first search word
+ * that is missing from the name.
  */
 export async function find(
   context: RequestContext,
@@ -174,7 +175,7 @@ export async function find(
   return { found, looked, next };
 }
 
-/** Returns an excerpt around the first expression's match, or undefined unless the value matches all expressions. */
+/** If the value matches all the expressions, returns an excerpt around the match of the first expression. Otherwise returns undefined. */
 function excerptWith([first, ...others]: readonly RegExp[], value: Uint8Array): string | undefined {
   const match = first && matchIn(value, first);
   if (match === undefined || others.some((other) => matchIn(value, other) === undefined)) return undefined;

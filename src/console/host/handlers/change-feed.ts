@@ -1,5 +1,6 @@
 /**
- * The console's live feed of key changes. While a page is polling, watches all keys that the user may read and buffers the latest events.
+ * The console's live feed of key changes. While a page is polling, the feed watches all keys that the user may read and buffers the latest
+ * events.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { summarizeEvent } from "../../../admin/keys/key-history.js";
@@ -19,8 +20,8 @@ const responseEventsMax = 1_000;
 /** The watches pause after this long without a request. */
 const idleMsMax = 60_000;
 /**
- * If the watches were paused for longer than this, they restart at the current revision instead of replaying the missed events. A busy
- * cluster would send gigabytes, of which only the last events fit in the buffer.
+ * After a longer pause than this, the watches restart at the current revision instead of replaying the missed events. On a busy cluster, a
+ * replay would transfer gigabytes, and only the last events would fit in the buffer.
  */
 const pauseMsMax = 15 * 60_000;
 /** Maximum wait for events in a long poll. */
@@ -46,8 +47,8 @@ export class ChangeFeed implements AsyncDisposable {
   private isOpen = false;
   private watches: readonly Watch<Uint8Array>[] = [];
   /**
-   * Set while the watches are paused for lack of requests. Holds the revision from which each watch resumes, and the time after which
-   * resuming is no longer attempted.
+   * Set while the watches are paused because no page is polling. `revisions` holds the resume revision of each watch. After `untilMs`, the
+   * watches restart at the current revision instead.
    */
   private paused: { readonly revisions: readonly bigint[]; readonly untilMs: number } | undefined;
   private retryAtMs = 0;
@@ -85,7 +86,8 @@ export class ChangeFeed implements AsyncDisposable {
    */
   private async addTimestamps(events: readonly KeyEvent[]): Promise<readonly KeyEvent[]> {
     const unknown = events.filter((event) => !this.timestamped.has(event));
-    // Fetching timestamps needs a quorum. Skip it during an outage, because waiting would delay the response that reports the outage.
+    // Fetching timestamps needs a quorum. Skip the fetch during an outage, because it would delay the response that reports the outage to
+    // the page.
     if (unknown.length === 0 || !this.hasServerTimestamps || this.quorum.isLost) return events;
     for (const interval of this.intervals) {
       const inInterval = unknown.filter(({ key }) => contains(interval, asKeyText(key)));

@@ -14,7 +14,7 @@ import { describeError } from "../request-context.js";
 import { type Alarms, buildAlerts, lockedOutAlert, quotaUsage, quotaWarningUsage, unreachableAlert } from "./alerts.js";
 
 const intervalMs = 2_000;
-/** Maximum number of samples retained for the charts, which covers one hour. */
+/** Maximum number of samples retained for the charts: one hour's worth. */
 const samplesMax = 1_800;
 const idleMsMax = 60_000;
 
@@ -24,7 +24,7 @@ export class ClusterMonitor implements Disposable {
   private latest: { readonly measurement: Measurement; readonly alarms: Alarms } | undefined;
   private problem: string | undefined;
   /**
-   * A description of the lost quorum, if sampling failed and the endpoints' metrics show that no member has a leader. Valid only while
+   * Describes the lost quorum. Set when sampling fails and the endpoints' metrics show that no member has a leader. Valid only while
    * `problem` is set.
    */
   private lostQuorum: string | undefined;
@@ -60,7 +60,7 @@ export class ClusterMonitor implements Disposable {
     };
   }
 
-  /** True if the latest sample failed, or if it found a responding voter that cannot serve a linearizable read. */
+  /** True if the latest sample failed, or if a voting member responded but could not serve a linearizable read. */
   get isQuorumInDoubt(): boolean {
     const { members = [] } = this.latest?.measurement ?? {};
     return this.problem !== undefined || members.some(cannotServeReads);
@@ -156,8 +156,8 @@ export class ClusterMonitor implements Disposable {
     const { members, time, revisionsPerSecond, revision = this.revision } = measurement;
     if (revision < this.revision) this.onReplaced();
     this.revision = revision;
-    // Leave a sample out of the charts if it covers less than a second. In such a short interval, the console's own requests would appear
-    // as a high request rate.
+    // Do not chart a sample that covers less than a second. In such a short interval, the console's own requests would appear as a high
+    // request rate.
     if (measurement.seconds < 1) return;
     const calls = withoutUndefined(members.map(({ callsPerSecond }) => callsPerSecond));
     const reads = withoutUndefined(members.map(({ readMs }) => readMs));

@@ -36,7 +36,7 @@ function toRelocation({ kind, from, to, overwrites }: ApiRequest<"relocate">): R
   if (from.kind === "key" && to === "") throw new RangeError("The key name must not be empty.");
   if (from.kind === "prefix" && to.startsWith(from.name)) {
     throw new RangeError(
-      "The new prefix is inside the old one, so keys would be processed repeatedly. Choose a different prefix.",
+      "The destination prefix must not be inside the source prefix. Choose a different destination.",
     );
   }
   return {

@@ -36,8 +36,8 @@ interface Source {
 const unclaimedMsMax = 60_000;
 
 /**
- * Prepares downloads and holds them until the browser requests them. Preparing a download rejects if the server returns an error or the
- * first chunk times out. The remaining chunks have no deadline.
+ * Prepares downloads and holds them until the browser requests them. Preparation fails if the server returns an error or the first chunk
+ * does not arrive in time. The remaining chunks have no deadline.
  */
 export class Downloads {
   private readonly waiting = new Map<string, Download>();
@@ -63,7 +63,7 @@ export class Downloads {
     return this.begin(context, { folder: "download", name, open: (signal) => streamExport(context, request, signal) });
   }
 
-  /** Removes and returns the download at this path. Returns undefined if the path is unknown, used or expired. */
+  /** Removes and returns the download at this path. Returns undefined if the path is unknown, was already used or has expired. */
   take(path: string): Download | undefined {
     const found = this.waiting.get(path);
     this.waiting.delete(path);

@@ -18,7 +18,7 @@ export async function handleFavourites(
   const path = privateFilePath("state", "favourites.json");
   const changed = add ?? remove;
   if (path === undefined && changed === undefined) return { parts: [] };
-  if (path === undefined) throw new RangeError("no directory to store favourites in: set HOME or XDG_STATE_HOME");
+  if (path === undefined) throw new RangeError("cannot store favourites: set HOME or XDG_STATE_HOME");
   const clusterKey = scope.cluster.name ?? scope.cluster.endpoints.toSorted().join(",");
   const forCluster = (stored: FavouritesByCluster): readonly KeyPart[] =>
     Object.hasOwn(stored, clusterKey) ? (stored[clusterKey] ?? []) : [];
@@ -43,7 +43,7 @@ function parseFavourites(text: string | undefined, path: string): FavouritesByCl
     const stored = JSON.parse(text ?? "{}") as FavouritesByCluster;
     if (Object.values(stored).every((parts) => parts.every(isPart))) return stored;
   } catch {
-    // Invalid JSON causes the same error as JSON with the wrong structure.
+    // Fall through: invalid JSON is reported in the same way as JSON with the wrong structure.
   }
   throw new RangeError(`${path} is corrupt: delete the file`);
 }

@@ -39,7 +39,7 @@ export async function getRevisionAt(
 
 /** Time and size limits of one response. */
 const limits = { ms: 250, found: 200 };
-/** Maximum combined size of two values for a change summary. Larger values are only reported as changed. */
+/** A change gets a summary only if the old and new values together have at most this many bytes. */
 const summarizedMax = 16 * 1024;
 
 export async function compareWithRevision(
@@ -82,7 +82,7 @@ export async function summarizeChange(
 export function toChangeOrigin({ time, uncertain, user, expired }: Moment): ChangeOrigin {
   return {
     timeMs: time?.getTime(),
-    doubt: uncertain === true ? "a clock in the cluster was wrong at that time" : undefined,
+    doubt: uncertain === true ? "may be inaccurate because a member's clock was wrong" : undefined,
     author: user ?? (expired === undefined ? undefined : `expiry of lease ${leaseId(expired)}`),
   };
 }

@@ -35,8 +35,8 @@ export async function toKeyView(context: RequestContext, kv: KeyValue<Uint8Array
 }
 
 /**
- * Returns a lease's ID and remaining time. Only the leader has the remaining time, so it is omitted for a serializable read, which is used
- * without a quorum.
+ * Returns a lease's ID and remaining TTL. Only the leader tracks the TTL. The console uses serializable reads when the quorum is lost, so
+ * the TTL is omitted for those reads.
  */
 async function leaseView({ client, options }: RequestContext, id: bigint): Promise<KeyView["lease"]> {
   if (options.consistency === "serializable") return { id: leaseId(id), ttl: undefined };
@@ -113,8 +113,8 @@ async function valueAt(
 }
 
 /**
- * Maximum wait for events in a readable range that does not contain the key. If that range has not changed since the revision, its watch
- * never returns an event.
+ * Maximum wait for events from each readable range other than the key's own range. The wait needs a limit because a range that has not
+ * changed since the revision produces no events.
  */
 const othersMsMax = 1_000;
 

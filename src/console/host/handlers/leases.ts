@@ -1,4 +1,4 @@
-/** Lists leases with their keys, and the wait queues of locks and elections, which are derived from leased keys. */
+/** Lists leases with their keys. Also lists the wait queues of locks and elections, which are derived from the leased keys. */
 
 import { leaseId } from "../../../base/format-numbers.js";
 import { byteText, byteTextToBytes, parseInteger } from "../../../base/go-formats.js";
@@ -42,7 +42,9 @@ export async function getLease(
   return { lease: info && toLeaseView(info, info.keys.length) };
 }
 
-/** Converts a lease for the page. Sorts its keys, because servers return them in a different order each time. */
+/**
+ * Converts a lease to the form that the page displays. Sorts the lease's keys, because servers return them in a different order each time.
+ */
 function toLeaseView({ id, ttl, grantedTtl, keys }: LeaseInfo, listedMax: number): LeaseView {
   const listed = keys.toSorted((one, other) => Buffer.compare(one, other)).slice(0, listedMax);
   return { id: leaseId(id), ttl, grantedTtl, keys: listed.map(byteText), keyCount: keys.length };

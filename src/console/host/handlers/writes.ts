@@ -79,8 +79,8 @@ export async function remove(
     const deleted = done.succeeded ? done.results.reduce((sum, result) => sum + result.deleted, 0) : 0;
     isRefused = !done.succeeded;
     keys += deleted;
-    // Record an undo step only if keys were deleted. Otherwise the response has the revision of another client's write, which must not be
-    // undone.
+    // Record an undo step only if keys were deleted. A delete that removes nothing creates no revision, so the revision in its response
+    // belongs to an earlier write. That write must not be undone.
     if (deleted > 0) steps.push({ parts, revision: Number(done.header.revision) });
     return [];
   });
@@ -88,8 +88,8 @@ export async function remove(
 }
 
 /**
- * Returns the revision after which the keys must not have changed, or undefined for a forced delete. Throws InputError unless the request
- * has exactly one of `revision` and `force: true`.
+ * Returns the revision for the conflict check: the delete fails if a key changed after this revision. Returns undefined for a forced
+ * delete. Throws InputError unless the request has exactly one of `revision` and `force: true`.
  */
 function guardRevision({
   revision,
@@ -100,7 +100,7 @@ function guardRevision({
 }): bigint | undefined {
   if (force === true && revision === undefined) return undefined;
   if (force === undefined && typeof revision === "number") return BigInt(revision);
-  throw new InputError("a delete needs either a revision or force: true");
+  throw new InputError('a delete request must have either "revision" or "force": true');
 }
 
 function requestedParts(

@@ -17,9 +17,9 @@ interface ConfirmButtonProps {
 }
 
 /**
- * A button that resists accidental presses. It ignores double clicks, and stays disabled until it has been shown for `readingMs` without
- * being pressed. The delay guards against a held-down key, since some keyboards (such as those of remote desktops) do not mark key repeats.
- * Change the `key` prop to restart the delay.
+ * A button that resists accidental presses. It ignores double clicks, and is disabled for the first `readingMs`. A press during that time
+ * restarts the delay. The delay guards against a held-down key, because some systems (such as remote desktops) do not flag key repeats.
+ * Changing the `key` prop also restarts the delay.
  */
 export function ConfirmButton({
   variant,
@@ -100,8 +100,8 @@ interface ConfirmDialogProps {
   readonly title: string;
   readonly action: DialogAction;
   /**
-   * The state of the dialog's operation. The dialog cannot be closed while the operation is in progress, because closing would not cancel
-   * it.
+   * The state of the dialog's operation. The dialog cannot be closed while the operation is in progress, because closing the dialog would
+   * not cancel the operation.
    */
   readonly work: Work;
   /** An additional error message to show in the dialog. */

@@ -36,9 +36,9 @@ const namesMax = 5;
 
 export function revertText({ written, deleted, conflicts, skipped }: RevertResponse): string {
   const skippedText =
-    namesSentence("Skipped, because another client has changed them", conflicts) +
+    namesSentence("Keys skipped because another client changed them", conflicts) +
     namesSentence(
-      "Skipped, because their lease has expired or changed, or they belong to a lock or an election",
+      "Keys skipped because their lease expired or changed, or because they belong to a lock or an election",
       skipped,
     );
   return `${counted(written, "key")} restored${deleted === 0 ? "" : `, ${number(deleted)} deleted`}.${skippedText}`;
@@ -76,7 +76,7 @@ function copyWithExecCommand(text: string): boolean {
 
 const briefMs = 3_000;
 
-/** Shows at most two notices: one transient and one persistent. A transient notice therefore never replaces a persistent notice. */
+/** Shows at most two notices: one transient and one persistent. A new notice replaces only the notice of the same kind. */
 export function Notices(): JSX.Element {
   const [brief, setBrief] = useState<Notice>();
   const [lasting, setLasting] = useState<Notice & { readonly id: number }>();

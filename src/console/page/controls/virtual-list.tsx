@@ -107,7 +107,10 @@ function useViewport(box: Box): { readonly viewport: Viewport; readonly updateVi
   return { viewport, updateViewport };
 }
 
-/** Scrolls to keep rows stationary when others are added or removed, and to bring a newly selected row into view. */
+/**
+ * Adjusts the scroll position so that the visible rows stay in place when other rows are added or removed. Also scrolls a newly selected
+ * row into view.
+ */
 function useScrollAnchoring<T>(
   box: Box,
   now: ListProps<T>,
@@ -159,8 +162,8 @@ function nextTop<T>(
   const pointed = pointerY === undefined ? Infinity : Math.floor((viewport.top + pointerY) / heightPx);
   const isPointed = pointed < before.items.length;
   const keepsChosen = was !== undefined && isVisible(before.chosen);
-  // A list that is scrolled to the top stays at the top to show new rows. The exception is when that would push the selected row out of
-  // view.
+  // A list that is scrolled to the top stays at the top, so that new rows are visible. This does not apply if the mouse is over a row, or
+  // if the selected row would be pushed out of view.
   if (!isPointed && viewport.top === 0 && (!keepsChosen || isVisible(chosen))) return 0;
   const anchor = isPointed ? pointed : keepsChosen ? before.chosen : Math.floor(viewport.top / heightPx);
   const old = before.items[anchor];
@@ -169,8 +172,8 @@ function nextTop<T>(
 }
 
 /**
- * Returns the scroll position that brings a row into view. A nearby row is placed at the nearest edge, and a distant row a third of the way
- * down.
+ * Returns the scroll position that brings a row into view. A nearby row ends up at the nearest edge of the viewport. A distant row ends up
+ * a third of the way down the viewport.
  */
 function scrollTopForRow(linePx: number, heightPx: number, { top, height }: Viewport): number {
   if (linePx < top - height || linePx > top + 2 * height) return Math.max(0, Math.round(linePx - height / 3));

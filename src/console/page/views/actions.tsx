@@ -1,4 +1,4 @@
-/** The action menus for a key, a prefix and a multiple selection. */
+/** The action menus for a key, for a prefix, and for several selected rows. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { KeyPart } from "../../../base/key-parts.js";

@@ -118,9 +118,7 @@ export function ChangeList(props: ListProps): JSX.Element {
         </table>
       )}
       {events.some(({ doubt }) => doubt !== undefined) && (
-        <p class="note">
-          * This server does not record revision timestamps. The time shown is when the console observed the change.
-        </p>
+        <p class="note">* Approximate time: no reliable server timestamp is available for this change.</p>
       )}
     </>
   );
@@ -131,8 +129,8 @@ function ChangeTableRow({ line, hasAuthors }: { readonly line: ChangeRow; readon
     return (
       <tr class="gap">
         <td colSpan={hasAuthors ? 6 : 5}>
-          Changes may be missing here, because the console was idle or there were too many. A key's history lists all of
-          its changes.
+          Some changes may be missing here: the console was idle, or changes arrived too quickly. Open a key's history
+          to see all of its changes.
         </td>
       </tr>
     );

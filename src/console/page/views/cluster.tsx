@@ -1,4 +1,7 @@
-/** The Cluster view: current load and latency of the cluster and of each member, with charts since the console was opened. */
+/**
+ * The Cluster view: current load and latency of the cluster and of each member. Charts show the samples collected since the console
+ * started.
+ */
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
 import type { ClusterResponse, ClusterSample, Load, MemberView } from "../../messages.js";

@@ -47,7 +47,7 @@ export function DeleteDialog({ parts, within, revision, onClose, onDone }: Delet
   const forceDeleteAction = {
     words: "Delete anyway",
     warning:
-      "If the writes continue, you can delete without this check. That includes keys and values that you have not seen.",
+      "If the keys keep changing, you can skip the conflict check. This also deletes keys and values that you have not seen.",
     act: isReady ? () => remove({ force: true }) : undefined,
   };
   const action = { words: "Delete", variant: "danger", act: isReady ? act : undefined, about } as const;
@@ -91,7 +91,8 @@ function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.
         {keys > first.length && <li class="note">and {number(keys - first.length)} more</li>}
       </ul>
       <p class="note">
-        Undo can restore the keys until the history is compacted, except for locks and keys whose lease has expired.
+        You can undo this delete until the history is compacted. Undo does not restore locks, or keys whose lease has
+        expired.
       </p>
     </>
   );

@@ -29,7 +29,7 @@ interface Step {
   readonly draft: Draft;
   /** A warning to show before the user continues. */
   readonly notice: string;
-  /** Whether the user has already been warned that the new value is not valid in the old value's syntax (JSON or YAML). */
+  /** Whether to save without the syntax check. Set after the user was warned that the new value is not valid JSON or YAML. */
   readonly isForced?: boolean;
 }
 
@@ -73,7 +73,7 @@ function useEditing({ name, current, onOutdated }: EditProps) {
 const notices = {
   unmerged: "Both versions changed the same lines. Resolve the conflicts between the markers.",
   marked: "The value still contains conflict markers. Resolve the conflicts and remove the markers.",
-  overtaken: "The key changed just before the save, so nothing was written.",
+  overtaken: "Not saved: another client changed the key just before your save.",
 };
 
 interface Saving {
@@ -153,7 +153,7 @@ function TypingStep({ editing, children }: StepProps): JSX.Element {
       </p>
       {isConflict && (
         <p role="alert" class="caution">
-          {conflictText(stored)} Your edits are preserved. Compare shows both versions.
+          {conflictText(stored)} Your edits are preserved. Click Compare to see both versions.
         </p>
       )}
     </>
@@ -259,7 +259,7 @@ function mergedWith(draft: Draft, theirs: KeyView | undefined): { readonly draft
   return { draft: { ...createDraft(theirs), text, marks }, conflicts };
 }
 
-/** Returns the syntax of the stored value, which the new value must also have. */
+/** Returns "JSON" or "YAML" if the stored value has that syntax. The new value must then have the same syntax. */
 function requiredSyntax(kv: KeyView | undefined): "JSON" | "YAML" | undefined {
   const syntax = kv?.value.syntax;
   return syntax === "JSON" || syntax === "YAML" ? syntax : undefined;

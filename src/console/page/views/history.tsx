@@ -80,7 +80,7 @@ function Entries({ name, changes, newest, onTake }: EntriesProps): JSX.Element {
 
 /** Returns the hint for a list that is frozen while the pointer is over it. */
 export function waitingText(count: number): string {
-  return `${number(count)} newer, shown when the pointer leaves the list`;
+  return `${number(count)} more will appear when the pointer leaves the list`;
 }
 
 interface EntryProps {

@@ -110,7 +110,8 @@ function Outcome({ outcome }: Pick<DryRun, "outcome">): JSX.Element {
       </li>
       {conflicts > 0 && (
         <li>
-          <b>{number(conflicts)}</b> existing with a different value or lease, such as {printable(firstConflict)}
+          <b>{number(conflicts)}</b> already in the store with a different value or lease, such as{" "}
+          {printable(firstConflict)}
         </li>
       )}
       {leftOut > 0 && (

@@ -74,7 +74,8 @@ export function KeyPanel({ name, isNew }: PanelProps): JSX.Element {
       <ErrorMessage text={problem} />
       {response?.isStale === true && (
         <p class="caution">
-          Possibly stale: read from one member, without a quorum. It is reloaded when the quorum returns.
+          This value may be stale: it was read from one member, without a quorum. It will be reloaded when the quorum is
+          restored.
         </p>
       )}
       {draft !== undefined && <EditPanel name={name} current={kv} onOutdated={reload} />}

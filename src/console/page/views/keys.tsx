@@ -84,7 +84,7 @@ function Preload(): JSX.Element {
 
 /** Tracks which pane a small screen shows, and manages the focus. */
 function usePanes(route: Route) {
-  /** A small screen shows the tree pane while the URL fragment equals this value, and the detail pane otherwise. */
+  /** The URL fragment for which a small screen shows the tree pane. For any other fragment, it shows the detail pane. */
   const [treeAt, setTreeAt] = useState(routeHash(keyRoute("")));
   const detail = useRef<HTMLElement>(null);
   const [focusRequest, setFocusRequest] = useState<{ readonly focus: "tree" | "detail" }>();

@@ -36,7 +36,9 @@ export function LeasesView(): JSX.Element {
       </div>
       <div class="toolbar">
         <h2>Leases</h2>
-        <span class="note">{waiting > 0 && `${number(waiting)} new, shown when the pointer leaves the list`}</span>
+        <span class="note">
+          {waiting > 0 && `${number(waiting)} more will appear when the pointer leaves the list`}
+        </span>
       </div>
       {shown !== undefined && response !== undefined && (
         <LeaseTable shown={shown} latest={response} pointer={pointer} />

@@ -15,7 +15,7 @@ import { usePreviews } from "../previews.js";
 import { navigate, partRoute, routeHash } from "../route.js";
 import { gapText } from "./tree.js";
 
-/** Maximum number of selected rows. For more, the user should act on the whole prefix. */
+/** Maximum number of selected rows. To act on more keys, the user can use the menu of the whole prefix. */
 const selectedMax = 1_000;
 
 /** The selected keys and prefixes of one level, by name. */
@@ -56,7 +56,7 @@ function updateSelection(selection: Selection, entries: readonly Entry[], isOn: 
   return next;
 }
 
-/** Tracks the row that has the keyboard cursor, and handles the keys that select or open it. */
+/** Tracks the row that has the keyboard cursor. Space selects that row, Enter opens it, and Escape clears the selection. */
 function useCursor(entries: readonly Entry[], { selection, onSelect }: ListingProps) {
   const [cursor, setCursor] = useState<Entry>();
   const chosen = useMemo(

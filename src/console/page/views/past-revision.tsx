@@ -104,7 +104,7 @@ interface PanelProps {
   readonly mayWrite: boolean;
 }
 
-/** Lists the differences between the past revision and the current one, with a button that reverts them. */
+/** Lists the differences between the past revision and the current one. A button reverts the keys to the past revision. */
 export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrite }: PanelProps): JSX.Element {
   const [{ differences, state, problem }, setCompared] = useState(initial);
   const [round, setRound] = useState(0);

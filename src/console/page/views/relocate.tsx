@@ -57,7 +57,7 @@ export function RelocateDialog({ kind, from, onClose }: RelocateProps): JSX.Elem
       </NameField>
       <p class="note">
         Leases are preserved, but history is not.
-        {from.kind === "prefix" && ` ${nameText(`${from.name}x`)} becomes ${nameText(`${to}x`)}.`}
+        {from.kind === "prefix" && ` For example, ${nameText(`${from.name}x`)} becomes ${nameText(`${to}x`)}.`}
       </p>
       {refused !== undefined && (
         <Checkbox isOn={overwrites} onToggle={(isOn) => setForm({ ...form, overwrites: isOn })}>
@@ -71,10 +71,10 @@ export function RelocateDialog({ kind, from, onClose }: RelocateProps): JSX.Elem
 function conflictText(refused: TransferResult | undefined): string {
   if (refused === undefined) return "";
   const { conflicts, firstConflict = "", written, replaced } = refused;
-  const others = conflicts > 1 ? `, as do ${number(conflicts - 1)} more` : "";
+  const others = conflicts > 1 ? ` (and so do ${number(conflicts - 1)} more)` : "";
   const progress =
     written + replaced === 0
       ? "Nothing was written."
       : `${counted(written + replaced, "key")} had already been written.`;
-  return `${printable(firstConflict)} already exists and differs${others}. ${progress}`;
+  return `${printable(firstConflict)} already exists and differs from the source${others}. ${progress}`;
 }

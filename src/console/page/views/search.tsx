@@ -1,4 +1,7 @@
-/** Searches key names and values for words, or key names for a pattern, and shows the results incrementally. */
+/**
+ * The search box and its results. Searches for words in key names and values, or matches key names against a glob pattern. Results appear
+ * incrementally.
+ */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { SearchPage } from "../../messages.js";

@@ -152,7 +152,7 @@ interface KeyDownContext extends TreeProps {
   readonly chosen: number;
 }
 
-/** Handles the tree-specific keys: Right expands, Left collapses or moves to the parent, and Enter opens the selection. */
+/** Handles keyboard input specific to the tree: Right expands, Left collapses or moves to the parent, and Enter opens the selection. */
 function handleKeyDown(event: KeyboardEvent, { tree, rows, chosen, onBrowse, onEnter }: KeyDownContext): void {
   const row = rows[chosen];
   if (row === undefined || !isBranch(row) || !["ArrowRight", "ArrowLeft", "Enter"].includes(event.key)) return;
