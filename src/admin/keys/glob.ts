@@ -50,8 +50,7 @@ function wildcard(characters: readonly string[], at: number, separator: string):
   let end = at;
   while (characters[end] === "*") end++;
   if (end - at === 1) return { source: `${nonSeparator}*`, end };
-  // If `**` is a whole segment, it can also match zero segments, together with the next separator. For example, `a/**` followed by `/b`
-  // matches `a/b`.
+  // If `**` is a whole segment, it can also match zero segments. The separator that follows `**` is then omitted too.
   const isLevel = at === 0 || characters.slice(0, at).join("").endsWith(separator);
   const afterSeparator = end + Array.from(separator).length;
   if (!isLevel || characters.slice(end, afterSeparator).join("") !== separator) return { source: ".*", end };
